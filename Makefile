@@ -69,7 +69,7 @@ wheel: compiler ## Build the Python package in target/dist: make wheel [PROFILE=
 	@$(WHEEL)
 
 ##@ Develop
-.PHONY: test test-all test-slow test-sim test-python test-browser check lint check-macos fix proto deps compiler
+.PHONY: test test-all test-slow test-sim test-python test-browser test-hosts check lint check-macos fix proto deps compiler
 .PHONY: all-tiers checked real-time-tests
 
 # Runs a command, and then lists the checks and tests that it has skipped.
@@ -80,7 +80,7 @@ BOTH = $(MAKE) --no-print-directory --assume-old=deps --keep-going -j2
 test: compiler ## Run the fast tests, which need only Rust and a C compiler
 	@$(LIST_SKIPS) scripts/test/rust.sh fast
 
-test-all: deps ## Run `make test` and the next four targets
+test-all: deps ## Run `make test` and the next five targets
 	@$(LIST_SKIPS) $(MAKE) --no-print-directory all-tiers
 
 test-slow: deps ## Run the slow Rust tests, mostly on real processes
@@ -95,6 +95,9 @@ test-python: deps ## Run the tests of the Python package: make test-python [ARGS
 test-browser: deps ## Test the console and the playground in Chromium
 	@$(LIST_SKIPS) scripts/test/browser.sh test $(ARGS)
 
+test-hosts: deps ## Run a few of the cases of `make hosts`; needs root
+	@$(LIST_SKIPS) scripts/test/hosts.sh --short
+
 all-tiers:
 	@$(BOTH) test checked
 	@$(BOTH) test-sim real-time-tests
@@ -103,7 +106,7 @@ checked:
 	@CARGO_TERM_QUIET=true nice -n 19 scripts/build.sh checked >/dev/null
 
 real-time-tests:
-	@MAKEFLAGS= $(MAKE) --no-print-directory --assume-old=deps --keep-going test-browser test-python test-slow
+	@MAKEFLAGS= $(MAKE) --no-print-directory --assume-old=deps --keep-going test-browser test-python test-hosts test-slow
 
 check: deps ## Run all format checks, linters and type checkers
 	@$(LIST_SKIPS) $(BOTH) lint check-macos
@@ -132,7 +135,7 @@ compiler:
 	@scripts/deps.sh --build
 
 ##@ Test under faults
-.PHONY: sim sweep mutants model torture chaos powercut
+.PHONY: sim sweep mutants model torture hosts chaos powercut
 
 sim: compiler ## Simulate a cluster from a seed: make sim SEED=7 [NODES=5] [TRACE=1] [ARGS='--mutant …']
 	@scripts/test/sim.sh run --seed $(or $(SEED),1) $(if $(filter file,$(origin NODES)),,--nodes $(NODES)) $(if $(TRACE),--trace) $(ARGS)
@@ -149,6 +152,9 @@ model: compiler ## Model-check leases and local reads, with large bounds
 torture: build ## Inject faults into real processes, and check the history: make torture MINUTES=10 [SEED=7] [NODES=5] [OUT=target/torture/…]
 	"$(TARGET)/release/quorate" torture --duration $(or $(MINUTES),1)m $(if $(SEED),--seed $(SEED)) --nodes $(NODES) \
 		--out $(or $(OUT),target/torture/$(shell date +%Y%m%d-%H%M%S)) $(ARGS)
+
+hosts: deps ## Test on separate hosts, with DNS and a balancer; needs root: make hosts [ARGS=torture MINUTES=10]
+	@REQUIRE_ALL=1 $(LIST_SKIPS) scripts/test/hosts.sh $(ARGS)
 
 chaos: compiler ## Kill members under load, in a release build: make chaos ROUNDS=200
 	$(CARGO) build --release --locked --bin quorate

@@ -42,8 +42,15 @@ unpack() (
     dir=$(mktemp -d)
     trap 'rm -rf "$dir"' EXIT
     (cd "$dir" && apt_get download "$2" && dpkg -x ./*.deb .) 2>/dev/null &&
-        mkdir -p $tools/bin && cp "$dir/usr/bin/$1" $tools/bin 2>/dev/null
+        mkdir -p $tools/bin && cp "$dir"/usr/*bin/"$1" $tools/bin 2>/dev/null
 )
+
+# libraries_of PACKAGE: installs the libraries that a Debian package needs.
+libraries_of() {
+    has apt-cache && { apt-cache show "$1" >/dev/null 2>&1 || apt_get update; } || return 1
+    # shellcheck disable=SC2046 # one word per package
+    system_package $(apt-cache depends "$1" | sed -n 's/^ *Depends: \(lib.*\)/\1/p')
+}
 
 pip_install() { $tools/bin/python3 -m pip install --quiet --disable-pip-version-check "$@"; }
 
@@ -80,6 +87,10 @@ other_tools() {
     system_tool npm nodejs npm
     has shellcheck || unpack shellcheck shellcheck || missing shellcheck
     has etcd || unpack etcd etcd-server || missing etcd
+    has etcdctl || unpack etcdctl etcd-client || missing etcdctl
+    system_tool ip iproute2
+    system_tool nft nftables
+    has haproxy || { libraries_of haproxy && unpack haproxy haproxy; } || missing haproxy
     has kubectl || unpack kubectl kubernetes-client || missing kubectl
     has promtool || unpack promtool promtool || unpack promtool prometheus || missing promtool
     for name in go script systemd-analyze; do has $name || missing $name; done

@@ -51,6 +51,8 @@ spec:
   ordinals: { start: 1 }
   # All members must start before any is ready.
   podManagementPolicy: Parallel
+  # A rolling update would stop a pod even while another is down. rollout.sh replaces the pods safely.
+  updateStrategy: { type: OnDelete }
   selector:
     matchLabels: { app: quorate }
   template:
@@ -103,9 +105,9 @@ spec:
                 2=quorate-2.quorate.$(NAMESPACE).svc:7501,quorate-2.quorate.$(NAMESPACE).svc:7401;
                 3=quorate-3.quorate.$(NAMESPACE).svc:7501,quorate-3.quorate.$(NAMESPACE).svc:7401
             - { name: QUORATE_DATA_DIR, value: /data }
-            - { name: QUORATE_LISTEN_CLIENT, value: "0.0.0.0:7401" }
-            - { name: QUORATE_LISTEN_PEER, value: "0.0.0.0:7501" }
-            - { name: QUORATE_LISTEN_PROBES, value: "0.0.0.0:7601" }
+            - { name: QUORATE_LISTEN_CLIENT, value: "[::]:7401" }
+            - { name: QUORATE_LISTEN_PEER, value: "[::]:7501" }
+            - { name: QUORATE_LISTEN_PROBES, value: "[::]:7601" }
             - { name: QUORATE_LOG_FORMAT, value: json }
           ports:
             - { name: clients, containerPort: 7401 }

@@ -5,10 +5,10 @@ cd "$(dirname "$0")/../.."
 . scripts/lib.sh
 
 if can_check "the shell scripts" shellcheck; then
-    find scripts examples -name '*.sh' -exec shellcheck {} +
+    find scripts examples deploy -name '*.sh' -exec shellcheck {} +
     shellcheck deploy/debian/p* .ci/run
 fi
-if can_check "the Python scripts" ruff; then ruff check --no-cache examples scripts/bench/failover; fi
+if can_check "the Python scripts" ruff; then ruff check --no-cache examples scripts/bench/failover tests/hosts; fi
 if can_check "the Python scripts" mypy; then
     mypy --strict --cache-dir target/mypy scripts/bench/failover
     # aetcd has no type information.

@@ -5,15 +5,13 @@ use std::{
     net::{SocketAddr, ToSocketAddrs},
 };
 
+use quorate_client::env::{BACKLOG, bind_any};
 use quorate_config::{Config, explain_listening};
 use quorate_types::input::Address;
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
 use tonic::transport::server::TcpIncoming;
 
 use super::ServerError;
-
-/// Length of the kernel's accept queue.
-const BACKLOG: u32 = 1024;
 
 const PROBES_FIELD: &str = "listen_probes";
 
@@ -75,27 +73,6 @@ fn listen_address(config: &Config) -> Option<ListenAddress> {
         ("listen_client".into(), config.listen_client.clone())
     };
     (!address.is_empty()).then_some(ListenAddress { field, address })
-}
-
-/// Binds the first available address.
-fn bind_any(addresses: impl Iterator<Item = SocketAddr>) -> io::Result<TcpSocket> {
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name has no addresses");
-    for address in addresses {
-        match bind_one(address) {
-            Ok(socket) => return Ok(socket),
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
-}
-
-fn bind_one(address: SocketAddr) -> io::Result<TcpSocket> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    // Without this, a restarted member could not bind until the kernel has dropped its old
-    // connections.
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    Ok(socket)
 }
 
 impl BoundPort {

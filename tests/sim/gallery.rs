@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// All known bugs.
-const ALL: [Mutant; 57] = [
+const ALL: [Mutant; 58] = [
     Mutant::LeaderRestored,
     Mutant::VoteUnguarded,
     Mutant::ApplyBeforeDurable,
@@ -60,6 +60,7 @@ const ALL: [Mutant; 57] = [
     Mutant::LeaseRestartsWithLeader,
     Mutant::RevocationAnsweredEarly,
     Mutant::WrongAddressAccepted,
+    Mutant::WrongPeerKept,
     Mutant::MemberListIgnored,
     Mutant::DisclosureIgnored,
     Mutant::LeaseSurvivesTransfer,

@@ -68,7 +68,7 @@ const CELLS: [&str; 49] = [
     "register read ok",
 ];
 
-const FAULTS: [&str; 25] = [
+const FAULTS: [&str; 26] = [
     "isolated",
     "pair",
     "one-way",
@@ -87,6 +87,7 @@ const FAULTS: [&str; 25] = [
     "drifting",
     "suspended",
     "transfer",
+    "swapped",
     "failing-log",
     "failing-engine",
     "full",

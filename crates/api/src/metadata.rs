@@ -1,13 +1,13 @@
-//! Refuses metadata that looks like Quorate's own, but that the call's API does not read. A misspelled guard would
-//! otherwise protect nothing.
+//! Refuses calls whose metadata is misspelled, or names another cluster.
 
 use http::HeaderMap;
-use quorate_client::pb::metadata::PASSWORD;
-use quorate_types::Error;
+use quorate_client::pb::metadata::{CLUSTER_ID, PASSWORD};
+use quorate_types::{ClusterId, Error};
 
 use super::etcd;
 
-/// Fails if a name begins with `quorate-` or `quorate_`, and has no meaning in a call of `path`.
+/// Fails if a name begins with `quorate-` or `quorate_`, and has no meaning in a call of `path`. A misspelled guard
+/// would otherwise protect nothing.
 pub fn check_names(path: &str, metadata: &HeaderMap) -> Result<(), Error> {
     let is_own = |name: &&str| name.strip_prefix("quorate").is_some_and(|rest| rest.starts_with(['-', '_']));
     for name in metadata.keys().map(|name| name.as_str()).filter(is_own) {
@@ -22,4 +22,16 @@ pub fn check_names(path: &str, metadata: &HeaderMap) -> Result<(), Error> {
         return Err(Error::Invalid(format!("unknown metadata {name}: {remedy}")));
     }
     Ok(())
+}
+
+/// Fails if a call is meant for another cluster than `own`. A proxy can send each call of a connection elsewhere.
+pub fn check_cluster(own: ClusterId, metadata: &HeaderMap) -> Result<(), Error> {
+    let Some(wanted) = metadata.get(CLUSTER_ID) else { return Ok(()) };
+    match wanted.to_str().ok().and_then(|text| text.parse::<ClusterId>().ok()) {
+        Some(wanted) if wanted == own => Ok(()),
+        Some(wanted) => {
+            Err(Error::WrongCluster(format!("this is cluster {own}, but the call is for cluster {wanted}")))
+        }
+        None => Err(Error::Invalid(format!("metadata {CLUSTER_ID} must be a decimal number"))),
+    }
 }

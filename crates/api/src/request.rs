@@ -85,6 +85,11 @@ impl<S> RequestService<S> {
         }
         let mut call = RpcContext::new(request.headers(), self.timeouts, memory)?;
         metadata::check_names(request.uri().path(), request.headers())
+            .and(
+                self.guard
+                    .iter()
+                    .try_for_each(|node| metadata::check_cluster(node.cluster_id(), request.headers())),
+            )
             .map_err(|error| (error, call.id().to_owned()))?;
         if let Some(log) = self.guard.as_ref().and_then(Node::audit_log) {
             call.set_audited(AuditedCall::new(log, request.uri().path(), call.source().address));

@@ -18,8 +18,9 @@
 //! ([`ClientBuilder::sessions`]), a write whose outcome is unknown is not retried: its error reports
 //! [`Error::maybe_committed`].
 //!
-//! A client binds to the first cluster that answers. An answer from another cluster results in
-//! [`Error::WrongCluster`].
+//! A client binds to the first cluster that answers. It checks each new connection before it sends a request, and
+//! fails with [`Error::WrongCluster`] if all its endpoints lead to another cluster. One reachable endpoint is enough,
+//! also if it is a load balancer or a tunnel.
 //!
 //! # Source code
 //!
@@ -45,7 +46,11 @@ mod rpc;
 pub mod tls;
 mod watch;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Mutex as AsyncMutex, time::Instant};
@@ -63,8 +68,8 @@ pub use quorate_types::*;
 
 use self::{
     call::{login::Tokens, retry::Budget, routing::ClusterView, session::Session},
-    connection::Pool,
-    env::Env,
+    connection::pool::Pool,
+    env::{Env, Net},
     tls::TlsNet,
     watch::SharedStream,
 };
@@ -74,6 +79,9 @@ const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// The timeout of a call, unless the call or the client sets another.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The number of retries at full speed, unless the client sets a budget.
+const DEFAULT_RETRY_BUDGET: u32 = 50;
 
 /// The maximum number of configured endpoints.
 const ENDPOINTS_MAX: usize = 64;
@@ -101,6 +109,7 @@ pub struct Client {
 
 struct Inner {
     settings: ClientBuilder,
+    net: Arc<dyn Net>,
     pool: Pool,
     budget: Budget,
     tokens: Tokens,
@@ -111,6 +120,8 @@ struct Inner {
     /// Counts the `KvApi` calls in flight: each holds a clone.
     kv_calls: Arc<()>,
     view: Mutex<ClusterView>,
+    /// Whether the member list has ever been requested.
+    has_listed: AtomicBool,
     /// When the member list was last requested.
     refreshed: Mutex<Instant>,
     /// When the last round-trip time measurement began.
@@ -138,7 +149,7 @@ pub struct ClientBuilder {
     endpoints: Vec<String>,
     timeout: Duration,
     connect_timeout: Duration,
-    retry_budget: u32,
+    retry_budget: Option<u32>,
     sessions: bool,
     pipeline_above: usize,
     tls: Option<TlsFiles>,
@@ -155,7 +166,7 @@ impl ClientBuilder {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
             timeout: DEFAULT_TIMEOUT,
             connect_timeout: Duration::from_secs(1),
-            retry_budget: 50,
+            retry_budget: None,
             sessions: true,
             pipeline_above: 32,
             tls: None,
@@ -170,16 +181,17 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the timeout for each connection attempt. Default: 1 s.
+    /// Sets the timeout for each connection attempt. It does not include the lookup of the name. Default: 1 s.
     pub fn connect_timeout(mut self, timeout: Duration) -> ClientBuilder {
         self.connect_timeout = timeout;
         self
     }
 
     /// Sets the retry budget shared by all calls: each retry spends one token, and every fifth answered call
-    /// refunds one. 0 disables retries. Default: 50.
+    /// refunds one. Without a token, a call fails, so 0 disables retries. By default, calls are retried until their
+    /// deadline, and more slowly once 50 tokens are spent.
     pub fn retry_budget(mut self, retries: u32) -> ClientBuilder {
-        self.retry_budget = retries;
+        self.retry_budget = Some(retries);
         self
     }
 
@@ -267,8 +279,10 @@ impl ClientBuilder {
             None => self.env.net(),
         };
         let inner = Inner {
-            pool: Pool::new(net, self.connect_timeout),
-            budget: Budget::new(self.retry_budget),
+            net,
+            pool: Pool::default(),
+            has_listed: AtomicBool::new(false),
+            budget: Budget::new(self.retry_budget.unwrap_or(DEFAULT_RETRY_BUDGET)),
             tokens: Tokens::new(self.credentials.take())?,
             session: AsyncMutex::default(),
             watch_stream: AsyncMutex::default(),

@@ -71,6 +71,7 @@ mod kv;
 mod leader;
 mod leases;
 mod lifecycle;
+mod listeners;
 mod lock_calls;
 pub mod login;
 mod maintenance;
@@ -260,6 +261,10 @@ impl Node {
     /// This member's id.
     pub fn id(&self) -> NodeId {
         self.inner.config.id
+    }
+
+    pub fn cluster_id(&self) -> ClusterId {
+        self.inner.cluster_id
     }
 
     /// The limits on requests.

@@ -4,7 +4,6 @@ use std::{
     collections::BTreeMap,
     future::pending,
     io,
-    net::IpAddr,
     os::unix::fs::FileTypeExt,
     sync::{Arc, OnceLock, atomic::Ordering},
     time::Duration,
@@ -69,6 +68,7 @@ use super::{
     leader::contact::LeaderContact,
     leases::{deadlines::Deadlines, expirer},
     lifecycle::Lifecycle,
+    listeners::{self, peer_listener, warn_about_plaintext},
     lock_calls::{self, LockCalls},
     login::Logins,
     maintenance::{auto_compaction, disk::reclaim::Defragmenter},
@@ -118,6 +118,9 @@ impl Node {
         let listening = listening
             .map_err(|e| explain_listening(e, "listen_peer"))
             .map_err(|e| Error::Invalid(format!("cannot listen for peers on {addr}: {e}")))?;
+        if !is_simulated() {
+            lifecycle.spawn_finite("listen addresses", listeners::warn_if_unreachable(config.clone()));
+        }
         let service = PeerService {
             me: config.id,
             cluster_id: bootstrap.cluster_id(),
@@ -615,30 +618,5 @@ async fn become_ready(node: Arc<Inner>) {
             return;
         }
         sleep(node.config.heartbeat).await;
-    }
-}
-
-fn is_loopback(address: &str) -> bool {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
-}
-
-/// The address on which this member listens for peers: `listen_peer`, or else the advertised one.
-fn peer_listener(config: &Config) -> String {
-    if config.listen_peer.is_empty() { config.advertised().peer } else { config.listen_peer.clone() }
-}
-
-/// Logs which ports other machines can reach without TLS.
-fn warn_about_plaintext(config: &Config) {
-    let advertised = config.advertised().client;
-    let clients = if config.listen_client.is_empty() { &advertised } else { &config.listen_client };
-    let ports = [
-        ("clients", clients, config.client_tls().is_some()),
-        ("peers", &peer_listener(config), config.peer_tls().is_some()),
-    ];
-    let open = ports.iter().filter(|(_, address, tls)| !tls && !address.is_empty() && !is_loopback(address));
-    let open: Vec<_> = open.map(|(port, ..)| *port).collect();
-    if !open.is_empty() {
-        warn!(ports = open.join(", "), "listening without TLS: anyone on the network can read and write");
     }
 }

@@ -27,7 +27,7 @@ pub struct Members {
 #[derive(Debug, Default)]
 struct Known {
     peers: BTreeMap<NodeId, Peer>,
-    /// The peer addresses that members have announced since the last membership was applied.
+    /// The peer addresses that members have announced, and that no applied membership has yet.
     announced: BTreeMap<NodeId, String>,
     /// The highest id that the cluster has ever assigned.
     highest_id: NodeId,
@@ -36,8 +36,11 @@ struct Known {
 impl Known {
     /// Records a membership and the highest previously assigned id. Returns the new highest id.
     fn update(&mut self, membership: &Membership, highest_id: NodeId) -> NodeId {
-        self.peers = membership.nodes().map(|(id, peer)| (*id, peer.clone())).collect();
-        self.announced.clear();
+        let peers: BTreeMap<_, _> = membership.nodes().map(|(id, peer)| (*id, peer.clone())).collect();
+        self.announced.retain(|id, _| {
+            self.peers.get(id).zip(peers.get(id)).is_some_and(|(old, new)| old.peer_addr == new.peer_addr)
+        });
+        self.peers = peers;
         let newest = self.peers.keys().next_back().copied().unwrap_or(0);
         self.highest_id = self.highest_id.max(newest).max(highest_id);
         self.highest_id
@@ -74,7 +77,7 @@ impl Members {
         Ok(())
     }
 
-    /// Uses the address that a member has announced, until the next membership is applied. Otherwise the
+    /// Uses the address that a member has announced, until a membership changes its address. Otherwise the
     /// leader might not reach enough members to commit the address change.
     pub fn use_announced(&self, id: NodeId, peer_addr: String) {
         self.known.write().announced.insert(id, peer_addr);

@@ -33,6 +33,9 @@ pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// The heartbeat interval that clients assume unless they are given one.
 const HEARTBEAT: Duration = Duration::from_millis(50);
 
+/// The least time between two connections to an address that leads to the wrong process.
+const REDIAL_INTERVAL: Duration = Duration::from_millis(250);
+
 /// A member's clients for all of its peers.
 pub struct PeerClients {
     me: NodeId,
@@ -42,13 +45,21 @@ pub struct PeerClients {
     /// translation.
     dial_overrides: BTreeMap<NodeId, String>,
     members: Arc<Members>,
-    /// The address of each member, and the connection to it.
-    links: Mutex<BTreeMap<NodeId, (String, Arc<Link>)>>,
+    links: Mutex<BTreeMap<NodeId, Dialled>>,
     pacing: Pacing,
     /// The last entry that each peer acknowledged to this leader, and the term in which it did so.
     acknowledged: Mutex<BTreeMap<NodeId, (u64, RaftLogId)>>,
     removed: watch::Sender<bool>,
     traffic: Traffic,
+}
+
+/// The connection to a member's address.
+struct Dialled {
+    addr: String,
+    link: Arc<Link>,
+    at: Instant,
+    /// How many earlier connections to this address have led to another process.
+    misses: usize,
 }
 
 #[derive(Clone)]
@@ -110,7 +121,7 @@ impl PeerClients {
 
     /// Returns the link to a member, if this member has called it before.
     pub fn existing_link(&self, target: NodeId) -> Option<Arc<Link>> {
-        self.links.lock().get(&target).map(|(_, link)| link.clone())
+        self.links.lock().get(&target).map(|dialled| dialled.link.clone())
     }
 
     /// Returns the traffic with each other member.
@@ -144,13 +155,20 @@ impl PeerClients {
 
     fn link(&self, target: NodeId, addr: &str) -> Result<Arc<Link>, String> {
         let mut links = self.links.lock();
-        if let Some((_, link)) = links.get(&target).filter(|(known, _)| known == addr) {
-            return Ok(link.clone());
-        }
+        let misses = match links.get(&target).filter(|known| known.addr == addr) {
+            Some(known) if known.link.is_misdirected() && known.at.elapsed() >= REDIAL_INTERVAL => {
+                known.misses + 1
+            }
+            Some(known) => return Ok(known.link.clone()),
+            None => 0,
+        };
         let envelope = Envelope { cluster_id: self.cluster_id, from: self.me, to: target };
-        let channel = self.net.clone().channel(&Address::tidy(addr))?;
+        let channel = self.net.clone().channel_skipping(&Address::tidy(addr), misses)?;
         let link = Link::new(PeerChannel::new(channel, self.traffic.with(target)), envelope, self.pacing);
-        links.insert(target, (addr.to_owned(), link.clone()));
+        links.insert(
+            target,
+            Dialled { addr: addr.to_owned(), link: link.clone(), at: Instant::now(), misses },
+        );
         Ok(link)
     }
 }
@@ -233,7 +251,14 @@ impl PeerClient {
     pub async fn identify(&mut self) -> Result<pb::IdentifyReply, Error> {
         let request = self.request(pb::IdentifyRequest {});
         let reply = self.grpc.identify(request).await;
-        self.answered(reply, RequestKind::Read).map(Response::into_inner)
+        let reply = self.answered(reply, RequestKind::Read).map(Response::into_inner);
+        if reply
+            .as_ref()
+            .map_or_else(is_no_peer_port, |reply| reply.cluster_id != self.link.envelope.cluster_id)
+        {
+            self.link.mark_misdirected();
+        }
+        reply
     }
 
     /// Makes the peer a founding member of `cluster_id`.
@@ -276,6 +301,9 @@ impl PeerClient {
     /// the cluster. It then stops, and the error says so: the request that it was serving can go to another member.
     pub fn failed(&self, status: &Status, kind: RequestKind) -> Error {
         let error = from_status(status, &format!("member {}", self.link.envelope.to), kind);
+        if matches!(error, Error::WrongCluster(_)) {
+            self.link.mark_misdirected();
+        }
         if error == Error::Removed(self.link.envelope.from) {
             self.removed.send_replace(true);
             return Error::Stopped(error.to_string());
@@ -287,6 +315,13 @@ impl PeerClient {
         let missing = || Error::Protocol(format!("member {}'s reply has no {field}", self.link.envelope.to));
         id.map(LogId::from).ok_or_else(missing)
     }
+}
+
+/// Whether the error shows that a client port or another program has answered. An older member gives the same answer
+/// to a call that it does not know.
+pub fn is_no_peer_port(error: &Error) -> bool {
+    matches!(error, Error::Protocol(why) if why.starts_with("Unimplemented"))
+        || matches!(error, Error::Invalid(why) if why.starts_with("unknown metadata quorate-"))
 }
 
 /// The remaining time of a client lease, according to the leader.

@@ -162,5 +162,5 @@ async fn accept<IO, F>(
 fn address<IO: Connected>(io: &IO) -> Option<IpAddr> {
     let info = io.connect_info();
     let tcp = (&info as &dyn Any).downcast_ref::<TcpConnectInfo>()?;
-    Some(tcp.remote_addr()?.ip())
+    Some(tcp.remote_addr()?.ip().to_canonical())
 }

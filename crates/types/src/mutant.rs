@@ -103,6 +103,8 @@ pub enum Mutant {
     RevocationAnsweredEarly,
     /// The cluster accepts, and keeps, a peer address at which a running member does not answer.
     WrongAddressAccepted,
+    /// A member keeps a connection on which the wrong member answers.
+    WrongPeerKept,
     /// A member that once ran alone serves its old cluster, although its settings list other members.
     MemberListIgnored,
     /// A leader reads from its lease what it has applied, although it has announced a later commit.

@@ -1,5 +1,6 @@
 //! Tests that start the program: members and commands as real processes.
 
+mod addresses;
 mod backup;
 mod basic;
 mod bench;
@@ -31,6 +32,7 @@ mod snapshot;
 mod tls;
 mod torture;
 mod torture_client;
+mod torture_endpoints;
 mod trace;
 mod ttl;
 mod watch;

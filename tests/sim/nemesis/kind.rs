@@ -45,6 +45,8 @@ pub enum Kind {
     Suspended { id: u64 },
     /// The member's clock jumps, and then stops or runs at any rate, beyond the allowed drift.
     Wild { id: u64, rate: f64, jump: Duration },
+    /// Two members restart with each other's addresses. Their names are wrong until the fault ends.
+    Swapped { id: u64, other: u64 },
     /// The current leader is asked to transfer leadership.
     Transfer,
 }
@@ -75,6 +77,7 @@ impl Kind {
             | Kind::Failing { id, .. }
             | Kind::Full { id, .. }
             | Kind::Lying { id }
+            | Kind::Swapped { id, .. }
             | Kind::Flipped { id, .. } => Some((*id, Part::Power)),
             Kind::Drifting { id, .. } | Kind::Suspended { id } | Kind::Wild { id, .. } => {
                 Some((*id, Part::Clock))
@@ -104,6 +107,7 @@ impl Kind {
             Kind::Drifting { .. } => "drifting",
             Kind::Suspended { .. } => "suspended",
             Kind::Wild { .. } => "wild-clock",
+            Kind::Swapped { .. } => "swapped",
             Kind::Transfer => "transfer",
         }
     }
@@ -129,6 +133,7 @@ pub fn draw(rng: &mut SmallRng, names: &[String], clocks: bool) -> Kind {
             let rates = [0.0, 0.3, 0.9, 1.2, 3.0];
             Kind::Wild { id, rate: *rates.choose(rng).unwrap_or(&0.0), jump: ms(rng.random_range(0..4000)) }
         }
+        24 if id % 2 == 0 => Kind::Swapped { id, other: id - 1 },
         29 => Kind::Hung { id },
         30 => Kind::Starved { id },
         25 | 26 => Kind::Lying { id },

@@ -28,7 +28,7 @@ pub use self::{
     operator::Operator,
     wipe::{WIPE, Wipe},
 };
-use crate::world::{Flip, Loss, World, ms};
+use crate::world::{Flip, Loss, World, ms, swap_names};
 
 /// Maximum number of concurrent faults.
 const ACTIVE_FAULTS_MAX: usize = 3;
@@ -249,6 +249,10 @@ impl Nemesis {
                 self.world.member(*id).disk.lie();
                 self.damaged.insert(*id);
             }
+            Kind::Swapped { id, other } => {
+                swap_names(Some((*id, *other)));
+                [*id, *other].into_iter().for_each(|id| self.crash(sim, id, true));
+            }
             Kind::Transfer => self.world.members.iter().for_each(|member| member.hand_over()),
             Kind::Restarting { id } => self.world.member(*id).leave(),
             Kind::Down { id } => match self.rng.random_range(0..4) {
@@ -316,6 +320,7 @@ impl Nemesis {
             Kind::Full { id, hard: false } if self.world.member(id).node().is_some() => {
                 self.world.member(id).disk.repair();
             }
+            Kind::Swapped { .. } => swap_names(None),
             Kind::Full { id, .. } => self.crash(sim, id, true),
             Kind::Cut { .. } | Kind::Held { .. } | Kind::Delayed { .. } | Kind::Loss | Kind::Transfer => {}
         }

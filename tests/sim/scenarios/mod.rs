@@ -5,6 +5,7 @@
 //! A script runs on the clients' host. It queues crashes and partitions, which the simulation loop (the
 //! driver) executes between steps.
 
+mod addresses;
 mod bandwidth;
 mod distance;
 mod joint;
@@ -87,6 +88,7 @@ pub fn all() -> Vec<Scenario> {
         locks::scenarios(),
         lock_calls::scenarios(),
         members::scenarios(),
+        addresses::scenarios(),
         bandwidth::scenarios(),
         watches::scenarios(),
     ];

@@ -28,7 +28,7 @@ pub use self::{
     disk::{Broken, Flip, Loss},
     ledger::{Entry as LedgerEntry, Ledger},
     member::{Member, Stray, client_addr, compare, host},
-    net::SimNet,
+    net::{SimNet, swap_names},
     trace::{Trace, WireHash},
 };
 
@@ -86,6 +86,7 @@ pub struct World {
 impl World {
     /// Creates a world of members that have never run. `keep_lines` records the timeline for printing.
     pub fn new(seed: u64, layout: Layout, keep_lines: bool) -> Arc<World> {
+        swap_names(None);
         let trace = Trace::new(keep_lines);
         let dir = fresh_dir(seed);
         let ledger = Ledger::new(trace.clone());

@@ -1,12 +1,22 @@
 //! Adapts turmoil's network to the `Net` interface that the node and the client use.
 
-use std::{future::Future, io, pin::Pin, sync::Arc, time::Duration};
+use std::{cell::Cell, future::Future, io, pin::Pin, sync::Arc, time::Duration};
 
 use futures::stream;
 use quorate_client::env::{BoxIo, Listener, Net};
 use turmoil::net::TcpStream;
 
 use super::bandwidth::{Bandwidth, Paced};
+
+thread_local! {
+    static SWAPPED: Cell<Option<(u64, u64)>> = const { Cell::new(None) };
+}
+
+/// Makes the names of two members lead to each other's hosts, as when they have exchanged their addresses and the name
+/// server lags. `None` corrects the names.
+pub fn swap_names(members: Option<(u64, u64)>) {
+    SWAPPED.set(members);
+}
 
 /// The simulated network. Addresses use the host names of members and clients. A member listens on
 /// all addresses of its host.
@@ -33,6 +43,12 @@ impl SimNet {
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 impl Net for SimNet {
+    fn resolve(&self, addr: String) -> BoxFuture<io::Result<Vec<String>>> {
+        let moved = |from, to| addr.strip_prefix(&format!("n{from}:")).map(|port| format!("n{to}:{port}"));
+        let addr = SWAPPED.get().and_then(|(a, b)| moved(a, b).or(moved(b, a))).unwrap_or(addr);
+        Box::pin(async { Ok(vec![addr]) })
+    }
+
     fn dial(&self, addr: String) -> BoxFuture<io::Result<BoxIo>> {
         let net = self.clone();
         Box::pin(async move { TcpStream::connect(addr).await.map(|stream| net.wrap(stream)) })

@@ -10,7 +10,7 @@ use futures::{
     future::{BoxFuture, Shared},
 };
 use parking_lot::Mutex;
-use quorate_types::{CallOptions, Error, Refusal, Route, Secret};
+use quorate_types::{CallOptions, ClusterId, Error, Refusal, Route, Secret};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Request, metadata::AsciiMetadataValue};
 
@@ -20,7 +20,7 @@ use crate::{
     connection::{pipeline::Transport, services},
     pb::{
         convert::answer,
-        metadata::{AUTHORIZATION, BEARER},
+        metadata::{AUTHORIZATION, BEARER, CLUSTER_ID},
         v1,
     },
 };
@@ -67,10 +67,13 @@ impl Token {
     }
 }
 
-/// Wraps a message in a request that carries `token`.
-pub(crate) fn request_with<M>(token: Option<&Token>, message: M) -> Request<M> {
+/// Wraps a message in a request that carries `token`, and that only `cluster` may serve.
+pub(crate) fn request_with<M>(token: Option<&Token>, cluster: Option<ClusterId>, message: M) -> Request<M> {
     let mut request = Request::new(message);
     attach(token, &mut request);
+    if let Some(cluster) = cluster {
+        request.metadata_mut().insert(CLUSTER_ID, cluster.into());
+    }
     request
 }
 

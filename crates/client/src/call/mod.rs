@@ -4,6 +4,7 @@ pub mod breaker;
 pub mod failure;
 pub mod login;
 pub mod nearest;
+mod reach;
 pub mod retry;
 pub mod routing;
 pub mod session;
@@ -31,12 +32,15 @@ use self::{
 };
 use super::{
     Client,
-    connection::{Connection, pipeline::Transport},
+    connection::{Connection, not_connected, pipeline::Transport},
 };
 use crate::pb::{
     convert::error::ANSWER_FROM,
     metadata::{REQUEST_ID, check_options},
 };
+
+/// How many closed connections a call replaces without counting that as a retry.
+const CLOSED_CONNECTIONS_MAX: u32 = 8;
 
 /// The parameters shared by all attempts of a call.
 pub(super) struct Plan {
@@ -60,13 +64,15 @@ pub(super) struct Answered<T> {
 
 /// The retry state of a call.
 #[derive(Default)]
-struct Attempts {
+pub(crate) struct Attempts {
     /// Endpoints tried in this round. A round ends when every endpoint has been tried.
     tried: BTreeSet<String>,
     /// The number of backoff pauses so far.
     pauses: u32,
     /// The number of tokens that members have refused.
     refused_tokens: u32,
+    /// The number of connections that turned out to be closed.
+    closed_connections: u32,
     /// Whether the call gives up at the end of this round. Set by [`Retry::EachMemberOnce`].
     last_round: bool,
     /// The most informative failure so far.
@@ -114,12 +120,22 @@ impl Client {
             self.refresh_if_needed(plan).await;
         }
         loop {
-            let token = if plan.is_login { Ok(None) } else { self.token_by(plan.deadline).await };
-            let token = token.map_err(|error| attempts.most_informative(error.into()))?;
-            let endpoint = self.next_endpoint(plan, &mut attempts)?;
-            let time = retry::attempt_time(plan.kind, plan.remaining(), self.untried(plan, &attempts));
-            let began = Instant::now();
-            let failure = match self.attempt(plan, &endpoint, time, token.as_ref(), message(), &send).await {
+            let searching = Instant::now();
+            let (connection, token) = match self.connection_and_token(plan, &mut attempts).await {
+                Ok(found) => found,
+                // Further logins would only prolong the penalty for failed ones.
+                Err(error @ Error::Overloaded { .. }) => {
+                    return Err(attempts.most_informative(error.into()).into());
+                }
+                Err(error) => {
+                    self.prepare_retry(plan, &mut attempts, error.into(), searching.elapsed()).await?;
+                    continue;
+                }
+            };
+            let (endpoint, began) = (connection.address.clone(), Instant::now());
+            let time = retry::attempt_time(plan.kind, plan.remaining(), self.fallbacks(plan, &attempts));
+            let failure = match self.attempt(plan, &connection, time, token.as_ref(), message(), &send).await
+            {
                 Ok(message) => {
                     self.inner.budget.refund();
                     self.view().learn_up(&endpoint);
@@ -136,15 +152,37 @@ impl Client {
                 attempts.tried.remove(&endpoint);
                 continue;
             }
+            if connection.had_closed_before(failure.error())
+                && attempts.closed_connections < CLOSED_CONNECTIONS_MAX
+            {
+                attempts.closed_connections += 1;
+                attempts.tried.remove(&endpoint);
+                continue;
+            }
             self.view().learn_failure(&endpoint, &failure, Instant::now());
             if began.elapsed() >= WAIT_IN_VAIN.min(time / 2) && failure.retry(Kind::Read) != Retry::Never {
                 self.view().avoid(&endpoint, began.elapsed(), Instant::now());
             }
-            self.prepare_retry(plan, &mut attempts, failure).await?;
+            let failure = match failure {
+                Failure::Other(error) => self.unless_stray(&endpoint, error).into(),
+                failure => failure,
+            };
+            self.prepare_retry(plan, &mut attempts, failure, Duration::ZERO).await?;
         }
     }
 
-    /// Reads from the member at `endpoint` and no other. The only retry is the one with a new token.
+    async fn connection_and_token(
+        &self,
+        plan: &Plan,
+        attempts: &mut Attempts,
+    ) -> Result<(Arc<Connection>, Option<Token>), Error> {
+        let token = if plan.is_login { Ok(None) } else { self.token_by(plan.deadline).await };
+        // A login has tried all endpoints, so its failure ends the round.
+        let token = token.inspect_err(|_| attempts.tried.extend(self.view().all_addresses()))?;
+        Ok((self.reach(plan, attempts, token.as_ref()).await?, token))
+    }
+
+    /// Reads from the member at `endpoint` and no other. Retries only with a new token, or after a closed connection.
     pub(super) async fn call_member<M: Clone, A, S, F>(
         &self,
         plan: &Plan,
@@ -156,20 +194,31 @@ impl Client {
         S: Fn(Transport, Request<M>) -> F,
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        let token = self.token_if_available(Instant::now() + plan.remaining() / 2).await?;
-        match self.attempt(plan, endpoint, plan.remaining(), token.as_ref(), message.clone(), send).await {
-            Err(failure) if self.inner.tokens.discard_after(failure.error(), endpoint, token.as_ref()) => {}
-            answer => return Ok(answer?),
+        let mut token = self.token_if_available(Instant::now() + plan.remaining() / 2).await?;
+        let (mut may_reconnect, mut may_log_in) = (true, true);
+        loop {
+            let connection = timeout_at(plan.deadline, self.dial(endpoint, token.as_ref()).outcome).await;
+            let connection =
+                connection.map_err(|_| not_connected(endpoint, "no answer before the timeout"))??;
+            let answer =
+                self.attempt(plan, &connection, plan.remaining(), token.as_ref(), message.clone(), send);
+            match answer.await.map_err(Error::from) {
+                Err(error) if may_reconnect && connection.had_closed_before(&error) => may_reconnect = false,
+                Err(error)
+                    if may_log_in && self.inner.tokens.discard_after(&error, endpoint, token.as_ref()) =>
+                {
+                    (token, may_log_in) = (self.token_by(plan.deadline).await?, false);
+                }
+                answer => return answer,
+            }
         }
-        let token = self.token_by(plan.deadline).await?;
-        Ok(self.attempt(plan, endpoint, plan.remaining(), token.as_ref(), message, send).await?)
     }
 
-    /// Makes a single attempt on `endpoint`, with `time` as its timeout.
+    /// Makes a single attempt, with `time` as its timeout.
     async fn attempt<M, A, S, F>(
         &self,
         plan: &Plan,
-        endpoint: &str,
+        connection: &Arc<Connection>,
         time: Duration,
         token: Option<&Token>,
         message: M,
@@ -179,20 +228,28 @@ impl Client {
         S: Fn(Transport, Request<M>) -> F,
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        let deadline = Instant::now() + time;
+        let (endpoint, began) = (&connection.address, Instant::now());
+        let (deadline, cluster) = (began + time, self.view().cluster());
         let breaker = self.view().breaker(endpoint);
         let pass = if plan.is_urgent { None } else { Some(breaker.pass(endpoint, deadline).await?) };
-        let connection = self.responsive_connection(plan.kind, endpoint, token, deadline).await?;
+        // Probe the member before a write that cannot be retried, because a frozen member would leave its
+        // outcome unknown. Also probe a name with several addresses, so that an unresponsive address is
+        // dropped in favour of the next.
+        if plan.kind == Kind::Write || self.inner.pool.addresses.has_several(endpoint) {
+            self.check_responsive(connection, token, deadline).await?;
+        }
         let (channel, pipeline) = (connection.channel.clone(), connection.pipeline.clone());
-        let transport = Transport { channel, pipeline, deadline, token: token.cloned() };
-        let sending = send(transport, plan.request(token, message, deadline));
+        let transport = Transport { channel, pipeline, deadline, token: token.cloned(), cluster };
+        let sending = send(transport, plan.request(request_with(token, cluster, message), deadline));
         let result = match timeout_at(deadline, sending).await {
             Ok(result) => result.map_err(|status| Failure::from_status(&status, endpoint, plan.kind)),
             Err(_) => Err(Failure::Silence(late(ANSWER_FROM, endpoint, plan.kind != Kind::Read))),
         };
+        if let Err(failure) = &result {
+            self.review_call(connection, plan, began, failure);
+        }
         match &result {
-            Err(Failure::Other(Error::Connection { .. })) => self.inner.pool.remove(&connection),
-            Err(Failure::Silence(_)) => {}
+            Err(Failure::Other(Error::Connection { .. }) | Failure::Silence(_)) => {}
             _ => {
                 connection.record_answer();
                 if let Some(pass) = pass {
@@ -201,25 +258,6 @@ impl Client {
             }
         }
         result.map(Response::into_inner)
-    }
-
-    /// Returns the connection to `endpoint`, and probes the member first if necessary.
-    async fn responsive_connection(
-        &self,
-        kind: Kind,
-        endpoint: &str,
-        token: Option<&Token>,
-        deadline: Instant,
-    ) -> Result<Arc<Connection>, Error> {
-        let connection = timeout_at(deadline, self.inner.pool.get(endpoint)).await;
-        let connection = connection.map_err(|_| late("a connection to", endpoint, false))??;
-        // Probe the member before a write that cannot be retried, because a frozen member would leave its
-        // outcome unknown. Also probe a name with several addresses, so that an unresponsive address is
-        // dropped in favour of the next.
-        if kind == Kind::Write || self.inner.pool.addresses.has_several(endpoint) {
-            self.check_responsive(&connection, token, deadline).await?;
-        }
-        Ok(connection)
     }
 
     /// Selects the next endpoint. Starts a new round once all have been tried.
@@ -245,17 +283,26 @@ impl Client {
         self.view().untried(plan.route, &attempts.tried, Instant::now()).count()
     }
 
+    /// The number of untried endpoints that are worth saving time for: those that are configured, or have answered.
+    fn fallbacks(&self, plan: &Plan, attempts: &Attempts) -> usize {
+        let view = self.view();
+        let untried = view.untried(plan.route, &attempts.tried, Instant::now());
+        untried.filter(|(_, index)| view.is_proven(*index)).count()
+    }
+
     /// A random number in 0..1.
     pub(super) fn jitter(&self) -> f64 {
         f64::from(self.inner.settings.env.random() as u32) / (f64::from(u32::MAX) + 1.0)
     }
 
-    /// Backs off before the next attempt, or returns an error if the call must not be retried.
+    /// Backs off before the next attempt, or returns an error if the call must not be retried. The time that the
+    /// call has `waited` for a connection counts towards the pause.
     async fn prepare_retry(
         &self,
         plan: &Plan,
         attempts: &mut Attempts,
         failure: Failure,
+        waited: Duration,
     ) -> Result<(), Error> {
         let decision = failure.retry(plan.kind);
         let others = self.untried(plan, attempts);
@@ -263,16 +310,26 @@ impl Client {
         let pause = match decision {
             Retry::OtherMember | Retry::EachMemberOnce if others > 0 => Duration::ZERO,
             Retry::After(minimum) => attempts.next_pause(self.jitter()).max(minimum),
-            Retry::OtherMember if !attempts.last_round => attempts.next_pause(self.jitter()),
+            Retry::OtherMember if !attempts.last_round => {
+                attempts.next_pause(self.jitter()).saturating_sub(waited)
+            }
             _ if plan.kind == Kind::IdempotentWrite && retry::is_final_refusal(failure.error()) => {
                 return Err(failure.into());
             }
             _ => return Err(attempts.most_informative(failure).into()),
         };
+        let pause = match self.inner.budget.take() {
+            true => Some(pause),
+            false if self.inner.settings.retry_budget.is_some() => None,
+            false if plan.is_urgent => Some(pause),
+            false => Some(pause.max(retry::pause_without_budget(failure.error(), self.jitter()))),
+        };
         let failure = attempts.most_informative(failure);
-        if !retry::has_time_for_another(plan.kind, pause, plan.remaining()) || !self.inner.budget.take() {
+        let Some(pause) =
+            pause.filter(|pause| retry::has_time_for_another(plan.kind, *pause, plan.remaining()))
+        else {
             return Err(failure.into());
-        }
+        };
         tracing::debug!(request_id = ?plan.request_id, error = %failure.error(), ?pause, "retrying");
         attempts.failure = Some(failure);
         sleep(pause).await;
@@ -283,14 +340,18 @@ impl Client {
 impl Attempts {
     /// The most informative error of all attempts. If no endpoint could be reached, the error lists them all.
     fn most_informative(&mut self, last: Failure) -> Failure {
-        if let Error::Connection { endpoint, why, maybe_committed: false } = last.error() {
-            self.connect_errors.entry(endpoint.clone()).or_insert_with(|| why.clone());
-        }
+        self.record_connect_error(last.error());
         match last.or_more_informative(self.failure.take()) {
             Failure::Other(error @ Error::Connection { maybe_committed: false, .. }) => {
                 Failure::Other(retry::unreachable(&self.connect_errors).unwrap_or(error))
             }
             failure => failure,
+        }
+    }
+
+    fn record_connect_error(&mut self, error: &Error) {
+        if let Error::Connection { endpoint, why, maybe_committed: false } = error {
+            self.connect_errors.entry(endpoint.clone()).or_insert_with(|| why.clone());
         }
     }
 
@@ -318,9 +379,8 @@ impl Plan {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// Adds the metadata: the call's request id, and this attempt's token and timeout.
-    fn request<M>(&self, token: Option<&Token>, message: M, deadline: Instant) -> Request<M> {
-        let mut request = request_with(token, message);
+    /// Adds the metadata: the call's request id, and this attempt's timeout.
+    fn request<M>(&self, mut request: Request<M>, deadline: Instant) -> Request<M> {
         request.set_timeout(deadline.saturating_duration_since(Instant::now()));
         request.metadata_mut().insert(REQUEST_ID, self.request_id.clone());
         request

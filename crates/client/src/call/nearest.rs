@@ -8,6 +8,7 @@ use futures::{
 };
 use quorate_types::{CallOptions, Route};
 use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::{Plan, retry::Kind};
 use crate::{
@@ -37,16 +38,17 @@ impl Client {
             }
             measured.replace(Instant::now()).is_none()
         };
-        let measuring = tokio::spawn(self.clone().measure());
+        let has_result = CancellationToken::new();
+        tokio::spawn(self.clone().measure(has_result.clone()));
         if is_first {
-            // If the wait times out, the read uses the round-trip times measured so far.
-            let _ = timeout(FIRST_WAIT_MAX.min(plan.remaining() / 4), measuring).await;
+            // The nearest member is the first to complete its probes.
+            let _ = timeout(FIRST_WAIT_MAX.min(plan.remaining() / 4), has_result.cancelled()).await;
         }
     }
 
     /// Measures all members. The future is boxed because it is recursive: it makes calls, which can in turn
     /// start a measurement.
-    fn measure(self) -> BoxFuture<'static, ()> {
+    fn measure(self, has_result: CancellationToken) -> BoxFuture<'static, ()> {
         async move {
             // The nearest member may be a read replica that is not a configured endpoint. If the member list
             // is unavailable, only the known members are measured.
@@ -55,8 +57,10 @@ impl Client {
             let measure = async |address: String| {
                 let round_trip = self.round_trip(&address).await;
                 self.view().learn_round_trip(&address, round_trip);
+                round_trip.inspect(|_| has_result.cancel());
             };
             join_all(addresses.into_iter().map(measure)).await;
+            has_result.cancel();
         }
         .boxed()
     }

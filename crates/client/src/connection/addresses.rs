@@ -5,11 +5,12 @@
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     io,
+    time::Duration,
 };
 
 use parking_lot::Mutex;
 
-use crate::env::{BoxIo, Net};
+use crate::env::{BoxIo, Net, connect_within};
 
 /// The maximum number of names to remember. For names beyond this limit, addresses are tried in the
 /// resolver's order.
@@ -27,15 +28,15 @@ struct Name {
 
 impl Addresses {
     /// Connects to one of the addresses of `name`. Addresses that failed before are tried last, oldest
-    /// failure first.
-    pub async fn dial(&self, net: &dyn Net, name: &str) -> io::Result<BoxIo> {
+    /// failure first. The lookup does not count towards `limit`.
+    pub async fn dial(&self, net: &dyn Net, name: &str, limit: Duration) -> io::Result<BoxIo> {
         let mut addrs = net.resolve(name.to_owned()).await?;
         if let Some(known) = self.0.lock().get(name) {
             addrs.sort_by_key(|addr| {
                 known.failed.iter().position(|failed| failed == addr).map_or(0, |at| at + 1)
             });
         }
-        let (at, io) = net.dial_any(&addrs).await?;
+        let (at, io) = connect_within(limit, net.dial_any(&addrs)).await?;
         if addrs.len() > 1 {
             self.connected(name, addrs, at);
         }
@@ -107,14 +108,14 @@ mod tests {
             let names = addresses.0.lock();
             (names["name"].connected.clone(), names["name"].failed.clone())
         };
-        addresses.dial(&Three, "name").await.expect("c accepts");
+        addresses.dial(&Three, "name", Duration::MAX).await.expect("c accepts");
         assert_eq!(connected(&addresses), ("c".to_owned(), vec!["a".to_owned(), "b".to_owned()]));
         let start = tokio::time::Instant::now();
-        addresses.dial(&Three, "name").await.expect("c accepts");
+        addresses.dial(&Three, "name", Duration::MAX).await.expect("c accepts");
         assert!(start.elapsed().is_zero(), "c is tried first");
         addresses.record_failure("name");
         assert_eq!(connected(&addresses).1, ["a", "b", "c"]);
-        addresses.dial(&Three, "name").await.expect("c accepts");
+        addresses.dial(&Three, "name", Duration::MAX).await.expect("c accepts");
         assert!(!start.elapsed().is_zero(), "c is tried last");
     }
 }

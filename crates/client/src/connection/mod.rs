@@ -1,43 +1,43 @@
-//! The connection pool: one connection per address, opened on first use, shared by all calls, and replaced
-//! after a failure.
+//! Connections to members. Each is opened in the background (`dial`), and shared by all calls (`pool`).
 //!
-//! Connecting is separate from sending. If connecting fails, nothing was sent, and a write can be retried
-//! safely. Concurrent calls share one connection attempt and its result.
+//! Connecting is separate from sending. If connecting fails, nothing was sent, and a write can be retried safely.
 
 pub mod addresses;
+mod dial;
 pub mod pipeline;
+pub mod pool;
 pub mod services;
 
-use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use futures::{
     FutureExt,
-    future::{BoxFuture, Shared, WeakShared},
+    future::{BoxFuture, Shared, WeakShared, ready},
 };
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use quorate_types::{Error, input::Address};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tonic::{
     Response, Status,
     transport::{Channel, Endpoint, Uri},
 };
 
-use self::{addresses::Addresses, pipeline::Pipeline};
+use self::pipeline::Pipeline;
 use crate::{
     call::login::{Token, request_with},
-    env::Net,
+    env::{BoxIo, Net},
     pb::{convert::root_cause, v1},
 };
 
-/// The maximum number of connections to pool. Excess connections are closed when their call completes.
-const CONNECTIONS_MAX: usize = 128;
-
 /// How long a member is considered responsive after its last reply.
 const RESPONSIVE_FOR: Duration = Duration::from_secs(1);
-
-/// A connection attempt, pending or complete.
-type Connecting = Shared<BoxFuture<'static, Result<Arc<Connection>, Error>>>;
 
 /// A request for the member list. It shows whether the member is responsive.
 type Probe = BoxFuture<'static, Result<v1::MembersResponse, Status>>;
@@ -47,6 +47,8 @@ pub(super) struct Connection {
     pub address: String,
     pub channel: Channel,
     pub pipeline: Arc<Pipeline>,
+    pub opened: Instant,
+    has_ended: Arc<AtomicBool>,
     /// When the member last answered. An accepted connection does not count: the kernel accepts it
     /// even if the process is frozen.
     answered: Mutex<Option<Instant>>,
@@ -54,9 +56,35 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    fn new(address: String, channel: Channel) -> Connection {
-        let pipeline = Arc::new(Pipeline::new(address.clone()));
-        Connection { address, channel, pipeline, answered: Mutex::default(), probe: Mutex::default() }
+    /// Starts HTTP/2 on `io`. The channel never reconnects, because another cluster may have the address by then.
+    async fn new(net: &dyn Net, address: &str, io: BoxIo) -> Result<Connection, Error> {
+        let has_ended = Arc::new(AtomicBool::new(false));
+        let (mut io, ended) = (Some(TokioIo::new(io)), has_ended.clone());
+        // tonic reports the connector's failure as a `ConnectError`, which proves that a request was not sent.
+        let once = tower::service_fn(move |_: Uri| {
+            ended.store(io.is_none(), Relaxed);
+            ready(io.take().ok_or("the connection was closed"))
+        });
+        let channel = net.with_keepalive(endpoint(address)?).connect_with_connector(once).await;
+        Ok(Connection {
+            channel: channel.map_err(|error| not_connected(address, root_cause(&error)))?,
+            pipeline: Arc::new(Pipeline::new(address.to_owned())),
+            address: address.to_owned(),
+            opened: Instant::now(),
+            has_ended,
+            answered: Mutex::default(),
+            probe: Mutex::default(),
+        })
+    }
+
+    /// Whether `error` only says that the connection had closed before the call, as idle ones do.
+    pub fn had_closed_before(&self, error: &Error) -> bool {
+        self.has_ended.load(Relaxed) && matches!(error, Error::Connection { maybe_committed: false, .. })
+    }
+
+    /// Whether the member has answered no call since `moment`.
+    pub fn is_silent_since(&self, moment: Instant) -> bool {
+        self.answered.lock().is_none_or(|answered| answered <= moment)
     }
 
     /// Records an answer from the member.
@@ -78,7 +106,7 @@ impl Connection {
         let pending = latest.as_ref().and_then(WeakShared::upgrade).filter(|probe| probe.peek().is_none());
         let probe = pending.unwrap_or_else(|| {
             let mut service = services::cluster(self.channel.clone());
-            let request = request_with(token, v1::MembersRequest {});
+            let request = request_with(token, None, v1::MembersRequest {});
             let probe = async move { service.members(request).await.map(Response::into_inner) };
             probe.boxed().shared()
         });
@@ -87,91 +115,9 @@ impl Connection {
     }
 }
 
-/// The connections of one client.
-pub(super) struct Pool {
-    net: Arc<dyn Net>,
-    connect_timeout: Duration,
-    entries: Mutex<BTreeMap<String, Connecting>>,
-    pub addresses: Arc<Addresses>,
-}
-
-impl Pool {
-    pub fn new(net: Arc<dyn Net>, connect_timeout: Duration) -> Pool {
-        Pool { net, connect_timeout, entries: Mutex::default(), addresses: Arc::default() }
-    }
-
-    /// Returns the connection to `address`, connecting first if necessary.
-    ///
-    /// # Errors
-    /// `Connection` if connecting fails. In that case nothing was sent.
-    pub async fn get(&self, address: &str) -> Result<Arc<Connection>, Error> {
-        let connecting = self.connecting(address);
-        let connection = connecting.clone().await;
-        if connection.is_err() {
-            // Another call may have replaced the failed attempt already.
-            self.entries.lock().retain(|_, entry| !entry.ptr_eq(&connecting));
-        }
-        connection
-    }
-
-    /// Drops a connection that has failed. The next call reconnects. If the name resolves to several
-    /// addresses, that call tries a different one first.
-    ///
-    /// Many calls can fail on the same connection. Only the first one has an effect, so that the others do
-    /// not drop the replacement.
-    pub fn remove(&self, failed: &Arc<Connection>) {
-        let mut entries = self.entries.lock();
-        let pooled = entries.get(&failed.address).and_then(Shared::peek);
-        if matches!(pooled, Some(Ok(pooled)) if Arc::ptr_eq(pooled, failed)) {
-            entries.remove(&failed.address);
-            self.addresses.record_failure(&failed.address);
-        }
-    }
-
-    fn connecting(&self, address: &str) -> Connecting {
-        let mut entries = self.entries.lock();
-        if let Some(entry) = entries.get(address) {
-            return entry.clone();
-        }
-        let (net, addresses) = (self.net.clone(), self.addresses.clone());
-        let connecting = connect(net, addresses, address.to_owned(), self.connect_timeout).boxed().shared();
-        if entries.len() < CONNECTIONS_MAX {
-            entries.insert(address.to_owned(), connecting.clone());
-        }
-        connecting
-    }
-}
-
-/// Connects to `host:port`.
-///
-/// The timeout is applied inside the connector so that it also covers tonic's automatic reconnects. tonic
-/// reports a connector failure as a `ConnectError`, which proves that the request was not sent.
-async fn connect(
-    net: Arc<dyn Net>,
-    addresses: Arc<Addresses>,
-    address: String,
-    limit: Duration,
-) -> Result<Arc<Connection>, Error> {
-    let endpoint = net.with_keepalive(endpoint(&address)?);
-    let target = address.clone();
-    let connector = tower::service_fn(move |_: Uri| {
-        let (net, addresses, target) = (net.clone(), addresses.clone(), target.clone());
-        async move {
-            let stream = timeout(limit, addresses.dial(&*net, &target)).await;
-            stream.unwrap_or_else(|_| Err(timed_out(limit))).map(TokioIo::new)
-        }
-    });
-    match endpoint.connect_with_connector(connector).await {
-        Ok(channel) => Ok(Arc::new(Connection::new(address, channel))),
-        Err(error) => {
-            let why = root_cause(&error);
-            Err(Error::Connection { endpoint: address, why, maybe_committed: false })
-        }
-    }
-}
-
-fn timed_out(limit: Duration) -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, format!("no connection within {} ms", limit.as_millis()))
+/// The error for an address at which no request was sent.
+pub(crate) fn not_connected(address: &str, why: impl ToString) -> Error {
+    Error::Connection { endpoint: address.to_owned(), why: why.to_string(), maybe_committed: false }
 }
 
 /// Returns an endpoint as `host:port`, however it was written.

@@ -24,7 +24,7 @@ use std::{
 use futures::Stream;
 use parking_lot::Mutex;
 use prost::Message;
-use quorate_types::Error;
+use quorate_types::{ClusterId, Error};
 use tokio::{
     sync::{Mutex as AsyncMutex, mpsc, oneshot},
     time::{Instant, sleep},
@@ -112,6 +112,7 @@ pub(crate) struct Transport {
     pub pipeline: Arc<Pipeline>,
     pub deadline: Instant,
     pub token: Option<Token>,
+    pub cluster: Option<ClusterId>,
 }
 
 impl Transport {
@@ -125,7 +126,7 @@ impl Transport {
         let is_small = || request.get_ref().encoded_len() <= CALL_BYTES_MAX && !request.get_ref().is_large();
         if pipelined
             && is_small()
-            && let Some(queue) = self.pipeline.queue(&self.channel, self.token.as_ref()).await?
+            && let Some(queue) = self.pipeline.queue(&self.channel, self.token.as_ref(), self.cluster).await?
         {
             return self.send_pipelined(queue, request).await;
         }
@@ -196,6 +197,7 @@ impl Pipeline {
         self: &Arc<Self>,
         channel: &Channel,
         token: Option<&Token>,
+        cluster: Option<ClusterId>,
     ) -> Result<Option<mpsc::Sender<QueuedCall>>, Status> {
         if self.is_unsupported.load(Ordering::Relaxed) {
             return Ok(None);
@@ -210,7 +212,7 @@ impl Pipeline {
         let (queue, queued) = mpsc::channel(QUEUED_MAX);
         let unanswered = Arc::new(Mutex::default());
         let messages = Messages { queued, next: None, unanswered: unanswered.clone() };
-        match services::kv(channel.clone()).pipeline(request_with(token, messages)).await {
+        match services::kv(channel.clone()).pipeline(request_with(token, cluster, messages)).await {
             Ok(answers) => {
                 tokio::spawn(deliver_answers(answers.into_inner(), unanswered.clone()));
                 let _retirement = AbortOnDropHandle::new(tokio::spawn(retire_stream(Arc::downgrade(self))));

@@ -5,6 +5,8 @@
 
 mod blocking;
 mod clock;
+mod handshake;
+mod listen;
 mod lookups;
 mod net;
 mod simulation;
@@ -15,6 +17,9 @@ use std::sync::Arc;
 
 pub use self::blocking::{Blocking, BlockingError, blocking};
 pub use self::clock::{Clock, Moment, SystemClock};
+#[doc(hidden)]
+pub use self::listen::{BACKLOG, bind_any};
+pub(crate) use self::net::connect_within;
 pub use self::net::{BoxIo, CONNECT_TIMEOUT, Incoming, Listener, Net, Tcp};
 pub use self::simulation::{is_simulated, random, simulate};
 pub use self::skew::{CLOCK_VARIABLE, follow_clock_file, skewed, to_machine_time};

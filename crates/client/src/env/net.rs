@@ -10,18 +10,18 @@ use std::{
 
 use futures::{
     FutureExt, Stream, StreamExt,
-    future::{BoxFuture, ready},
+    future::{BoxFuture, ready, select_all},
     stream::{self, FuturesUnordered},
 };
 use hyper_util::rt::TokioIo;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::{TcpListener, TcpStream},
-    time::timeout,
+    net::{TcpListener, TcpStream, lookup_host},
+    time::{sleep, timeout},
 };
 use tonic::transport::{Channel, Endpoint, Uri, server::Connected};
 
-use super::{lookups, simulation::is_simulated};
+use super::{BACKLOG, bind_any, handshake, lookups, simulation::is_simulated};
 use crate::tls::explain;
 
 trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -163,19 +163,41 @@ impl dyn Net {
     /// # Errors
     /// Fails if `addr` does not have the form `host:port`.
     pub fn channel(self: std::sync::Arc<Self>, addr: &str) -> Result<Channel, String> {
+        self.channel_skipping(addr, 0)
+    }
+
+    /// Creates a channel that tries the first `skipped` addresses of the name last.
+    #[doc(hidden)]
+    pub fn channel_skipping(
+        self: std::sync::Arc<Self>,
+        addr: &str,
+        skipped: usize,
+    ) -> Result<Channel, String> {
         let uri: Uri =
             format!("http://{addr}").parse().map_err(|e| format!("{addr:?} is not an address: {e}"))?;
         let target = uri.authority().ok_or_else(|| format!("{addr:?} is not an address"))?.to_string();
-        let endpoint = Endpoint::from(uri).connect_timeout(CONNECT_TIMEOUT).keep_alive_while_idle(true);
+        let endpoint = Endpoint::from(uri).keep_alive_while_idle(true);
         let endpoint = self.with_keepalive(endpoint);
         Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
             let (net, target) = (self.clone(), target.clone());
             async move {
-                let addrs = net.resolve(target).await?;
-                net.dial_any(&addrs).await.map(|(_, io)| TokioIo::new(io))
+                let mut addrs = connect_within(CONNECT_TIMEOUT, net.resolve(target)).await?;
+                let first = skipped % addrs.len().max(1);
+                addrs.rotate_left(first);
+                let (_, io) = connect_within(CONNECT_TIMEOUT, net.dial_any(&addrs)).await?;
+                connect_within(CONNECT_TIMEOUT, handshake::complete(io)).await.map(TokioIo::new)
             }
         })))
     }
+}
+
+/// Limits the time for one step of connecting.
+pub(crate) async fn connect_within<T>(
+    limit: Duration,
+    step: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    let late = || format!("no connection within {} ms", limit.as_millis());
+    timeout(limit, step).await.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, late())))
 }
 
 /// The timeout for one attempt to connect to another member.
@@ -209,7 +231,14 @@ impl Net for Tcp {
 
     fn dial(&self, addr: String) -> BoxFuture<'static, io::Result<BoxIo>> {
         Box::pin(async move {
-            let stream = TcpStream::connect(addr).await?;
+            // The kernel repeats a lost packet only after a second, which would prolong every outage.
+            let connect = async |turn| {
+                if turn > 0 {
+                    sleep(NEXT_ADDRESS_AFTER * turn).await;
+                }
+                TcpStream::connect(&addr).await
+            };
+            let stream = select_all([0, 1, 2, 3].map(|turn| Box::pin(connect(turn)))).await.0?;
             stream.set_nodelay(true)?;
             Ok(BoxIo::new(stream))
         })
@@ -217,7 +246,7 @@ impl Net for Tcp {
 
     fn listen(&self, addr: String) -> BoxFuture<'static, io::Result<Listener>> {
         Box::pin(async move {
-            let listener = TcpListener::bind(addr).await?;
+            let listener = bind_any(lookup_host(addr).await?)?.listen(BACKLOG)?;
             let addr = listener.local_addr()?;
             let incoming =
                 stream::unfold(listener, |listener| async move { Some((accept(&listener).await, listener)) });
@@ -235,7 +264,7 @@ async fn accept(listener: &TcpListener) -> io::Result<BoxIo> {
             Ok(_) => {}
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
-                tokio::time::sleep(Duration::from_millis(50)).await;
+                sleep(Duration::from_millis(50)).await;
             }
         }
     }

@@ -80,6 +80,15 @@ pub(super) fn is_temporary(error: &Error, fails_over: bool) -> bool {
     }
 }
 
+/// Whether the cluster could not be reached, or had no leader.
+pub(super) fn is_outage(error: &Error, fails_over: bool) -> bool {
+    match error {
+        Error::Overloaded { .. } => false,
+        Error::UnknownOutcome(_) => true,
+        _ => is_temporary(error, fails_over),
+    }
+}
+
 /// Whether a new campaign, with a new lease, may succeed after this error. A write with an unknown outcome
 /// does no harm here: the lease that it granted or used is given up.
 pub(super) fn can_heal(error: &Error, fails_over: bool) -> bool {

@@ -4,17 +4,19 @@
 use std::{
     future::{Future, pending},
     ops::Deref,
+    pin::pin,
     time::Duration,
 };
 
 use bytes::Bytes;
 use quorate_types::{Acquire, CallOptions, Error, Guard, Held, LeaseId, LockMode, LockProgress, Revision};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     Tenure,
     arrival::{Arrival, arrive},
+    backoff::{Backoff, is_outage},
     candidate,
     election::{self, LeaderStream},
     entry::OwnEntry,
@@ -42,7 +44,7 @@ pub struct LockOptions {
     /// The time to live of the lease. If the holder dies, the lock is released after about this long.
     /// Default: 10 s.
     pub ttl: Duration,
-    /// How long to wait for the lock. `None` waits forever.
+    /// How long to wait for the lock, also during an outage. `None` waits forever, once the call has joined the queue.
     pub wait: Option<Duration>,
     /// A value that describes the holder. Shown when the lock is inspected, and to observers of an
     /// election.
@@ -115,8 +117,23 @@ pub trait Recipes: Api {
         mut on_progress: impl FnMut(&LockProgress) + Send,
     ) -> impl AsyncResult<LockGuard<Self>> {
         async move {
-            let wait = options.wait;
-            let Arrival { lease, acquire, written } = arrive(self, options).await?;
+            let (began, mut stop, mut backoff) = (Instant::now(), pin!(stop), Backoff::default());
+            let time_left = || options.wait.map(|wait| wait.saturating_sub(began.elapsed()));
+            let late = || Error::deadline(lock::THE_LOCK);
+            let Arrival { lease, acquire, written } = loop {
+                let error = match arrive(self, options.clone()).await {
+                    Err(error)
+                        if is_outage(&error, self.fails_over()) && time_left() > Some(Duration::ZERO) =>
+                    {
+                        error
+                    }
+                    arrival => break arrival?,
+                };
+                tokio::select! {
+                    () = backoff.pause(self, &error) => {}
+                    () = &mut stop => return Err(late()),
+                }
+            };
             let acquired = async {
                 let mut waiter = match written {
                     Some(answer) => Waiter::new(self, OwnEntry::written(self, acquire, answer)),
@@ -127,9 +144,9 @@ pub trait Recipes: Api {
                     () = lease.ended() => Err(Error::LeaseNotFound(lease.id())),
                 }
             };
-            let late = || Error::deadline(lock::THE_LOCK);
             let result = tokio::select! {
-                held = timeout(wait.unwrap_or(Duration::MAX), acquired) => held.unwrap_or_else(|_| Err(late())),
+                biased;
+                held = timeout(time_left().unwrap_or(Duration::MAX), acquired) => held.unwrap_or_else(|_| Err(late())),
                 () = stop => Err(late()),
             };
             match result {
@@ -446,6 +463,12 @@ impl<A: Api> LockGuard<A> {
             self.lease.disarm();
         }
         released.map(drop)
+    }
+
+    /// Sets the time between two keep-alives, for a holder that must stop well before its lease expires.
+    #[doc(hidden)]
+    pub fn renew_every(&self, period: Duration) {
+        self.lease.share().period.send_replace(period);
     }
 
     /// Returns a view of this grant for other tasks.

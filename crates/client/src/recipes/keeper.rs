@@ -14,7 +14,11 @@ use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use quorate_types::{CallOptions, Error, Grant, Granted, LeaseId};
-use tokio::{runtime::Handle, time::sleep};
+use tokio::{
+    runtime::Handle,
+    sync::watch,
+    time::{sleep, timeout},
+};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{api::Api, env::Moment};
@@ -29,6 +33,10 @@ const MARGIN_MIN: Duration = Duration::from_millis(50);
 const CHECKS_PER_TTL: u32 = 40;
 /// The longest time between two clock checks.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(500);
+
+/// The keep-alives per time to live. An outage can begin just before one, so more of them outlast longer outages.
+const RENEWALS_PER_TTL: u32 = 3;
+const RENEWALS_PER_TTL_WHILE_HELD: u32 = 5;
 
 /// The number of attempts to revoke an unused lease. If all fail, the lease is left to expire.
 const REVOKE_ATTEMPTS: u32 = 3;
@@ -64,6 +72,8 @@ pub(super) struct SharedLease<A: Api> {
     pub id: LeaseId,
     pub ttl: Duration,
     trust: Mutex<Trust>,
+    /// The time between two keep-alives.
+    pub period: watch::Sender<Duration>,
     /// Cancelled when the deadline passes while the lease is held, or when the lease expires or is revoked.
     pub lost: CancellationToken,
     /// Cancelled when the cluster reports that the lease no longer exists.
@@ -125,6 +135,7 @@ impl<A: Api> KeptLease<A> {
             id,
             ttl,
             trust: Mutex::new(Trust { deadline: sent + trusted_time(ttl), held: false }),
+            period: watch::Sender::new(ttl / RENEWALS_PER_TTL),
             lost: CancellationToken::new(),
             ended: CancellationToken::new(),
         });
@@ -170,6 +181,7 @@ impl<A: Api> KeptLease<A> {
             self.shared.keep_alive(self.ttl()).await?;
         }
         self.shared.trust.lock().held = true;
+        self.shared.period.send_replace(self.ttl() / RENEWALS_PER_TTL_WHILE_HELD);
         Ok(())
     }
 
@@ -302,21 +314,20 @@ async fn keep_until_lost<A: Api>(shared: Arc<SharedLease<A>>, sent: Moment) {
     shared.lost.run_until_cancelled(tasks).await;
 }
 
-/// Sends a keep-alive every third of the time to live, and sooner after a failure.
+/// Sends a keep-alive once per period, and sooner after a failure.
 async fn send_keep_alives<A: Api>(shared: &SharedLease<A>, mut sent: Moment) {
-    let period = shared.ttl / 3;
-    let now = || shared.api.env().now();
-    let mut pause = period.saturating_sub(now().since(sent));
+    let (mut period, now) = (shared.period.subscribe(), || shared.api.env().now());
     loop {
-        sleep(pause).await;
+        let pause = period.borrow_and_update().saturating_sub(now().since(sent));
+        if timeout(pause, period.changed()).await.is_ok() {
+            continue;
+        }
         sent = now();
-        pause = match shared.keep_alive(period).await {
-            Ok(()) => period.saturating_sub(now().since(sent)),
-            Err(error) => {
-                tracing::debug!(lease = shared.id, %error, "cannot keep a lease alive");
-                check_interval(shared.ttl)
-            }
-        };
+        while let Err(error) = shared.keep_alive(shared.ttl / RENEWALS_PER_TTL).await {
+            tracing::debug!(lease = shared.id, %error, "cannot keep a lease alive");
+            sleep(check_interval(shared.ttl).saturating_sub(now().since(sent))).await;
+            sent = now();
+        }
     }
 }
 

@@ -1,7 +1,10 @@
 //! Cluster status and membership calls. They return the protobuf messages of the public API unchanged,
 //! because command-line tools print them.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use futures::future::BoxFuture;
 use quorate_types::{CallOptions, Error, MemberChange, Revision, Route};
@@ -10,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use crate::{
     Client,
     call::{Plan, boxed, login::Token, retry::Kind},
-    connection::{Connection, pipeline::Transport, services},
+    connection::{Connection, not_connected, pipeline::Transport, services},
     pb::{
         convert::{self, RequestKind},
         v1::{self, maintenance_client::MaintenanceClient},
@@ -176,7 +179,9 @@ impl Client {
 
     /// Refreshes the member list in the background if it is stale.
     pub(crate) fn refresh_if_old(&self) {
-        if self.refresh_due(MEMBERS_AGE_MAX) {
+        // A connection that was opened for a login has not brought the list.
+        let is_first = self.view().cluster().is_some() && !self.inner.has_listed.swap(true, Relaxed);
+        if is_first || self.refresh_due(MEMBERS_AGE_MAX) {
             let client = self.clone();
             // Failures are harmless: the next call refreshes the list if a member is unresponsive.
             tokio::spawn(async move { client.members(CallOptions::default()).await.map(drop) });
@@ -219,7 +224,7 @@ impl Client {
         let endpoint = &connection.address;
         let failure = match timeout(limit, connection.probe(token)).await {
             Ok(Ok(answer)) => {
-                self.learn_members(endpoint, &answer)?;
+                self.learn_members(endpoint, &answer).inspect_err(|_| self.inner.pool.remove(connection))?;
                 None
             }
             // Any error other than a connection error shows that the member is responsive. If the error also
@@ -235,7 +240,7 @@ impl Client {
             return Ok(());
         };
         self.inner.pool.remove(connection);
-        Err(Error::Connection { endpoint: endpoint.into(), why, maybe_committed: false })
+        Err(not_connected(endpoint, why))
     }
 
     /// Updates the client's view of the cluster from a member list.
@@ -246,7 +251,11 @@ impl Client {
         let header = answer.header.clone().unwrap_or_default();
         let mut view = self.view();
         view.learn_cluster(endpoint, header.cluster_id)?;
-        for member in &answer.members {
+        self.inner.has_listed.store(true, Relaxed);
+        view.learn_member(endpoint, header.member_id);
+        let owners = answer.members.iter().filter(|member| member.client_addr == endpoint);
+        view.learn_direct(endpoint, owners.map(|member| member.id).eq([header.member_id]));
+        for member in answer.members.iter().filter(|member| member.client_addr != endpoint) {
             view.learn_advertised(member.id, &member.client_addr);
         }
         let is_member = |id| answer.members.iter().any(|member| member.id == id);
@@ -255,7 +264,6 @@ impl Client {
         if is_member(header.member_id) && view.is_current(header.term) {
             view.keep_members(is_member);
         }
-        view.learn_member(endpoint, header.member_id);
         let leader = answer.members.iter().find(|member| member.is_leader);
         view.learn_leader(header.term, leader.map(|member| member.id));
         Ok(())

@@ -131,8 +131,7 @@ impl Client {
     }
 
     /// Sends a write. The write takes a sequence number from the client's session, unless the caller provides
-    /// one or sessions are disabled. A `WrongCluster` error means that the endpoint belongs to a different
-    /// cluster, and that the write was applied there.
+    /// one or sessions are disabled.
     pub(crate) async fn write<M, A, S, F, T>(
         &self,
         options: CallOptions,

@@ -1,5 +1,6 @@
 //! Tests the client's retries and errors against scripted members on real sockets.
 
+mod addresses;
 mod login;
 mod overload;
 

@@ -37,8 +37,9 @@ async fn a_write_keeps_waiting_for_a_probe_that_another_write_gave_up_on() {
 async fn a_late_failure_does_not_drop_the_next_connection() {
     use_idle_time();
     let (_, address) = Member::start(1, []).await;
-    let pool = Pool::new(Arc::new(Tcp), Duration::from_secs(10));
-    let connect = async || pool.get(&address).await.expect("a connection");
+    let client = client(&[&address]);
+    let pool = &client.inner.pool;
+    let connect = async || client.dial(&address, None).outcome.await.expect("a connection");
     let first = connect().await;
     pool.remove(&first);
     let second = connect().await;
@@ -53,8 +54,7 @@ async fn late_answers_do_not_close_the_connection() {
     use_idle_time();
     let (member, address) = Member::start(1, []).await;
     let (proxy, is_open) = holding_proxy(address).await;
-    let connection =
-        Pool::new(Arc::new(Tcp), Duration::from_secs(10)).get(&proxy).await.expect("a connection");
+    let connection = client(&[&proxy]).dial(&proxy, None).outcome.await.expect("a connection");
     let read = async || services::kv(connection.channel.clone()).range(v1::RangeRequest::default()).await;
     read().await.expect("an answer");
     for _ in 0..20 {
@@ -84,6 +84,7 @@ async fn only_keep_alives_and_a_few_calls_are_sent_to_a_silent_member() {
     let client = client.build().expect("a client");
     let read = |millis| client.range_with(range(), Level::Linearizable.into(), within(millis));
     read(10_000).await.expect("an answer");
+    client.view().learn_direct(&client.endpoints()[0], true);
     is_open.send_replace(false);
     join_all((0..20).map(|_| read(100))).await;
 
@@ -101,9 +102,11 @@ async fn only_keep_alives_and_a_few_calls_are_sent_to_a_silent_member() {
 async fn a_held_back_call_moves_to_another_member_and_later_calls_follow_it() {
     use_idle_time();
     let (member, address) = Member::start(1, []).await;
-    let (_listener, frozen) = frozen();
+    let (frozen, is_open) = holding_proxy(Member::start(2, []).await.1).await;
     let client = ClientBuilder::new([&frozen, &address]).retry_budget(1).build().expect("a client");
     *client.view() = ClusterView::new(vec![frozen.clone(), address], 0);
+    client.dial(&frozen, None).outcome.await.expect("a connection");
+    is_open.send_replace(false);
     let ask_frozen = |count| join_all((0..count).map(|_| client.status(&frozen, within(60_000))));
     // Cancelled calls trip the breaker too.
     timeout(Duration::from_millis(100), ask_frozen(20)).await.expect_err("no answer");

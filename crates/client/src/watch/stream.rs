@@ -1,13 +1,13 @@
 //! The stream to a single member, shared by all of a client's watches.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use parking_lot::Mutex;
-use quorate_types::{Error, Route};
+use quorate_types::{CallOptions, Error, Route};
 use tokio::{
     sync::mpsc,
     time::{Instant, timeout},
@@ -19,10 +19,11 @@ use super::mailbox::{Interruption, Mailbox};
 use crate::{
     ANSWER_BYTES_MAX, Client, Inner,
     call::{
+        Attempts,
         login::{Token, request_with},
-        retry::TIMEOUT_MAX,
+        retry::Kind,
     },
-    connection::Connection,
+    connection::{Connection, not_connected},
     pb::{
         convert::{self, RequestKind},
         v1::{self, watch_client::WatchClient, watch_request},
@@ -40,7 +41,7 @@ const PROGRESS_REQUESTS_MAX: u32 = 2;
 
 /// How long a new stream is kept even if its member has lost contact with the cluster. If all members have
 /// lost contact, this keeps the watches from constantly hopping between them.
-const ISOLATION_GRACE_PERIOD: Duration = Duration::from_secs(5);
+const ISOLATION_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 /// A stream without watches is closed after this many [`SILENCE_MAX`] intervals.
 const IDLE_INTERVALS_MAX: u32 = 5;
@@ -55,7 +56,7 @@ pub(crate) type SharedStream = Option<Result<Arc<MemberStream>, (Instant, Error)
 
 /// A stream to one member.
 pub(crate) struct MemberStream {
-    endpoint: String,
+    connection: Arc<Connection>,
     /// The token that the stream was opened with, and that counts for all its watches.
     token: Option<Token>,
     opened: Instant,
@@ -83,47 +84,57 @@ impl Client {
             _ => {}
         }
         self.refresh_if_old();
-        let token = self.token_by(Instant::now() + self.inner.settings.timeout.min(TIMEOUT_MAX)).await?;
-        let endpoint = self.view().pick(Route::Any, &BTreeSet::new(), Instant::now());
-        let endpoint = endpoint.ok_or(Error::NoLeader)?;
-        let opened = self.open_watch_stream(&endpoint, token.clone()).await;
-        if let Err(error) = &opened {
-            // This failure is not cached, because the next attempt has a new token.
-            if self.inner.tokens.discard_after(error, &endpoint, token.as_ref()) {
-                return opened;
-            }
-            self.view().learn_error(&endpoint, error, Instant::now());
-        }
+        let plan = self.plan(Kind::Read, Route::Any, CallOptions::default())?;
+        let token = self.token_by(plan.deadline).await?;
+        // The attempt must end before the watch's start does, or its error could not be reported.
+        let options = CallOptions { timeout: Some(plan.remaining() / 2), ..CallOptions::default() };
+        let plan = self.plan(Kind::Read, Route::Any, options)?;
+        let opened = match self.reach(&plan, &mut Attempts::default(), token.as_ref()).await {
+            Ok(connection) => match self.open_watch_stream(&connection, token.clone()).await {
+                // This failure is not cached, because the next attempt has a new token.
+                Err(error)
+                    if self.inner.tokens.discard_after(&error, &connection.address, token.as_ref()) =>
+                {
+                    return Err(error);
+                }
+                Err(error) => {
+                    self.view().learn_error(&connection.address, &error, Instant::now());
+                    Err(self.unless_stray(&connection.address, error))
+                }
+                opened => opened,
+            },
+            Err(error) => Err(error),
+        };
         *shared = Some(opened.clone().map_err(|error| (Instant::now(), error)));
         opened
     }
 
     async fn open_watch_stream(
         &self,
-        endpoint: &str,
+        connection: &Arc<Connection>,
         token: Option<Token>,
     ) -> Result<Arc<MemberStream>, Error> {
         let limit = self.inner.settings.connect_timeout;
-        let connection = self.inner.pool.get(endpoint).await?;
+        let (endpoint, cluster) = (&connection.address, self.view().cluster());
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
         let mut service =
             WatchClient::new(connection.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX);
-        let request = request_with(token.as_ref(), ReceiverStream::new(requests));
+        let request = request_with(token.as_ref(), cluster, ReceiverStream::new(requests));
         let opened = match timeout(limit, service.watch(request)).await {
             Ok(opened) => opened.map_err(|status| convert::from_status(&status, endpoint, RequestKind::Read)),
             Err(_) => {
                 let why = format!("connected, but no answer within {} ms", limit.as_millis());
-                Err(Error::Connection { endpoint: endpoint.to_owned(), why, maybe_committed: false })
+                Err(not_connected(endpoint, why))
             }
         };
         if opened.as_ref().is_err_and(|error| error.refusal().is_none()) {
-            self.inner.pool.remove(&connection);
+            self.inner.pool.remove(connection);
         }
         let responses = opened?.into_inner();
-        let (endpoint, opened) = (endpoint.to_owned(), Instant::now());
+        let (connection, opened) = (connection.clone(), Instant::now());
         let stream =
-            Arc::new(MemberStream { endpoint, token, opened, requests: sender, watches: Mutex::default() });
-        tokio::spawn(receive(Arc::downgrade(&self.inner), connection, stream.clone(), responses));
+            Arc::new(MemberStream { connection, token, opened, requests: sender, watches: Mutex::default() });
+        tokio::spawn(receive(Arc::downgrade(&self.inner), stream.clone(), responses));
         Ok(stream)
     }
 }
@@ -131,7 +142,6 @@ impl Client {
 /// Delivers responses to the watches until the stream is lost or idle, or the client is dropped.
 async fn receive(
     client: Weak<Inner>,
-    connection: Arc<Connection>,
     stream: Arc<MemberStream>,
     mut responses: Streaming<v1::WatchResponse>,
 ) {
@@ -147,7 +157,9 @@ async fn receive(
                 }
             }
             Ok(Ok(None)) => break stream.connection_error("the stream has ended"),
-            Ok(Err(status)) => break convert::from_status(&status, &stream.endpoint, RequestKind::Read),
+            Ok(Err(status)) => {
+                break convert::from_status(&status, &stream.connection.address, RequestKind::Read);
+            }
             Err(_) => {
                 silent_intervals += 1;
                 match stream.check_silence(silent_intervals) {
@@ -158,11 +170,8 @@ async fn receive(
             }
         }
     };
-    tracing::debug!(endpoint = stream.endpoint, %error, "the watch stream was lost");
+    tracing::debug!(endpoint = stream.connection.address, %error, "the watch stream was lost");
     let Some(client) = client.upgrade().map(|inner| Client { inner }) else { return };
-    if matches!(error, Error::Connection { .. }) {
-        client.inner.pool.remove(&connection);
-    }
     stream.abandon(&client, &error);
 }
 
@@ -201,8 +210,8 @@ impl MemberStream {
         let id = response.watch_id;
         if let Some(header) = response.header.as_ref().filter(|_| response.created) {
             let mut view = client.view();
-            view.learn_cluster(&self.endpoint, header.cluster_id)?;
-            view.learn_member(&self.endpoint, header.member_id);
+            view.learn_cluster(&self.connection.address, header.cluster_id)?;
+            view.learn_member(&self.connection.address, header.member_id);
         }
         if response.out_of_touch && self.opened.elapsed() >= ISOLATION_GRACE_PERIOD {
             return Err(Error::NotReady("it has lost contact with the other members".to_owned()));
@@ -255,8 +264,9 @@ impl MemberStream {
 
     /// Closes the stream for all its watches, and notes what `error` says about its member or its token.
     fn abandon(&self, client: &Client, error: &Error) {
-        client.inner.tokens.discard_after(error, &self.endpoint, self.token.as_ref());
-        client.view().learn_error(&self.endpoint, error, Instant::now());
+        client.inner.tokens.discard_after(error, &self.connection.address, self.token.as_ref());
+        client.view().learn_error(&self.connection.address, error, Instant::now());
+        client.review(&self.connection, error);
         let mailboxes = {
             let mut watches = self.watches.lock();
             watches.ended.get_or_insert_with(|| error.clone());
@@ -266,7 +276,7 @@ impl MemberStream {
     }
 
     fn connection_error(&self, why: &str) -> Error {
-        Error::Connection { endpoint: self.endpoint.clone(), why: why.to_owned(), maybe_committed: false }
+        not_connected(&self.connection.address, why)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, sync::OnceLock, time::Duration};
 
 use clap::{Args, ValueEnum};
-use quorate_client::{ClientBuilder, Credentials, TlsFiles};
+use quorate_client::{ClientBuilder, Credentials, TlsFiles, env::CONNECT_TIMEOUT};
 use quorate_types::{Consistency, Error, Level, Revision, Route, Secret, input::Address};
 
 use super::parsers::{one_of, positive_duration};
@@ -135,6 +135,8 @@ impl GlobalArgs {
     /// The same as for [`GlobalArgs::credentials`].
     pub fn client(&self) -> Result<ClientBuilder, Error> {
         let client = ClientBuilder::new(self.endpoints.clone()).timeout(self.timeout);
+        // A long timeout is how users allow for a slow network.
+        let client = client.connect_timeout((self.timeout / 10).clamp(CONNECT_TIMEOUT, CONNECT_TIMEOUT * 5));
         Ok(client.tls(self.tls()).credentials(self.credentials()?))
     }
 

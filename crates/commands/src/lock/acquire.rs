@@ -1,7 +1,8 @@
 //! Waits for a lock, and stays out of its queue while the service is unhealthy.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
+use futures::{FutureExt, future::FusedFuture};
 use quorate_client::{
     Client,
     recipes::{
@@ -34,8 +35,8 @@ pub(super) struct Request<'a, 'h> {
     pub signals: &'a mut Signals,
     /// The check that must pass first.
     pub health: Option<&'a mut Health<'h>>,
-    /// Whether to keep trying after errors that can heal.
-    pub outlasts_outages: bool,
+    /// Whether to keep trying if the cluster is down from the start. Later outages never end the wait.
+    pub waits_for_cluster: bool,
     /// Whether the cluster must still answer when the wait ends, for the lock to count as busy.
     pub confirms_busy: bool,
 }
@@ -87,16 +88,29 @@ impl Request<'_, '_> {
                 () = unhealthy(self.health.as_deref_mut()) => Ok(None),
             });
         };
-        let acquired = match self.outlasts_outages {
-            true => lock_through_outages(client, options, stop, |progress| reporter.report(progress)).await,
-            false => client.lock_until(options, stop, |progress| reporter.report(Ok(progress))).await,
+        let acquired = async {
+            let mut stop = pin!(stop.fuse());
+            if !self.waits_for_cluster {
+                match client
+                    .lock_until(options.clone(), &mut stop, |progress| reporter.report(Ok(progress)))
+                    .await
+                {
+                    Err(error) if reporter.has_joined && !stop.is_terminated() => {
+                        reporter.report(Err(&error))
+                    }
+                    outcome => return outcome,
+                }
+            }
+            lock_through_outages(client, options, stop, |progress| reporter.report(progress)).await
         };
-        match acquired {
+        match acquired.await {
             Ok(guard) => Ok(Some(guard)),
             Err(Error::Deadline { waiting_for, .. }) if waiting_for == THE_LOCK => match stopped_with {
                 Some(outcome) => outcome,
                 None if reporter.is_queued => Err(self.busy_unless_silent().await),
-                None => Err(Missed::Unanswered),
+                None => {
+                    Err(reporter.last_error.map_or(Missed::Unanswered, |error| Missed::Failed(error.into())))
+                }
             },
             Err(error) => Err(Missed::Failed(error.into())),
         }
@@ -121,8 +135,10 @@ impl Request<'_, '_> {
 struct Reporter {
     /// Whether the last news was that other clients are ahead.
     is_queued: bool,
-    /// The kind of the last error. An error that repeats is printed once.
-    last_error: Option<&'static str>,
+    /// Whether the client has ever been in the queue.
+    has_joined: bool,
+    /// The error that keeps the client out of the queue. An error that repeats is printed once.
+    last_error: Option<Error>,
 }
 
 impl Reporter {
@@ -131,12 +147,13 @@ impl Reporter {
             Ok(LockProgress::Queued { position, .. }) => {
                 note(format_args!("waiting for the lock, {position} ahead"))
             }
-            Err(error) if self.last_error != Some(error.reason()) => {
+            Err(error) if self.last_error.as_ref().map(Error::reason) != Some(error.reason()) => {
                 note(format_args!("{error}; trying again"))
             }
             Ok(LockProgress::Granted(_)) | Err(_) => {}
         }
         self.is_queued = matches!(progress, Ok(LockProgress::Queued { .. }));
-        self.last_error = progress.err().map(Error::reason);
+        self.has_joined |= progress.is_ok();
+        self.last_error = progress.err().cloned();
     }
 }

@@ -36,6 +36,10 @@ use crate::{
 /// The pause between a loss and the next campaign. It bounds how often the command is restarted.
 const CAMPAIGN_PAUSE: Duration = Duration::from_millis(250);
 
+/// A command is terminated at 70 % of the time to live. With this many renewals, it outlasts an outage of half the
+/// time to live, and the election that follows.
+const RENEWALS_PER_TTL: u32 = 20;
+
 /// Runs `lock` or `elect`. With a `turn`, the command runs only if it is due.
 pub(super) async fn hold(
     context: &mut Context<'_>,
@@ -82,7 +86,7 @@ impl<'a> Holder<'a, '_> {
         // A listener of its own remembers a signal that `self.signals` has spent on hurrying a command's end.
         let mut told_to_stop = Signals::all_but(&self.args.forward_signal)?;
         if let Some(turn) = &self.turn
-            && let Due::No(run) = turn.is_due(&self.context.client).await?
+            && let Some(run) = turn.done_already(&self.context.client, &mut self.options.wait).await?
         {
             last_run::report_skip(&run);
             return Ok(ExitCode::SUCCESS);
@@ -117,7 +121,7 @@ impl<'a> Holder<'a, '_> {
 
     fn request(&mut self) -> Request<'_, 'a> {
         Request {
-            outlasts_outages: self.campaigns_again(),
+            waits_for_cluster: self.campaigns_again() || self.options.wait.is_some(),
             confirms_busy: self.confirms_busy(),
             client: &self.context.client,
             options: &self.options,
@@ -154,6 +158,7 @@ impl<'a> Holder<'a, '_> {
 
     /// Runs the command under the lock, and then releases the lock, even if the command has failed.
     async fn hold(&mut self, guard: LockGuard<Client>) -> Result<End, Failure> {
+        guard.renew_every(guard.ttl() / RENEWALS_PER_TTL);
         let held = async {
             match self.args.command.is_empty() {
                 true => self.hold_until_signal(&guard).await,

@@ -75,7 +75,7 @@ fn duration_from(min: Duration) -> impl Fn(&str) -> Result<Duration, String> + C
 const TORTURE: &str = "\
 Starts a cluster of real processes on loopback, with a proxy on each link. Clients run the \
 workloads while faults are injected; then the cluster heals, and the recorded history is checked. \
-With --endpoints the workloads run against an existing cluster, without faults. Writes to --out: \
+With --endpoints the workloads run against an existing cluster, and --fault gives the commands that break it. Writes to --out: \
 history.jsonl (for `quorate check`), report.html, summary.json, and the log of each member.
 
 Exit codes: 0 all guarantees held, 1 a guarantee was violated, 2 inconclusive (the checker did \
@@ -105,7 +105,7 @@ Examples:
   quorate torture --store etcd --program /usr/bin/etcd --out etcd
   quorate torture --client 'python3 client.py' --out mine
   quorate torture --endpoints 10.0.0.1:7401,10.0.0.2:7401 \\
-      --duration 5m --out theirs";
+      --fault kill ./stop-db1 ./start-db1 --clean-up --out theirs";
 
 const BENCH: &str = "\
 Clients warm up for --warmup and are then measured for --duration. Read workloads first write \

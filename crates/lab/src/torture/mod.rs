@@ -12,6 +12,7 @@
 //!
 //! - `access`: the users of a run with authentication, and the check of revocations.
 //! - `cluster`: the processes, the network between them, and their disks.
+//! - `deployment`: the user's own cluster, with the user's commands as faults.
 //! - `etcd`: the client for runs against etcd, and which parts of a run apply to it.
 //! - `nemesis`: the faults and drills, and when they happen.
 //! - `hostile`: clients that try to exhaust a member's resources.
@@ -29,6 +30,7 @@
 
 pub mod access;
 pub mod cluster;
+pub(crate) mod deployment;
 pub(crate) mod etcd;
 pub(crate) mod external;
 pub mod hostile;

@@ -1,7 +1,11 @@
 //! Status requests to individual members, over direct connections that injected network faults do
 //! not affect.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -29,6 +33,8 @@ pub struct Monitor {
     tls: Option<TlsFiles>,
     credentials: Option<Credentials>,
     members: BTreeMap<NodeId, String>,
+    /// The members of an existing cluster that have no address in `members`.
+    hidden: BTreeSet<NodeId>,
     /// The latest replacement of each member that was replaced.
     replacements: Arc<Mutex<BTreeMap<NodeId, NodeId>>>,
 }
@@ -41,13 +47,21 @@ impl Monitor {
     pub fn new(members: BTreeMap<NodeId, String>, tls: Option<TlsFiles>) -> Result<Monitor, Error> {
         let client =
             ClientBuilder::new(members.values().cloned()).tls(tls.clone()).sessions(false).build()?;
-        Ok(Monitor { client, etcd: None, tls, credentials: None, members, replacements: Arc::default() })
+        Ok(Monitor {
+            client,
+            etcd: None,
+            tls,
+            credentials: None,
+            members,
+            hidden: BTreeSet::new(),
+            replacements: Arc::default(),
+        })
     }
 
     /// Creates a monitor for an existing cluster by querying the members for their ids.
     ///
     /// # Errors
-    /// Fails if a member does not answer.
+    /// Fails if no member answers.
     pub async fn discover(endpoints: &[String], tls: Option<TlsFiles>) -> Result<Monitor, Error> {
         Monitor::discover_as(endpoints, tls, None).await
     }
@@ -60,12 +74,23 @@ impl Monitor {
     ) -> Result<Monitor, Error> {
         let client = ClientBuilder::new(endpoints.to_vec()).tls(tls.clone()).credentials(credentials.clone());
         let client = client.sessions(false).build()?;
+        let listed = client.members(timeout(DISCOVERY_TIMEOUT)).await?.members;
+        // An endpoint may be a balancer, so a member's own address replaces it.
+        let addresses: Vec<_> =
+            endpoints.iter().chain(listed.iter().map(|member| &member.client_addr)).collect();
+        let answers =
+            join_all(addresses.iter().map(|address| client.status(address, timeout(DISCOVERY_TIMEOUT))))
+                .await;
         let mut members = BTreeMap::new();
-        for endpoint in endpoints {
-            let status = client.status(endpoint, timeout(DISCOVERY_TIMEOUT)).await?;
-            members.insert(status.id, endpoint.clone());
+        for (address, answer) in addresses.into_iter().zip(answers) {
+            match answer {
+                Ok(status) => drop(members.insert(status.id, address.clone())),
+                Err(error @ Error::WrongCluster(_)) if endpoints.contains(address) => return Err(error),
+                Err(_) => {}
+            }
         }
-        Ok(Monitor { client, etcd: None, tls, credentials, members, replacements: Arc::default() })
+        let hidden = listed.iter().map(|member| member.id).filter(|id| !members.contains_key(id)).collect();
+        Ok(Monitor { client, etcd: None, tls, credentials, members, hidden, replacements: Arc::default() })
     }
 
     /// Makes all further calls with these credentials.
@@ -100,6 +125,29 @@ impl Monitor {
     /// The ids of all members.
     pub fn ids(&self) -> Vec<NodeId> {
         self.members.keys().copied().collect()
+    }
+
+    /// The ids of all members, including those that cannot be reached.
+    pub(crate) fn listed(&self) -> BTreeSet<NodeId> {
+        self.members.keys().chain(&self.hidden).copied().collect()
+    }
+
+    /// Whether each member has an address of its own. Behind a balancer, a client cannot choose its member.
+    pub(crate) fn reaches_each_member(&self) -> bool {
+        self.hidden.is_empty()
+    }
+
+    pub(crate) fn leave_out(&mut self, ids: &[NodeId]) {
+        self.members.retain(|id, _| !ids.contains(id));
+    }
+
+    /// Like [`Monitor::leader`], but takes any member's word if the leader itself may be out of reach.
+    pub(crate) async fn reported_leader(&self) -> Option<(NodeId, u64)> {
+        if self.reaches_each_member() {
+            return self.leader().await;
+        }
+        let listed = self.client.members(timeout(STATUS_TIMEOUT)).await.ok()?;
+        Some((listed.members.iter().find(|member| member.is_leader)?.id, listed.header?.term))
     }
 
     /// The id in the cluster of the member that now runs at the address of member `id`.
@@ -216,8 +264,9 @@ impl Monitor {
         }
         let mut states = Vec::new();
         for (id, addr) in &self.members {
-            let hash = self.client.state_hash(addr, revision, timeout(HASH_TIMEOUT)).await?.hash;
-            states.push(FinalState { node: self.member_at(*id), revision, hash });
+            let answer = self.client.state_hash(addr, revision, timeout(HASH_TIMEOUT)).await?;
+            let node = answer.header.map_or(*id, |header| header.member_id);
+            states.push(FinalState { node, revision, hash: answer.hash });
         }
         Ok(states)
     }

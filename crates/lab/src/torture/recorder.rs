@@ -46,6 +46,10 @@ pub struct Tally {
     pub faults: BTreeMap<&'static str, (u64, u64)>,
     /// Drills that did not have their required outcome.
     pub violations: Vec<String>,
+    /// Why the run proves nothing.
+    pub void: Vec<String>,
+    /// What the verdict does not cover.
+    pub not_checked: Vec<String>,
     /// Whether the run ended early, because the user's client broke the protocol.
     pub is_aborted: bool,
 }
@@ -206,6 +210,16 @@ impl Recorder {
         if !violations.contains(&description) {
             violations.push(description);
         }
+    }
+
+    /// Reports why the run proves nothing.
+    pub fn void(&self, why: String) {
+        self.inner.lock().tally.void.push(why);
+    }
+
+    /// Reports something that the verdict does not cover.
+    pub fn not_checked(&self, what: String) {
+        self.inner.lock().tally.not_checked.push(what);
     }
 
     pub fn tally(&self) -> Tally {

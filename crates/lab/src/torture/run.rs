@@ -26,6 +26,7 @@ use super::{
     CALL_TIMEOUT, CLOCK_BOUND, Options, Store, TortureError,
     access::{self, GUEST, Revocations, Rotations, WORKER},
     cluster::{Certificates, Cluster, Spec},
+    deployment::{compare_members, faults::UserFaults, record_hashes},
     etcd,
     external::{Fleet, Program},
     monitor::Monitor,
@@ -63,6 +64,12 @@ pub(crate) struct Subject {
     pub skipped: Option<String>,
     /// The user's program, if it replaces the built-in clients.
     pub client: Option<Program>,
+    /// The faults of an existing cluster.
+    pub user_faults: UserFaults,
+    /// Whether the run deletes its keys at its end.
+    pub cleans_up: bool,
+    /// Ends the run early. Its faults are still ended, and its keys deleted.
+    pub interrupted: CancellationToken,
 }
 
 /// How often the leader is recorded and progress is reported.
@@ -149,14 +156,23 @@ async fn run_phases(
         Some(program) => Some(Fleet::start(program, testbed.workload(options), &options.out).await),
         None => None,
     };
-    let about = about(options, &title, testbed.monitor.ids().len());
+    let about = about(options, &title, testbed.monitor.listed().len());
     let recorder = Recorder::create(&options.out.join("history.jsonl"), about);
     let recorder = recorder.map_err(TortureError::io("cannot create the history file"))?;
     let recorder = Arc::new(if fleet.is_some() { recorder.without_headers() } else { recorder });
     subject.skipped.iter().for_each(|skipped| recorder.warn(skipped.clone()));
-    testbed.inject_faults(options, drills, fleet.as_ref(), &recorder, on_progress).await?;
+    testbed.inject_faults(options, subject, drills, fleet.as_ref(), &recorder, on_progress).await?;
     on_progress(Phase::Converging, &recorder.live());
-    let convergence = testbed.converge(options, &recorder).await;
+    let convergence = subject.interrupted.run_until_cancelled(testbed.converge(options, &recorder)).await;
+    if subject.cleans_up
+        && let Err(error) = testbed.workload(options).delete_keys().await
+    {
+        recorder.warn(format!("cannot delete the keys that contain /{}/: {error}", testbed.tag));
+    }
+    let Some(convergence) = convergence else {
+        let problems = [vec!["interrupted".to_owned()], recorder.tally().void, recorder.live().warnings];
+        return Err(TortureError::Broken(problems.concat().join("; ")));
+    };
     on_progress(Phase::Checking, &recorder.live());
     drop(testbed);
     let recorder = Arc::into_inner(recorder).ok_or_else(|| {
@@ -171,8 +187,9 @@ async fn run_phases(
     }
     report::save(&history, &findings, &options.out.join("report.html"))
         .map_err(TortureError::io("cannot write the report"))?;
+    let not_checked = tally.not_checked.clone();
     let summary = Summary::new(options, &history, &findings, &live, tally, convergence);
-    let conclusion = Conclusion::new(summary, fleet.as_deref());
+    let conclusion = Conclusion::new(summary, fleet.as_deref(), not_checked);
     conclusion
         .write(&options.out.join("summary.json"))
         .map_err(TortureError::io("cannot write the summary"))?;
@@ -182,7 +199,7 @@ async fn run_phases(
 /// The cluster under test.
 struct Testbed {
     store: Store,
-    /// `None` for an existing cluster, where no faults are injected.
+    /// `None` for an existing cluster.
     cluster: Option<SharedCluster>,
     monitor: Monitor,
     /// The client addresses.
@@ -282,6 +299,7 @@ impl Testbed {
     async fn inject_faults(
         &self,
         options: &Options,
+        subject: &Subject,
         drills: &[Drill],
         fleet: Option<&Arc<Fleet>>,
         recorder: &Arc<Recorder>,
@@ -311,6 +329,11 @@ impl Testbed {
             .clone()
             .map(|cluster| FaultInjector::new(cluster, recorder.clone(), heal.clone(), options.nodes));
         let mut faults = JoinSet::new();
+        faults.spawn(subject.user_faults.clone().inject(
+            self.monitor.clone(),
+            recorder.clone(),
+            heal.clone(),
+        ));
         if let Some(fleet) = fleet {
             faults.spawn(fleet.clone().inject_faults(recorder.clone(), heal.clone()));
         }
@@ -329,7 +352,7 @@ impl Testbed {
             faults.spawn(async move { injector.run(plan, &drills, seed).await });
         }
         let phase = report_until(options.duration, recorder, |live| on_progress(Phase::Faults, live));
-        aborted.run_until_cancelled(phase).await;
+        aborted.run_until_cancelled(subject.interrupted.run_until_cancelled(phase)).await;
         heal.cancel();
         join_all(faults).await?;
         if let Some(injector) = &injector {
@@ -337,26 +360,28 @@ impl Testbed {
         }
         let end = recorder.elapsed() + HEALING_TIME;
         let phase = report_until(end, recorder, |live| on_progress(Phase::Healing, live));
-        aborted.run_until_cancelled(phase).await;
+        aborted.run_until_cancelled(subject.interrupted.run_until_cancelled(phase)).await;
         stop.cancel();
         join_all(tasks).await
     }
 
     /// Runs the [`Phase::Converging`] phase.
     async fn converge(&self, options: &Options, recorder: &Arc<Recorder>) -> Convergence {
-        let revision = match self.monitor.wait_converged(CONVERGENCE_TIMEOUT).await {
-            Ok(revision) => revision,
-            Err(why) => return Convergence::Diverged(why),
+        let compared = match &self.cluster {
+            None => compare_members(&self.monitor, recorder, CONVERGENCE_TIMEOUT).await,
+            Some(_) => match self.monitor.wait_converged(CONVERGENCE_TIMEOUT).await {
+                Ok(revision) => {
+                    let recorded = record_hashes(&self.monitor, recorder, revision).await;
+                    recorded.map_or_else(Convergence::Unverified, |_| Convergence::Converged)
+                }
+                Err(why) => return Convergence::Diverged(why),
+            },
         };
-        let states = self.monitor.final_states(revision).await;
-        let reads = self.workload(options).final_reads(recorder).await;
-        match (states, reads) {
-            (Ok(states), Ok(())) => {
-                states.into_iter().for_each(|state| recorder.final_state(state));
-                Convergence::Converged
+        match (compared, self.workload(options).final_reads(recorder).await) {
+            (Convergence::Converged, Err(error)) => {
+                Convergence::Unverified(format!("the final reads failed: {error}"))
             }
-            (Err(error), _) => Convergence::Unverified(format!("cannot get a member's state hash: {error}")),
-            (_, Err(error)) => Convergence::Unverified(format!("the final reads failed: {error}")),
+            (compared, _) => compared,
         }
     }
 }
@@ -394,7 +419,7 @@ async fn check_rounds<C>(
 
 async fn record_leaders(monitor: Monitor, recorder: Arc<Recorder>) {
     loop {
-        let (leader, term) = monitor.leader().await.unwrap_or_default();
+        let (leader, term) = monitor.reported_leader().await.unwrap_or_default();
         recorder.leader(leader, term);
         sleep(POLL_INTERVAL).await;
     }

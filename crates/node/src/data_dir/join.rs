@@ -13,7 +13,7 @@ use quorate_client::env::Env;
 use quorate_config::{Config, discover};
 use quorate_raft::{
     format::LOG_FORMAT,
-    peer_clients::PeerClients,
+    peer_clients::{PeerClients, is_no_peer_port},
     wire::{JoinReply, JoinRequest},
 };
 use quorate_telemetry::{debug, info};
@@ -141,7 +141,7 @@ pub async fn ask(
 /// Rewrites the error of a call to a peer so that it names the address, and the usual mistakes in one.
 pub fn at(address: &str, error: Error) -> Error {
     let why = match error {
-        Error::Protocol(why) if why.starts_with("Unimplemented") => {
+        error if is_no_peer_port(&error) => {
             "it is a client port, or another program's: give the member's peer address".to_owned()
         }
         Error::Connection { why, .. } if why.contains("accepts only TLS") => {

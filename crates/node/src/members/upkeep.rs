@@ -135,6 +135,15 @@ async fn announce_until_accepted(node: &Inner) {
             }
             Err(error) => debug!(%error, "the announcement was not accepted"),
         }
+        // If all members have moved, only the configuration has their addresses.
+        let listed = node.peer_addrs();
+        for (id, configured) in
+            node.config.members.iter().filter(|(id, _)| !node.config.peer_dial.contains_key(id))
+        {
+            if *id != member_id && listed.get(id) != Some(&configured.peer) {
+                hints.lock().insert(configured.peer.clone());
+            }
+        }
         // Also try the join addresses: this member may know no peers yet, or all of them may have been
         // replaced.
         match discover(&node.config.join).await {

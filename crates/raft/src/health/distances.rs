@@ -37,8 +37,11 @@ impl Distances {
         self.0.read().round_trips.get(&member).copied().unwrap_or_default()
     }
 
+    /// The longest round trip to a voter.
     pub fn to_farthest(&self) -> Duration {
-        self.0.read().round_trips.values().copied().max().unwrap_or_default()
+        let measured = self.0.read();
+        let voters = measured.to_quorum_without.keys();
+        voters.filter_map(|id| measured.round_trips.get(id)).copied().max().unwrap_or_default()
     }
 
     /// The round trip in which a majority of the voters answers, or zero if none has answered.

@@ -11,9 +11,17 @@
 mod body;
 mod window;
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use parking_lot::Mutex;
+use quorate_types::mutant::Mutant;
 use tokio::{
     sync::{Mutex as AsyncMutex, Notify},
     time::{Instant, timeout, timeout_at},
@@ -50,6 +58,7 @@ pub struct Link {
     turn: AsyncMutex<()>,
     /// When the peer last answered a probe.
     progressed_at: Mutex<Instant>,
+    is_misdirected: AtomicBool,
 }
 
 impl Link {
@@ -61,7 +70,17 @@ impl Link {
             released: Notify::new(),
             turn: AsyncMutex::default(),
             progressed_at: Mutex::new(pacing.origin),
+            is_misdirected: AtomicBool::new(false),
         })
+    }
+
+    /// Records that another process than the peer answers. The link is then replaced, which resolves its name again.
+    pub fn mark_misdirected(&self) {
+        self.is_misdirected.store(!Mutant::WrongPeerKept.is_on(), Relaxed);
+    }
+
+    pub fn is_misdirected(&self) -> bool {
+        self.is_misdirected.load(Relaxed)
     }
 
     /// Awaits `call` for as long as data keeps arriving at the peer. Returns `None` after `idle_max` without

@@ -152,7 +152,7 @@ impl Pods {
                 Some("/data") => self.dir.path().join(format!("data-{id}")).display().to_string(),
                 Some(path) if path.starts_with("/tls/") => self.local(path),
                 Some(value) => value
-                    .replace("0.0.0.0", &address(self.network, host))
+                    .replace("[::]", &address(self.network, host))
                     .replace("$(NAMESPACE)", NAMESPACE)
                     .replace("$(POD)", &format!("quorate-{id}")),
                 None if field == Some("metadata.namespace") => NAMESPACE.to_owned(),
@@ -238,4 +238,9 @@ fn no_node_gets_two_members() {
         &template["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"][0];
     assert_eq!(rule["topologyKey"].as_str(), Some("kubernetes.io/hostname"));
     assert_eq!(rule["labelSelector"]["matchLabels"], template["metadata"]["labels"]);
+}
+
+#[test]
+fn a_changed_template_stops_no_pod() {
+    assert_eq!(stateful_set("quorate.yaml")["spec"]["updateStrategy"]["type"].as_str(), Some("OnDelete"));
 }

@@ -123,7 +123,7 @@ async fn the_container_starts_a_member() {
     command.args(installed_program(&file.command));
     for (name, value) in file.variables {
         let data = format!("{}/data", dir.path().display());
-        command.env(name, if value == "/data" { data } else { value.replace("0.0.0.0", &host) });
+        command.env(name, if value == "/data" { data } else { value.replace("[::]", &host) });
     }
     let _member = Process::start(command, &dir.path().join("log"));
     wait_for_probe(&host, CLIENTS, "/readyz").await;

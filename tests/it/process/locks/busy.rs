@@ -61,3 +61,14 @@ fn options_that_could_have_no_effect_are_refused() {
         assert!(done.stderr.contains(named), "{done:?}");
     }
 }
+
+#[tokio::test]
+async fn the_wait_outlasts_an_outage() {
+    let mut cluster = one_member().await;
+    cluster.kill(1);
+    let lock = ["lock", NAME, "--once-per", "1d", "--timeout", "1s", "--wait", "1m", "--", "true"];
+    let mut job = Candidate::start(&cluster, &lock);
+    job.says("trying again").await;
+    cluster.launch(1, &[]);
+    job.exits_with(0).await;
+}

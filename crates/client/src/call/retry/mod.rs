@@ -21,7 +21,10 @@ use crate::pb::convert::RequestKind;
 /// The first pause. It doubles with each retry.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// The longest pause, unless the server asks for more.
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+pub(crate) const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// The longest pause after an overload, once the budget is spent.
+const OVERLOAD_PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Longer timeouts are clamped to this, so that they cannot overflow an `Instant`.
 pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -105,6 +108,12 @@ pub(crate) fn pause(round: u32, jitter: f64) -> Duration {
     full.mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0)
 }
 
+/// The least pause after `error` once the budget is spent. Only a patient caller gets to retry an overloaded member.
+pub(crate) fn pause_without_budget(error: &Error, jitter: f64) -> Duration {
+    let full = if matches!(error, Error::Overloaded { .. }) { OVERLOAD_PAUSE_MAX } else { PAUSE_MAX };
+    full.mul_f64(0.5 + jitter / 2.0)
+}
+
 /// Returns the timeout for one attempt. A retryable call holds back half of the remaining time if there are
 /// `others` left to try. A write that cannot be retried uses all of it.
 pub(crate) fn attempt_time(kind: Kind, remaining: Duration, others: usize) -> Duration {
@@ -152,8 +161,8 @@ pub fn unreachable(failed: &BTreeMap<String, String>) -> Option<Error> {
 }
 
 /// A token bucket for retries, shared by all calls of a client. A retry takes one token, and an answered call
-/// refunds a fraction of one. During a long outage the bucket runs dry: each call then gets a single attempt,
-/// and retries do not multiply the load.
+/// refunds a fraction of one. During a long outage the bucket runs dry. Retries then slow down or stop, so that they
+/// do not multiply the load.
 #[derive(Debug)]
 pub(crate) struct Budget {
     tokens: Mutex<f64>,

@@ -22,6 +22,9 @@ use super::{
 /// How long an endpoint is ranked last after a failure.
 const DOWN_FOR: Duration = Duration::from_secs(1);
 
+/// The same for an address of another cluster, and for an advertised address that has never answered.
+const USELESS_FOR: Duration = Duration::from_secs(30);
+
 /// A member that fails a call after this time or later is avoided. An error that comes at once costs a call little.
 pub(super) const WAIT_IN_VAIN: Duration = Duration::from_millis(200);
 
@@ -64,6 +67,12 @@ struct Endpoint {
     advertised: bool,
     /// The member that last answered at this address.
     member: Option<NodeId>,
+    /// Whether a member of this cluster has ever answered here.
+    has_answered: bool,
+    /// Whether another cluster answered here last.
+    is_stranger: bool,
+    /// Whether the member that answers here advertises this address, and no other member does.
+    is_direct: bool,
     /// The endpoint is ranked last until this time. Set by a failure and cleared by the next answer.
     down_until: Option<Instant>,
     /// Until when calls avoid the endpoint, and for how long that is. An answer does not end this: a member that is
@@ -80,6 +89,9 @@ impl Endpoint {
             address,
             advertised: false,
             member: None,
+            has_answered: false,
+            is_stranger: false,
+            is_direct: false,
             down_until: None,
             avoided: None,
             round_trip: None,
@@ -127,9 +139,50 @@ impl ClusterView {
         self.endpoints.iter().map(|endpoint| endpoint.address.clone()).collect()
     }
 
-    /// Whether any endpoint failed its most recent call.
+    /// Whether an endpoint that once worked has failed its most recent call.
     pub fn has_failure(&self) -> bool {
-        self.endpoints.iter().any(|endpoint| endpoint.down_until.is_some())
+        self.endpoints.iter().any(|endpoint| endpoint.has_answered && endpoint.down_until.is_some())
+    }
+
+    /// The cluster that this client belongs to, once a member has answered.
+    pub fn cluster(&self) -> Option<u64> {
+        self.cluster
+    }
+
+    pub fn is_configured(&self, address: &str) -> bool {
+        self.is(address, |endpoint| !endpoint.advertised)
+    }
+
+    pub fn is_advertised(&self, address: &str) -> bool {
+        self.is(address, |endpoint| endpoint.advertised)
+    }
+
+    /// Whether a new connection to `address` may lead to another member.
+    pub fn may_be_balancer(&self, address: &str) -> bool {
+        self.is(address, |endpoint| !endpoint.is_direct)
+    }
+
+    /// Whether the last call to `address` succeeded, and none has recently waited in vain.
+    pub fn is_healthy(&self, address: &str, now: Instant) -> bool {
+        self.is(address, |it| it.down_until.is_none() && it.avoided.is_none_or(|(until, _)| now >= until))
+    }
+
+    /// Whether the endpoint at `index` is configured, or has answered.
+    pub fn is_proven(&self, index: usize) -> bool {
+        !self.endpoints[index].advertised || self.endpoints[index].has_answered
+    }
+
+    pub fn has_reached_leader(&self) -> bool {
+        self.endpoints.iter().any(|endpoint| endpoint.has_answered && endpoint.member == self.leader)
+    }
+
+    /// Whether all configured endpoints lead to other clusters.
+    pub fn has_only_strangers(&self) -> bool {
+        self.endpoints.iter().all(|endpoint| endpoint.advertised || endpoint.is_stranger)
+    }
+
+    fn is(&self, address: &str, test: impl Fn(&Endpoint) -> bool) -> bool {
+        self.endpoints.iter().any(|endpoint| endpoint.address == address && test(endpoint))
     }
 
     /// Whether the leader or its address is unknown.
@@ -158,6 +211,12 @@ impl ClusterView {
         let (_, index) = self.untried(route, tried, now).min()?;
         self.next = (index + 1) % self.endpoints.len();
         Some(self.endpoints[index].address.clone())
+    }
+
+    /// Returns the addresses that suit `route`, best first.
+    pub fn ranked(&self, route: Route, now: Instant) -> Vec<String> {
+        let ranks: BTreeSet<_> = self.untried(route, &BTreeSet::new(), now).collect();
+        ranks.into_iter().map(|(_, index)| self.endpoints[index].address.clone()).collect()
     }
 
     /// Returns the rank and index of each endpoint that suits `route` and is not in `tried`.
@@ -214,10 +273,29 @@ impl ClusterView {
     pub fn learn_member(&mut self, address: &str, member: NodeId) {
         let Some(endpoint) = self.endpoint(address) else { return };
         endpoint.member = Some(member);
-        endpoint.down_until = None;
+        (endpoint.down_until, endpoint.has_answered, endpoint.is_stranger) = (None, true, false);
         if !endpoint.advertised {
             self.endpoints.retain(|endpoint| !endpoint.advertised || endpoint.member != Some(member));
         }
+    }
+
+    /// Records whether `address` belongs to one member alone.
+    pub fn learn_direct(&mut self, address: &str, is_direct: bool) {
+        if let Some(endpoint) = self.endpoint(address) {
+            endpoint.is_direct = is_direct;
+        }
+    }
+
+    /// Records that no member of this cluster answers at `address`.
+    pub fn learn_unreachable(&mut self, address: &str, error: &Error, now: Instant) {
+        let Some(endpoint) = self.endpoint(address) else { return };
+        let is_stranger = matches!(error, Error::WrongCluster(_));
+        if is_stranger && !endpoint.is_stranger && !endpoint.advertised {
+            tracing::warn!(%error, "an endpoint leads to another cluster, and is not used");
+        }
+        let is_useless = is_stranger || endpoint.advertised && !endpoint.has_answered;
+        endpoint.down_until = Some(now + if is_useless { USELESS_FOR } else { DOWN_FOR });
+        (endpoint.is_stranger, endpoint.round_trip) = (is_stranger, None);
     }
 
     /// Whether `term` is at least as new as every term seen so far.
@@ -285,16 +363,14 @@ impl ClusterView {
             return;
         }
         let count = self.endpoints.iter().filter(|endpoint| endpoint.advertised).count();
+        let new = || Endpoint { advertised: true, member: Some(member), ..Endpoint::new(address.to_owned()) };
         // A configured address that does not answer may be out of date.
         let is_current = |endpoint: &Endpoint| endpoint.advertised || endpoint.down_until.is_none();
         let mut known = self.endpoints.iter_mut().filter(|endpoint| endpoint.member == Some(member));
         match known.find(|endpoint| is_current(endpoint)) {
-            Some(known) if known.advertised => address.clone_into(&mut known.address),
+            Some(known) if known.advertised => *known = new(),
             Some(_) => {}
-            None if count < ADVERTISED_MAX => {
-                let (address, member) = (address.to_owned(), Some(member));
-                self.endpoints.push(Endpoint { advertised: true, member, ..Endpoint::new(address) });
-            }
+            None if count < ADVERTISED_MAX => self.endpoints.push(new()),
             None => {}
         }
     }
@@ -336,6 +412,7 @@ impl ClusterView {
             | Error::ShuttingDown
             | Error::Stopped(_)
             | Error::Removed(_) => self.mark_down(address, now),
+            Error::WrongCluster(_) => self.learn_unreachable(address, error, now),
             Error::Overloaded { retry_after, .. } => self.learn_backoff(*retry_after, now),
             _ => {}
         }

@@ -19,7 +19,7 @@ use self::period::Period;
 pub use self::record::{LastRun, RunState};
 use super::{
     LockOptions, Recipes, Tenure,
-    backoff::{Backoff, can_heal},
+    backoff::{Backoff, can_heal, is_outage},
     lock::check_name,
 };
 use crate::api::Api;
@@ -92,6 +92,26 @@ impl Turn {
         Ok(if is_done { Due::No(run.clone()) } else { Due::Yes(last) })
     }
 
+    /// Returns the run that has succeeded in this period, so that the caller need not wait for the lock. The time that
+    /// this takes is deducted from `wait`. If some is left during an outage, the question is left until the lock is held.
+    ///
+    /// # Errors
+    /// Those of [`Turn::is_due`].
+    pub async fn done_already<A: Api>(
+        &self,
+        api: &A,
+        wait: &mut Option<Duration>,
+    ) -> Result<Option<LastRun>, Error> {
+        let began = api.env().now();
+        let due = self.is_due(api).await;
+        *wait = wait.map(|wait| wait.saturating_sub(api.env().now().since(began)));
+        match due {
+            Ok(Due::No(run)) => Ok(Some(run)),
+            Err(error) if !is_outage(&error, api.fails_over()) || *wait <= Some(Duration::ZERO) => Err(error),
+            Ok(Due::Yes(_)) | Err(_) => Ok(None),
+        }
+    }
+
     /// Records that the job starts under `tenure`. `last` is what [`Turn::is_due`] has found under it.
     ///
     /// # Errors
@@ -135,7 +155,7 @@ impl Turn {
 /// Implements [`LockRequest::once_per`](crate::requests::LockRequest::once_per).
 pub(crate) async fn run<A: Api, T, E: From<Error>, W: Future<Output = Result<T, E>>>(
     api: &A,
-    options: LockOptions,
+    mut options: LockOptions,
     period: Duration,
     work: impl FnOnce(Tenure<A>) -> W,
 ) -> Result<Option<T>, E> {
@@ -143,7 +163,7 @@ pub(crate) async fn run<A: Api, T, E: From<Error>, W: Future<Output = Result<T, 
         return Err(Error::Invalid(format!("once_per needs an exclusive lock, not {}", options.mode)).into());
     }
     let turn = Turn::begin(&options, period)?;
-    if let Due::No(_) = turn.is_due(api).await? {
+    if turn.done_already(api, &mut options.wait).await?.is_some() {
         return Ok(None);
     }
     let guard = api.lock_with(options).await?;

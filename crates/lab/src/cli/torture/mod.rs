@@ -1,6 +1,7 @@
 //! `torture`: injects faults into a cluster under load, and checks its guarantees.
 
 mod client;
+mod deployment;
 
 use std::{
     cell::Cell,
@@ -18,7 +19,7 @@ use quorate_client::env::random;
 use quorate_commands::{Failure, GlobalArgs, OutputForm, note, output, progress::Progress, signals::Signals};
 use quorate_types::Level;
 
-use self::client::ClientArgs;
+use self::{client::ClientArgs, deployment::DeploymentArgs};
 use super::duration_from;
 use crate::torture::{
     self, Conclusion, Drill, LiveStats, Nemesis, Options, Phase, Script, Store, Subject, Summary,
@@ -62,6 +63,8 @@ pub struct TortureArgs {
     /// Enable authentication: clients log in, and a role is granted and revoked throughout.
     #[arg(long)]
     auth: bool,
+    #[command(flatten)]
+    deployment: Box<DeploymentArgs>,
     #[command(flatten)]
     client: Box<ClientArgs>,
     /// Output directory for history, logs and report. Must be empty or not exist.
@@ -164,8 +167,16 @@ impl TortureArgs {
         if client.is_some() && credentials.as_ref().is_some_and(|given| given.as_password().is_none()) {
             return Err(Failure::usage("--client cannot pass on a token: use --user"));
         }
-        let mut subject =
-            Subject { store: self.store, drills, with_auth: self.auth, credentials, skipped: None, client };
+        let mut subject = Subject {
+            store: self.store,
+            drills,
+            with_auth: self.auth,
+            credentials,
+            client,
+            user_faults: self.deployment.faults(global.endpoints_explicit, &self.out)?,
+            cleans_up: self.deployment.clean_up,
+            ..Subject::default()
+        };
         if self.store == Store::Etcd {
             let named = [&self.nemesis[..], &self.workload[..]].concat();
             etcd::restrict(&mut options, &mut subject, &named).map_err(Failure::usage)?;
@@ -190,7 +201,7 @@ impl TortureArgs {
         let nemeses = parse_names(&others.cloned().collect::<Vec<_>>(), &Nemesis::ALL)?;
         let has_faults = !nemeses.is_empty() || !drills.is_empty();
         if !own && (has_faults || self.script.is_some() || self.nodes.is_some()) {
-            let why = "--nemesis, --script and --nodes cannot be combined with --endpoints: faults need a cluster started by this command";
+            let why = "--nemesis, --script and --nodes cannot be combined with --endpoints: use --fault for your own cluster";
             return Err(Failure::usage(why.to_owned()));
         }
         Ok((nemeses, drills))
@@ -209,22 +220,34 @@ pub(super) async fn torture(
     let progress = &Progress::new(PROGRESS_INTERVAL);
     let (started, last_phase) = (Instant::now(), Cell::new(None));
     let mut signals = Signals::new()?;
+    let starts_members = options.endpoints.is_empty();
     let on_progress = move |phase, live: &LiveStats| {
+        if phase == Phase::Starting && !starts_members {
+            return;
+        }
         let elapsed = format!("{:3.0}/{:.0}s", started.elapsed().as_secs_f64(), duration.as_secs_f64());
         let is_new = last_phase.replace(Some(phase)) != Some(phase);
         progress.print(&progress_line(phase, &elapsed, live), is_new);
     };
-    let run = torture::run_boxed(&options, &subject, &on_progress);
+    let mut run = torture::run_boxed(&options, &subject, &on_progress);
     let conclusion = tokio::select! {
-        conclusion = run => conclusion.map_err(torture_failed),
-        // Dropping the run kills its members.
-        signal = signals.next() => Err(Failure::new(3, format!("interrupted by {signal}"))),
+        conclusion = &mut run => conclusion.map_err(torture_failed),
+        signal = signals.next() => {
+            subject.interrupted.cancel();
+            // Dropping the run kills its members. The user's cluster is put in order, unless a second signal arrives.
+            tokio::select! {
+                conclusion = run, if !starts_members => conclusion.map_err(torture_failed),
+                _ = async { if !starts_members { signals.next().await; } } => {
+                    Err(Failure::new(3, format!("interrupted by {signal}")))
+                }
+            }
+        }
     };
     progress.clear();
     let conclusion = conclusion?;
     match global.output {
         OutputForm::Json => output::json(out, &conclusion)?,
-        _ => print(&conclusion, subject.store, out)?,
+        _ => print(&conclusion, subject.store, starts_members, out)?,
     }
     Ok(match conclusion.summary.verdict {
         torture::Outcome::Ok => ExitCode::SUCCESS,
@@ -260,23 +283,30 @@ fn progress_line(phase: Phase, elapsed: &str, live: &LiveStats) -> String {
     )
 }
 
-fn print(conclusion: &Conclusion, store: Store, out: &mut dyn Write) -> io::Result<()> {
-    let Conclusion { summary, locks } = conclusion;
+fn print(conclusion: &Conclusion, store: Store, has_logs: bool, out: &mut dyn Write) -> io::Result<()> {
+    let Conclusion { summary, locks, not_checked } = conclusion;
     let verdict = match summary.verdict {
-        torture::Outcome::Ok => "every guarantee held",
+        torture::Outcome::Ok if not_checked.is_empty() => "every guarantee held",
+        torture::Outcome::Ok => "no violation, but not everything was checked",
         torture::Outcome::Violated => "VIOLATED",
-        torture::Outcome::Unknown => "unknown: the checker did not finish",
+        torture::Outcome::Unknown => "unknown: the checks could not be completed",
         torture::Outcome::Void => "void: too little traffic or too few faults to judge",
     };
     writeln!(out, "{verdict} (seed {})", summary.seed)?;
     for reason in &summary.reasons {
         writeln!(out, "  {reason}")?;
     }
+    for what in not_checked {
+        writeln!(out, "  not checked: {what}")?;
+    }
     let Summary { operations, unknown, faults, faults_landed, violations, .. } = summary;
     writeln!(out, "{operations} operations, {unknown} of unknown outcome, {violations} violations")?;
     let kinds = summary.faults_by_kind.iter();
     let kinds = kinds.map(|(kind, (_, landed))| format!("{kind} {landed}")).collect::<Vec<_>>().join(", ");
-    writeln!(out, "{faults_landed} of {faults} faults landed: {kinds}")?;
+    match faults {
+        0 => writeln!(out, "no faults were injected")?,
+        _ => writeln!(out, "{faults_landed} of {faults} faults landed: {kinds}")?,
+    }
     let rows = summary.levels.iter().map(|(level, counts)| {
         let torture::LevelCounts { ok, failed, stale, violations, excused } = counts;
         let counts = [ok, failed, stale, violations, excused].map(|count| count.to_string());
@@ -312,5 +342,6 @@ fn print(conclusion: &Conclusion, store: Store, out: &mut dyn Write) -> io::Resu
         )?;
     }
     let dir = summary.out.display();
-    writeln!(out, "report: {dir}/report.html · history: {dir}/history.jsonl · logs: {dir}/node-*/log")
+    let logs = if has_logs { format!(" · logs: {dir}/node-*/log") } else { String::new() };
+    writeln!(out, "report: {dir}/report.html · history: {dir}/history.jsonl{logs}")
 }

@@ -117,15 +117,21 @@ pub(crate) struct Conclusion {
     /// The locks of the user's own clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub locks: Option<LockCounts>,
+    /// What the verdict does not cover.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub not_checked: Vec<String>,
 }
 
 impl Conclusion {
-    pub fn new(mut summary: Summary, fleet: Option<&Fleet>) -> Conclusion {
+    pub fn new(mut summary: Summary, fleet: Option<&Fleet>, mut not_checked: Vec<String>) -> Conclusion {
+        let silent = summary.levels.iter().filter(|(_, counts)| counts.ok == 0);
+        not_checked
+            .extend(silent.map(|(level, _)| format!("the level `{level}`, at which no read succeeded")));
         if fleet.is_some() {
             // Staleness is measured in revisions, which the user's clients do not report.
             summary.levels.clear();
         }
-        Conclusion { summary, locks: fleet.and_then(Fleet::lock_counts) }
+        Conclusion { summary, locks: fleet.and_then(Fleet::lock_counts), not_checked }
     }
 
     pub fn write(&self, path: &Path) -> io::Result<()> {
@@ -164,7 +170,7 @@ impl Summary {
             out: options.out.clone(),
         };
         let void = if tally.is_aborted { Vec::new() } else { void_reasons(options, history, live) };
-        summary.decide(findings.verdict(), live, convergence, void);
+        summary.decide(findings.verdict(), live, convergence, [tally.void, void].concat());
         summary.add_violations(tally.violations);
         summary
     }

@@ -29,7 +29,7 @@ use self::{
 use super::{Store, etcd::EtcdClient, monitor::Monitor, recorder::Recorder};
 use quorate_check::history::{Text, text};
 use quorate_client::{ClientBuilder, Credentials, TlsFiles, env::Net};
-use quorate_types::{Error, KeyRange, Level};
+use quorate_types::{Delete, Error, KeyRange, Level};
 
 /// A part of the workload, as chosen with `--workload`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -256,6 +256,17 @@ impl Workload {
         let mut actor = Actor::new("last", context);
         for prefix in prefixes {
             actor.range_with_retries(&prefix).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes every key of the run.
+    pub async fn delete_keys(&self) -> Result<(), Error> {
+        let client = self.client(true, 0)?;
+        for part in Part::ALL {
+            client
+                .delete(Delete { keys: KeyRange::prefix(format!("{part}/{}/", self.tag)), prev_kv: false })
+                .await?;
         }
         Ok(())
     }

@@ -67,7 +67,9 @@ async fn read(mut actor: Actor, level: Level, monitor: Monitor, also_writes: boo
             actor.write(&key, value).await;
             continue;
         }
-        let answer = actor.read(at_member(actor.with_parameter(level), member), &key).await;
+        let level = actor.with_parameter(level);
+        let consistency = if monitor.reaches_each_member() { at_member(level, member) } else { level.into() };
+        let answer = actor.read(consistency, &key).await;
         if level != Level::LeaderLocal || answer.is_none() {
             member = draw_member(&mut actor, &monitor);
         }

@@ -1,0 +1,139 @@
+//! Runs the user's commands that start and end a fault.
+//!
+//! A fault ends even if this process is killed. The shell that ends it is started first, in a process group of its
+//! own, and waits until a pipe closes. This process holds the other end of the pipe, and so does the start command.
+
+use std::{
+    fs::File,
+    io::{self, Write},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
+
+use quorate_check::history::{Fault, FaultKind};
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::{
+    process::{Child, Command},
+    time::{sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
+
+use crate::torture::{monitor::Monitor, recorder::Recorder};
+
+/// The outer shell keeps the pipe open, without passing it on to a daemon that the command starts.
+const START_SCRIPT: &str = r#"(exec sh -c "$1" </dev/null); exit $?"#;
+const END_SCRIPT: &str = r#"read -r _; for pause in 0 1 2; do sleep $pause; sh -c "$1" && exit; done"#;
+
+/// A command that takes longer has failed.
+const COMMAND_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// How long a start command may go on once all faults must end.
+const START_GRACE: Duration = Duration::from_secs(10);
+
+/// One `--fault`.
+#[derive(Clone)]
+pub struct UserFault {
+    pub kind: FaultKind,
+    pub start: String,
+    pub end: String,
+}
+
+/// The user's faults, which take turns.
+#[derive(Clone, Default)]
+pub struct UserFaults {
+    pub faults: Vec<UserFault>,
+    /// How long each fault lasts, and how long the cluster is left alone after it.
+    pub time: Duration,
+    /// The file for the output of the commands.
+    pub log: PathBuf,
+}
+
+impl UserFaults {
+    /// Injects faults until `heal` is cancelled or a command fails. Returns when the last fault has ended.
+    pub(in crate::torture) async fn inject(
+        self,
+        monitor: Monitor,
+        recorder: Arc<Recorder>,
+        heal: CancellationToken,
+    ) {
+        let (mut pause, mut injected) = (self.time.min(Duration::from_secs(2)), 0);
+        for fault in self.faults.iter().cycle() {
+            if heal.run_until_cancelled(sleep(pause)).await.is_none() {
+                break;
+            }
+            let leader = monitor.reported_leader().await.map_or(0, |(leader, _)| leader);
+            if let Err(why) = self.inject_one(fault, leader, &recorder, &heal).await {
+                return recorder.void(format!("{why}; see {}", self.log.display()));
+            }
+            (pause, injected) = (self.time, injected + 1);
+        }
+        for fault in self.faults.iter().skip(injected) {
+            recorder.not_checked(format!("the fault `{}`, because --duration is too short", fault.start));
+        }
+    }
+
+    async fn inject_one(
+        &self,
+        fault: &UserFault,
+        leader: u64,
+        recorder: &Recorder,
+        heal: &CancellationToken,
+    ) -> io::Result<()> {
+        let UserFault { kind, start, end } = fault;
+        let mut log = File::options().create(true).append(true).open(&self.log)?;
+        writeln!(log, "--- at {:.1?}: {start}", recorder.elapsed())?;
+        let shell = |script: &str, text: &str| {
+            let mut command = Command::new("sh");
+            command
+                .args(["-c", script, "sh", text])
+                .env("TORTURE_LEADER", leader.to_string())
+                .process_group(0);
+            command.stdout(log.try_clone()?).stderr(log.try_clone()?);
+            io::Result::Ok(command)
+        };
+        let (closed, open) = io::pipe()?;
+        let mut ending = shell(END_SCRIPT, end)?.stdin(closed).spawn()?;
+        let from = recorder.now();
+        let starting = shell(START_SCRIPT, start)?.stdin(open.try_clone()?).spawn()?;
+        let started = finish_start(starting, heal).await;
+        if started.is_ok() {
+            heal.run_until_cancelled(sleep(self.time)).await;
+        }
+        drop(open);
+        let ended = success(&mut ending).await;
+        let (what, to) = (format!("`{start}`, ended by `{end}`"), ended.is_ok().then(|| recorder.now()));
+        let breaks = (*kind == FaultKind::Clock).then(|| "clocks run at nearly the same rate".to_owned());
+        recorder.fault(
+            kind.name(),
+            Fault { kind: *kind, what, nodes: vec![], from, to, landed: started.is_ok(), breaks },
+        );
+        ended.map_err(|why| {
+            io::Error::other(format!("a fault may still be active, because `{end}` failed ({why})"))
+        })?;
+        started.map_err(|why| {
+            io::Error::other(format!("a fault did not start, because `{start}` failed ({why})"))
+        })
+    }
+}
+
+/// Waits for a start command, and kills it if it takes too long.
+async fn finish_start(mut command: Child, heal: &CancellationToken) -> Result<(), String> {
+    let outcome = tokio::select! {
+        outcome = success(&mut command) => outcome,
+        () = async { heal.cancelled().await; sleep(START_GRACE).await } => Err("it did not exit".to_owned()),
+    };
+    if let Some(group) = command.id().and_then(|pid| Pid::from_raw(pid.cast_signed())) {
+        let _ = kill_process_group(group, Signal::KILL);
+    }
+    outcome
+}
+
+async fn success(command: &mut Child) -> Result<(), String> {
+    match timeout(COMMAND_TIME_MAX, command.wait()).await {
+        Ok(Ok(status)) if status.success() => Ok(()),
+        Ok(Ok(status)) => Err(status.to_string()),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!("it did not exit within {COMMAND_TIME_MAX:?}")),
+    }
+}

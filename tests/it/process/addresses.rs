@@ -1,0 +1,96 @@
+//! Addresses that lead to the wrong party. tests/hosts has the cases that need separate hosts.
+
+use std::{
+    io,
+    sync::{Arc, Mutex},
+};
+
+use futures::future::BoxFuture;
+use quorate_client::{
+    Client, ClientBuilder, Error, Level,
+    env::{BoxIo, Env, Listener, Net, Tcp},
+    pb::{metadata::CLUSTER_ID, v1},
+};
+
+use crate::support::{
+    SOON,
+    cluster::{Cluster, Spec},
+    eventually,
+    load::connect,
+};
+
+/// A network in which `tunnel:1` leads to one address, and everything else to another.
+struct Tunnel {
+    exit: Mutex<String>,
+    elsewhere: String,
+}
+
+impl Net for Tunnel {
+    fn dial(&self, addr: String) -> BoxFuture<'static, io::Result<BoxIo>> {
+        Tcp.dial(if addr == "tunnel:1" { self.exit.lock().unwrap().clone() } else { self.elsewhere.clone() })
+    }
+
+    fn listen(&self, addr: String) -> BoxFuture<'static, io::Result<Listener>> {
+        Tcp.listen(addr)
+    }
+}
+
+async fn one_member() -> Cluster {
+    Cluster::start(Spec { members: 1, ..Spec::default() }).await
+}
+
+fn through_tunnel(exit: &str, near: &Cluster) -> (Client, Arc<Tunnel>) {
+    let tunnel = Arc::new(Tunnel { exit: Mutex::new(exit.into()), elsewhere: near.client_addr(1).into() });
+    let client = ClientBuilder::new(["tunnel:1"]).sessions(false).env(Env::real().with_net(tunnel.clone()));
+    (client.build().unwrap(), tunnel)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_cluster_at_the_advertised_addresses_serves_nothing() {
+    let (far, near) = (Cluster::start(Spec::stable_leader()).await, one_member().await);
+    let (client, _) = through_tunnel(far.client_addr(far.leader().await % 3 + 1), &near);
+    let read = client.get("who").at(Level::LeaderLocal).timeout(SOON / 30).await;
+    assert!(read.as_ref().is_err_and(Error::retryable), "{read:?}");
+    for _ in 0..10 {
+        client.put("who", "far").await.unwrap();
+    }
+    assert_eq!(connect(&near).get("who").await.unwrap().value(), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_endpoint_that_moves_to_another_cluster_takes_no_write() {
+    let (mut far, near) = (one_member().await, one_member().await);
+    let (client, tunnel) = through_tunnel(far.client_addr(1), &near);
+    client.put("who", "far").await.unwrap();
+    *tunnel.exit.lock().unwrap() = near.client_addr(1).into();
+    far.stop(1);
+    eventually("the client names the cause", SOON, async || match client.put("who", "far").await {
+        Err(Error::WrongCluster(_)) => Ok(()),
+        other => Err(format!("{other:?}")),
+    })
+    .await;
+    assert_eq!(connect(&near).get("who").await.unwrap().value(), None);
+}
+
+#[tokio::test]
+async fn a_member_refuses_a_call_for_another_cluster() {
+    let cluster = one_member().await;
+    let mut request = tonic::Request::new(v1::PutRequest { key: "who".into(), ..Default::default() });
+    request.metadata_mut().insert(CLUSTER_ID, 7.into());
+    let refusal = cluster.node(1).kv().put(request).await.unwrap_err();
+    assert!(refusal.message().contains("the call is for cluster 7"), "{refusal}");
+    cluster.cli(&["get", "who"]).expect(1);
+}
+
+#[tokio::test]
+async fn joining_through_a_client_port_names_the_mistake() {
+    let mut cluster = one_member().await;
+    cluster.prepare_joining(2, 1, &[]);
+    let mut command = crate::support::cli::command();
+    command.args(["serve", "--join", cluster.client_addr(1), "--advertise-peer", cluster.peer_addr(2)]);
+    command.args(["--advertise-client", cluster.client_addr(2), "--data-dir"]).arg(cluster.data_dir(2));
+    cluster.spawn(2, command);
+    let says_why =
+        async || cluster.log(2).contains("it is a client port").then_some(()).ok_or(cluster.log(2));
+    eventually("the log names the cause", SOON, says_why).await;
+}

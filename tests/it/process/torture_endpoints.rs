@@ -1,0 +1,69 @@
+//! `torture --endpoints`, with the user's commands as faults.
+
+use std::{
+    fs,
+    path::Path,
+    process::{Command, Stdio},
+};
+
+use rustix::process::Signal;
+
+use crate::support::{
+    SOON, cli,
+    cluster::{Cluster, signal},
+    eventually,
+};
+
+fn torture(cluster: &Cluster, dir: &Path, start: &str, end: &str) -> Command {
+    let mut command = cli::command();
+    command.current_dir(dir).args(["torture", "--endpoints", &cluster.endpoints().join(","), "--out", "out"]);
+    command.args(["--fault", "pause", start, end, "--rate", "200", "--clean-up"]);
+    command
+}
+
+#[tokio::test]
+async fn a_run_shows_its_faults_names_a_missing_member_and_deletes_only_its_keys() {
+    let (mut cluster, dir) = (Cluster::three().await, tempfile::tempdir().unwrap());
+    cluster.cli(&["put", "register/mine", "1"]).expect(0);
+    cluster.kill(3);
+    let mut command = torture(&cluster, dir.path(), "touch broken", "mv broken mended");
+    command.args(["--duration", "6s"]);
+    let done = cli::finish(command).expect(0);
+    assert!(done.stdout.contains("not checked: the state of member 3"), "{done:?}");
+    assert!(!done.stdout.contains("every guarantee held"), "{done:?}");
+    assert!(fs::read_to_string(dir.path().join("out/report.html")).unwrap().contains("ended by `mv broken"));
+    assert!(dir.path().join("mended").exists());
+    assert_eq!(cluster.cli(&["get", "", "--prefix", "--keys-only"]).stdout, "register/mine\n");
+}
+
+#[tokio::test]
+async fn a_fault_that_fails_to_start_is_ended_and_voids_the_run() {
+    let (cluster, dir) = (Cluster::three().await, tempfile::tempdir().unwrap());
+    let mut command = torture(&cluster, dir.path(), "exit 7", "touch mended");
+    command.args(["--duration", "5s", "--workload", "cas"]);
+    assert!(cli::finish(command).expect(2).stdout.contains("`exit 7` failed"));
+    assert!(dir.path().join("mended").exists());
+}
+
+#[tokio::test]
+async fn a_fault_ends_even_if_the_run_is_killed_while_the_fault_starts() {
+    let cluster = Cluster::three().await;
+    for sent in [Signal::TERM, Signal::KILL] {
+        let dir = tempfile::tempdir().unwrap();
+        let appears = async |name| {
+            eventually(name, SOON, async || {
+                fs::metadata(dir.path().join(name)).map_err(|why| why.to_string())
+            })
+            .await
+        };
+        let start = "touch starting; sleep 1; touch broken";
+        let mut run = torture(&cluster, dir.path(), start, "mv broken mended; true")
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        appears("starting").await;
+        signal(run.id(), sent);
+        assert!(!run.wait().unwrap().success());
+        appears("mended").await;
+    }
+}
