@@ -188,13 +188,17 @@ backup-s3: compiler ## Test backups in S3 with a local server
 	@scripts/interop/backup-s3.sh
 
 ##@ Benchmark
-.PHONY: bench bench-etcd bench-python bench-check failover growth million large soak
+.PHONY: bench bench-etcd bench-size bench-python bench-check failover growth million large soak
 
 bench: build ## Run each workload briefly on three local members: make bench [ARGS='--clients 256']
 	@scripts/bench/run.sh workloads $(ARGS)
 
 bench-etcd: build ## Compare etcd and Quorate under the same load: make bench-etcd [ARGS=--quick]
 	@scripts/bench/run.sh etcd $(ARGS)
+
+bench-size: build ## Compare etcd and Quorate with 5,000 programs, and with a gigabyte: make bench-size [ARGS='--cases idle']
+	$(CARGO) build --release --locked --example fleet
+	@scripts/bench/run.sh size $(ARGS)
 
 bench-python: compiler ## Compare the Python package with aetcd and PySyncObj: make bench-python [ARGS='--seconds 5']
 	@wheel=$$($(WHEEL)) && scripts/bench/run.sh python "$$wheel" $(ARGS)

@@ -4,6 +4,7 @@ use std::{future::Future, io, pin::pin, sync::Arc, time::Duration};
 
 use futures::Stream;
 use quorate_api::{Calls, ClientPort};
+use quorate_config::machine;
 use quorate_transport::{Acceptor, Connections};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
@@ -38,9 +39,9 @@ pub async fn serve_clients<IO>(
 /// Creates a client port that has no connections yet.
 pub(super) fn new_port(node: &Node, tls: Option<Arc<Acceptor>>) -> ClientPort {
     let connections = Connections::new(&quorate_transport::Limits {
-        connections_max: resources::client_connections_max(),
+        connections_max: resources::client_connections_max(node.limits()),
         bytes_name: "limits.client_bytes_max",
-        bytes_max: resources::client_bytes_max(node.limits()),
+        bytes_max: machine::client_bytes_max(node.limits(), machine::memory()),
     });
     ClientPort {
         connections,

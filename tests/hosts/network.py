@@ -42,6 +42,7 @@ class Network:
         self.boot(CLIENTS)
         for name, text in ("resolv.conf", f"nameserver {self.address(CLIENTS)}"), ("hosts", "127.0.0.1 localhost"):
             self.shell(CLIENTS, f"echo {text} >{name} && mount --bind {name} /etc/{name}")
+        socketserver.ThreadingMixIn.daemon_threads = True
         socketserver.UDPServer.address_family = socket.AF_INET6 if ipv6 else socket.AF_INET
         background(socketserver.ThreadingUDPServer((self.address(CLIENTS), 53), self.answer_lookup).serve_forever)
 

@@ -45,6 +45,7 @@ mod refusal;
 pub mod request;
 mod rest;
 mod services;
+mod slots;
 #[cfg(test)]
 mod tests;
 

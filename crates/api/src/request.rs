@@ -29,7 +29,7 @@ use super::{
     context::{REQUEST_ID_HEADER, RpcContext, Timeouts, discard_invalid_id, log_error, random_id},
     etcd, large, metadata,
     probes::calls::{Calls, RunningCall},
-    refusal,
+    refusal, slots,
 };
 
 /// The grace period after the deadline before a call is aborted. The node never waits past the
@@ -167,6 +167,11 @@ where
         call: RpcContext,
         mut counted: Option<RunningCall>,
     ) -> Answering {
+        if let Err(error) = slots::claim(request.uri().path(), &call) {
+            call.log(&error);
+            let refusal = refusal_for(request.uri().path(), error, call.id()).into_http();
+            return Box::pin(future::ready(Ok(finish(refusal, call.id(), counted))));
+        }
         let end = match etcd::waits(request.uri().path()) {
             true => call.own_deadline().unwrap_or(call.deadline() + WAITING_MAX),
             false => call.deadline(),

@@ -19,6 +19,7 @@
 #![allow(missing_docs, reason = "most items are public only for the other crates of a member")]
 
 mod discovery;
+pub mod machine;
 
 use std::{
     collections::BTreeMap,
@@ -36,6 +37,9 @@ use quorate_types::{Error, Limits, NodeId, input::Address};
 use serde::{Deserialize, Serialize};
 
 pub use self::discovery::discover;
+
+/// The default of [`Config::history_kept`].
+const HISTORY_KEPT: Duration = Duration::from_secs(3600);
 
 /// The addresses of a member.
 ///
@@ -185,22 +189,28 @@ pub struct Config {
     /// automatic compaction. Default: 1 h.
     #[serde(with = "humantime_serde")]
     pub history_kept: Duration,
+    /// How much history is kept even if a full index or disk then refuses writes. Older history is compacted early to
+    /// make room. Default: all of `history_kept` if that was changed, and otherwise none.
+    #[serde(with = "humantime_serde")]
+    pub history_kept_min: Option<Duration>,
     /// Number of log entries to keep after a snapshot, so that a slow follower does not need to
     /// install the snapshot. Default: 10,000.
     pub log_entries_kept: u64,
     /// Size of the cache of decoded recent log entries, in bytes. Default: 4 MiB.
     pub entry_cache_bytes: usize,
     /// Bytes that the storage engine reads or writes before it evicts a page from its cache. Random reads
-    /// load whole pages, so they can keep about ten times this amount in memory. The newest values of
-    /// recently used keys have a separate cache of 32 MiB. Raise this setting if the frequently read data
-    /// does not fit in that cache. Default: 8 MiB.
+    /// load whole pages, so they can keep about ten times this amount in memory. Default: 8 MiB.
     pub engine_cache_bytes: u64,
+    /// Size of the cache of the newest values of recently used keys, in bytes. Default: 32 MiB. `quorate serve` uses
+    /// a thirty-second of the memory if that is more.
+    pub value_cache_bytes: usize,
     /// Disk space to keep free, in bytes. A leader with less free space rejects writes that add data
     /// with [`Error::NoSpace`]. Deletes and compaction may use part of the reserve (docs/runbook.md,
     /// "Full disk"). Default: 128 MiB.
     pub free_bytes_min: u64,
     /// Memory for the index of keys and their histories, in bytes. A leader whose index is larger rejects
-    /// writes that put keys with [`Error::TooLarge`] (docs/runbook.md, "Full index"). Default: 1 GiB.
+    /// writes that put keys with [`Error::TooLarge`] (docs/runbook.md, "Full index"). Default: 1 GiB, or half
+    /// of the memory if that is less. `quorate serve` uses a quarter of the memory if that is more.
     pub index_bytes_max: u64,
 
     /// Directory or URL for periodic backups. Leave empty to disable them. Members take turns making the
@@ -262,12 +272,14 @@ impl Default for Config {
             shutdown_timeout: Duration::from_secs(5),
             watch_progress_interval: Duration::from_secs(600),
             snapshot_log_bytes: 64 << 20,
-            history_kept: Duration::from_secs(3600),
+            history_kept: HISTORY_KEPT,
+            history_kept_min: None,
             log_entries_kept: 10_000,
             entry_cache_bytes: 4 << 20,
             engine_cache_bytes: 8 << 20,
             free_bytes_min: 128 << 20,
-            index_bytes_max: 1 << 30,
+            index_bytes_max: (machine::memory() / 2).min(1 << 30),
+            value_cache_bytes: 32 << 20,
             backup_to: String::new(),
             backup_every: Duration::from_secs(3600),
             backup_keep: 24,
@@ -478,6 +490,13 @@ impl Config {
         }
     }
 
+    /// Returns how much history is kept when room runs out, or `None` if none of it gives way.
+    #[doc(hidden)]
+    pub fn history_kept_under_pressure(&self) -> Option<Duration> {
+        let kept = self.history_kept_min.or((self.history_kept == HISTORY_KEPT).then_some(Duration::ZERO));
+        kept.filter(|kept| *kept < self.history_kept)
+    }
+
     /// Returns where periodic backups are stored, or `None` if they are disabled.
     #[doc(hidden)]
     pub fn backup_location(&self) -> Option<Location> {
@@ -547,6 +566,12 @@ impl Config {
             return Err(format!(
                 "lease_margin is {:?}: it must be shorter than the lease",
                 self.lease_margin
+            ));
+        }
+        if let Some(min) = self.history_kept_min.filter(|min| *min > self.history_kept) {
+            return Err(format!(
+                "history_kept_min is {min:?}: it must not exceed history_kept ({:?})",
+                self.history_kept
             ));
         }
         let largest = self.limits.request_bytes_min();

@@ -82,6 +82,7 @@ mod read;
 mod shutdown;
 mod start;
 mod status;
+mod ticks;
 mod txn;
 mod watches;
 mod write;
@@ -196,6 +197,9 @@ struct Inner {
     /// The followers' free disk space, tracked while this member is the leader.
     followers: Arc<FollowerSpace>,
     defragmenter: maintenance::disk::reclaim::Defragmenter,
+    history: maintenance::pressure::Pressure,
+    renewal_pace: leases::pace::Pace,
+    first_tick: tokio::time::Instant,
     health: Arc<quorate_raft::health::Health>,
     vitals: health::Vitals,
     restraint: leader::campaign::Restraint,

@@ -45,7 +45,10 @@ use quorate_telemetry::{
 use quorate_transport::{Acceptor, Connections};
 use quorate_types::{ClusterId, Error, LogId, NodeId, mutant::Mutant};
 use quorate_watch::Hub;
-use tokio::{sync::Notify, time::sleep};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
+};
 
 use super::{
     Inner, Node,
@@ -71,7 +74,7 @@ use super::{
     listeners::{self, peer_listener, warn_about_plaintext},
     lock_calls::{self, LockCalls},
     login::Logins,
-    maintenance::{auto_compaction, disk::reclaim::Defragmenter},
+    maintenance::disk::reclaim::Defragmenter,
     members,
     peers::NodeHandler,
     read::{
@@ -175,6 +178,7 @@ impl Starting {
         };
         refuse_first_release_peers(&self.config, &self.dir, &self.env).await?;
         let recovered = self.recover().await?;
+        recovered.machine.set_cache_bytes(self.config.value_cache_bytes);
         let has_voted = recovered.log.state().vote.is_some();
         if has_voted {
             // An earlier run may have stopped after its first vote but before recording that Raft had
@@ -251,6 +255,9 @@ impl Starting {
         let (defragmenter, defragmentations) = Defragmenter::new();
         let inner = Arc::new(Inner {
             defragmenter,
+            history: Default::default(),
+            renewal_pace: Default::default(),
+            first_tick: Instant::now(),
             divergence,
             health,
             vitals,
@@ -510,9 +517,6 @@ impl Inner {
         }
         if self.config.local_reads {
             lifecycle.spawn("local reads", local::keep_lease(self.clone()));
-        }
-        if !self.config.history_kept.is_zero() {
-            lifecycle.spawn("history", auto_compaction::compact_periodically(self.clone()));
         }
     }
 }

@@ -340,25 +340,14 @@ impl Inner {
         self.state.view().applied.is_some_and(|at| at.term == self.term())
     }
 
-    /// Refuses puts while the index exceeds its limit. The state machine cannot make this check, because the
-    /// size and the limit differ between members.
-    fn check_index(&self, op: &Operation) -> Result<(), Error> {
-        if !op.puts_keys() {
-            return Ok(());
-        }
-        let (limit, actual) = (self.config.index_bytes_max, self.state.index_bytes());
-        if actual > limit {
-            return Err(Error::TooLarge { what: Limit::IndexBytes.into(), limit, actual });
-        }
-        Ok(())
-    }
-
     /// Reserves disk space for a command. Fails if an older member cannot read the command, if it adds keys
     /// to a full index, or if this leader or a quorum lacks the space.
     fn accept(&self, proposal: &Proposal, tombstone_bytes: usize) -> Result<InFlight, Error> {
         let op = &proposal.command().op;
         self.members.check_format(op)?;
-        self.check_index(op)?;
+        if op.puts_keys() {
+            self.check_index()?;
+        }
         let purpose = Purpose::of(proposal, || self.state.view());
         self.followers.check(purpose, || self.voters())?;
         // Entries that are still in flight may change the values that this command copies, so assume that

@@ -38,7 +38,7 @@ use super::{
     health::Stopwatch,
     log_store::LogStore,
     members::Members,
-    rewrite::Rewrite,
+    rewrite::{CheckSpace, Rewrite},
     runtime::on_disk,
     snapshots::{SnapshotFile, SnapshotStore, is_damage, meta},
     spans::entry_span,
@@ -147,11 +147,11 @@ impl Applier {
     }
 
     /// Begins to copy the state into new files. Entries are applied in the meantime.
-    pub async fn begin_rewrite(&self) -> io::Result<impl FnOnce() -> io::Result<Rewrite> + use<>> {
+    pub async fn begin_rewrite(&self) -> io::Result<impl FnOnce(CheckSpace) -> io::Result<Rewrite> + use<>> {
         let generations = self.generations.clone();
         let fresh = on_disk(move || generations.create_fresh().map_err(io::Error::other)).await?;
         let (pinned, log) = (self.writer.lock().machine.pin(), self.log.clone());
-        Ok(move || Rewrite::copy(&pinned, fresh, log))
+        Ok(move |check_space: CheckSpace| Rewrite::copy(&pinned, fresh, log, check_space))
     }
 
     /// Applies the last entries to the copy, and replaces the state with it. After an error, the old files remain
@@ -159,7 +159,7 @@ impl Applier {
     pub async fn finish_rewrite(&mut self, rewrite: Rewrite) -> io::Result<RetiredState> {
         let (applied, generations) = (self.writer.lock().machine.applied(), self.generations.clone());
         let rewritten = on_disk(move || rewrite.adopt(applied, &*generations)).await?;
-        Ok(self.writer.lock().machine.replace(rewritten))
+        Ok(self.writer.lock().machine.replace_with_copy(rewritten))
     }
 
     async fn apply_chunk(&mut self, chunk: Chunk) -> io::Result<()> {

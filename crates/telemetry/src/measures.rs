@@ -20,6 +20,8 @@ pub struct Measures {
     pub state_flushes: Histogram,
     /// How often this member has learned of a leader.
     pub leader_changes: AtomicU64,
+    /// How often this member has compacted history for lack of room.
+    pub early_compactions: AtomicU64,
     /// The admitted writes that the cluster did not commit in time, as far as this member knows.
     pub proposals_failed: AtomicU64,
     /// Keeps the reported commit index from going backwards, since a new leader may start with a lower one.

@@ -1,17 +1,22 @@
-//! Tracks a port's open connections. At the connection limit, idle connections are evicted to admit new ones.
+//! Tracks a port's open connections, and decides who gets one at the limit.
+//!
+//! A connection normally has a *slot*. If none is free or long idle, a newcomer is admitted as a *guest*. It can make short
+//! calls, such as an operator's or a renewal, and is told why it cannot make lasting ones. Newer guests evict older ones.
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     net::IpAddr,
     sync::{
-        Arc, OnceLock,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use parking_lot::Mutex;
 use quorate_store::state::Caller;
+use quorate_types::Error;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -20,16 +25,24 @@ use super::{
     memory::{Memory, Share},
 };
 
-/// An idle connection is protected from eviction for this long after its last use, provided that another
-/// address has far more connections than its address. Otherwise new clients would lose their slots before
+/// An idle connection keeps its slot for this long after its last use. Otherwise clients would evict each other before
 /// their first call.
 const RECENT_USE_MS: u64 = 5000;
+
+/// The same for a connection on which a lease has been renewed.
+const RECENT_RENEWAL_MS: u64 = 60_000;
+
+/// The pause after a search for a slot has failed. A search visits all connections.
+const SEARCH_PAUSE_MS: u64 = 100;
+
+/// A port admits a sixteenth of its limit as guests, and at least this many.
+const GUESTS_MIN: usize = 8;
 
 /// Limits of one port.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The maximum number of connections. Those that are closing do not count, so the total can
-    /// briefly exceed this by an eighth.
+    /// The maximum number of connections. Guests and those that are closing do not count, so the total can
+    /// exceed this by an eighth.
     pub connections_max: usize,
     /// The name under which error messages report `bytes_max`.
     pub bytes_name: &'static str,
@@ -52,6 +65,12 @@ struct Open {
     by_id: BTreeMap<u64, Arc<Connection>>,
     /// The number of evicted connections that are still closing.
     closing: usize,
+    /// The connections without a slot that are not closing.
+    guests: BTreeSet<u64>,
+    /// The number of slots of each address.
+    by_address: HashMap<Option<IpAddr>, usize>,
+    /// When the next search for idle connections may begin.
+    next_idle_search_ms: u64,
 }
 
 /// An open connection.
@@ -72,6 +91,8 @@ pub struct Connection {
     /// When the last call began, in milliseconds since the port was opened. Before the first call, this is
     /// when the connection was accepted.
     used_at_ms: AtomicU64,
+    has_renewed: AtomicBool,
+    port: Weak<Connections>,
     close: CancellationToken,
 }
 
@@ -86,6 +107,8 @@ impl Connection {
             received: AtomicU64::new(0),
             sent: AtomicU64::new(0),
             used_at_ms: AtomicU64::new(0),
+            has_renewed: AtomicBool::new(false),
+            port: Weak::new(),
             close: CancellationToken::new(),
         }
     }
@@ -114,6 +137,34 @@ impl Connection {
     /// Resolves when the connection is evicted.
     pub async fn evicted(&self) {
         self.close.cancelled().await;
+    }
+
+    /// Records that a lease depends on this connection, which protects its slot.
+    pub fn record_renewal(&self) {
+        self.has_renewed.store(true, Relaxed);
+    }
+
+    /// Makes sure that the connection has a slot, before a call that needs it for long.
+    ///
+    /// # Errors
+    /// `Overloaded` if the port is at its limit.
+    pub fn claim_slot(&self) -> Result<(), Error> {
+        let Some(port) = self.port.upgrade() else { return Ok(()) };
+        let mut open = port.open.lock();
+        if !open.guests.contains(&self.id) {
+            return Ok(());
+        }
+        if open.evict_idle(port.max, port.now_ms()) || open.evict_greedy(self.address) {
+            open.give_slot(self);
+            return Ok(());
+        }
+        let (what, retry_after) = ("limits.connections_max".to_owned(), Duration::from_secs(1));
+        Err(Error::Overloaded { what, limit: port.max as u64, retry_after })
+    }
+
+    fn is_unused(&self, now_ms: u64) -> bool {
+        let recent = if self.has_renewed.load(Relaxed) { RECENT_RENEWAL_MS } else { RECENT_USE_MS };
+        !self.is_busy() && now_ms >= self.used_at_ms.load(Relaxed) + recent
     }
 
     fn is_busy(&self) -> bool {
@@ -146,20 +197,24 @@ impl Connections {
         &self.memory
     }
 
-    /// Admits a connection from `address`, evicting others if the port is at its limit. Returns
-    /// `None` if no slot can be freed.
+    /// Admits a connection from `address`. Returns `None` while too many evicted ones are still closing.
     pub fn admit(self: &Arc<Self>, address: Option<IpAddr>) -> Option<Admitted> {
-        let mut open = self.open.lock();
-        if open.by_id.len() - open.closing >= self.max {
-            open.make_room(self.max, address, self.now_ms());
-        }
-        if open.by_id.len() - open.closing >= self.max || open.by_id.len() > self.max + self.max / 8 {
+        let (mut open, guests_max) = (self.open.lock(), (self.max / 16).max(GUESTS_MIN));
+        let has_slot = open.evict_idle(self.max, self.now_ms());
+        if open.by_id.len() >= self.max + 2 * guests_max {
             return None;
         }
+        if !has_slot && open.guests.len() >= guests_max {
+            open.evict_guest();
+        }
         open.last_id += 1;
-        let id = open.last_id;
-        let connection = Arc::new(Connection { id, ..Connection::new(self.memory.clone(), address) });
+        let (id, port) = (open.last_id, Arc::downgrade(self));
+        let connection = Arc::new(Connection { id, port, ..Connection::new(self.memory.clone(), address) });
         open.by_id.insert(id, connection.clone());
+        open.guests.insert(id);
+        if has_slot {
+            open.give_slot(&connection);
+        }
         let admitted = Admitted { connections: self.clone(), connection };
         admitted.record_use();
         Some(admitted)
@@ -171,50 +226,78 @@ impl Connections {
 }
 
 impl Open {
-    /// Evicts several connections at a time, because choosing them requires a full scan.
-    fn make_room(&mut self, max: usize, newcomer: Option<IpAddr>, now_ms: u64) {
-        for connection in self.eviction_candidates(max, newcomer, now_ms).into_iter().take(batch_size(max)) {
-            connection.close.cancel();
-            self.closing += 1;
-        }
+    fn has_free_slot(&self, max: usize) -> bool {
+        self.by_id.len() - self.closing - self.guests.len() < max
     }
 
-    /// Returns the eviction candidates, best first. Idle connections rank first; ties go to the address with
-    /// the most connections, then to the least recently used connection. A busy connection is a candidate
-    /// only if its address holds far more slots than the newcomer's. A newcomer whose address holds more than
-    /// half of all slots may also evict that address's busy connections, because the address may be a proxy
-    /// for all clients.
-    fn eviction_candidates(&self, max: usize, newcomer: Option<IpAddr>, now_ms: u64) -> Vec<Arc<Connection>> {
-        let staying = || self.by_id.values().filter(|connection| !connection.close.is_cancelled());
-        let mut by_address: HashMap<_, usize> = HashMap::new();
-        for connection in staying() {
-            *by_address.entry(connection.address).or_default() += 1;
-        }
-        let rank = |connection: &Arc<Connection>| {
-            let neighbours = by_address[&connection.address];
-            (connection.is_busy(), Reverse(neighbours), connection.used_at_ms.load(Relaxed))
-        };
-        let own = by_address.get(&newcomer).copied().unwrap_or(0);
-        let largest = by_address.values().copied().max().unwrap_or(0);
-        let may_close =
-            |&(is_busy, Reverse(neighbours), used_at_ms): &(bool, Reverse<usize>, u64)| match is_busy {
-                true => is_far_more(neighbours, own) || neighbours.min(own) > max / 2,
-                false => !is_far_more(largest, neighbours) || now_ms >= used_at_ms + RECENT_USE_MS,
+    fn give_slot(&mut self, guest: &Connection) {
+        self.guests.remove(&guest.id);
+        *self.by_address.entry(guest.address).or_default() += 1;
+    }
+
+    fn vacate(&mut self, connection: &Connection) {
+        if !self.guests.remove(&connection.id) {
+            match self.slots_of(connection.address) {
+                ..=1 => self.by_address.remove(&connection.address),
+                slots => self.by_address.insert(connection.address, slots - 1),
             };
-        let mut ranked: Vec<_> = staying().map(|connection| (rank(connection), connection)).collect();
-        ranked.retain(|(rank, _)| may_close(rank));
-        ranked.sort_by_key(|(rank, _)| *rank);
-        // Evicting a busy connection aborts its calls, so if every address has few connections, evict only
-        // one.
-        let idle = ranked.partition_point(|((is_busy, ..), _)| !is_busy);
-        ranked.truncate(if idle > 0 { idle } else { batch_size(largest) });
-        ranked.into_iter().map(|(_, connection)| connection.clone()).collect()
+        }
     }
-}
 
-/// Returns how many of `connections` are evicted at a time.
-fn batch_size(connections: usize) -> usize {
-    connections / 64 + 1
+    fn slots_of(&self, address: Option<IpAddr>) -> usize {
+        self.by_address.get(&address).copied().unwrap_or(0)
+    }
+
+    fn evict(&mut self, connection: &Connection) {
+        self.vacate(connection);
+        connection.close.cancel();
+        self.closing += 1;
+    }
+
+    /// Returns whether a slot is free, after evicting unused connections if necessary.
+    fn evict_idle(&mut self, max: usize, now_ms: u64) -> bool {
+        if !self.has_free_slot(max) && now_ms >= self.next_idle_search_ms {
+            // Several go at a time, because choosing them requires a full scan.
+            if !self.evict_where(max / 64 + 1, |_, connection| connection.is_unused(now_ms)) {
+                self.next_idle_search_ms = now_ms + SEARCH_PAUSE_MS;
+            }
+        }
+        self.has_free_slot(max)
+    }
+
+    /// Evicts a connection of an address that has far more slots than the newcomer's, unless a lease depends on it.
+    fn evict_greedy(&mut self, newcomer: Option<IpAddr>) -> bool {
+        let own = self.slots_of(newcomer);
+        self.by_address.values().any(|slots| is_far_more(*slots, own))
+            && self.evict_where(1, |slots, connection| {
+                is_far_more(slots, own) && !connection.has_renewed.load(Relaxed)
+            })
+    }
+
+    /// Evicts up to `count` connections with a slot, and returns whether there were any. Idle connections go first, then
+    /// those of the address with the most slots, then the least recently used.
+    fn evict_where(&mut self, count: usize, may_go: impl Fn(usize, &Connection) -> bool) -> bool {
+        let staying =
+            self.by_id.values().filter(|it| !it.close.is_cancelled() && !self.guests.contains(&it.id));
+        let mut chosen: Vec<_> =
+            staying.filter(|it| may_go(self.slots_of(it.address), it)).cloned().collect();
+        chosen.sort_by_cached_key(|it| {
+            (it.is_busy(), Reverse(self.slots_of(it.address)), it.used_at_ms.load(Relaxed))
+        });
+        chosen.iter().take(count).for_each(|connection| self.evict(connection));
+        !chosen.is_empty()
+    }
+
+    /// Evicts the oldest guest, preferring one that has neither a call nor a lease.
+    fn evict_guest(&mut self) {
+        let guests = || self.guests.iter().filter_map(|id| self.by_id.get(id));
+        // The newer half may not have sent a call yet.
+        let idle =
+            guests().take(self.guests.len() / 2).find(|it| !it.is_busy() && !it.has_renewed.load(Relaxed));
+        if let Some(guest) = idle.or(guests().next()).cloned() {
+            self.evict(&guest);
+        }
+    }
 }
 
 /// Compares the connection counts of two addresses. The margin keeps similar addresses from evicting each
@@ -240,14 +323,17 @@ impl Admitted {
 impl Drop for Admitted {
     fn drop(&mut self) {
         let mut open = self.connections.open.lock();
+        match self.connection.close.is_cancelled() {
+            true => open.closing -= 1,
+            false => open.vacate(&self.connection),
+        }
         open.by_id.remove(&self.connection.id);
-        open.closing -= usize::from(self.connection.close.is_cancelled());
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::{net::Ipv4Addr, time::Duration};
+    use std::net::Ipv4Addr;
 
     use super::{super::memory::CallMemory, *};
 
@@ -273,7 +359,7 @@ mod tests {
         let connections = full(4);
         let old = [admit(&connections, 1).await, admit(&connections, 1).await, admit(&connections, 1).await];
         let lonely = admit(&connections, 2).await;
-        tokio::time::advance(Duration::from_secs(1)).await;
+        tokio::time::advance(Duration::from_millis(RECENT_USE_MS)).await;
         old[0].record_use();
         let new = admit(&connections, 3).await;
         assert_eq!(old.each_ref().map(is_closing), [false, true, false], "the first was used recently");
@@ -283,40 +369,49 @@ mod tests {
         assert_eq!((connections.count(), connections.open.lock().closing), (2, 0));
     }
 
+    /// Fills a port with busy connections from `addresses` addresses.
+    fn fill(connections: &Arc<Connections>, addresses: usize) -> Vec<(Admitted, Arc<CallMemory>)> {
+        let admitted =
+            (0..connections.max()).map(|n| connections.admit(address((n % addresses) as u8)).unwrap());
+        admitted
+            .map(|one| {
+                let call = CallMemory::new(one.connection.clone());
+                (one, call)
+            })
+            .collect()
+    }
+
     #[tokio::test(start_paused = true)]
     async fn two_busy_addresses_neither_lock_out_a_third_nor_evict_each_other() {
         let connections = full(16);
-        let old: Vec<_> = (0..16).map(|n| connections.admit(address(n % 2)).expect("a free slot")).collect();
-        let _calls: Vec<_> = old.iter().map(|one| CallMemory::new(one.connection.clone())).collect();
-        let both_are_refused = || (0..2).all(|last| connections.admit(address(last)).is_none());
-        assert!(both_are_refused());
+        let old = fill(&connections, 2);
+        let gets_slot = |last| connections.admit(address(last)).unwrap().connection.claim_slot().is_ok();
+        assert!(!gets_slot(0) && !gets_slot(1));
         let new = admit(&connections, 2).await;
-        assert!(both_are_refused() && !is_closing(&new), "the newcomer has time for its first call");
-        assert_eq!(old.iter().filter(|one| is_closing(one)).count(), 1);
+        new.connection.claim_slot().unwrap();
+        assert!(
+            !gets_slot(0) && !gets_slot(1) && !is_closing(&new),
+            "the newcomer has time for its first call"
+        );
+        assert_eq!(old.iter().filter(|(one, _)| is_closing(one)).count(), 1);
         tokio::time::advance(Duration::from_millis(RECENT_USE_MS)).await;
-        assert!(connections.admit(address(0)).is_some() && is_closing(&new));
+        assert!(gets_slot(0) && is_closing(&new));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn newcomers_evict_a_busy_address_that_holds_the_port_instead_of_each_other() {
-        let connections = full(640);
-        let hog: Vec<_> = (0..640).map(|_| connections.admit(address(0)).expect("a free slot")).collect();
-        let _calls: Vec<_> = hog.iter().map(|one| CallMemory::new(one.connection.clone())).collect();
-        let new: Vec<_> = (1..=50).map(|last| connections.admit(address(last)).expect("a slot")).collect();
-        assert!(!new.iter().any(is_closing));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn busy_connections_are_kept_unless_their_address_holds_far_more_slots() {
-        let connections = full(4);
-        let admitted = [1, 1, 2, 2].map(|last| connections.admit(address(last)).expect("a free slot"));
-        let calls = admitted.each_ref().map(|one| CallMemory::new(one.connection.clone()));
-        assert!(connections.admit(address(3)).is_none(), "all are busy");
-        drop(calls);
-        drop(admitted);
-        let admitted = [1, 1, 1, 2].map(|last| connections.admit(address(last)).expect("a free slot"));
-        let _calls = admitted.each_ref().map(|one| CallMemory::new(one.connection.clone()));
-        assert!(connections.admit(address(3)).is_some());
-        assert!(is_closing(&admitted[0]) && !is_closing(&admitted[3]));
+    async fn holders_keep_their_slots_and_guests_evict_only_each_other() {
+        let connections = full(64);
+        let holders = fill(&connections, 1);
+        holders.iter().for_each(|(one, _)| one.connection.record_renewal());
+        let mut guests = Vec::new();
+        for last in 0..50 {
+            let guest = admit(&connections, last).await;
+            assert!(matches!(guest.connection.claim_slot(), Err(Error::Overloaded { limit: 64, .. })));
+            guests.push(guest);
+            guests.retain(|guest| !is_closing(guest));
+        }
+        assert!(guests.len() == GUESTS_MIN && !holders.iter().any(|(one, _)| is_closing(one)));
+        drop(holders);
+        assert!(guests.iter().all(|guest| guest.connection.claim_slot().is_ok()));
     }
 }

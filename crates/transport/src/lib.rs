@@ -141,7 +141,7 @@ async fn accept<IO, F>(
                     serving.spawn(connection);
                     continue;
                 }
-                None => "all connections are busy".to_owned(),
+                None => "limits.connections_max is reached, and too many more are connecting".to_owned(),
             },
             Some(Err(error)) => {
                 sleep(ACCEPT_PAUSE).await;

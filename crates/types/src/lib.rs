@@ -23,6 +23,8 @@ mod member;
 pub mod mutant;
 mod read;
 mod same_fields;
+#[doc(hidden)]
+pub mod ttl_lease;
 mod watch;
 
 pub use self::alarm::Alarm;

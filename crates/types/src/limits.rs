@@ -63,8 +63,12 @@ pub struct Limits {
     /// The maximum number of bytes that a member buffers across all client calls: requests that are arriving
     /// or in progress, and answers that have not been sent yet. Above it, new calls fail with
     /// [`Error::Overloaded`](crate::Error::Overloaded), and stalled ones are aborted. Default: a quarter of
-    /// the memory available to the process, capped at 128 MiB.
+    /// the memory available to the process, capped at 128 MiB. `quorate serve` uses an eighth of the memory if that is more.
     pub client_bytes_max: Option<usize>,
+    /// The maximum number of client connections on one member. Further ones cannot watch, wait for a lock or grant a
+    /// lease. The limit on open files lowers it. Default: one per 32 KiB of `client_bytes_max`, and 4,096 or more if
+    /// the process has 512 MiB.
+    pub connections_max: Option<usize>,
     /// The maximum number of guards on one write. Default: 32.
     pub guards_max: usize,
     /// The shortest time to live of a lease. It should outlast a few elections: otherwise a lease
@@ -103,6 +107,7 @@ impl Default for Limits {
             inflight_writes_max: 4096,
             inflight_reads_max: 8192,
             client_bytes_max: None,
+            connections_max: None,
             guards_max: 32,
             lease_ttl_min: Duration::from_millis(500),
             lease_ttl_max: Duration::from_secs(9_000_000_000),
@@ -129,6 +134,7 @@ impl Limits {
             ("range_bytes_max", self.range_bytes_max),
             ("inflight_writes_max", self.inflight_writes_max),
             ("inflight_reads_max", self.inflight_reads_max),
+            ("connections_max", self.connections_max.unwrap_or(1)),
             ("leases_max", self.leases_max),
             ("sessions_max", self.sessions_max),
             ("watches_per_stream_max", self.watches_per_stream_max),

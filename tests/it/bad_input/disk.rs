@@ -204,3 +204,27 @@ async fn a_member_survives_a_nearly_full_disk_and_compaction_frees_space() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_defragmentation_stops_at_the_reserve() {
+    let Some(disk) = SmallDisk::mount("500m") else { return };
+    let cluster =
+        Cluster::start(Spec { members: 1, data_root: Some(disk.0.path().into()), ..Spec::default() }).await;
+    for key in 0..100 {
+        cluster.node(1).put(&key.to_string(), &"v".repeat(200_000)).await.unwrap();
+    }
+    let defragment = async || {
+        let mut grpc = tonic::client::Grpc::new(cluster.node(1).channel());
+        grpc.ready().await.unwrap();
+        let (mut request, path) =
+            (tonic::Request::new(()), "/etcdserverpb.Maintenance/Defragment".parse().unwrap());
+        request.set_timeout(SOON);
+        grpc.unary::<(), (), _>(request, path, tonic_prost::ProstCodec::default()).await
+    };
+    defragment().await.expect("there is room");
+    let stat = rustix::fs::statvfs(disk.0.path()).unwrap();
+    fs::write(disk.0.path().join("filler"), vec![0; (stat.f_bavail * stat.f_frsize - (150 << 20)) as usize])
+        .unwrap();
+    assert_eq!(defragment().await.unwrap_err().code(), tonic::Code::ResourceExhausted);
+    cluster.node(1).put("k", "v").await.expect("the reserve is intact");
+}

@@ -231,3 +231,23 @@ async fn a_member_raises_its_soft_limit_on_open_files() {
     let files = limits.lines().find_map(|line| line.strip_prefix("Max open files")).expect("a limit");
     assert_eq!(files.split_whitespace().collect::<Vec<_>>(), ["512", "512", "files"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn at_the_connection_limit_a_newcomer_is_told_why_and_an_operator_is_served() {
+    let cluster = member(&["--connections-max", "8"]).await;
+    let mut holders = Vec::new();
+    let refusal = loop {
+        let client = crate::support::load::connect(&cluster);
+        match client.watch("news").await {
+            Ok(watch) => holders.push((watch, client.lock(holders.len().to_string()).await.unwrap())),
+            Err(refusal) => break refusal,
+        }
+        assert!(holders.len() <= 8, "there is no limit");
+    };
+    assert!(refusal.to_string().contains("limits.connections_max"), "{refusal}");
+    cluster.cli(&["status"]).expect(0);
+    cluster.cli(&["put", "k", "v"]).expect(0);
+    for (_, lock) in holders {
+        lock.release().await.expect("the lock was kept");
+    }
+}

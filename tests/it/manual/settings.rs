@@ -10,9 +10,13 @@ use super::{quantity::Quantity, table::Row};
 /// Returns the default of each key, or `None` if it is unset. Nested keys are joined with a dot.
 pub fn defaults() -> BTreeMap<String, Option<Quantity>> {
     // Unlike TOML, JSON also has the keys whose value is `None`.
-    flatten(String::new(), &serde_json::to_value(Config::default()).expect("plain data"))
-        .into_iter()
-        .collect()
+    // The default of `index_bytes_max` depends on the machine.
+    flatten(
+        String::new(),
+        &serde_json::to_value(Config { index_bytes_max: 0, ..Config::default() }).expect("plain data"),
+    )
+    .into_iter()
+    .collect()
 }
 
 fn flatten(key: String, value: &Value) -> Vec<(String, Option<Quantity>)> {

@@ -6,6 +6,7 @@ use quorate::{Error, Guard, LeaseApi, LeaseId, Node, WatchUpdate};
 
 use super::start;
 use crate::node_and_client::member::{LONG, assert_refused, grant, next, options, pairs};
+use crate::support::{SOON, eventually};
 
 /// The leases that are not sessions.
 async fn leases(node: &Node) -> Result<Vec<LeaseId>, Error> {
@@ -27,15 +28,24 @@ async fn a_key_is_deleted_after_its_ttl() -> Result<(), Error> {
 }
 
 #[tokio::test]
-async fn the_lease_of_an_earlier_put_does_not_delete_a_later_value() -> Result<(), Error> {
-    let (store, _member) = start().await;
-    store.put("a", "1").ttl(LONG).await?;
-    let first = store.put("a", "2").ttl(LONG * 2).prev_kv().await?.result.expect("a replaced pair");
-    assert_eq!(store.revoke(first.lease, options()).await?.result.deleted, 0);
-    let second = store.put("a", "3").prev_kv().await?.result.expect("a replaced pair");
-    assert_eq!(store.time_to_live(second.lease, None, options()).await?.ttl, LONG * 2);
-    assert_eq!(store.revoke(second.lease, options()).await?.result.deleted, 0);
-    assert_eq!(pairs(&store.get("a").await?.kv), "a=3");
+async fn a_key_leaves_no_lease_behind_and_ends_no_lease_of_the_user() -> Result<(), Error> {
+    let (store, member) = start().await;
+    let own = grant(&store).await;
+    store.put("a", "0").lease(own).await?;
+    for key in ["a", "a", "b", "c"] {
+        store.put(key, "1").ttl(LONG).await?;
+    }
+    store.put("a", "2").ttl(LONG * 2).await?;
+    store.put("b", "3").await?;
+    store.delete("c").await?;
+    let last = store.get("a").await?.kv.expect("the key").lease;
+    eventually("the unused leases end", SOON, async || match leases(&member.node).await {
+        Ok(leases) if leases == [last, own] => Ok(()),
+        other => Err(format!("{other:?}")),
+    })
+    .await;
+    assert_eq!(store.time_to_live(last, None, options()).await?.ttl, LONG * 2);
+    assert_eq!([pairs(&store.get("a").await?.kv), pairs(&store.get("b").await?.kv)], ["a=2", "b=3"]);
     Ok(())
 }
 

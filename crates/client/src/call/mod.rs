@@ -51,6 +51,8 @@ pub(super) struct Plan {
     is_urgent: bool,
     /// Whether the call is a login, which needs no token and must not wait for a call that does.
     is_login: bool,
+    /// Whether the call leaves out advertised addresses while a configured endpoint answers.
+    pub keeps_to_endpoints: bool,
     /// If set, the first attempt goes to this endpoint, whatever the route is.
     first_endpoint: Option<String>,
     request_id: AsciiMetadataValue,
@@ -98,6 +100,7 @@ impl Client {
             deadline,
             is_urgent: false,
             is_login: false,
+            keeps_to_endpoints: false,
             first_endpoint: None,
             request_id,
         })
@@ -266,7 +269,7 @@ impl Client {
         let mut view = self.view();
         let first = plan.first_endpoint.clone().filter(|_| attempts.failure.is_none());
         let found = first.or_else(|| view.pick(plan.route, &attempts.tried, now)).or_else(|| {
-            attempts.tried.clear();
+            attempts.tried.retain(|address| plan.keeps_to_endpoints && view.is_advertised(address));
             view.pick(plan.route, &attempts.tried, now)
         });
         match found {
@@ -305,6 +308,12 @@ impl Client {
         waited: Duration,
     ) -> Result<(), Error> {
         let decision = failure.retry(plan.kind);
+        if plan.keeps_to_endpoints {
+            let view = self.view();
+            attempts
+                .tried
+                .extend(view.all_addresses().into_iter().filter(|address| view.is_advertised(address)));
+        }
         let others = self.untried(plan, attempts);
         attempts.last_round |= decision == Retry::EachMemberOnce;
         let pause = match decision {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_types::{CallOptions, Error, Grant, KeyValue, LeaseId, Put, WriteAnswer};
+use quorate_types::{CallOptions, Error, Grant, KeyValue, LeaseId, Put, WriteAnswer, ttl_lease};
 use tokio::task::coop::consume_budget;
 use tracing::debug;
 
@@ -33,7 +33,8 @@ impl<'a, A> PutRequest<'a, A> {
     /// Deletes the key once `ttl` has passed since the request began, or a little later. A later put of the key
     /// replaces the time, or removes it if that put has none. An `update` keeps it.
     ///
-    /// The key gets a lease of its own, which costs a second write. Unless configured otherwise, members accept
+    /// The key gets a lease of its own, which costs a second write, and ends when the key leaves it.
+    /// Unless configured otherwise, members accept
     /// values from 500 ms to 285 years. Cannot be combined with [`lease`](Self::lease).
     ///
     /// ```no_run
@@ -72,7 +73,10 @@ impl<'a, A: Api> IntoFuture for TtlPutRequest<'a, A> {
             refusal.map_or(Ok(()), Err)?;
             let steps = Steps::begin(api, options);
             loop {
-                let lease = grant(api, ttl, &steps).await?;
+                let lease = match grant(api, &put.key, ttl, &steps).await {
+                    Err(Error::LeaseExists(_)) => continue,
+                    granted => granted?,
+                };
                 match api.put_with(Put { lease, ..put.clone() }, steps.guarded()).await {
                     // The put took longer than the time to live, for example because of an election.
                     Err(Error::LeaseNotFound(_)) => steps.check_time(Duration::ZERO, || {
@@ -91,8 +95,9 @@ impl<'a, A: Api> IntoFuture for TtlPutRequest<'a, A> {
 
 /// Grants the lease. An error never has an unknown outcome, because the put has not been sent: at worst, an
 /// empty lease stays until it expires.
-async fn grant(api: &impl Api, ttl: Duration, steps: &Steps) -> Result<LeaseId, Error> {
-    match api.grant(Grant { id: 0, ttl, session: false }, steps.guarded()).await {
+async fn grant(api: &impl Api, key: &[u8], ttl: Duration, steps: &Steps) -> Result<LeaseId, Error> {
+    let id = ttl_lease::id_for(key, api.env().random());
+    match api.grant(Grant { id, ttl, session: false }, steps.guarded()).await {
         Ok(granted) => Ok(granted.result.id),
         Err(Error::Deadline { .. }) => Err(Error::deadline("a lease for the key")),
         Err(Error::Connection { endpoint, why, .. }) => {

@@ -30,7 +30,9 @@ impl KvApi for Client {
         options: CallOptions,
     ) -> impl AsyncResult<RangeAnswer> {
         boxed(async move {
-            let plan = self.plan(Kind::Read, route_of_read(consistency), options)?;
+            let mut plan = self.plan(Kind::Read, route_of_read(consistency), options)?;
+            // Scripts test a member with a single read, and give it as the only endpoint.
+            plan.keeps_to_endpoints = plan.route == Route::Any && self.view().cluster().is_none();
             let in_flight = self.kv_call_started();
             let request =
                 v1::RangeRequest { query: Some(range.into()), consistency: Some(consistency.into()) };

@@ -158,7 +158,7 @@ async fn clusters_at(entry: &Listed, config: &Config, env: &Env) -> Vec<ClusterI
 pub async fn call_peers(node: Arc<Inner>) -> Infallible {
     let (interval, mut was_ready) = (node.config.heartbeat * CALL_HEARTBEATS, false);
     loop {
-        let next_round = Instant::now() + interval;
+        let (next_round, tick) = (Instant::now() + interval, node.next_tick(interval));
         was_ready |= node.lifecycle.is_ready();
         if node.leader_contact_age().is_none_or(|age| age > interval) {
             let clusters = node.clusters_of_peers(next_round).await;
@@ -172,7 +172,7 @@ pub async fn call_peers(node: Arc<Inner>) -> Infallible {
                 ));
             }
         }
-        sleep_until(next_round).await;
+        sleep_until(tick).await;
     }
 }
 

@@ -116,7 +116,8 @@ fn save(
     fs::create_dir(work)?;
     let copies = Disks.generations(config, &work.join("state"));
     let (log, fresh) = (LogStore::new(recovered.log, 0), copies.create_fresh().map_err(io::Error::other)?);
-    let machine = Rewrite::copy(&recovered.machine.pin(), fresh, log.clone())?.adopt(log.last(), &*copies)?;
+    let machine = Rewrite::copy(&recovered.machine.pin(), fresh, log.clone(), &|| Ok(()))?
+        .adopt(log.last(), &*copies)?;
     log.close()?;
     let mut file = BufWriter::new(File::create(work.join(BACKUP))?);
     file.write_all(&backup::head(identity.cluster_id))?;

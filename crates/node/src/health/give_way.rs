@@ -4,7 +4,7 @@ use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
 use quorate_telemetry::warn;
 use quorate_types::mutant::Mutant;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::Inner;
 
@@ -38,7 +38,7 @@ pub async fn give_way_when_sick(node: Arc<Inner>) -> Infallible {
             }
             pauses.begin();
         }
-        sleep(node.health.patience.interval()).await;
+        node.tick(node.health.patience.interval()).await;
     }
 }
 

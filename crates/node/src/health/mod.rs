@@ -23,7 +23,7 @@ use quorate_telemetry::{info, warn};
 use quorate_types::Error;
 use tokio::{
     sync::watch,
-    time::{Instant, sleep},
+    time::{Instant, sleep_until},
 };
 
 pub use self::{give_way::give_way_when_sick, reachability::probe_peers};
@@ -88,10 +88,11 @@ pub async fn examine(node: Arc<Inner>) -> Infallible {
     let mut diagnosis = Diagnosis::new(health.patience);
     let (mut examined, mut used) = (Instant::now(), processor_time());
     loop {
-        sleep(interval).await;
+        let due = node.next_tick(interval);
+        sleep_until(due).await;
         let (passed, worked) = (examined.elapsed(), processor_time().saturating_sub(used));
         (examined, used) = (examined + passed, used + worked);
-        let delays = node.delays(passed.saturating_sub(interval + worked * BUSY_FACTOR));
+        let delays = node.delays(due.elapsed().saturating_sub(worked * BUSY_FACTOR));
         let led = if node.leads() { node.voters() } else { Vec::new() };
         health.hearing.examine(node.config.id, &led, &health.patience);
         if !led.is_empty() {

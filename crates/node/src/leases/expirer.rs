@@ -11,7 +11,7 @@ use quorate_raft::{format::CLAIMS_FORMAT, space::Purpose};
 use quorate_store::state::{Applied, Expire, ExpiredLease, LeaseProgress, Operation};
 use quorate_telemetry::{debug, info};
 use quorate_types::{Error, mutant::Mutant};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::{Inner, write::Attempt};
 
@@ -22,12 +22,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const PROPOSAL_DELAY: Duration = Duration::from_millis(5);
 
 /// Maximum number of leases per expiry proposal. A larger log entry would delay the writes after it.
-const LEASES_MAX: usize = 64;
+const LEASES_MAX: usize = 256;
 
 /// Maximum total number of keys attached to the leases in one proposal. A lease that exceeds this limit on
 /// its own is proposed alone. If it has too many keys to delete in one log entry, it remains due until its
 /// last keys are deleted.
-const KEYS_MAX: usize = 128;
+const KEYS_MAX: usize = 256;
 
 /// The timeout for committing a proposal, and for applying the log after an election.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,7 +46,7 @@ pub async fn run(node: Arc<Inner>) -> Infallible {
             drop(blocking(move || drop(table)));
             continue;
         }
-        changes.next(Instant::now() + POLL_INTERVAL).await;
+        changes.next(node.next_tick(POLL_INTERVAL)).await;
     }
 }
 
@@ -55,7 +55,7 @@ pub async fn count_time(node: Arc<Inner>) -> Infallible {
     loop {
         let unserved_for = node.unserved_for().filter(|_| !Mutant::OutageCounted.is_on());
         node.deadlines.clock.tick(node.env.now(), unserved_for);
-        sleep(POLL_INTERVAL).await;
+        node.tick(POLL_INTERVAL).await;
     }
 }
 
@@ -105,7 +105,7 @@ impl Inner {
             tokio::select! {
                 biased;
                 () = self.deadlines.resumption_requested() => {}
-                () = changes.next(Instant::now() + POLL_INTERVAL) => {}
+                () = changes.next(self.next_tick(POLL_INTERVAL)) => {}
             }
         }
     }
@@ -144,7 +144,7 @@ impl Inner {
         while self.leading_term() == Some(term) {
             let expired = self.take_expired();
             if expired.is_empty() {
-                changes.next(Instant::now() + POLL_INTERVAL).await;
+                changes.next(self.next_tick(POLL_INTERVAL)).await;
             } else {
                 self.expire_leases(expired, term).await;
                 sleep(PROPOSAL_DELAY).await;

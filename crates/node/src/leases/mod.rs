@@ -4,6 +4,7 @@
 pub mod deadlines;
 pub mod expirer;
 mod ids;
+pub mod pace;
 pub mod unapplied;
 
 use std::{collections::BTreeMap, time::Duration};
@@ -122,6 +123,7 @@ impl Node {
     ) -> Result<KeptAlive, Error> {
         let node = &self.inner;
         let call = Call { can_move: false, ..self.enter(options).await? };
+        node.gather_renewals(self.origin).await;
         let permit = node.admission.keep_alive(&call)?;
         let LeaseTime { read_index, remaining } =
             node.lease_time(LeaseRequest { lease, renew: true }, &call).await?;

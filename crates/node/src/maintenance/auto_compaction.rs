@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Compacts periodically while this member is the leader. Runs until the member stops.
 pub async fn compact_periodically(node: Arc<Inner>) -> Infallible {
     let kept = node.config.history_kept;
-    let mut records = Records { kept, reached: VecDeque::new() };
+    let mut records = Records::new(kept);
     loop {
         let view = node.state.view();
         if let Some(revision) = records.add(node.env.now(), view.revision)
@@ -45,7 +45,7 @@ pub async fn compact_periodically(node: Arc<Inner>) -> Infallible {
 }
 
 impl Inner {
-    async fn propose_compaction(&self, revision: Revision) -> Result<(), Error> {
+    pub(super) async fn propose_compaction(&self, revision: Revision) -> Result<(), Error> {
         let call = self.begin_internal(TIMEOUT);
         match self.propose_internal(call.command(Operation::Compact(revision)), &call).await?.outcome {
             Outcome::Refused(refusal) => Err(refusal.into()),
@@ -55,17 +55,31 @@ impl Inner {
 }
 
 /// Timestamped samples of this member's revision.
-struct Records {
+pub(super) struct Records {
     kept: Duration,
     reached: VecDeque<(Moment, Revision)>,
 }
 
 impl Records {
+    pub fn new(kept: Duration) -> Records {
+        Records { kept, reached: VecDeque::new() }
+    }
+
+    /// Like [`Records::add`], for a caller that asks far more often than samples are needed.
+    pub fn sample(&mut self, now: Moment, revision: Revision) -> Option<Revision> {
+        let is_due = self.reached.back().is_none_or(|(at, _)| now.since(*at) >= self.kept / COMPACTIONS);
+        if is_due { self.add(now, revision) } else { self.newest_old(now) }
+    }
+
     /// Adds the current revision. Returns the newest one that was reached at least `kept` ago.
     fn add(&mut self, now: Moment, revision: Revision) -> Option<Revision> {
         if self.reached.len() < RECORDS_MAX {
             self.reached.push_back((now, revision));
         }
+        self.newest_old(now)
+    }
+
+    fn newest_old(&mut self, now: Moment) -> Option<Revision> {
         let is_old = |(at, _): &(Moment, Revision)| now.since(*at) >= self.kept;
         while self.reached.get(1).is_some_and(is_old) {
             self.reached.pop_front();

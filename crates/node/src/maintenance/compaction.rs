@@ -1,6 +1,9 @@
 //! Removes the records that a compaction has made obsolete, in small steps.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use quorate_client::env::blocking;
 use quorate_raft::space::Purpose;
@@ -12,7 +15,9 @@ use crate::Inner;
 /// How often to check whether there is enough space to compact.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often to check for compaction work. This is also the longest pause between compaction steps.
+/// How often to check for compaction work.
+const IDLE_INTERVAL: Duration = Duration::from_millis(50);
+/// The longest pause between compaction steps.
 const COMPACTION_INTERVAL: Duration = Duration::from_millis(200);
 /// The shortest pause between compaction steps, used while compaction is falling behind.
 const COMPACTION_PAUSE_MIN: Duration = Duration::from_millis(2);
@@ -35,6 +40,13 @@ pub async fn compact(node: Arc<Inner>, compactor: Compactor) -> String {
             sleep(SPACE_CHECK_INTERVAL).await;
             continue;
         }
+        let wanted = node.state.view().compact_revision;
+        if compactor.is_known_idle() {
+            node.history.removed_upto.store(wanted, Relaxed);
+            held_since = None;
+            node.tick(IDLE_INTERVAL).await;
+            continue;
+        }
         let (stepping, started) = (compactor.clone(), Instant::now());
         let step = match blocking(move || stepping.step(bytes)).await {
             Ok(Ok(step)) => step,
@@ -46,15 +58,18 @@ pub async fn compact(node: Arc<Inner>, compactor: Compactor) -> String {
                 compactor.break_holds();
                 held_since = None;
             }
-            Step::Idle => held_since = None,
+            // A backup takes its snapshot slowly.
+            Step::Paused if node.is_short_of_room() => node.snapshots.pacing().speed_up(),
             _ => {}
         }
         let proportional = started.elapsed() * COMPACTION_PAUSE_FACTOR;
         let pause;
         (bytes, pause) = match step {
+            Step::More if node.is_short_of_room() => (COMPACTION_BYTES_LAGGING, COMPACTION_PAUSE_MIN),
             Step::More => (COMPACTION_BYTES, proportional.clamp(COMPACTION_PAUSE_MIN, COMPACTION_INTERVAL)),
             Step::Lagging => (COMPACTION_BYTES_LAGGING, COMPACTION_PAUSE_MIN),
-            Step::Idle | Step::Paused | Step::Held => (COMPACTION_BYTES, COMPACTION_INTERVAL),
+            Step::Idle => (COMPACTION_BYTES, COMPACTION_PAUSE_MIN),
+            Step::Paused | Step::Held => (COMPACTION_BYTES, COMPACTION_INTERVAL),
         };
         sleep(pause).await;
     }

@@ -3,7 +3,6 @@
 use std::{io, sync::Arc, time::Duration};
 
 use quorate_client::env::blocking;
-use tokio::time::sleep;
 
 use crate::Inner;
 
@@ -28,7 +27,7 @@ const FLUSH_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// An idle member has nothing to write, so the sync only detects whether the log has already failed.
 pub async fn sync_log(node: Arc<Inner>) -> io::Error {
     loop {
-        sleep(SYNC_INTERVAL).await;
+        node.tick(SYNC_INTERVAL).await;
         if let Err(error) = node.log.barrier().await {
             return error;
         }
@@ -41,7 +40,7 @@ pub async fn flush_state(node: Arc<Inner>) -> String {
     let applied = || node.state.view().applied.map_or(0, |at| at.index);
     let (mut flushed_to, mut flushed_at) = (applied(), node.env.now());
     loop {
-        sleep(FLUSH_CHECK_INTERVAL).await;
+        node.tick(FLUSH_CHECK_INTERVAL).await;
         let unflushed = applied().saturating_sub(flushed_to);
         let is_due = unflushed >= FLUSH_ENTRIES || node.env.now().since(flushed_at) >= FLUSH_INTERVAL;
         if unflushed == 0 || !is_due {

@@ -1,12 +1,13 @@
 //! The background tasks that keep a member's data small and durable.
 //!
-//! `auto_compaction` decides which revisions to discard, and `compaction` removes their records. `flush` writes
-//! buffers out. `disk` takes snapshots and keeps space free.
+//! `auto_compaction` discards old revisions, and `pressure` newer ones if room runs out. `compaction` removes their
+//! records. `flush` writes buffers out. `disk` takes snapshots and keeps space free.
 
-pub mod auto_compaction;
+mod auto_compaction;
 mod compaction;
 pub mod disk;
 mod flush;
+pub mod pressure;
 
 use std::sync::{Arc, atomic::AtomicU64};
 
@@ -38,6 +39,12 @@ impl Inner {
         );
         lifecycle.spawn("data directory", disk::presence::watch_directory(self.clone()));
         lifecycle.spawn("state flush", flush::flush_state(self.clone()));
+        if !self.config.history_kept.is_zero() {
+            lifecycle.spawn("history", auto_compaction::compact_periodically(self.clone()));
+        }
+        if let Some(kept) = self.config.history_kept_under_pressure() {
+            lifecycle.spawn("history under pressure", pressure::make_room(self.clone(), kept));
+        }
         lifecycle.spawn("compaction", compaction::compact(self.clone(), compactor));
         if let Some(directory) = self.config.backup_location() {
             lifecycle.spawn_last(

@@ -10,7 +10,7 @@ use quorate_config::discover;
 use quorate_raft::{members::MemberStatus, types::StoredMembership, wire::JoinRequest};
 use quorate_telemetry::{debug, info, warn};
 use quorate_types::{Error, MemberChange, NodeId, mutant::Mutant};
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, timeout_at};
 
 use super::{Plan, in_progress, warnings::Warnings};
 use crate::{
@@ -117,7 +117,7 @@ pub async fn announce(node: Arc<Inner>) -> Infallible {
         };
         sleep(ANNOUNCE_INTERVAL).await;
         while !is_silent() && (!node.is_listed_wrongly() || Mutant::WrongAddressAccepted.is_on()) {
-            sleep(ANNOUNCE_INTERVAL).await;
+            node.tick(ANNOUNCE_INTERVAL).await;
         }
     }
 }
@@ -199,7 +199,7 @@ impl Inner {
 pub async fn stop_when_removed(node: Arc<Inner>) {
     let mut removal = node.peer_clients.removal();
     while !*removal.borrow_and_update() && node.members.status(node.config.id) != MemberStatus::Removed {
-        let _ = timeout(COMPLETION_INTERVAL, removal.changed()).await;
+        let _ = timeout_at(node.next_tick(COMPLETION_INTERVAL), removal.changed()).await;
     }
     if let Err(error) = node.bootstrap.record_removed() {
         warn!(%error, "cannot record that this member was removed");

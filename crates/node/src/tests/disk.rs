@@ -369,3 +369,15 @@ async fn starting_a_snapshot_resets_the_applied_bytes_counter() {
     node.inner.open_snapshot(0).await.expect("a snapshot");
     assert!(applied_bytes.load(Ordering::Relaxed) < 1 << 10);
 }
+
+#[tokio::test]
+async fn the_older_history_gives_way_before_the_disk_is_full() {
+    let cluster = Cluster::start(1, |_| ()).await;
+    let node = &cluster.nodes[0];
+    for _ in 0..20 {
+        write(node).await.unwrap();
+    }
+    set_measured(&cluster, mib(200));
+    let compacted = || Some(node.inner.state.view().compact_revision).filter(|revision| *revision > 1);
+    assert_eq!(eventually("a compaction", compacted).await, 11);
+}

@@ -7,7 +7,8 @@ use super::*;
 
 #[tokio::test]
 async fn a_full_index_refuses_puts_until_keys_are_deleted_and_compacted() {
-    let cluster = Cluster::start(1, |config| config.index_bytes_max = 1024).await;
+    let cluster =
+        Cluster::start(1, |config| (config.index_bytes_max, config.history_kept) = (1024, SOON * 100)).await;
     let node = &cluster.nodes[0];
     let large = Put { key: vec![b'k'; 2000].into(), ..put("k") };
     node.put_with(large, within(SOON)).await.expect("the index is empty");
@@ -20,4 +21,31 @@ async fn a_full_index_refuses_puts_until_keys_are_deleted_and_compacted() {
     KvApi::compact(node, deleted.header.revision, within(SOON)).await.expect("compaction succeeds");
     eventually("the index is compacted", || (node.index_bytes() == 0).then_some(())).await;
     node.put_with(put("k"), within(SOON)).await.expect("puts succeed again");
+}
+
+/// Puts a key of 1,000 bytes, and retries as a client does.
+async fn put_long_key(node: &Node, number: u32) -> Result<(), Error> {
+    loop {
+        match node.put_with(Put { key: format!("{number:01000}").into(), ..put("k") }, within(SOON)).await {
+            Err(Error::Overloaded { retry_after, .. }) => tokio::time::sleep(retry_after).await,
+            answer => return answer.map(drop),
+        }
+    }
+}
+
+#[tokio::test]
+async fn history_gives_way_and_only_keys_fill_the_index() {
+    let cluster = Cluster::start(1, |config| config.index_bytes_max = 32 << 10).await;
+    let node = &cluster.nodes[0];
+    for number in 0..200 {
+        put_long_key(node, number).await.expect("the store is empty");
+        node.delete_with(Delete { keys: KeyRange::all(), prev_kv: false }, within(SOON)).await.unwrap();
+    }
+    assert!(node.measures().early_compactions.load(Ordering::Relaxed) > 0);
+    for number in 0..45 {
+        if let Err(error) = put_long_key(node, number).await {
+            return assert!(number > 28 && matches!(error, Error::TooLarge { .. }), "key {number}: {error}");
+        }
+    }
+    panic!("the index has no limit");
 }

@@ -14,11 +14,7 @@ use std::{
     fs::{self, File},
     io::{self, BufReader, Read},
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    thread,
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use parking_lot::RwLock;
@@ -28,7 +24,7 @@ use quorate_store::{
         Corruption, Membership, PinnedSnapshot, StateMachine,
         snapshot::{self, SnapshotError},
     },
-    storage::{Engine, Generations},
+    storage::Generations,
 };
 use quorate_telemetry::error;
 use quorate_types::LogId;
@@ -106,17 +102,6 @@ fn load(snapshot: impl Read, generations: &dyn Generations) -> io::Result<StateM
     Ok(machine)
 }
 
-/// Copies a state to an empty engine. No snapshot file is written, because there may be no space for one.
-pub fn copy(pinned: &PinnedSnapshot, engine: Arc<dyn Engine>) -> io::Result<StateMachine> {
-    let (reader, mut writer) = io::pipe()?;
-    thread::scope(|scope| {
-        // If loading fails, the reader is dropped and this thread exits. If writing fails, the
-        // snapshot is incomplete, and loading fails.
-        scope.spawn(move || pinned.write(&mut writer));
-        StateMachine::load(engine, BufReader::new(reader)).map_err(read_error)
-    })
-}
-
 /// The last entry that a file covers, according to its name.
 fn position(path: &Path, suffix: &str) -> Option<LogId> {
     let name = path.file_name()?.to_str()?.strip_suffix(suffix)?;
@@ -131,7 +116,7 @@ pub fn is_damage(error: &io::Error) -> bool {
 }
 
 /// Converts a snapshot error into an I/O error that [`is_damage`] can classify.
-fn read_error(error: SnapshotError) -> io::Error {
+pub(crate) fn read_error(error: SnapshotError) -> io::Error {
     match error {
         SnapshotError::Io(error) => error,
         SnapshotError::UnknownFormat { .. } => io::Error::new(io::ErrorKind::Unsupported, error),

@@ -232,9 +232,14 @@ impl DiskSpace {
     /// Checks whether there is space for a snapshot, or a copy of the state, of this size. It may
     /// use most of the reserve, because it frees space once it is complete.
     pub fn check_snapshot(&self, bytes: u64) -> Result<(), Shortage> {
+        self.check_beside(Purpose::Follow, bytes)
+    }
+
+    /// Checks whether entries with this purpose could still be written after a file of this size.
+    pub fn check_beside(&self, purpose: Purpose, bytes: u64) -> Result<(), Shortage> {
         let [Reserve { unit, free, reserve }, inodes] = self.reserves();
-        inodes.check(Purpose::Follow)?;
-        let needed = Purpose::Follow.needs(unit, reserve).saturating_add(bytes);
+        inodes.check(purpose)?;
+        let needed = purpose.needs(unit, reserve).saturating_add(bytes);
         if free < needed { Err(Shortage { unit, free, needed }) } else { Ok(()) }
     }
 

@@ -168,6 +168,14 @@ impl Compactor {
         progress.next.is_none() && progress.target >= revision
     }
 
+    /// Whether a step would have nothing to do. Never waits, and returns false while a step runs.
+    pub fn is_known_idle(&self) -> bool {
+        let core = self.shared.core();
+        let wanted =
+            core.published.read().head.compact_revision + u64::from(Mutant::CompactionTooFar.is_on());
+        core.progress.try_lock().is_some_and(|progress| progress.next.is_none() && progress.target >= wanted)
+    }
+
     /// Breaks the holds on compacted revisions. The scans that own those holds fail at the next page.
     pub fn break_holds(&self) {
         let core = self.shared.core();

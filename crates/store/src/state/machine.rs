@@ -3,7 +3,7 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use parking_lot::{RwLock, RwLockWriteGuard};
-use quorate_types::{LeaseId, LogId, mutant::Mutant};
+use quorate_types::{LeaseId, LogId, mutant::Mutant, ttl_lease};
 
 use super::{
     ApplyBatch, Compactor, Corruption, Event, Membership, PinnedSnapshot, StateReader,
@@ -46,6 +46,8 @@ pub enum LeaseChange {
     },
     /// The lease was revoked or expired.
     Ended { lease: LeaseId },
+    /// The lease was granted for the time to live of one key, and has no key any more.
+    Vacated { lease: LeaseId },
     /// A reading of the lease clock was recorded.
     Clock,
 }
@@ -139,8 +141,11 @@ impl StateMachine {
         batch.head.put(&mut writes, content);
         core.engine.write(&writes)?;
         let has_auth_changes = batch.lease_ops.iter().any(|op| matches!(op, LeaseOp::Auth(_)));
+        let mut left_leases = Vec::new();
         {
-            let mut published = add_to_index(&core, &batch)?;
+            let mut published = add_to_index(&core, &batch, &mut left_leases)?;
+            left_leases
+                .retain(|lease| batch.leases.is_live(*lease) && published.index.leased.count(*lease) == 0);
             if has_auth_changes {
                 self.shared.is_auth_enabled.store(batch.leases.auth.is_enabled(), Ordering::Release);
             }
@@ -153,9 +158,10 @@ impl StateMachine {
             published.leases = batch.leases;
             published.times = batch.times;
         }
+        let vacated = left_leases.into_iter().map(|lease| LeaseChange::Vacated { lease });
         Ok(Committed {
             events: batch.sweeps.is_empty().then(|| batch.changes.into_iter().map(Event::new).collect()),
-            leases: batch.lease_ops.iter().filter_map(LeaseChange::from_op).collect(),
+            leases: batch.lease_ops.iter().filter_map(LeaseChange::from_op).chain(vacated).collect(),
             has_auth_changes,
         })
     }
@@ -166,9 +172,21 @@ impl StateMachine {
         PinnedSnapshot::new(self.shared.core())
     }
 
+    /// Sets the size of the cache of the newest values, also for the states that replace this one.
+    pub fn set_cache_bytes(&self, bytes: usize) {
+        self.shared.core().published.write().cache.bytes_max = bytes;
+    }
+
+    /// Replaces the state with a copy that has all its records, so that running scans continue.
+    pub fn replace_with_copy(&mut self, copy: StateMachine) -> RetiredState {
+        copy.shared.core().published.write().holds = self.shared.core().published.read().holds.clone();
+        self.replace(copy)
+    }
+
     /// Replaces the state with one loaded from a snapshot. New reads see it immediately; reads in progress
     /// finish on the old state.
     pub fn replace(&mut self, new: StateMachine) -> RetiredState {
+        new.set_cache_bytes(self.shared.core().published.read().cache.bytes_max);
         self.journal = new.journal;
         let mut core = self.shared.core.write();
         self.shared
@@ -189,18 +207,23 @@ fn runs(batch: &ApplyBatch) -> impl Iterator<Item = (&[Record], Option<&Sweep>)>
     })
 }
 
-/// Adds the records of a batch to the index and the cache, and returns the lock.
+/// Adds the records of a batch to the index and the cache, and returns the lock. Collects the leases of keys whose time
+/// to live has been replaced or removed.
 ///
 /// The threads that send heartbeats also take the lock, so a large batch releases it again and again.
 fn add_to_index<'a>(
     core: &'a Core,
     batch: &ApplyBatch,
+    left_leases: &mut Vec<LeaseId>,
 ) -> Result<RwLockWriteGuard<'a, Published>, Corruption> {
     let mut copies = batch.changes.iter().map(RecordCache::copy).collect::<Vec<_>>().into_iter();
     let (mut published, mut added) = (core.published.write(), 0);
     let mut add = |record: &Record, copy| {
         let hint = published.cache.hint(&record.key);
-        let slot = published.index.insert(&record.key, record.meta, hint);
+        let (slot, former_lease) = published.index.replace(&record.key, record.meta, hint);
+        if former_lease != record.meta.lease && ttl_lease::belongs_to(former_lease, &record.key) {
+            left_leases.push(former_lease);
+        }
         published.cache.set(&record.key, copy, slot);
         added += 1;
         if added % INDEX_CHUNK_RECORDS == 0 {

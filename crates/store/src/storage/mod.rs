@@ -11,6 +11,7 @@ mod eviction;
 mod generations;
 mod keys;
 mod memory;
+mod placeholders;
 mod sled;
 #[cfg(test)]
 mod tests;

@@ -31,6 +31,7 @@ use sled::{Db, IVec, Tree};
 use super::{
     Batch, Engine, EngineError, Pair, Pairs,
     eviction::{Evictor, NO_CAPACITY},
+    placeholders,
 };
 use crate::sled_lock;
 
@@ -76,6 +77,7 @@ impl SledEngine {
         let db = guarded("open", || config.open())?;
         let directory = Directory { path: path.to_owned(), remove: AtomicBool::new(false) };
         let evictor = guarded("open", || Evictor::open(&db, cache_bytes))?;
+        guarded("open", || placeholders::remove_leftovers(&db))?;
         let padding = guarded("open", || db.open_tree("padding"))?;
         Ok(SledEngine {
             db,
@@ -182,6 +184,7 @@ impl Engine for SledEngine {
         }
         let large_bytes = self.call("write", || self.large_bytes(batch))?;
         self.change(|| {
+            placeholders::insert(&self.db, batch, &mut writes)?;
             self.db.apply_batch(writes)?;
             self.pad_log(large_bytes / BYTES_PER_PADDING_BYTE)
         })?;
@@ -276,6 +279,35 @@ mod tests {
 
     fn is_io(error: EngineError) -> bool {
         matches!(error, EngineError::Io { .. })
+    }
+
+    fn blocks(keys: std::ops::Range<u32>) -> Batch {
+        let mut batch = Batch::default();
+        keys.for_each(|key| batch.put(key.to_be_bytes().to_vec(), vec![1; 4096]));
+        batch
+    }
+
+    #[test]
+    fn new_blocks_take_little_more_than_their_size() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = SledEngine::open(dir.path(), 8 << 20).unwrap();
+        (0..40).for_each(|mib| engine.write(&blocks(mib * 256..(mib + 1) * 256)).unwrap());
+        engine.flush().unwrap();
+        assert!(engine.size() < 56 << 20, "40 MiB take {} MiB", engine.size() >> 20);
+    }
+
+    #[test]
+    fn a_crash_before_a_batch_leaves_no_placeholder() {
+        let dir = tempfile::tempdir().unwrap();
+        let lengths = |engine: &SledEngine| {
+            Vec::from_iter(engine.scan(b"", &[0xff; 3]).map(|pair| pair.unwrap().1.len()))
+        };
+        let engine = SledEngine::open(dir.path(), 8 << 20).unwrap();
+        engine.write(&blocks(0..50)).unwrap();
+        placeholders::insert(&engine.db, &blocks(40..100), &mut sled::Batch::default()).unwrap();
+        assert!(lengths(&engine).contains(&0));
+        drop(engine);
+        assert_eq!(lengths(&SledEngine::open(dir.path(), 8 << 20).unwrap()), [4096; 50]);
     }
 
     #[test]

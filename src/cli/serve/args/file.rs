@@ -3,7 +3,7 @@
 use std::{ops::Range, path::Path};
 
 use quorate_commands::byte_size;
-use quorate_config::Config;
+use quorate_config::{Config, machine};
 use quorate_types::input::{self, text};
 use toml::{
     Table, Value,
@@ -36,7 +36,10 @@ pub(super) fn doubts(settings: &Table) -> Vec<String> {
 
 /// Returns the default of each setting, the limits included. It shows the setting's type.
 fn defaults() -> Table {
-    let mut defaults = Table::try_from(Config::default()).unwrap_or_default();
+    let mut config = Config::default();
+    machine::dedicate(&mut config, machine::memory(), |_| false);
+    config.limits.connections_max = Some(1);
+    let mut defaults = Table::try_from(config).unwrap_or_default();
     defaults.extend(defaults.get("limits").and_then(Value::as_table).cloned().unwrap_or_default());
     for (former, current) in RENAMED {
         defaults.extend(defaults.get(current).cloned().map(|default| (former.to_owned(), default)));

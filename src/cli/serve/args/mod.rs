@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, fmt::Display, path::PathBuf, sync::OnceLock};
 
 use clap::{Arg, Args, builder::BoolishValueParser};
 use quorate_commands::byte_size::parse as byte_size;
-use quorate_config::{Config, MemberAddr};
+use quorate_config::{Config, MemberAddr, machine};
 use quorate_store::log;
 use quorate_types::{
     Limits, NodeId,
@@ -239,6 +239,10 @@ struct StorageFlags {
     /// automatic compaction [default: 1h]
     #[arg(long, env = "QUORATE_HISTORY_KEPT", value_parser = duration, value_name = "TIME")]
     history_kept: Option<String>,
+    /// History that is kept even if a full index or disk then refuses writes [default: --history-kept if
+    /// that is set, else none]
+    #[arg(long, env = "QUORATE_HISTORY_KEPT_MIN", value_parser = duration, value_name = "TIME")]
+    history_kept_min: Option<String>,
     /// Log entries to keep after a snapshot, for slow followers [default: 10000]
     #[arg(long, env = "QUORATE_LOG_ENTRIES_KEPT", value_name = "ENTRIES")]
     log_entries_kept: Option<u64>,
@@ -248,10 +252,14 @@ struct StorageFlags {
     /// Amount of data that the storage engine reads or writes before it evicts a cached page [default: 8MiB]
     #[arg(long, env = "QUORATE_ENGINE_CACHE_BYTES", value_parser = byte_size::<u64>, value_name = "SIZE")]
     engine_cache_bytes: Option<u64>,
+    /// Size of the cache of the newest values [default: 1/32 of the memory, at least 32MiB]
+    #[arg(long, env = "QUORATE_VALUE_CACHE_BYTES", value_parser = byte_size::<usize>, value_name = "SIZE")]
+    value_cache_bytes: Option<usize>,
     /// Disk space to keep free. Writes that add data are refused below this threshold [default: 128MiB]
     #[arg(long, env = "QUORATE_FREE_BYTES_MIN", value_parser = byte_size::<u64>, value_name = "SIZE")]
     free_bytes_min: Option<u64>,
-    /// Memory for the index of keys. Above it, puts are refused [default: 1GiB]
+    /// Memory for the index of keys. Above it, puts are refused [default: 1GiB, but from 1/4 to 1/2 of
+    /// the memory]
     #[arg(long, env = "QUORATE_INDEX_BYTES_MAX", value_parser = byte_size::<u64>, value_name = "SIZE")]
     index_bytes_max: Option<u64>,
 }
@@ -322,10 +330,13 @@ struct LimitFlags {
     /// [default: 8192]
     #[arg(long, env = "QUORATE_INFLIGHT_READS_MAX", value_name = "COUNT")]
     inflight_reads_max: Option<usize>,
-    /// Maximum memory for the calls of all clients on this member [default: a quarter of the
-    /// process's memory, at most 128MiB]
+    /// Maximum memory for the calls of all clients on this member [default: 128MiB, but from 1/8
+    /// to 1/4 of the memory]
     #[arg(long, env = "QUORATE_CLIENT_BYTES_MAX", value_parser = byte_size::<usize>, value_name = "SIZE")]
     client_bytes_max: Option<usize>,
+    /// Maximum number of client connections on this member [default: as many as memory and open files allow]
+    #[arg(long, env = "QUORATE_CONNECTIONS_MAX", value_name = "COUNT")]
+    connections_max: Option<usize>,
     /// Maximum number of guards per write [default: 32]
     #[arg(long, env = "QUORATE_GUARDS_MAX", value_name = "COUNT")]
     guards_max: Option<usize>,
@@ -426,11 +437,19 @@ impl ConfigArgs {
     /// # Errors
     /// Returns one line that names the source and the error; for the file, also the line number.
     pub fn load(&self) -> Result<Config, String> {
-        self.load_with_doubts().map(|(config, _)| config)
+        self.merge().map(|(config, ..)| config)
     }
 
-    /// Like [`ConfigArgs::load`], and also returns a warning for each setting that may not mean what was intended.
+    /// Like [`ConfigArgs::load`], with the defaults that follow this machine. Also returns a warning for each setting
+    /// that may not mean what was intended.
     pub fn load_with_doubts(&self) -> Result<(Config, Vec<String>), String> {
+        let (mut config, chosen, doubts) = self.merge()?;
+        machine::dedicate(&mut config, machine::memory(), |setting| chosen.contains_key(setting));
+        Ok((config, doubts))
+    }
+
+    /// Returns the configuration, the settings that the operator has chosen, and the warnings about them.
+    fn merge(&self) -> Result<(Config, toml::Table, Vec<String>), String> {
         let mut table = match &self.file {
             Some(path) => {
                 let read = || {
@@ -476,7 +495,8 @@ impl ConfigArgs {
         if !join.is_empty() {
             config.join = join;
         }
-        Ok((config, empty.into_iter().chain(file::doubts(&table)).collect()))
+        let doubts = empty.into_iter().chain(file::doubts(&table)).collect();
+        Ok((config, table, doubts))
     }
 }
 

@@ -108,6 +108,12 @@ fn add_data(samples: &mut Samples, status: &Status) {
 }
 
 fn add_memory(samples: &mut Samples, node: &Node, status: &Status) {
+    let early = node.measures().early_compactions.load(Relaxed);
+    samples.counter(
+        "quorate_early_compactions_total",
+        "How often the member compacted history for lack of room",
+        early,
+    );
     let (index, index_max) = (node.index_bytes() as f64, node.config().index_bytes_max as f64);
     samples.gauge("quorate_index_memory_bytes", "The estimated memory used by keys", index);
     samples.gauge("quorate_index_memory_max_bytes", "The memory limit for keys", index_max);

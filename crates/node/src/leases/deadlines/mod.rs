@@ -60,6 +60,7 @@ struct Deadline {
     expiring: bool,
     /// Whether the lease comes from a backup, and therefore cannot be renewed.
     is_restored: bool,
+    is_renewed: bool,
 }
 
 impl Deadlines {
@@ -125,7 +126,7 @@ impl Deadlines {
             return Ok(None);
         }
         // A delayed keep-alive must not undo the extension granted by a more recent keep-alive.
-        table.set(lease, Deadline { at: deadline.at.max(from + deadline.ttl), ..deadline });
+        table.set(lease, Deadline { at: deadline.at.max(from + deadline.ttl), is_renewed: true, ..deadline });
         if table.progress.renew(lease, from) {
             return Ok(Some(deadline.ttl));
         }
@@ -206,7 +207,7 @@ impl Table {
             let ttl = Duration::from_millis(ttl_ms);
             let idle = idle_since_ms.map(|since_ms| clock.saturating_sub(Duration::from_millis(since_ms)));
             let at = now + ttl.saturating_sub(idle.unwrap_or_default());
-            (lease, Deadline { at, ttl, granted_at, expiring: false, is_restored })
+            (lease, Deadline { at, ttl, granted_at, expiring: false, is_restored, is_renewed: false })
         };
         // Collecting builds a tree in one pass, which is many times faster than inserting.
         let leases: BTreeMap<_, _> = times.iter().map(deadline).collect();
@@ -219,12 +220,21 @@ impl Table {
             LeaseChange::Granted { lease, ttl_ms, granted_at } => {
                 let ttl = Duration::from_millis(ttl_ms);
                 let (expiring, is_restored) = (false, false);
-                self.set(lease, Deadline { at: now + ttl, ttl, granted_at, expiring, is_restored });
+                self.set(
+                    lease,
+                    Deadline { at: now + ttl, ttl, granted_at, expiring, is_restored, is_renewed: false },
+                );
                 self.progress.grant(lease, ttl, now);
             }
             LeaseChange::Ended { lease } => {
                 self.remove(lease);
                 self.progress.remove(lease);
+            }
+            LeaseChange::Vacated { lease } => {
+                // A renewal has promised the full time to live to whoever sent it.
+                if let Some(&deadline) = self.leases.get(&lease).filter(|it| !it.expiring && !it.is_renewed) {
+                    self.set(lease, Deadline { at: deadline.at.min(now), ..deadline });
+                }
             }
             LeaseChange::Clock => {}
         }

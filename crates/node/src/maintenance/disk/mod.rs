@@ -38,6 +38,12 @@ const SNAPSHOT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// When disk space is low, a snapshot is due after this many log bytes (the maximum segment size).
 const LOW_LOG_BYTES: u64 = 16 << 20;
 
+/// While the data only grows, the log may reach this multiple of the last snapshot, up to a size that is read quickly
+/// at a restart. The disk must have room for several such logs.
+const GROWTH_FACTOR: u64 = 3;
+const GROWTH_BYTES_MAX: u64 = 1 << 30;
+const ROOMY_FACTOR: u64 = 4;
+
 /// An upper bound on the size of changes not yet written to the engine's files.
 const BUFFERED_BYTES_MAX: u64 = 8 << 20;
 
@@ -93,7 +99,7 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
 
 impl Inner {
     /// The size of the newest snapshot, or 0 if there is none.
-    fn snapshot_bytes(&self) -> u64 {
+    pub(super) fn snapshot_bytes(&self) -> u64 {
         self.snapshots.newest().ok().flatten().map_or(0, |file| file.size())
     }
 
@@ -178,13 +184,18 @@ impl Inner {
 /// A snapshot that might not fit on the disk is postponed, because a full disk would stop this member.
 pub async fn take_snapshots(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> String {
     check_newest_snapshot(node.snapshots.clone()).await;
-    let mut is_waiting = false;
+    let (mut is_waiting, mut compacted_before) = (false, node.state.view().compact_revision);
     loop {
         sleep(CHECK_INTERVAL).await;
         let log_bytes = applied_bytes.load(Ordering::Relaxed);
         let last_size = node.snapshot_bytes();
         let must_replace = node.snapshots.needs_replacement() && node.state.view().applied.is_some();
-        let due = node.config.snapshot_log_bytes.max(last_size);
+        // Without a compaction, a new snapshot is as large as the old one and the log together, and frees nothing.
+        let compacted = node.state.view().compact_revision;
+        let can_wait =
+            compacted == compacted_before && node.space.free_bytes() / ROOMY_FACTOR > GROWTH_BYTES_MAX;
+        let patient = (last_size * GROWTH_FACTOR).min(GROWTH_BYTES_MAX);
+        let due = node.config.snapshot_log_bytes.max(last_size).max(if can_wait { patient } else { 0 });
         let due = if node.space.is_tight() { due.min(LOW_LOG_BYTES) } else { due };
         if !must_replace && log_bytes < due {
             continue;
@@ -204,7 +215,7 @@ pub async fn take_snapshots(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> 
             continue;
         }
         info!(log_bytes, last_size, "taking a snapshot");
-        is_waiting = false;
+        (is_waiting, compacted_before) = (false, compacted);
         if let Err(fatal) = node.raft.trigger().snapshot().await {
             return fatal.to_string();
         }

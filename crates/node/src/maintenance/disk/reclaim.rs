@@ -28,8 +28,11 @@ pub const REWRITE_BYTES_MIN: u64 = 16 << 20;
 /// On other disks, they must have this size.
 const ROOMY_REWRITE_BYTES_MIN: u64 = 64 << 20;
 
-/// The maximum size of a rewritten state, as a multiple of the size of its snapshot.
-const REWRITTEN_SIZE_MAX: u64 = 2;
+/// The expected size of a rewritten state, as a multiple of the size of its snapshot. Large values take more.
+const REWRITTEN_SIZE_FACTOR: u64 = 2;
+
+/// What a copy can write between two checks of the space.
+const COPY_MARGIN_BYTES: u64 = 8 << 20;
 
 /// Further callers wait until the task has taken these requests.
 const REQUESTS_MAX: usize = 16;
@@ -74,6 +77,7 @@ pub async fn reclaim_space(
     Requests(mut requests): Requests,
 ) -> Infallible {
     let (mut pause, mut checked_at_revision) = (CHECK_INTERVAL, None);
+    let mut last_rewrite = None;
     loop {
         let mut waiting = Vec::new();
         if timeout(pause, requests.recv_many(&mut waiting, REQUESTS_MAX)).await.is_ok() {
@@ -85,7 +89,7 @@ pub async fn reclaim_space(
         let (began, compacted) = (Instant::now(), node.state.view().compact_revision);
         let is_smaller = checked_at_revision != Some(compacted) && has_finished(&compactor, compacted).await;
         if is_smaller || node.space.is_tight() {
-            match node.reclaim_if_sparse().await {
+            match node.reclaim_if_sparse(&mut last_rewrite).await {
                 Ok(()) if is_smaller => checked_at_revision = Some(compacted),
                 Ok(()) => {}
                 Err(why) => warn!(%why, "cannot rewrite files to free disk space"),
@@ -98,6 +102,24 @@ pub async fn reclaim_space(
 async fn has_finished(compactor: &Compactor, revision: Revision) -> bool {
     let compactor = compactor.clone();
     blocking(move || compactor.has_finished(revision)).await.unwrap_or(false)
+}
+
+/// The sizes after an automatic rewrite, whether or not it succeeded.
+#[derive(Clone, Copy)]
+struct Rewritten {
+    data: u64,
+    files: u64,
+    /// The free space, if the rewrite failed.
+    failed_with_free: Option<u64>,
+}
+
+impl Rewritten {
+    /// Whether another rewrite may do better: the files hold much more waste, or a failed one has much more space.
+    fn is_outdated(self, data: u64, files: u64, free: u64) -> bool {
+        let expected_files = data as f64 * self.files as f64 / self.data.max(1) as f64;
+        files as f64 > expected_files * 1.25
+            || self.failed_with_free.is_some_and(|then| free > with_margin(then))
+    }
 }
 
 struct Measured {
@@ -131,7 +153,7 @@ impl Inner {
         Ok(())
     }
 
-    async fn reclaim_if_sparse(&self) -> Result<(), Error> {
+    async fn reclaim_if_sparse(&self, last: &mut Option<Rewritten>) -> Result<(), Error> {
         let is_tight = self.space.is_tight();
         let (factor, state_min) =
             if is_tight { (2, REWRITE_BYTES_MIN) } else { (4, ROOMY_REWRITE_BYTES_MIN) };
@@ -151,8 +173,16 @@ impl Inner {
         if is_sparse(log_files, log_min) && fits(with_margin(size)) {
             self.replace_log(applied, size).await?;
         }
-        if is_sparse(state_files, state_min) && fits(size * REWRITTEN_SIZE_MAX) {
-            self.rewrite_state(size).await?;
+        let free = self.space.free_bytes();
+        let may_help = last.is_none_or(|last| last.is_outdated(size, state_files, free));
+        if is_sparse(state_files, state_min) && may_help && fits(size * REWRITTEN_SIZE_FACTOR) {
+            let rewritten = self.rewrite_state(size).await;
+            // Other failures, such as a purge of the log during the copy, may not recur.
+            if let Ok(()) | Err(Error::NoSpace { .. }) = rewritten {
+                let failed_with_free = rewritten.is_err().then_some(free);
+                *last = Some(Rewritten { data: size, files: self.state.size(), failed_with_free });
+            }
+            rewritten?;
         }
         Ok(())
     }
@@ -195,14 +225,33 @@ impl Inner {
         self.log.barrier().await.map_err(failed)
     }
 
+    /// Returns a check that ends a copy before it makes this member refuse writes. If the member refuses them already,
+    /// the copy is the way out, and may use what a snapshot may.
+    fn space_guard(&self) -> impl Fn() -> io::Result<()> + use<> {
+        let (space, id) = (self.space.clone(), self.config.id);
+        let purpose = if space.is_tight() { Purpose::Follow } else { Purpose::Add };
+        move || {
+            space.measure()?;
+            space
+                .check_beside(purpose, COPY_MARGIN_BYTES)
+                .map_err(|shortage| io::Error::other(shortage.on(id)))
+        }
+    }
+
     async fn rewrite_state(&self, size: u64) -> Result<(), Error> {
-        self.require_space(size * REWRITTEN_SIZE_MAX)?;
+        self.require_space(size * REWRITTEN_SIZE_FACTOR)?;
         info!(files = self.state.size(), size, "rewriting the state to free disk space");
         // The first and the last step run on the task that applies entries, and so never during the installation
         // of a snapshot.
         let copy = self.raft.with_state_machine(|applier| Box::pin(applier.begin_rewrite())).await;
         let (copy, state) = (copy.map_err(failed)?.map_err(failed)?, self.state.clone());
-        let rewrite = on_disk(move || copy()?.catch_up(&state)).await.map_err(failed)?;
+        let check_space = self.space_guard();
+        let rewrite = on_disk(move || copy(&check_space)?.catch_up(&state, &check_space)).await;
+        let rewrite = rewrite.map_err(|error| {
+            // The copy is gone, so writes must not be refused because of it.
+            let _ = self.space.measure();
+            error.downcast().unwrap_or_else(failed)
+        })?;
         let former = self.raft.with_state_machine(|applier| Box::pin(applier.finish_rewrite(rewrite))).await;
         let former = former.map_err(failed)?.map_err(failed)?;
         blocking(move || drop(former)).await.map_err(failed)
@@ -211,4 +260,13 @@ impl Inner {
 
 fn failed(error: impl ToString) -> Error {
     Error::NotReady(format!("it cannot rewrite its files: {}", error.to_string()))
+}
+
+#[test]
+fn a_rewrite_is_repeated_only_if_it_can_do_better() {
+    let useless = Rewritten { data: 20, files: 48, failed_with_free: None };
+    assert!(!useless.is_outdated(20, 48, 500) && !useless.is_outdated(40, 100, 100));
+    assert!(useless.is_outdated(10, 48, 100) && useless.is_outdated(20, 70, 100));
+    let aborted = Rewritten { failed_with_free: Some(100), ..useless };
+    assert!(!aborted.is_outdated(20, 48, 105) && aborted.is_outdated(20, 48, 200));
 }

@@ -2,7 +2,7 @@
 //!
 //! Committing a group of operations costs one `fdatasync`, and one more if it continues in the next segment.
 //! Segments are filled with zeros in advance, so that a sync does not have to update the file system's
-//! metadata.
+//! metadata. While groups are large, their space is only reserved.
 //!
 //! ```text
 //! 00000000000000000001.log   frames (see `frame`), then zeros; sizes double from 1 to 16 MiB
@@ -59,6 +59,9 @@ const FRAME_BYTES_MAX: usize = 256 << 10;
 /// Closed frames are written out once they total this many bytes, even if their group is incomplete.
 const WRITE_BYTES: usize = 1 << 20;
 
+/// If a sync covers this much on average, filling a segment with zeros costs more than it saves.
+const LARGE_GROUP_BYTES: usize = 64 << 10;
+
 const LOCK_FILE: &str = "LOCK";
 
 /// Opens the log of `owner` in the existing directory `dir`.
@@ -81,7 +84,7 @@ fn open_wal(dir: &Path, owner: Owner, sizes: Sizes) -> io::Result<(Wal, LogState
     let current = newest.map_or_else(|| Segment::create(dir, FIRST_SEGMENT, sizes.first), Ok)?;
     let mut writer = Writer {
         owner,
-        segments: Segments { dir: dir.to_owned(), sizes, older, current, next: None },
+        segments: Segments { dir: dir.to_owned(), sizes, older, current, syncs: 0, next: None },
         watermark,
         unwritten: Vec::new(),
         frame: OpenFrame::new(state),
@@ -278,6 +281,7 @@ impl Writer {
         if self.group < self.next_frame {
             self.write()?;
             self.segments.current.file.sync_data()?;
+            self.segments.syncs += 1;
             self.group = self.next_frame;
             self.watermark.raise(Synced { records: self.next_frame, last: self.frame.before.last });
         }
@@ -292,6 +296,8 @@ struct Segments {
     older: VecDeque<Segment>,
     /// The segment that new frames are written to.
     current: Segment,
+    /// How often the current segment has been synced.
+    syncs: usize,
     /// The thread that creates the next segment.
     next: Option<JoinHandle<io::Result<Segment>>>,
 }
@@ -318,6 +324,7 @@ impl Segments {
         };
         let next = prepared.map_or_else(create, Ok)?;
         self.older.push_back(mem::replace(&mut self.current, next));
+        self.syncs = 0;
         Ok(())
     }
 
@@ -328,7 +335,9 @@ impl Segments {
         }
         let (dir, number) = (self.dir.clone(), self.current.number + 1);
         let size = self.sizes.next(self.current.size, 0);
-        let create = move || Segment::create(&dir, number, size);
+        let has_large_groups = self.syncs > 1 && self.current.used / self.syncs >= LARGE_GROUP_BYTES;
+        let create = if has_large_groups { Segment::reserve } else { Segment::create };
+        let create = move || create(&dir, number, size);
         // If no thread can be started, `advance` creates the segment.
         self.next = thread::Builder::new().name("raft-log-next".into()).spawn(create).ok();
     }

@@ -11,6 +11,8 @@ use std::{
     sync::Arc,
 };
 
+use rustix::fs::{FallocateFlags, fallocate};
+
 use super::frame::SECTOR;
 use crate::{
     atomic_file::{ignore_not_found, sync_parent},
@@ -49,6 +51,25 @@ pub struct Segment {
 impl Segment {
     /// Creates a zero-filled file. Its name and size survive a power failure.
     pub fn create(dir: &Path, number: u64, size: usize) -> io::Result<Segment> {
+        Segment::create_with(fill, dir, number, size)
+    }
+
+    /// Like [`Segment::create`], but only reserves the space if the file system can. That saves writing the file twice,
+    /// and makes each sync slower.
+    pub fn reserve(dir: &Path, number: u64, size: usize) -> io::Result<Segment> {
+        let reserve = |file: &File, size| match fallocate(file, FallocateFlags::empty(), 0, size as u64) {
+            Ok(()) => file.sync_all(),
+            Err(_) => fill(file, size),
+        };
+        Segment::create_with(reserve, dir, number, size)
+    }
+
+    fn create_with(
+        fill: fn(&File, usize) -> io::Result<()>,
+        dir: &Path,
+        number: u64,
+        size: usize,
+    ) -> io::Result<Segment> {
         let path = dir.join(name(number));
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
         fill(&file, size).and_then(|()| sync_parent(&path)).inspect_err(|_| {

@@ -12,22 +12,25 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{Hint, Slot};
 use crate::state::format::block::Record;
 
-/// Maximum size of all cached records, in bytes as [`cost`] counts them.
+/// The maximum size of all cached records unless it is set, in bytes as [`cost`] counts them.
 const BYTES_MAX: usize = 32 << 20;
 /// Memory that a record takes in addition to its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 176;
 /// The size of the largest record that is cached. A larger one would evict many others.
-const RECORD_BYTES_MAX: usize = BYTES_MAX / 64;
+const RECORD_BYTES_MAX: usize = 512 << 10;
 
 /// Records per set, chosen so that a set fits in one CPU cache line.
 const WAYS: usize = 4;
-/// The number of sets, a power of two. Unless records are tiny, [`BYTES_MAX`] is reached before all sets are
-/// full.
-const SETS: usize = 1 << 15;
+/// The bounds on the number of sets, which doubles as the cache fills. Readers wait meanwhile, for some tens of
+/// milliseconds the last time.
+const SETS_MIN: usize = 1 << 12;
+const SETS_MAX: usize = 1 << 20;
 
 pub(crate) struct RecordCache {
     sets: Box<[Set]>,
+    records: usize,
     bytes: usize,
+    pub bytes_max: usize,
     /// The last set that was evicted to free memory.
     last_evicted: usize,
 }
@@ -50,7 +53,13 @@ struct CachedRecord {
 
 impl Default for RecordCache {
     fn default() -> RecordCache {
-        RecordCache { sets: (0..SETS).map(|_| Set::default()).collect(), bytes: 0, last_evicted: 0 }
+        RecordCache {
+            sets: empty_sets(SETS_MIN),
+            records: 0,
+            bytes: 0,
+            bytes_max: BYTES_MAX,
+            last_evicted: 0,
+        }
     }
 }
 
@@ -66,7 +75,7 @@ impl RecordCache {
     }
 
     fn find(&self, key: &[u8]) -> Option<&CachedRecord> {
-        let (set, tag) = locate(key);
+        let (set, tag) = self.locate(key);
         let set = &self.sets[set];
         set.records[set.find(tag, key)?].as_deref()
     }
@@ -86,7 +95,7 @@ impl RecordCache {
     /// Updates the cache after a change to a key. `copy` is the result of [`RecordCache::copy`]; `None`
     /// removes the key. `slot` is where the index holds the key's history.
     pub fn set(&mut self, key: &[u8], copy: Option<Record>, slot: Slot) {
-        let (at, tag) = locate(key);
+        let (at, tag) = self.locate(key);
         let set = &mut self.sets[at];
         let way = match (set.find(tag, key), &copy) {
             (Some(way), _) => way,
@@ -97,17 +106,42 @@ impl RecordCache {
         set.tags[way] = tag;
         let cached = copy.map(|record| Box::new(CachedRecord { record, slot }));
         let replaced = std::mem::replace(&mut set.records[way], cached);
+        self.records =
+            self.records + usize::from(set.records[way].is_some()) - usize::from(replaced.is_some());
         self.bytes -= replaced.map_or(0, |replaced| cost(&replaced.record));
-        while self.bytes > BYTES_MAX {
+        while self.bytes > self.bytes_max && self.records > WAYS {
             self.evict_next_set(at);
         }
+        if self.records > self.sets.len() && self.sets.len() < SETS_MAX {
+            self.grow();
+        }
+    }
+
+    /// Splits each set in two.
+    fn grow(&mut self) {
+        let count = self.sets.len() * 2;
+        for set in std::mem::replace(&mut self.sets, empty_sets(count)) {
+            for (way, (tag, record)) in set.tags.into_iter().zip(set.records).enumerate() {
+                if record.is_some() {
+                    let half = &mut self.sets[tag as usize % count];
+                    (half.tags[way], half.records[way]) = (tag, record);
+                }
+            }
+        }
+    }
+
+    /// Returns the set that a key belongs to, and the key's tag.
+    fn locate(&self, key: &[u8]) -> (usize, u32) {
+        let tag = xxh3_64(key) as u32;
+        (tag as usize & (self.sets.len() - 1), tag)
     }
 
     /// Evicts the next set in round-robin order, unless it is `except`, which was just filled.
     fn evict_next_set(&mut self, except: usize) {
-        self.last_evicted = (self.last_evicted + 1) % SETS;
+        self.last_evicted = (self.last_evicted + 1) % self.sets.len();
         if self.last_evicted != except {
             let evicted = std::mem::take(&mut self.sets[self.last_evicted]);
+            self.records -= evicted.records.iter().flatten().count();
             self.bytes -= evicted.records.iter().flatten().map(|cached| cost(&cached.record)).sum::<usize>();
         }
     }
@@ -131,10 +165,8 @@ impl Set {
     }
 }
 
-/// Returns the set that a key belongs to, and the key's tag.
-fn locate(key: &[u8]) -> (usize, u32) {
-    let hash = xxh3_64(key);
-    (hash as usize % SETS, (hash >> 32) as u32)
+fn empty_sets(count: usize) -> Box<[Set]> {
+    (0..count).map(|_| Set::default()).collect()
 }
 
 /// Returns the memory that a cached record takes, in bytes.
@@ -200,18 +232,18 @@ mod tests {
     fn records_and_bytes_are_bounded() {
         for value in [0, 1000, 100 << 10] {
             let mut cache = RecordCache::default();
-            for main in 1..=(SETS * WAYS * 5 / 4).min(4 * BYTES_MAX / (value + 1)) as u64 {
+            for main in 1..=(2 * BYTES_MAX / (value + RECORD_OVERHEAD_BYTES)) as u64 {
                 let newest = record(&format!("key-{main}"), main, value);
                 add(&mut cache, &newest);
                 assert_eq!(cache.get(&newest.key), Some(&newest));
             }
             let (records, bytes) = count_and_bytes(&cache);
             assert!(
-                cache.bytes == bytes && bytes <= BYTES_MAX && records <= SETS * WAYS,
+                cache.bytes == bytes && bytes <= BYTES_MAX && records == cache.records,
                 "{records} records, {bytes} bytes"
             );
             let capacity = BYTES_MAX / (RECORD_OVERHEAD_BYTES + 9 + value);
-            assert!(records * 10 >= capacity.min(SETS * WAYS) * 6, "{records} of {capacity}");
+            assert!(records * 10 >= capacity * 8, "{records} of {capacity}");
         }
     }
 }

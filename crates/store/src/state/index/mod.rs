@@ -191,6 +191,11 @@ impl Index {
 
     /// Adds the newest change to a key. Returns the slot of its history.
     pub fn insert(&mut self, key: &[u8], change: RecordMeta, hint: Option<Hint>) -> Slot {
+        self.replace(key, change, hint).0
+    }
+
+    /// Like [`Index::insert`], and also returns the lease that the key had before.
+    pub fn replace(&mut self, key: &[u8], change: RecordMeta, hint: Option<Hint>) -> (Slot, LeaseId) {
         self.revision = self.revision.max(change.main);
         let known = hint.filter(|hint| self.is_valid(hint)).map(|hint| hint.slot);
         let known = known.or_else(|| self.slot(key));
@@ -209,7 +214,7 @@ impl Index {
         }
         let old_lease = replaced.map_or(0, |replaced| replaced.lease);
         self.leased.move_key(key, old_lease, change.lease);
-        slot
+        (slot, old_lease)
     }
 
     /// Returns the slot of a key's history if `newest` is its last change.

@@ -20,8 +20,8 @@ pub struct Hold {
 
 /// The held revisions. There is at most one for each running request. They have their own lock, so that taking a
 /// hold does not make readers wait.
-#[derive(Default)]
-pub(crate) struct Holds(Mutex<BTreeMap<Revision, Weak<()>>>);
+#[derive(Clone, Default)]
+pub(crate) struct Holds(Arc<Mutex<BTreeMap<Revision, Weak<()>>>>);
 
 impl Holds {
     /// Holds a revision, which must not be compacted.
@@ -48,7 +48,7 @@ impl Holds {
     }
 
     pub fn break_below(&mut self, revision: Revision) {
-        let held = self.0.get_mut();
+        let mut held = self.0.lock();
         *held = held.split_off(&revision);
     }
 }
@@ -96,6 +96,16 @@ mod tests {
         assert!(matches!(machine.reader().hold(3), Err(ReadError::Compacted { .. })));
         drop(hold);
         assert_eq!(finish(&machine.compactor()), Step::Idle);
+    }
+
+    #[test]
+    fn a_running_scan_survives_a_rewrite_of_the_state() {
+        let (mut machine, _hold) = compacted_while_held();
+        let mut snapshot = Vec::new();
+        machine.pin().write(&mut snapshot).unwrap();
+        machine.replace_with_copy(StateMachine::load(Arc::new(MemoryEngine::default()), &*snapshot).unwrap());
+        assert_eq!(finish(&machine.compactor()), Step::Held);
+        assert_eq!(scan(&machine).unwrap(), [2, 3]);
     }
 
     #[test]

@@ -38,8 +38,8 @@ use super::{
 };
 
 /// The size at which a memtable becomes immutable. Writing a memtable of this size to the engine blocks
-/// readers for about 500 µs.
-const MEMTABLE_BYTES: usize = 256 << 10;
+/// readers for about 2 ms. Smaller ones make sled rewrite its last pages more often.
+const MEMTABLE_BYTES: usize = 1 << 20;
 /// The maximum size of all memtables. A write that would exceed it blocks.
 const BUFFER_BYTES_MAX: usize = 8 << 20;
 /// How long the writer waits for the active memtable to fill up before writing it out.

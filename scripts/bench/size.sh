@@ -1,0 +1,11 @@
+# shellcheck shell=bash
+# Compares Quorate with etcd when idle, with a fleet of programs, and with a gigabyte of data. Needs Go.
+
+need_quorate
+need_etcd
+FLEET_BIN=${FLEET_BIN:-$RELEASE_DIR/examples/fleet}
+need FLEET_BIN bench-size
+go -C tests/etcd-failover build -buildvcs=false -o "$WORK/fleet" ./fleet
+ulimit -n "$(ulimit -Hn)"
+run_python python3 scripts/bench/size/size.py --quorate "$QUORATE_BIN" --etcd "$ETCD_BIN" --dir "$WORK" \
+    --go-fleet "$WORK/fleet" --rust-fleet "$FLEET_BIN" "$@"
