@@ -78,6 +78,9 @@ python_tools() {
     done
     # The tests need a pip with the option --python.
     [ -x $tools/bin/pytest ] || pip_install 'pytest>=9' 'pip>=22.3' || missing pytest
+    for name in celery fastapi gevent gunicorn uvicorn; do
+        $tools/bin/python3 -c "import $name" 2>/dev/null || pip_install $name || missing $name
+    done
     $tools/bin/python3 -c 'import aetcd' 2>/dev/null || pip_install aetcd==1.0.0 || missing aetcd
 }
 
@@ -91,6 +94,7 @@ other_tools() {
     system_tool ip iproute2
     system_tool nft nftables
     has haproxy || { libraries_of haproxy && unpack haproxy haproxy; } || missing haproxy
+    has nginx || { libraries_of nginx && unpack nginx nginx; } || missing nginx
     has kubectl || unpack kubectl kubernetes-client || missing kubectl
     has promtool || unpack promtool promtool || unpack promtool prometheus || missing promtool
     for name in go script systemd-analyze; do has $name || missing $name; done

@@ -77,13 +77,13 @@ pub use quorate_client::typed;
 #[doc(inline)]
 pub use quorate_client::{
     BackupAnswer, BackupStream, Client, ClientBuilder, Credentials, GetAnswer, ScanAnswer, ScanStream,
-    TlsFiles,
+    TlsFiles, TlsPem,
     api::{AuthApi, KvApi, LeaseApi, WatchApi, WatchStream},
     pb::v1::{
         ChangeMembersResponse as ChangedMembers, Member,
         status_response::{Lag, Stage},
     },
-    recipes::{self, Leadership, LockGuard, Tenure},
+    recipes::{self, Leadership, LockGuard, Loss, Registration, Tenure},
     requests,
 };
 #[doc(inline)]
@@ -98,13 +98,13 @@ pub use quorate_types::{
     Level, Limit, Limits, LockEntry, LockMode, LockProgress, LockState, Mechanism, MemberChange, MemberRole,
     NewMember, NodeId, Op, OpResult, Operator, Permission, Put, Range, RangeAnswer, RangeResult, Refusal,
     Revision, Revoked, Role, Route, Scan, Secret, SessionSeq, SortBy, Txn, TxnResult, User, Waited, Watch,
-    WatchEvent, WatchUpdate, WriteAnswer, WriteEvidence,
+    WatchEvent, WatchUpdate, WorkError, WriteAnswer, WriteEvidence, bytes,
 };
 
 #[doc(inline)]
 pub use self::{
     metrics::Metrics,
-    node::{Node, ScheduledBackups, Sickness, SicknessCause, StateHash, Status, TimeoutAdvice},
+    node::{Node, ScheduledBackups, ScopedNode, Sickness, SicknessCause, StateHash, Status, TimeoutAdvice},
     server::{Server, ServerError, run as serve},
 };
 

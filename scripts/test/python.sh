@@ -15,16 +15,16 @@ package=crates/python
 export PYTHONPYCACHEPREFIX="$work/cache" PIP_DISABLE_PIP_VERSION_CHECK=1
 
 need_tools() {
-    "$python" -c 'import mypy, pytest, ruff' 2>/dev/null && return
-    [ -z "${REQUIRE_PYTHON:-}" ] || fail "pytest, ruff or mypy is missing: run \`make deps\`"
-    skip "the $1 of the Python package" "pytest, ruff and mypy"
+    "$python" -c 'import fastapi, mypy, pytest, ruff' 2>/dev/null && return
+    [ -z "${REQUIRE_PYTHON:-}" ] || fail "pytest, ruff, mypy or FastAPI is missing: run \`make deps\`"
+    skip "the $1 of the Python package" "pytest, ruff, mypy and FastAPI"
     exit 0
 }
 
 case "${1:-}" in
     check)
         need_tools checks
-        set -- examples/election.py examples/torture/python_*.py scripts/bench/python.py
+        set -- examples/*.py examples/torture/python_*.py scripts/bench/python.py
         "$python" -m ruff check --no-cache --config $package/pyproject.toml $package "$@"
         "$python" -m ruff format --no-cache --config $package/pyproject.toml --diff $package "$@"
         "$python" -m mypy --config-file $package/pyproject.toml --cache-dir "$work/mypy" \

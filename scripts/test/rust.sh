@@ -48,6 +48,8 @@ slow() {
     if has_nextest; then
         $CARGO nextest run --locked --test-threads $((cores + 2)) $(slow_names)
     else
+        # This also builds the examples, which tests run.
+        $CARGO test --locked --no-run
         $CARGO test --locked --no-fail-fast --tests -- --test-threads 1 $(slow_names)
     fi
 }

@@ -48,6 +48,7 @@ use tokio::{
 };
 
 pub use self::args::Cli;
+pub use self::serve::args::config_from_json;
 use self::{
     args::{BackupCommand, Command},
     mistakes::variables::Variables,

@@ -6,9 +6,10 @@
 mod cluster;
 mod data;
 mod hooks;
+mod scoped;
 mod traits;
 
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
 use futures::{FutureExt, TryFutureExt, future::BoxFuture};
 use quorate_client::env::Env;
@@ -21,8 +22,10 @@ pub use quorate_node::{
 use quorate_types::{Error, Header, Limits, NodeId};
 use tokio::sync::watch;
 
+pub use self::scoped::ScopedNode;
+
 /// One member of a cluster, running in this process. Cheap to clone; all clones refer to the same member.
-/// It runs until [`Node::shutdown`].
+/// It runs until [`Node::shutdown`], even if all clones are dropped. [`Node::scoped`] ties it to a scope instead.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), quorate::Error> {
@@ -36,6 +39,15 @@ use tokio::sync::watch;
 #[derive(Clone)]
 pub struct Node {
     pub(crate) inner: quorate_node::Node,
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node")
+            .field("id", &self.id())
+            .field("data_dir", &self.config().data_dir)
+            .finish_non_exhaustive()
+    }
 }
 
 // The request methods: `get`, `put`, `txn`, `lock`, `watch` and the others.
@@ -66,6 +78,7 @@ impl Node {
     /// [`Error::Invalid`] if the configuration, the data directory, its disk or an address cannot
     /// be used. The message gives the reason.
     pub async fn start(config: Config) -> Result<Node, Error> {
+        scoped::await_stopping(config.shutdown_timeout).await;
         Ok(Node { inner: quorate_node::Node::start(config).await? })
     }
 
@@ -90,6 +103,12 @@ impl Node {
     /// ```
     pub fn id(&self) -> NodeId {
         self.inner.id()
+    }
+
+    /// Whether this member believes that it is the Raft leader. Two members can believe that at once, so use
+    /// [`Node::elect`] for work that only one process may do.
+    pub fn is_leader(&self) -> bool {
+        self.inner.is_leader()
     }
 
     /// The limits on requests.

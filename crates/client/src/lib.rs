@@ -62,7 +62,7 @@ pub use self::requests::GetAnswer;
 pub use self::requests::typed;
 pub use self::rpc::backup::{BackupAnswer, BackupStream};
 pub use self::rpc::scan::{ScanAnswer, ScanStream};
-pub use self::tls::TlsFiles;
+pub use self::tls::{TlsFiles, TlsPem};
 pub use bytes::Bytes;
 pub use quorate_types::*;
 
@@ -152,9 +152,15 @@ pub struct ClientBuilder {
     retry_budget: Option<u32>,
     sessions: bool,
     pipeline_above: usize,
-    tls: Option<TlsFiles>,
+    tls: Option<Tls>,
     credentials: Option<Credentials>,
     env: Env,
+}
+
+#[derive(Clone)]
+enum Tls {
+    Files(TlsFiles),
+    Pem(TlsPem),
 }
 
 impl ClientBuilder {
@@ -223,7 +229,13 @@ impl ClientBuilder {
     /// let client = ClientBuilder::new(["db1.example.com:7401"]).tls(files).build();
     /// ```
     pub fn tls(mut self, files: impl Into<Option<TlsFiles>>) -> ClientBuilder {
-        self.tls = files.into();
+        self.tls = files.into().map(Tls::Files);
+        self
+    }
+
+    /// Uses TLS like [`ClientBuilder::tls`], with certificates from memory.
+    pub fn tls_pem(mut self, pem: TlsPem) -> ClientBuilder {
+        self.tls = Some(Tls::Pem(pem));
         self
     }
 
@@ -272,8 +284,11 @@ impl ClientBuilder {
         }
         let start = self.env.random() as usize % unique.len();
         let net = match self.tls.clone() {
-            Some(files) => {
-                let net = TlsNet::new(self.env.net(), files);
+            Some(tls) => {
+                let net = match tls {
+                    Tls::Files(files) => TlsNet::new(self.env.net(), files),
+                    Tls::Pem(pem) => pem.secure(self.env.net()),
+                };
                 Arc::new(net.map_err(|why| Error::Invalid(format!("TLS: {why}")))?)
             }
             None => self.env.net(),

@@ -1,6 +1,6 @@
 //! Tracks this member's applied position and publishes the applied changes.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicU64};
 
 use quorate_client::env::Env;
 use quorate_raft::state_machine::CommitSink;
@@ -56,6 +56,8 @@ pub struct ApplyProgress {
     pub recovered_to: Option<u64>,
     /// Whether the member had never caught up with its cluster when it started.
     pub is_new: bool,
+    /// The newest revision that this member has reported for a write. A follower may not have applied it yet.
+    pub acknowledged: AtomicU64,
 }
 
 impl ApplyProgress {

@@ -1,8 +1,11 @@
-//! Warns about listen addresses that other machines cannot reach, or can reach without TLS.
+//! Chooses the listen addresses, and warns about those that other machines cannot reach, or can reach without TLS.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::{
+    io,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+};
 
-use quorate_client::env::{Net, Tcp};
+use quorate_client::env::{Env, Listener, Net, Tcp};
 use quorate_config::Config;
 use quorate_telemetry::warn;
 
@@ -14,6 +17,22 @@ fn is_loopback(address: &str) -> bool {
 /// The address on which this member listens for peers: `listen_peer`, or else the advertised one.
 pub fn peer_listener(config: &Config) -> String {
     if config.listen_peer.is_empty() { config.advertised().peer } else { config.listen_peer.clone() }
+}
+
+/// Opens the peer port. A standalone member needs none, so it takes any if the default one is in use.
+pub async fn listen_for_peers(config: &Config, env: &Env) -> io::Result<Listener> {
+    let is_default = config.listen_peer.is_empty()
+        && config.advertise_peer.is_empty()
+        && config.members == Config::standalone("").members;
+    match env.net().listen(peer_listener(config)).await {
+        Err(error) if is_default && error.kind() == io::ErrorKind::AddrInUse => {
+            warn!(
+                "the default peer port is in use, so no other member can reach this one: set advertise_peer to change that"
+            );
+            env.net().listen("127.0.0.1:0".to_owned()).await
+        }
+        listening => listening,
+    }
 }
 
 fn client_listener(config: &Config) -> String {

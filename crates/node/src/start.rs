@@ -117,7 +117,7 @@ impl Node {
         let lifecycle = Lifecycle::default();
         let context = Arc::new(OnceLock::new());
         let addr = peer_listener(&config);
-        let listening = env.net().listen(addr.clone()).await;
+        let listening = listeners::listen_for_peers(&config, &env).await;
         let listening = listening
             .map_err(|e| explain_listening(e, "listen_peer"))
             .map_err(|e| Error::Invalid(format!("cannot listen for peers on {addr}: {e}")))?;
@@ -273,7 +273,7 @@ impl Starting {
             stages,
             measures,
             tracer,
-            applied: ApplyProgress { progress, recovered_to, is_new },
+            applied: ApplyProgress { progress, recovered_to, is_new, acknowledged: 0.into() },
             read_index: ReadIndex { by_quorum, by_lease, lease, staleness: StalenessBounds::default() },
             read_leases,
             space: self.disk_space(),

@@ -4,6 +4,7 @@
 use std::{
     future::Future,
     pin::Pin,
+    sync::atomic::Ordering::Relaxed,
     task::{Poll, ready},
     time::Duration,
 };
@@ -55,6 +56,10 @@ impl WatchApi for Node {
         self.inner.await_first_catch_up(&call).await;
         self.authorize(Need::Read(&watch.keys), call.deadline).await?;
         watch.progress_interval.take_if(|interval| interval.is_zero());
+        if watch.start_revision == 0 {
+            let acknowledged = self.inner.applied.acknowledged.load(Relaxed);
+            watch.start_revision = acknowledged.max(self.inner.state.view().revision) + 1;
+        }
         let bytes = if watch.prev_kv { PREV_KV_REVISION_BYTES_MAX } else { usize::MAX };
         let limit = RevisionLimit { name: Limit::PrevKvRevisionBytes, bytes };
         let (outputs, _) = self.open_watch_in_parts(watch, None)?;

@@ -1,7 +1,10 @@
 //! The write path: validation, admission, and proposal on the leader. A follower forwards a write at most one
 //! hop.
 
-use std::{mem, sync::Arc};
+use std::{
+    mem,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use bytes::Bytes;
 use openraft::{
@@ -98,6 +101,7 @@ impl Node {
             line.applied(&proposed);
         }
         let Applied { outcome, revision, log_index, log_term, deduplicated } = proposed?;
+        node.applied.acknowledged.fetch_max(revision, Relaxed);
         if matches!(call.origin, Origin::EtcdClient(_))
             && !node.applied.has(log_index)
             && !node.health.is_sick()

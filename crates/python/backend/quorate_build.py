@@ -4,6 +4,8 @@ maturin packs either an extension or a program. This backend packs both, from on
 their compiled crates with each other and with `make build`.
 """
 
+from __future__ import annotations
+
 import base64
 import hashlib
 import json
@@ -22,6 +24,7 @@ from zipfile import ZIP_DEFLATED, ZIP_STORED, ZipFile, ZipInfo
 PACKAGE = Path(__file__).resolve().parent.parent
 ROOT = PACKAGE.parent.parent
 CARGO = os.environ.get("CARGO", "cargo")
+PYTHON_MIN = (3, 10)
 
 # With the packages of `cargo test` and one of its tests, Cargo picks the same features, and reuses that build.
 LIKE_THE_TESTS = ["--workspace", "--exclude=quorate-codegen", "--exclude=quorate-model", "--test=sim"]
@@ -35,18 +38,22 @@ def build_sdist(sdist_directory: str, config_settings: dict[str, str] | None = N
     raise UnsupportedOperation("the package needs the whole repository: build a wheel, or install from a git URL")
 
 
+def prepare_metadata_for_build_wheel(metadata_directory: str, config_settings: dict[str, str] | None = None) -> str:
+    """Writes the package's metadata without compiling, and returns the name of its directory."""
+    crate = describe_crate()
+    directory = Path(metadata_directory, f"quorate-{crate['version']}.dist-info")
+    directory.mkdir(parents=True, exist_ok=True)
+    (directory / "METADATA").write_bytes(metadata(crate))
+    return directory.name
+
+
 def build_wheel(
     wheel_directory: str, config_settings: dict[str, str] | None = None, metadata_directory: str | None = None
 ) -> str:
     """Builds the wheel, and returns its name. The setting `profile` names a profile of Cargo."""
     profile = (config_settings or {}).get("profile", "release")
-    if not shutil.which(CARGO):
-        sys.exit("error: cargo is missing: install Rust (https://rustup.rs), or install a wheel of Quorate")
-    if sysconfig.get_config_var("Py_GIL_DISABLED"):
-        sys.exit("error: Quorate does not support free-threaded Python")
+    crate = describe_crate()
     extension, program = compile_binaries(profile)
-    crates = json.loads(run(CARGO, "metadata", "--no-deps", "--format-version=1"))["packages"]
-    crate = next(crate for crate in crates if crate["name"] == "quorate-python")
     name, tag = f"quorate-{crate['version']}", f"cp310-abi3-{platform_tag(extension, program)}"
 
     files = {f"quorate/{path.name}": path.read_bytes() for path in sorted(PACKAGE.glob("quorate/*.py*"))}
@@ -55,6 +62,18 @@ def build_wheel(
     wheel = Path(wheel_directory, f"{name}-{tag}.whl")
     write(wheel, files, f"{name}.dist-info/RECORD", ZIP_STORED if profile == "checked" else ZIP_DEFLATED)
     return wheel.name
+
+
+def describe_crate() -> dict[str, Any]:
+    """Returns Cargo's description of the package, or exits if this machine cannot build it."""
+    if sys.version_info < PYTHON_MIN:
+        sys.exit("error: Quorate needs Python {}.{} or later".format(*PYTHON_MIN))
+    if not shutil.which(CARGO):
+        sys.exit("error: cargo is missing: install Rust (https://rustup.rs), or install a wheel of Quorate")
+    if sysconfig.get_config_var("Py_GIL_DISABLED"):
+        sys.exit("error: Quorate does not support free-threaded Python")
+    crates: list[dict[str, Any]] = json.loads(run(CARGO, "metadata", "--no-deps", "--format-version=1"))["packages"]
+    return next(crate for crate in crates if crate["name"] == "quorate-python")
 
 
 def run(*command: str) -> bytes:
@@ -87,10 +106,9 @@ def platform_tag(*binaries: bytes) -> str:
     return f"manylinux_2_{max(needed)}_{platform.machine()}" if needed else f"linux_{platform.machine()}"
 
 
-def dist_info(crate: dict[str, Any], tag: str) -> dict[str, bytes]:
-    licences = {path.name: path.read_bytes() for path in sorted(ROOT.glob("LICENSE-*"))}
-    licences["LICENSE-THIRD-PARTY"] = run("scripts/package/licences.sh", "--package=quorate-python")
-    metadata = [
+def metadata(crate: dict[str, Any]) -> bytes:
+    licences = [*sorted(path.name for path in ROOT.glob("LICENSE-*")), "LICENSE-THIRD-PARTY"]
+    lines = [
         "Metadata-Version: 2.4",
         "Name: quorate",
         f"Version: {crate['version']}",
@@ -102,8 +120,14 @@ def dist_info(crate: dict[str, Any], tag: str) -> dict[str, bytes]:
         "",
         (ROOT / "docs/python.md").read_text("utf-8"),
     ]
+    return "\n".join(lines).encode()
+
+
+def dist_info(crate: dict[str, Any], tag: str) -> dict[str, bytes]:
+    licences = {path.name: path.read_bytes() for path in sorted(ROOT.glob("LICENSE-*"))}
+    licences["LICENSE-THIRD-PARTY"] = run("scripts/package/licences.sh", "--package=quorate-python")
     return {
-        "METADATA": "\n".join(metadata).encode(),
+        "METADATA": metadata(crate),
         "WHEEL": f"Wheel-Version: 1.0\nGenerator: quorate_build\nRoot-Is-Purelib: false\nTag: {tag}\n".encode(),
         "entry_points.txt": b"[pytest11]\nquorate = quorate._fixture\n",
         **{f"licenses/{name}": text for name, text in licences.items()},

@@ -25,7 +25,7 @@ from ._answers import (
     Status,
     TxnAnswer,
 )
-from ._blocking import Client, Leadership, Lease, Lock, Node, Store, connect
+from ._blocking import Client, Leadership, Lease, Lock, Node, Registration, Store, connect
 from ._client import Tls
 from ._errors import (
     Closed,
@@ -41,7 +41,7 @@ from ._errors import (
     Unavailable,
     UnknownOutcome,
 )
-from ._process import log_to_stderr
+from ._log import log_to_stderr
 from ._requests import Compare, Data, Delete, Get, Guard, Interval, Keys, Level, Op, Prefix, Put, Route
 from ._stream import Stream
 
@@ -86,6 +86,7 @@ __all__ = [
     "PutResult",
     "RangeAnswer",
     "RangeResult",
+    "Registration",
     "Route",
     "Status",
     "Store",

@@ -8,10 +8,11 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ._calls import Blocking, block
+from ._calls import Blocking, block, poll
 from ._client import BaseClient
 from ._holds import CAMPAIGN_PAUSE, BaseLeadership, BaseLease, BaseLock, Hold
 from ._node import BaseNode
+from ._registration import BaseRegistration
 from ._requests import Data
 from ._store import BaseStore
 
@@ -35,10 +36,11 @@ class _Hold(Hold, Blocking):
 
     def sleep(self, seconds: float | None = None) -> None:
         """Sleeps, by default forever. Raises like `check` as soon as the grant ends."""
-        self._acquired().ended().wait(seconds)
+        poll(self._acquired().ended(), seconds)
         self.check()
 
     def __enter__(self) -> Self:
+        self._is_for_block = True
         return self.acquire()
 
     def __exit__(self, _kind: object, raised: BaseException | None, _traceback: object) -> None:
@@ -58,12 +60,34 @@ class Leadership(Lock, BaseLeadership):
     """One term as the leader of an election."""
 
 
+class Registration(BaseRegistration):
+    """A key that is kept until `close`, the end of its block, or the closing of its store."""
+
+    def close(self) -> None:
+        """Deletes the key. If the cluster does not answer, the key expires."""
+        if closing := self._begin_close():
+            block(closing)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
 class Store(BaseStore[Lease, Lock, Leadership], Blocking):
     """A `Client` or a `Node`. Threads can share it. All times are in seconds."""
 
     _lease_class = Lease
     _lock_class = Lock
     _leadership_class = Leadership
+
+    def register(self, key: Data, value: Data, *, ttl: float = 10) -> Registration:
+        """Puts a key that outlives this process by `ttl`. If it expires in an outage or is deleted, it is put again."""
+        registration = Registration(self._store, key, value, ttl)
+        with registration._starting() as registered:
+            block(registered)
+        return registration
 
     def lead(
         self,

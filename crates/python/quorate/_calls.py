@@ -4,8 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import math
+import select
+import sys
+import time
 from collections.abc import Callable, Coroutine
 from functools import wraps
+from importlib import import_module
 from types import MethodType
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, get_args, overload
 from weakref import WeakKeyDictionary
@@ -15,15 +20,49 @@ from ._native import Call, Wakeups
 P = ParamSpec("P")
 T = TypeVar("T")
 
+_GREEN_WAIT_MAX = 3600
+
 
 def block(call: Call[T], timeout: float | None = None) -> T:
     """Waits for a call in this thread. An exception, such as `KeyboardInterrupt`, cancels the call."""
+    if answer := poll(call, timeout):
+        return answer[0]
+    raise TimeoutError(f"nothing arrived within {timeout} s")
+
+
+def poll(call: Call[T], timeout: float | None) -> tuple[T] | None:
+    """Waits like `block`, but returns None when the time is up. Other greenlets run meanwhile."""
     try:
-        if answer := call.wait(timeout):
-            return answer[0]
-        raise TimeoutError(f"nothing arrived within {timeout} s")
+        if not (wait_readable := _green_wait()):
+            return call.wait(timeout)
+        wakeups, deadline = Wakeups(), time.monotonic() + (math.inf if timeout is None else timeout)
+        while not (answer := call.poll(wakeups, 0)) and (left := deadline - time.monotonic()) > 0:
+            wait_readable(wakeups.fileno(), min(left, _GREEN_WAIT_MAX))
+            wakeups.take()
+        return answer
     finally:
         call.cancel()
+
+
+def _green_wait() -> Callable[[int, float], object] | None:
+    """Returns how to wait for a descriptor, if gevent or a similar library shares this thread among its tasks."""
+    if "gevent.hub" in sys.modules and (
+        select.select.__module__ == "gevent.select" or isinstance(_gevent().getcurrent(), _gevent().Greenlet)
+    ):
+        return _wait_with_gevent
+    if inspect.isfunction(select.select):
+        return lambda descriptor, seconds: select.select([descriptor], [], [], seconds)
+    return None
+
+
+def _gevent() -> Any:
+    return import_module("gevent")
+
+
+def _wait_with_gevent(descriptor: int, seconds: float) -> None:
+    # gevent's `select` fails for descriptors above 1023.
+    with _gevent().Timeout(seconds, False):
+        import_module("gevent.socket").wait_read(descriptor)
 
 
 class _Waiters:
@@ -45,26 +84,29 @@ _waiters: WeakKeyDictionary[asyncio.AbstractEventLoop, _Waiters] = WeakKeyDictio
 
 async def wait(call: Call[T]) -> T:
     """Waits for a call in the running event loop. Cancelling the task cancels the call."""
+    answer = await poll_async(call, None)
+    assert answer
+    return answer[0]
+
+
+async def poll_async(call: Call[T], timeout: float | None) -> tuple[T] | None:
+    """Waits like `wait`, but returns None when the time is up."""
     loop, key = asyncio.get_running_loop(), id(call)
+    deadline = None if timeout is None else loop.time() + timeout
     waiters = _waiters.get(loop) or _waiters.setdefault(loop, _Waiters(loop))
     try:
         # A task whose answers are always ready would otherwise starve the others, and could not be cancelled.
         await asyncio.sleep(0)
         while not (answer := call.poll(waiters.wakeups, key)):
             waiters.futures[key] = woken = loop.create_future()
-            await woken
-        return answer[0]
+            if deadline is None:
+                await woken
+            elif not (await asyncio.wait([woken], timeout=deadline - loop.time()))[0]:
+                break
+        return answer
     finally:
         waiters.futures.pop(key, None)
         call.cancel()
-
-
-class Blocking:
-    """Marks a class whose requests block."""
-
-
-class Async:
-    """Marks a class whose requests are coroutines."""
 
 
 class request(Generic[P, T]):
@@ -94,3 +136,20 @@ class request(Generic[P, T]):
     def __get__(self, this: object, owner: type) -> Callable[..., Any]:
         function = self._coroutine if issubclass(owner, Async) else self._blocking
         return function if this is None else MethodType(function, this)
+
+
+class _Requests:
+    def __init_subclass__(cls, **options: Any) -> None:
+        """Replaces each `request` with a plain function, which tools such as `unittest.mock` understand."""
+        super().__init_subclass__(**options)
+        for name in dir(cls):
+            if isinstance(inspect.getattr_static(cls, name, None), request):
+                setattr(cls, name, getattr(cls, name))
+
+
+class Blocking(_Requests):
+    """Marks a class whose requests block."""
+
+
+class Async(_Requests):
+    """Marks a class whose requests are coroutines."""

@@ -2,12 +2,15 @@
 
 import os
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from threading import Thread
 
-from ._errors import create
-from ._native import SecretRequest
-from ._process import log, new_store
+from ._errors import Forked, create
+from ._log import log
+from ._native import SecretRequest, Store
+from ._process import new_store
 from ._stream import Stream
 
 _LOCAL_CLUSTER = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"
@@ -28,6 +31,8 @@ def tls_from(variable: Callable[[str], str | None]) -> Tls | None:
 
 
 class BaseClient:
+    _is_closed = False
+
     def __init__(
         self,
         endpoints: str | Iterable[str] | None = None,
@@ -56,24 +61,38 @@ class BaseClient:
         if (user is None) != (password is None) or (user is not None and token is not None):
             raise create("invalid", "a login needs either both user and password, or only a token")
         secret = token if password is None else password
-        self._store = new_store()
-        requests = self._store.connect(
-            [endpoints] if isinstance(endpoints, str) else list(endpoints),
-            timeout,
-            None if tls is None else (os.fspath(tls.ca), os.fspath(tls.cert), os.fspath(tls.key)),
-            user,
-            secret() if callable(secret) else secret,
-            callable(secret),
-        )
-        if requests:
-            Thread(target=_reload, args=(Stream(requests), secret), name="quorate-secret", daemon=True).start()
+        addresses = [endpoints] if isinstance(endpoints, str) else list(endpoints)
+        self._connect = partial(_connect, addresses, timeout, tls, user, secret)
+        self._stores = {os.getpid(): self._connect()}
+
+    @property
+    def _store(self) -> Store:
+        """This process's connection. A forked child opens its own at its first request."""
+        if store := self._stores.get(os.getpid()):
+            return store
+        if self._is_closed:
+            return next(iter(self._stores.values()))
+        return self._stores.setdefault(os.getpid(), self._connect())
+
+
+def _connect(
+    endpoints: list[str], timeout: float, tls: Tls | None, user: str | None, secret: str | Callable[[], str] | None
+) -> Store:
+    store = new_store()
+    files = None if tls is None else (os.fspath(tls.ca), os.fspath(tls.cert), os.fspath(tls.key))
+    first_secret = secret() if callable(secret) else secret
+    if requests := store.connect(endpoints, timeout, files, user, first_secret, callable(secret)):
+        Thread(target=_reload, args=(Stream(requests), secret), name="quorate-secret", daemon=True).start()
+    return store
 
 
 def _reload(requests: Stream[SecretRequest], secret: Callable[[], str]) -> None:
     """Calls the user's function for the extension, whose threads never run Python."""
-    for request in requests:
-        try:
-            request.answer(secret())
-        except Exception:
-            log.exception("cannot reload the password or token")
-            request.answer(None)
+    # Unlike a thread, a greenlet survives a fork.
+    with suppress(Forked):
+        for request in requests:
+            try:
+                request.answer(secret())
+            except Exception:
+                log.exception("cannot reload the password or token")
+                request.answer(None)

@@ -1,5 +1,7 @@
 """The exceptions. The class says what a caller can do, and `reason` names the exact cause."""
 
+from threading import current_thread, main_thread
+
 
 class Error(Exception):
     """A request has failed. Unless this is an `UnknownOutcome`, the request had no effect."""
@@ -51,7 +53,7 @@ class Closed(Error):
 
 
 class Forked(Error):
-    """The handle was inherited through a fork. Connect again in the child."""
+    """A lock, lease, stream or member cannot work in this forked child."""
 
 
 _CLASSES: dict[str, type[Error]] = {
@@ -75,6 +77,9 @@ _CLASSES: dict[str, type[Error]] = {
 
 def create(reason: str, message: str, retryable: bool = False, maybe_committed: bool = False) -> Error:
     """Creates the exception for a reason. The extension calls this too."""
+    if reason == "closed" and current_thread().daemon and not main_thread().is_alive():
+        # The interpreter has closed the store as it exits. This ends the thread without a traceback.
+        raise SystemExit
     kind = UnknownOutcome if maybe_committed else _CLASSES.get(reason, Unavailable if retryable else Error)
     error = kind(message)
     error.reason, error.retryable = reason, retryable

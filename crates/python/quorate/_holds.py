@@ -2,13 +2,13 @@
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from threading import current_thread
 
 from . import _native
 from ._calls import request
 from ._errors import Error, Forked, LeaseNotFound, LockLost, Unavailable, UnknownOutcome, create
+from ._log import log
 from ._native import Call
-from ._process import holders, log
+from ._process import Holder, holders
 from ._requests import Data, Guard
 from ._writes import Writes
 
@@ -20,6 +20,7 @@ class Hold:
     """One grant of a lease or a lock. A thread renews it without the GIL."""
 
     _lost_reason = "lease_not_found"
+    _is_for_block = False
 
     def __init__(self, store: _native.Store, what: str, start: Callable[[], _native.Hold]) -> None:
         self._store, self._what, self._start = store, what, start
@@ -54,7 +55,7 @@ class Hold:
         return f"<{self._what}, {'held' if self.held else 'not held'}>"
 
     def _lost(self) -> Error:
-        return create(self._lost_reason, f"{self._what} is no longer held")
+        return create(self._lost_reason, f"{self._what} is no longer held: {self._acquired().cause()}")
 
     def _acquired(self) -> _native.Hold:
         if not (self._started and self._lease):
@@ -69,7 +70,7 @@ class Hold:
         self._started = started = self._start()
         try:
             yield started.granted()
-            holders[self] = (self._store, current_thread())
+            holders[self] = Holder(self._store, started, is_in_block=self._is_for_block)
         except BaseException:
             self._started, self._lease = None, 0
             started.release()
@@ -80,11 +81,11 @@ class Hold:
         if holders.pop(self, None) is None:
             return None
         try:
-            was_held, releasing = self.held, self._acquired().release()
+            lost, releasing = None if self.held else self._lost(), self._acquired().release()
         except Forked:
             return None
-        if not was_held:
-            raise self._lost()
+        if lost:
+            raise lost
         return releasing
 
     @contextmanager

@@ -1,45 +1,72 @@
-"""What the stores of a process share: the log, and the clean-up at exit."""
+"""What the stores of a process share: the grants that are held, and the clean-up at exit."""
 
 import atexit
-import logging
+from contextlib import suppress
+from dataclasses import dataclass, field
 from threading import Thread, current_thread
 from weakref import WeakSet
 
 from . import _native
 from ._calls import block
-from ._errors import Error
+from ._errors import Error, Forked
+from ._log import log, start_forwarding
 
-log = logging.getLogger("quorate")
+
+@dataclass
+class Holder:
+    """Who uses a lock or a lease."""
+
+    store: _native.Store
+    grant: _native.Hold
+    thread: Thread = field(default_factory=current_thread)
+    is_in_block: bool = False
+
+    def runs_elsewhere(self) -> bool:
+        return self.thread.is_alive() and self.thread is not current_thread()
+
 
 members: set[_native.Store] = set()
 """The running members. This set keeps the garbage collector from ending them."""
 
-holders: dict[object, tuple[_native.Store, Thread]] = {}
-"""Keeps each acquired lock or lease alive, and records its store and the thread that acquired it."""
+holders: dict[object, Holder] = {}
+"""Keeps each acquired lock or lease alive."""
+
+registrations: dict[_native.Hold, _native.Store] = {}
+"""Keeps each registered key alive."""
 
 _stores: WeakSet[_native.Store] = WeakSet()
 
 
-def log_to_stderr(level: str = "info") -> None:
-    """Writes the log of this process's clients and members to standard error. Call it at most once."""
-    _native.log_to_stderr(level)
-
-
 def new_store() -> _native.Store:
     """Creates a store that is closed when the interpreter exits, which releases its locks."""
+    start_forwarding()
     store = _native.Store()
     _stores.add(store)
     return store
 
 
+def close(store: _native.Store, *, is_exiting: bool = False) -> _native.Call[None]:
+    """Closes a store. A lock whose work may still run counts as lost, but is kept until its holder releases it."""
+    members.discard(store)
+    closing = store.close()
+    for holder in holders.copy().values():
+        if holder.store is store and (is_exiting or not (holder.is_in_block or holder.runs_elsewhere())):
+            with suppress(Forked):
+                holder.grant.release()
+    for registration, owner in registrations.copy().items():
+        if owner is store:
+            registrations.pop(registration, None)
+    return closing
+
+
 @atexit.register
 def _close_stores() -> None:
     # Daemon threads still run, so their locks must not pass to a rival yet.
-    busy = {store for store, thread in holders.copy().values() if thread.is_alive() and thread is not current_thread()}
+    busy = {holder.store for holder in holders.copy().values() if holder.runs_elsewhere()}
     stores = set(_stores) - busy
     # Members come last, because a client may need them to release its locks.
     for group in (stores - members, stores & members):
-        for closing in [store.close() for store in group]:
+        for closing in [close(store, is_exiting=True) for store in group]:
             try:
                 block(closing)
             except Error as error:

@@ -10,7 +10,7 @@ from ._answers import Event, GetAnswer, LeaderAnswer, LeaseInfo, RangeAnswer
 from ._calls import request
 from ._holds import BaseLeadership, BaseLease, BaseLock
 from ._native import Call
-from ._process import members
+from ._process import close
 from ._requests import Data, Get, Keys, Level, Route
 from ._stream import Stream
 from ._writes import Writes
@@ -149,9 +149,12 @@ class BaseStore(Writes, Generic[LeaseT, LockT, LeadershipT]):
 
     @request
     def close(self) -> Call[None]:
-        """Releases the store's locks and leases, and ends its streams. A member then shuts down."""
-        members.discard(self._store)
-        return self._store.close()
+        """Releases the store's locks and leases, and ends its streams. A member then shuts down.
+
+        A lock whose block still runs is lost at once, but passes to a rival only when the block ends.
+        """
+        self._is_closed = True
+        return close(self._store)
 
     def _campaign(
         self,

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar
+import asyncio
+from collections.abc import Coroutine
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
-from ._calls import block, wait
+from ._calls import block, poll_async, wait
 from ._native import Feed
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
 
 T = TypeVar("T")
 
@@ -43,14 +48,42 @@ class Stream(Generic[T]):
             raise StopAsyncIteration
         return item
 
-    def __enter__(self) -> Stream[T]:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    async def __aenter__(self) -> Stream[T]:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         self.close()
+
+
+class AsyncStream(Stream[T]):
+    """A stream of an asyncio store. It never blocks an event loop."""
+
+    def next(self, timeout: float | None = None) -> Coroutine[Any, Any, T]:  # type: ignore[override]
+        """Await this for the next change. Raises `TimeoutError` after `timeout` seconds."""
+        # A thread without an event loop can still read the stream in the blocking way.
+        return self._next(timeout) if _has_loop() else cast(Any, super().next(timeout))
+
+    async def _next(self, timeout: float | None) -> T:
+        if not (answer := await poll_async(self._feed.next(), timeout)):
+            raise TimeoutError(f"nothing arrived within {timeout} s")
+        if answer[0] is None:
+            raise StopAsyncIteration
+        return answer[0]
+
+    def __next__(self) -> T:
+        if _has_loop():
+            raise TypeError("`for` would block the event loop: use `async for`")
+        return super().next()
+
+
+def _has_loop() -> bool:
+    try:
+        return asyncio.get_running_loop() is not None
+    except RuntimeError:
+        return False

@@ -1,6 +1,7 @@
 """The writes, which both stores and locks offer."""
 
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from ._answers import DeleteAnswer, PutAnswer, TxnAnswer
 from ._calls import request
@@ -11,7 +12,10 @@ from ._requests import Compare, Data, Delete, Guard, Keys, Op, Put
 class Writes:
     """Each write is applied at most once, and returns when a quorum has it on disk."""
 
-    _store: Store
+    if TYPE_CHECKING:
+
+        @property
+        def _store(self) -> Store: ...
 
     def _all_guards(self, guards: Iterable[Guard]) -> Iterable[Guard]:
         return guards

@@ -15,18 +15,21 @@ import sys
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ._calls import Async, wait
+from ._answers import Event, LeaderAnswer
+from ._calls import Async, poll_async, wait
 from ._client import BaseClient
 from ._holds import CAMPAIGN_PAUSE, BaseLeadership, BaseLease, BaseLock, Hold
 from ._node import BaseNode
 from ._process import holders
-from ._requests import Data
+from ._registration import BaseRegistration
+from ._requests import Data, Keys
 from ._store import BaseStore
+from ._stream import AsyncStream as Stream
 
 if TYPE_CHECKING:
     from typing_extensions import Self
 
-__all__ = ["Client", "Leadership", "Lease", "Lock", "Node", "Store", "connect"]
+__all__ = ["Client", "Leadership", "Lease", "Lock", "Node", "Registration", "Store", "Stream", "connect"]
 
 T = TypeVar("T")
 
@@ -67,11 +70,17 @@ class _Hold(Hold, Async):
         if releasing := self._begin_release():
             await wait(releasing)
 
+    async def sleep(self, seconds: float | None = None) -> None:
+        """Sleeps, by default forever. Raises like `check` as soon as the grant ends."""
+        await poll_async(self._acquired().ended(), seconds)
+        self.check()
+
     async def ended(self) -> None:
         """Waits until the grant is lost or released."""
         await wait(self._acquired().ended())
 
     async def __aenter__(self) -> Self:
+        self._is_for_block = True
         await self.acquire()
         self._on_loss = _CancelOnLoss(self)
         return self
@@ -96,12 +105,42 @@ class Leadership(Lock, BaseLeadership):
     """One term as the leader of an election."""
 
 
+class Registration(BaseRegistration):
+    """A key that is kept until `close`, the end of its block, or the closing of its store."""
+
+    async def close(self) -> None:
+        """Deletes the key. If the cluster does not answer, the key expires."""
+        if closing := self._begin_close():
+            await wait(closing)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+
 class Store(BaseStore[Lease, Lock, Leadership], Async):
     """A `Client` or a `Node`. Tasks and event loops can share it. All times are in seconds."""
 
     _lease_class = Lease
     _lock_class = Lock
     _leadership_class = Leadership
+
+    async def watch(self, keys: Keys, *, from_revision: int = 0, prev_kv: bool = False) -> Stream[Event]:
+        """Streams every change after this call returns, or from an earlier revision, across failovers."""
+        return Stream((await wait(self._store.watch(keys, from_revision, prev_kv)))._feed)
+
+    async def observe(self, name: Data) -> Stream[LeaderAnswer]:
+        """Streams the leader of an election, and then every change of the leader or its value."""
+        return Stream((await wait(self._store.observe(name)))._feed)
+
+    async def register(self, key: Data, value: Data, *, ttl: float = 10) -> Registration:
+        """Puts a key that outlives this process by `ttl`. If it expires in an outage or is deleted, it is put again."""
+        registration = Registration(self._store, key, value, ttl)
+        with registration._starting() as registered:
+            await wait(registered)
+        return registration
 
     async def lead(
         self,

@@ -13,6 +13,7 @@ from . import aio
 from ._blocking import Client
 from ._calls import block
 from ._client import BaseClient, tls_from
+from ._process import close
 
 __all__ = ["Cluster", "program"]
 
@@ -84,7 +85,7 @@ class Cluster:
         return int(self._cluster("kill", member)["id"])
 
     def restart(self, member: Member) -> int:
-        """Starts a member again, waits until it is ready, and returns its id."""
+        """Starts a member again, and returns its id. Waits until it is ready, unless a majority is still down."""
         return int(self._cluster("restart", member)["id"])
 
     def pause(self, member: Member) -> int:
@@ -117,7 +118,7 @@ class Cluster:
         if self._pid != os.getpid() or self._process.returncode is not None:
             return
         try:
-            for closing in [client._store.close() for client in self._clients]:
+            for closing in [close(client._store) for client in self._clients]:
                 block(closing)
         finally:
             # Closing the pipe would not do while a forked child has it open too.

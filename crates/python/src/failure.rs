@@ -9,6 +9,7 @@ pub enum Failure {
     Request(Error),
     Closed,
     Forked,
+    MemberAfterFork,
 }
 
 pub fn invalid(why: impl ToString) -> Failure {
@@ -26,9 +27,15 @@ impl From<Failure> for PyErr {
         let certain = |reason, message: &str| (reason, message.to_owned(), false, false);
         let details = match failure {
             Failure::Closed => certain("closed", "the store is closed"),
-            Failure::Forked => {
-                certain("forked", "this handle belongs to the parent process: connect again after a fork")
-            }
+            Failure::Forked => certain(
+                "forked",
+                "this handle belongs to the parent process: only a client can be used after a fork",
+            ),
+            Failure::MemberAfterFork => certain(
+                "forked",
+                "a process that has started a member cannot fork a child that starts one: fork earlier, or use \
+                 multiprocessing's start method \"spawn\"",
+            ),
             Failure::Request(Error::Deadline { waiting_for, .. }) if waiting_for == THE_LOCK => {
                 certain("not_acquired", "the lock was not acquired within the time that `wait` allows")
             }

@@ -1,6 +1,6 @@
 //! Values that only the process that created them may use.
 
-use std::{mem, process};
+use std::{mem, process, sync::OnceLock};
 
 use crate::failure::Failure;
 
@@ -29,4 +29,11 @@ impl<T> Drop for ProcessLocal<T> {
             mem::forget(self.value.take());
         }
     }
+}
+
+/// Fails in the child of a process that has started a member. sled's global pool would wait there for threads that
+/// only the parent has.
+pub fn claim_storage_engine() -> Result<(), Failure> {
+    static OWNER: OnceLock<u32> = OnceLock::new();
+    if *OWNER.get_or_init(process::id) == process::id() { Ok(()) } else { Err(Failure::MemberAfterFork) }
 }

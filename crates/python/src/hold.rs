@@ -1,4 +1,4 @@
-//! Locks and leases. A task acquires, keeps and releases each of them. Python only observes the task and tells it
+//! Locks, leases and registered keys. A task acquires, keeps and releases each of them. Python only observes the task and tells it
 //! to stop, so no cancellation can leave a step half done.
 
 use std::{sync::Arc, time::Duration};
@@ -6,26 +6,32 @@ use std::{sync::Arc, time::Duration};
 use futures::{FutureExt, future::BoxFuture};
 use pyo3::prelude::*;
 use quorate::{
-    CallOptions, Error, Guard, LeaseId, LockProgress,
+    Bytes, CallOptions, Error, Guard, LeaseId, LockProgress, Loss,
     recipes::{KeptLease, LockOptions, Recipes, lock::THE_LOCK, lock_through_outages},
+    requests::RegisterRequest,
 };
 use quorate_client::api::Api;
 use tokio::{
     sync::{Notify, watch},
     time::timeout,
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{answers::Answer, call::Call, failure::Failure, fork::ProcessLocal, worker::Worker};
 
 /// The lease, and the guard if it is that of a lock.
 type Grant = (LeaseId, Option<Guard>);
 
+/// How long a grant remains, and why it is lost if it is.
+type Standing = (Duration, Option<Loss>);
+
 #[derive(Default)]
 struct State {
     grant: Option<Grant>,
     /// Reads the clock. Set only while the grant is kept.
-    remaining: Option<Box<dyn Fn() -> Duration + Send + Sync>>,
+    standing: Option<Box<dyn Fn() -> Standing + Send + Sync>>,
+    /// Why the grant is no longer kept.
+    cause: Option<String>,
     outcome: Option<Result<(), Error>>,
 }
 
@@ -36,8 +42,36 @@ pub struct Hold(ProcessLocal<(Signals, watch::Receiver<State>)>);
 /// What Python tells the task.
 #[derive(Clone)]
 struct Signals {
+    /// The grant is released, or its store is closed.
     stop: CancellationToken,
+    /// No code relies on the grant any more.
+    released: CancellationToken,
     progress: Arc<Notify>,
+}
+
+impl Signals {
+    fn release(&self) {
+        self.released.cancel();
+        self.stop.cancel();
+    }
+
+    /// Says why a grant has ended.
+    fn explain(&self, loss: Option<Loss>) -> String {
+        match loss {
+            Some(loss) => loss.to_string(),
+            None if self.released.is_cancelled() => "it was released".to_owned(),
+            None if self.stop.is_cancelled() => "its store was closed".to_owned(),
+            None => "`progress` was not called within progress_timeout".to_owned(),
+        }
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        if let Ok((signals, _)) = self.0.get() {
+            signals.release();
+        }
+    }
 }
 
 impl Hold {
@@ -47,8 +81,17 @@ impl Hold {
         task: impl FnOnce(Keeper) -> BoxFuture<'static, Result<(), Error>>,
     ) -> Hold {
         let (state, observed) = watch::channel(State::default());
-        let signals = Signals { stop: worker.closing().child_token(), progress: Arc::default() };
-        let task = task(Keeper { signals: signals.clone(), state: state.clone(), progress_timeout });
+        let signals = Signals {
+            stop: worker.closing().child_token(),
+            released: CancellationToken::new(),
+            progress: Arc::default(),
+        };
+        let task = task(Keeper {
+            signals: signals.clone(),
+            state: state.clone(),
+            grants: worker.grants().clone(),
+            progress_timeout,
+        });
         worker
             .spawn(task.map(move |outcome| state.send_modify(|state| state.outcome = Some(outcome))).boxed());
         Hold(ProcessLocal::new((signals, observed)))
@@ -72,19 +115,29 @@ impl Hold {
 
     /// Answers when a grant is no longer kept, for whatever reason.
     fn ended(&self) -> PyResult<Call> {
-        self.when(|state| state.remaining.is_none().then_some(Ok(())))
+        self.when(|state| state.standing.is_none().then_some(Ok(())))
     }
 
     /// Releases the grant, or leaves the queue. Cancelling the returned call does not stop that.
     fn release(&self) -> PyResult<Call> {
-        self.0.get()?.0.stop.cancel();
+        self.0.get()?.0.release();
         self.when(|state| state.outcome.clone())
     }
 
     fn remaining(&self) -> PyResult<f64> {
         let (signals, state) = self.0.get()?;
-        let remaining = state.borrow().remaining.as_ref().map(|remaining| remaining());
+        let remaining = state.borrow().standing.as_ref().map(|standing| standing().0);
         Ok(remaining.filter(|_| !signals.stop.is_cancelled()).unwrap_or_default().as_secs_f64())
+    }
+
+    /// Says why the grant is not held.
+    fn cause(&self) -> PyResult<String> {
+        let (signals, state) = self.0.get()?;
+        let state = state.borrow();
+        Ok(state
+            .cause
+            .clone()
+            .unwrap_or_else(|| signals.explain(state.standing.as_ref().and_then(|standing| standing().1))))
     }
 
     fn progress(&self) -> PyResult<()> {
@@ -97,6 +150,7 @@ impl Hold {
 pub struct Keeper {
     signals: Signals,
     state: watch::Sender<State>,
+    grants: TaskTracker,
     progress_timeout: Option<Duration>,
 }
 
@@ -115,8 +169,9 @@ impl Keeper {
             acquired => acquired?,
         };
         let tenure = lock.tenure();
-        self.publish((lock.lease(), Some(lock.guard())), move || tenure.remaining());
+        self.publish((lock.lease(), Some(lock.guard())), move || (tenure.remaining(), tenure.loss()));
         lock.tenure().run(self.until_unwanted()).await;
+        lock.tenure().investigate().await;
         self.withdraw();
         lock.release().await
     }
@@ -125,31 +180,54 @@ impl Keeper {
         let lease = Arc::new(KeptLease::grant(&api, ttl, CallOptions::default()).await?);
         lease.hold().await?;
         let published = lease.clone();
-        self.publish((lease.id(), None), move || published.remaining());
+        self.publish((lease.id(), None), move || (published.remaining(), published.loss()));
         lease.lost().run_until_cancelled(self.until_unwanted()).await;
         self.withdraw();
         Arc::into_inner(lease).expect("the only other owner was withdrawn").end().await;
         Ok(())
     }
 
-    fn publish(&self, grant: Grant, remaining: impl Fn() -> Duration + Send + Sync + 'static) {
+    pub async fn register(self, api: impl Api, key: Bytes, value: Bytes, ttl: Duration) -> Result<(), Error> {
+        let registration = Arc::new(RegisterRequest::new(&api, key, value).ttl(ttl).await?);
+        let published = registration.clone();
+        self.publish((0, None), move || (if published.is_registered() { ttl } else { Duration::ZERO }, None));
+        self.signals.stop.cancelled().await;
+        self.withdraw();
+        Arc::into_inner(registration).expect("the only other owner was withdrawn").end().await;
+        Ok(())
+    }
+
+    fn publish(&self, grant: Grant, standing: impl Fn() -> Standing + Send + Sync + 'static) {
         self.state.send_replace(State {
             grant: Some(grant),
-            remaining: Some(Box::new(remaining)),
-            outcome: None,
+            standing: Some(Box::new(standing)),
+            ..State::default()
         });
     }
 
     /// Makes `held` false. This must precede the release, after which a rival may hold the lock.
     fn withdraw(&self) {
-        self.state.send_modify(|state| state.remaining = None);
+        self.state.send_modify(|state| {
+            if let Some(standing) = state.standing.take() {
+                state.cause = Some(self.signals.explain(standing().1));
+            }
+        });
     }
 
-    /// Waits until the program releases the grant, or stops reporting progress.
+    /// Waits until the program releases the grant, or stops reporting progress. Closing the store only tells the
+    /// holder to stop, because its block may still run.
     async fn until_unwanted(&self) {
-        let limit = self.progress_timeout.unwrap_or(Duration::MAX);
+        let (limit, _in_use) = (self.progress_timeout.unwrap_or(Duration::MAX), self.grants.token());
         let stalled = async { while timeout(limit, self.signals.progress.notified()).await.is_ok() {} };
-        self.signals.stop.run_until_cancelled(stalled).await;
+        let released = async {
+            self.signals.stop.cancelled().await;
+            self.withdraw();
+            self.signals.released.cancelled().await;
+        };
+        tokio::select! {
+            () = released => {}
+            () = stalled => tracing::warn!("giving up a lock or lease: its progress_timeout has passed"),
+        }
     }
 }
 

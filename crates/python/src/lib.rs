@@ -6,7 +6,7 @@
 //!
 //! - `hold`: locks and leases that are renewed. `feed`: streams. `open`: the settings of clients and members.
 //! - `arguments`, `answers` and `failure` convert from and to Python.
-//! - `fork` keeps a forked child away from its parent's handles.
+//! - `fork` keeps a forked child away from its parent's handles. `log` feeds Python's `logging`.
 
 mod answers;
 mod arguments;
@@ -15,22 +15,19 @@ mod failure;
 mod feed;
 mod fork;
 mod hold;
+mod log;
 mod open;
 mod store;
 mod worker;
 
 use pyo3::prelude::*;
-use quorate::telemetry::logs::{self, LogFormat};
-
-#[pyfunction]
-fn log_to_stderr(filter: &str) -> PyResult<()> {
-    Ok(logs::init(LogFormat::Human, Some(filter)).map_err(failure::invalid)?)
-}
 
 #[pymodule]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("VERSION", env!("CARGO_PKG_VERSION"))?;
-    module.add_function(wrap_pyfunction!(log_to_stderr, module)?)?;
+    module.add_function(wrap_pyfunction!(log::open_log, module)?)?;
+    module.add_function(wrap_pyfunction!(log::close_log, module)?)?;
+    module.add_function(wrap_pyfunction!(log::filter_log, module)?)?;
     module.add_class::<call::Call>()?;
     module.add_class::<call::Wakeups>()?;
     module.add_class::<feed::Feed>()?;

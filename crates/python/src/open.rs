@@ -4,15 +4,9 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 
 use pyo3::prelude::*;
 use quorate::{Config, Credentials, Error};
-use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
 
-use crate::{
-    failure::{Failure, invalid},
-    feed::Feed,
-    fork::ProcessLocal,
-    worker::Worker,
-};
+use crate::{feed::Feed, fork::ProcessLocal, worker::Worker};
 
 /// Asks a Python thread for a new password or token.
 #[pyclass(frozen)]
@@ -36,17 +30,6 @@ pub fn reloading(credentials: Credentials, worker: &Worker) -> (Credentials, Fee
         Ok(answer.recv().ok().flatten().map_or_else(|| refused.clone(), Into::into))
     });
     (credentials, Feed::new(received, worker.closing().child_token(), None))
-}
-
-/// Reads a member's settings from a JSON object.
-pub fn config(text: &str) -> Result<Config, Failure> {
-    let settings: Map<String, Value> = serde_json::from_str(text).map_err(invalid)?;
-    // serde does not name the field whose value it refuses.
-    for (name, value) in &settings {
-        let alone = serde_json::from_value::<Config>(json!({ name: value }));
-        alone.map_err(|why| invalid(format!("setting {name}: {why}")))?;
-    }
-    serde_json::from_value(settings.into()).map_err(invalid)
 }
 
 /// Whether the settings ask for a port that only a `Server` opens.

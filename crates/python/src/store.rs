@@ -9,6 +9,7 @@ use quorate::{
     Bytes, CallOptions, Client, ClientBuilder, Compare, Consistency, Credentials, Delete, Error, GetAnswer,
     Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Node, Op, Put, Range, Revision, Server, TlsFiles, Txn,
     Watch, WatchApi, WatchStream, WatchUpdate,
+    cli::config_from_json,
     recipes::{LockOptions, Recipes, election},
     requests::PutRequest,
 };
@@ -19,7 +20,7 @@ use crate::{
     call::Call,
     failure::{Failure, invalid},
     feed::Feed,
-    fork::ProcessLocal,
+    fork::{ProcessLocal, claim_storage_engine},
     hold::Hold,
     open,
     worker::{GRACE, Worker},
@@ -127,7 +128,9 @@ impl Store {
 
     /// Answers with the member's id, and the address on which it serves clients.
     fn start_member(&self, settings: &str) -> PyResult<Call> {
-        let ((worker, opened), config) = (self.0.get()?.clone(), open::config(settings)?);
+        let ((worker, opened), config) =
+            (self.0.get()?.clone(), config_from_json(settings).map_err(invalid)?);
+        claim_storage_engine()?;
         let start = async move {
             let node = Node::start(config).await?;
             opened.lock().backend = Some(Backend::Member(node.clone()));
@@ -237,6 +240,13 @@ impl Store {
     fn lease(&self, ttl: Seconds, progress_timeout: Arg<Option<Duration>>) -> PyResult<Hold> {
         let (worker, backend) = self.backend()?;
         Ok(Hold::start(worker, progress_timeout.0, |keeper| either!(backend, |api| keeper.lease(api, ttl.0))))
+    }
+
+    fn register(&self, key: Arg<Bytes>, value: Arg<Bytes>, ttl: Seconds) -> PyResult<Hold> {
+        let (worker, backend) = self.backend()?;
+        Ok(Hold::start(worker, None, |keeper| {
+            either!(backend, |api| keeper.register(api, key.0, value.0, ttl.0))
+        }))
     }
 
     fn lock(

@@ -11,7 +11,7 @@ use tokio::{
     runtime::{Builder, EnterGuard, Handle},
     sync::oneshot,
     task::JoinHandle,
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tokio_util::{
     sync::{CancellationToken, DropGuard},
@@ -30,25 +30,29 @@ const STACK_BYTES: usize = 8 << 20;
 pub struct Worker {
     runtime: Handle,
     tasks: TaskTracker,
+    grants: TaskTracker,
     closing: DropGuard,
     closed: Shared<oneshot::Receiver<Result<(), Error>>>,
 }
 
 impl Worker {
-    /// Starts the thread. When the worker is closed, it waits for its tasks, and then runs `clean_up`.
+    /// Starts the thread. When the worker is closed, it waits for its grants and tasks, and then runs `clean_up`.
     pub fn start(clean_up: BoxFuture<'static, Result<(), Error>>) -> io::Result<Worker> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let (tasks, closing) = (TaskTracker::new(), CancellationToken::new());
+        let (tasks, grants, closing) = (TaskTracker::new(), TaskTracker::new(), CancellationToken::new());
         let (report, closed) = oneshot::channel();
         let worker = Worker {
             runtime: runtime.handle().clone(),
             tasks: tasks.clone(),
+            grants: grants.clone(),
             closing: closing.clone().drop_guard(),
             closed: closed.shared(),
         };
         thread::Builder::new().name("quorate".into()).stack_size(STACK_BYTES).spawn(move || {
             let outcome = runtime.block_on(async {
                 closing.cancelled().await;
+                grants.close();
+                grants.wait().await;
                 tasks.close();
                 let _ = timeout(GRACE, tasks.wait()).await;
                 clean_up.await
@@ -66,6 +70,11 @@ impl Worker {
     /// The token that is cancelled when the worker begins to close.
     pub fn closing(&self) -> &CancellationToken {
         self.closing.token()
+    }
+
+    /// Tracks the locks and leases that the program has not released. A closed worker goes on renewing them.
+    pub fn grants(&self) -> &TaskTracker {
+        &self.grants
     }
 
     pub fn spawn<T: Send + 'static>(&self, task: BoxFuture<'static, T>) -> JoinHandle<T> {
@@ -86,10 +95,19 @@ impl Worker {
         Call::new(async move { Ok(task.await.map_err(unknown)??) })
     }
 
-    /// Begins to close. Cancelling the returned call does not stop that.
+    /// Begins to close. Cancelling the returned call does not stop that. It waits for grants at most for [`GRACE`].
     pub fn close(&self) -> Call {
         self.closing().cancel();
-        let closed = self.closed.clone();
-        Call::new(async { Ok(closed.await.map_err(|_| Error::Stopped("its thread has panicked".into()))??) })
+        let (closed, grants) = (self.closed.clone(), self.grants.clone());
+        let is_in_use = self.runtime.spawn(async move {
+            sleep(GRACE).await;
+            !grants.is_empty()
+        });
+        Call::new(async {
+            tokio::select! {
+                closed = closed => Ok(closed.map_err(|_| Error::Stopped("its thread has panicked".into()))??),
+                Ok(true) = is_in_use => Ok(()),
+            }
+        })
     }
 }

@@ -32,9 +32,6 @@ def cluster():
 def client(cluster):
     with cluster.connect(timeout=30) as client:
         client.delete(quorate.Prefix(""))
-        # Let each member apply the delete. Otherwise a watch on a lagging member would report it.
-        for member in (1, 2, 3):
-            client.get("key", route=member)
         yield client
 
 

@@ -45,7 +45,7 @@ def test_without_answers_a_write_is_unknown_and_a_lock_is_lost(quorate_cluster):
     with pytest.raises(quorate.UnknownOutcome) as raised:
         store.put("key", "value", timeout=0.5)
     assert not raised.value.retryable
-    with pytest.raises(quorate.LockLost):
+    with pytest.raises(quorate.LockLost, match="could not be renewed"):
         lock.sleep()
 
 

@@ -95,3 +95,36 @@ def test_closing_releases_locks_and_ends_campaigns(cluster, client):
         other.close()
     assert isinstance(campaign.exception(), quorate.Closed)
     assert not lock.held and queued(client, "scheduler") == 0
+
+
+def test_closing_hands_no_lock_over_while_its_block_runs(cluster, client):
+    other = cluster.connect()
+    with pytest.raises(quorate.LockLost, match="store was closed"), other.lock("ledger", ttl=3) as lock:
+        other.close()
+        assert not lock.held
+        with pytest.raises(quorate.NotAcquired):
+            client.lock("ledger", wait=3).acquire()
+    client.lock("ledger").acquire()
+
+
+@pytest.mark.parametrize(
+    ("cause", "options", "act"),
+    [
+        ("progress_timeout", {"progress_timeout": 0.1}, lambda *_: None),
+        ("revoked", {}, lambda store, lock: store.revoke(lock.lease)),
+        ("deleted", {}, lambda store, _: store.delete(quorate.Prefix("ledger/"))),
+    ],
+)
+def test_a_loss_names_its_cause(node, caplog, cause, options, act):
+    with pytest.raises(quorate.LockLost, match=cause), node.lock("ledger", **options) as lock:
+        act(node, lock)
+        lock.sleep()
+    until(lambda: "a lock or lease" in caplog.text)
+
+
+def test_a_registered_key_comes_back_until_its_block_ends(store):
+    with store.register("services/web", "here") as registration:
+        assert registration.registered
+        store.revoke(store.get("services/web").kv.lease)
+        until(lambda: store.get("services/web").text == "here")
+    assert not registration.registered and store.get("services/web").kv is None

@@ -56,3 +56,10 @@ def test_a_cancelled_start_frees_the_port_and_the_directory(tmp_path, members):
 def test_a_wrong_setting_is_named(tmp_path, setting):
     with pytest.raises(quorate.Invalid, match=f"setting {setting}"):
         quorate.Node.start(tmp_path, **{setting: 1})
+
+
+def test_settings_take_the_forms_of_the_configuration_file(tmp_path):
+    with quorate.Node.start(tmp_path, engine_cache_bytes="64MiB", limits={"value_bytes_max": "1KiB"}) as node:
+        node.ready()
+        with pytest.raises(quorate.Invalid, match="value"):
+            node.put("key", "x" * 1025)

@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 import venv
+from importlib import metadata
 
 import pytest
 from support import ROOT, queued, until
@@ -21,11 +22,13 @@ def test_a_forked_child_leaves_its_parents_handles_alone(python, cluster, client
         with store, node, store.lock("ledger") as lock:
             if os.fork() == 0:
                 assert not lock.held
-                for inherited in (store.ready, node.ready, events.next, lambda: lock.put("key", "")):
+                start = lambda: quorate.Node.start("other")
+                for inherited in (start, node.ready, events.next, lambda: lock.put("key", "")):
                     try:
                         inherited()
                     except quorate.Forked:
                         print("refused")
+                store.ready()
                 asyncio.run(quorate.aio.connect().put("key", "child", guards=[lock.guard]))
                 sys.exit()
             assert os.wait()[1] == 0
@@ -121,3 +124,28 @@ def test_exit_leaves_a_daemon_thread_its_lock(python, cluster):
         entered.wait()
     """
     assert python(source, cluster.env).communicate() == ("True\n", "")
+
+
+def test_a_standby_exits_quietly(python, cluster, client):
+    source = """
+        import threading, quorate
+        threading.Thread(target=quorate.connect().lead, args=("standby", print), daemon=True).start()
+        input()
+    """
+    with client.elect("standby"):
+        standby = python(source, cluster.env)
+        until(lambda: queued(client, "standby") == 2)
+        assert standby.communicate("\n") == ("", "")
+
+
+@pytest.mark.parametrize("setup", ["logging.basicConfig()", "quorate.log_to_stderr('WARNING')"])
+def test_a_members_warnings_reach_the_log(python, tmp_path, setup):
+    source = f"import logging, quorate; {setup}; quorate.Node.start('data', free_bytes_min=2**50); input()"
+    assert any("WARNING" in line and "disk" in line for line in python(source, os.environ, cwd=tmp_path).stderr)
+
+
+def test_the_metadata_needs_no_build(python, tmp_path):
+    source = "import quorate_build as it; del it.compile_binaries; print(it.prepare_metadata_for_build_wheel('.'))"
+    env = os.environ | {"PYTHONPATH": str(ROOT / "crates/python/backend")}
+    name = python(source, env, cwd=tmp_path).communicate()[0].strip()
+    assert (tmp_path / name / "METADATA").read_text("utf-8") == metadata.distribution("quorate").read_text("METADATA")

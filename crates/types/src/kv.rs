@@ -151,6 +151,40 @@ pub struct KeyValue {
     pub lease: LeaseId,
 }
 
+impl KeyValue {
+    /// The key as text.
+    ///
+    /// # Errors
+    /// `Invalid` if it is not UTF-8.
+    pub fn key_text(&self) -> Result<&str, crate::Error> {
+        str::from_utf8(&self.key)
+            .map_err(|_| crate::Error::Invalid(format!("the key {:?} is not UTF-8", self.key)))
+    }
+
+    /// The value as text.
+    ///
+    /// # Errors
+    /// `Invalid` if it is not UTF-8.
+    pub fn text(&self) -> Result<&str, crate::Error> {
+        str::from_utf8(&self.value)
+            .map_err(|_| crate::Error::Invalid(format!("the value of {:?} is not UTF-8", self.key)))
+    }
+}
+
+/// Copies a borrowed key or value, such as a `&str`, a `&String` or a `&[u8]`, so that a request can own it.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{Op, bytes};
+///
+/// fn book(seat: &str, guest: &[u8]) -> Op {
+///     Op::put(bytes(seat), bytes(guest))
+/// }
+/// ```
+pub fn bytes(borrowed: impl AsRef<[u8]>) -> Bytes {
+    Bytes::copy_from_slice(borrowed.as_ref())
+}
+
 /// A request to set a key.
 ///
 /// ```

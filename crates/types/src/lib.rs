@@ -26,6 +26,7 @@ mod same_fields;
 #[doc(hidden)]
 pub mod ttl_lease;
 mod watch;
+mod work_error;
 
 pub use self::alarm::Alarm;
 pub use self::auth::{
@@ -35,7 +36,7 @@ pub use self::call::CallOptions;
 pub use self::error::{Error, LeaderHint};
 pub use self::kv::{
     Compare, CompareTarget, Delete, DeleteResult, KeyRange, KeyValue, Op, OpResult, Operator, Put, Range,
-    RangeResult, Scan, SortBy, Txn, TxnResult,
+    RangeResult, Scan, SortBy, Txn, TxnResult, bytes,
 };
 pub use self::lease::{
     Acquire, ElectionLeader, Grant, Granted, Guard, Held, KeptAlive, LeaseInfo, LeaseList, LeaseSummary,
@@ -51,6 +52,7 @@ pub use self::read::{
     Waited, WriteAnswer, WriteEvidence,
 };
 pub use self::watch::{Watch, WatchEvent, WatchUpdate};
+pub use self::work_error::WorkError;
 
 /// A point in the store's history.
 ///

@@ -74,8 +74,9 @@ pub(super) async fn run(
         }
         ClusterCommand::Heal => report.outcome(partition::heal(dir).await.map(|()| Outcome::Healed)?)?,
         ClusterCommand::Restart { node, program } => {
-            let node = start::restart(dir, node.target, &program).await?;
-            report.node(&node, &format!("is ready at {}", node.addrs.client))?;
+            let (node, is_ready) = start::restart(dir, node.target, &program).await?;
+            let state = if is_ready { "is ready" } else { "waits for a majority" };
+            report.node(&node, &format!("{state} at {}", node.addrs.client))?;
         }
         ClusterCommand::Clean => report.outcome(clean(dir).await?)?,
         ClusterCommand::Relay => dir.relay().serve(&LocalCluster::open(dir)?).await?,

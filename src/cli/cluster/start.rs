@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::TryFutureExt;
+use futures::{FutureExt, TryFutureExt};
 use quorate_commands::{
     launcher::{self, Certificates, Process, StartError},
     signals::Signals,
@@ -71,12 +71,12 @@ async fn plan(dir: &ClusterDir, given: &SettingsArgs) -> Result<LocalCluster, Cl
     Ok(cluster)
 }
 
-/// Restarts a node. If it is not ready in time, it keeps running: it may only lack a quorum.
+/// Restarts a node, and returns whether it is ready. While a majority is down, it only has to answer.
 pub(super) async fn restart(
     dir: &ClusterDir,
     target: Target,
     program: &ProgramArgs,
-) -> Result<Node, ClusterError> {
+) -> Result<(Node, bool), ClusterError> {
     let lock = dir.lock().await?;
     let cluster = LocalCluster::open(dir)?;
     let node = cluster.node(target).await?;
@@ -85,8 +85,20 @@ pub(super) async fn restart(
     let starting = launch(&cluster, [&node], program).await?;
     // The node may need a quorum that only another `restart` can bring back.
     drop(lock);
-    wait_ready(&cluster, &starting).await?;
-    Ok(node)
+    let has_majority = 2 * cluster.awake_nodes().len() > cluster.nodes().len();
+    if has_majority {
+        wait_ready(&cluster, &starting).await?;
+    } else {
+        let probe = || {
+            cluster.status(&node).map(|status| match status {
+                Err(error) if error.refusal().is_none() => Err(error.to_string()),
+                _ => Ok(()),
+            })
+        };
+        let answered = launcher::wait_ready(&[(node.id, &starting[0].process)], READY_TIMEOUT, probe).await;
+        answered.map_err(|error| starting[0].explain(error))?;
+    }
+    Ok((node, has_majority))
 }
 
 /// A node that this command has launched.

@@ -108,7 +108,11 @@ pub fn print_error(line: &str) {
     };
 }
 
-fn parse_filter(text: &str) -> Result<Targets, String> {
+/// Parses a filter such as `info`.
+///
+/// # Errors
+/// Returns a one-line message.
+pub fn parse_filter(text: &str) -> Result<Targets, String> {
     let filter = if text == FILTER_DEFAULT { FILTER_INFO } else { text };
     filter.parse::<Targets>().map_err(|error| format!("{text:?} is not a valid log filter: {error}"))
 }

@@ -188,6 +188,10 @@ fn http_rows(ann: &Curl) -> Vec<Row> {
     vec![
         ("PUT /v1/kv/ann/a", Ann, json!({ "value": "1" })),
         ("GET /v1/kv/ann/a", Ann, Value::Null),
+        ("PUT /v1/kv/ann/expiring", Ann, json!({ "value": "1", "ttl_ms": 600_000 })),
+        ("GET /v1/raw/ann/a", Ann, Value::Null),
+        ("GET /v1/list/ann/", Ann, Value::Null),
+        ("GET /v1/watch/ann/?prefix=true&after_revision=1&wait_ms=0", Ann, Value::Null),
         ("DELETE /v1/kv/ann/a", Ann, Value::Null),
         ("POST /v1/locks/ann/free", Ann, json!({ "ttl_ms": 600_000 })),
         ("POST /v1/locks/ann/id", Ann, json!({ "id": "0123456789abcdef" })),

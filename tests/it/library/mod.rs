@@ -3,6 +3,8 @@
 mod cluster;
 mod faults;
 mod local_reads;
+mod programs;
 mod server;
+mod service;
 
 use crate::support::embedded::start;

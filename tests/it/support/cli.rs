@@ -126,3 +126,13 @@ impl Drop for Watchdog {
         }
     }
 }
+
+/// Kills a process when it is dropped.
+pub struct Running(pub std::process::Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}

@@ -52,7 +52,7 @@ pub struct AcquireArgs {
     wait_ms: Number,
     id: Optional<String>,
     shared: bool,
-    permits: Optional<u32>,
+    permits: Optional<Number>,
     value: Optional<String>,
     value_base64: Optional<String>,
 }
@@ -68,7 +68,9 @@ pub async fn acquire(rpc: &Rpc, name: Bytes, args: AcquireArgs) -> Reply {
     let mode = match (args.shared, args.permits.0) {
         (false, None) => LockMode::Exclusive,
         (true, None) => LockMode::Shared,
-        (false, Some(permits)) => LockMode::Permits(permits),
+        (false, Some(Number(permits))) => {
+            LockMode::Permits(permits.try_into().map_err(|_| invalid("permits is too large"))?)
+        }
         (true, Some(_)) => return Err(invalid("give shared or permits, not both").into()),
     };
     let value = input::value(args.value, args.value_base64)?.unwrap_or_default();

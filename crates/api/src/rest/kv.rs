@@ -3,13 +3,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::StatusCode;
+use http::{HeaderValue, StatusCode, header};
+use quorate_client::{env::random, pb::v1};
 use quorate_types::{
-    Compare, Error, KeyRange, Level, Op, OpResult, Range, RangeAnswer, Txn, TxnResult, WriteAnswer,
+    Compare, Error, KeyRange, LeaseId, Level, Op, OpResult, Put, Range, RangeAnswer, Txn, TxnResult,
+    WriteAnswer,
     json::{
         Number,
         objects::{AnswerObject, ErrorObject, RangeObject},
     },
+    ttl_lease,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -24,13 +27,13 @@ use super::{
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GetArgs {
-    consistency: Option<String>,
-    max_age_ms: Option<Number>,
-    min_revision: Option<Number>,
+    pub consistency: Option<String>,
+    pub max_age_ms: Option<Number>,
+    pub min_revision: Option<Number>,
 }
 
 impl GetArgs {
-    fn level(self) -> Result<Level, Error> {
+    pub fn level(self) -> Result<Level, Error> {
         let named =
             self.consistency.map_or(Ok(Level::default()), |name| name.parse()).map_err(Error::Invalid)?;
         let max_age = self.max_age_ms.map(|Number(ms)| Duration::from_millis(ms));
@@ -52,8 +55,24 @@ struct MissingObject {
 }
 
 pub async fn get(rpc: &Rpc, key: Bytes, args: GetArgs) -> Reply {
-    let RangeAnswer { header, result, evidence } =
-        rpc.range(Range::new(KeyRange::key(key.clone())), args.level()?).await?;
+    let answer = rpc.range(Range::new(KeyRange::key(key.clone())), args.level()?).await?;
+    as_json(key, answer)
+}
+
+/// Answers with the bare value, as a download that no browser renders.
+pub async fn get_raw(rpc: &Rpc, key: Bytes, args: GetArgs) -> Reply {
+    let answer = rpc.range(Range::new(KeyRange::key(key.clone())), args.level()?).await?;
+    let Some(kv) = answer.result.kvs.first() else { return as_json(key, answer) };
+    let mut response = reply::with_type(StatusCode::OK, "application/octet-stream", kv.value.clone());
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_DISPOSITION, HeaderValue::from_static("attachment"));
+    headers.insert("quorate-revision", answer.header.revision.into());
+    headers.insert("quorate-mod-revision", kv.mod_revision.into());
+    headers.insert("quorate-level-served", HeaderValue::from_static(answer.evidence.level_served.name()));
+    Ok(response)
+}
+
+fn as_json(key: Bytes, RangeAnswer { header, result, evidence }: RangeAnswer) -> Reply {
     let exists = !result.kvs.is_empty();
     let answer = AnswerObject::read(header, RangeObject::new(result, false), evidence);
     if exists {
@@ -69,6 +88,7 @@ pub async fn get(rpc: &Rpc, key: Bytes, args: GetArgs) -> Reply {
 pub struct PutArgs {
     value: Optional<String>,
     value_base64: Optional<String>,
+    ttl_ms: Optional<Number>,
     guard: Optional<Grant>,
     if_value: Optional<String>,
     if_mod_revision: Optional<Number>,
@@ -84,12 +104,43 @@ pub struct Conditions {
 }
 
 pub async fn put(rpc: &Rpc, key: Bytes, args: PutArgs) -> Reply {
-    let PutArgs { value, value_base64, guard, if_value, if_mod_revision } = args;
+    let PutArgs { value, value_base64, ttl_ms, guard, if_value, if_mod_revision } = args;
     let value = input::value(value, value_base64)?.ok_or_else(|| invalid("give value or value_base64"))?;
-    let answer =
-        write(rpc, &key, Op::put(key.clone(), value), Conditions { guard, if_value, if_mod_revision })
-            .await?;
-    reply::ok(&AnswerObject::write(answer, drop))
+    let lease = match ttl_ms.0 {
+        Some(Number(ttl_ms)) => grant_for(rpc, &key, ttl_ms).await?,
+        None => 0,
+    };
+    let put = Op::Put(Put { key: key.clone(), value, lease, prev_kv: false });
+    match write(rpc, &key, put, Conditions { guard, if_value, if_mod_revision }).await {
+        Ok(answer) => reply::ok(&AnswerObject::write(answer, drop)),
+        Err(Failure::Call(error)) if error.maybe_committed() => Err(error.into()),
+        Err(Failure::Call(Error::LeaseNotFound(_))) => {
+            Err(Error::deadline("the put to arrive within ttl_ms").into())
+        }
+        Err(failure) => {
+            if lease != 0 {
+                // If this fails, the lease expires.
+                let _ = rpc.revoke(lease, None).await;
+            }
+            Err(failure)
+        }
+    }
+}
+
+/// Grants a lease that ends as soon as `key` leaves it.
+async fn grant_for(rpc: &Rpc, key: &[u8], ttl_ms: u64) -> Result<LeaseId, Failure> {
+    loop {
+        let id = ttl_lease::id_for(key, random());
+        match rpc
+            .lease()
+            .grant(v1::LeaseGrantRequest { id, ttl_ms, write_options: None })
+            .await
+            .map_err(Failure::from)
+        {
+            Err(Failure::Call(Error::LeaseExists(_))) => {}
+            granted => return granted.map(|_| id),
+        }
+    }
 }
 
 pub async fn delete(rpc: &Rpc, key: Bytes, conditions: Conditions) -> Reply {

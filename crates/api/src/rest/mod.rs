@@ -8,15 +8,18 @@ mod browser;
 mod grant;
 mod input;
 mod kv;
+mod list;
 mod locks;
 mod login;
 mod reply;
 mod rpc;
+mod watch;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{Method, Request, Response, StatusCode, request::Parts};
+use http::{Method, Request, Response, StatusCode, header, request::Parts};
+use http_body::Body as _;
 use percent_encoding::percent_decode_str;
 use quorate_node::Node;
 use quorate_transport::CallMemory;
@@ -44,7 +47,11 @@ pub async fn answer(grpc: Grpc, node: Node, request: Request<Body>) -> Response<
     let mut response = serve(grpc, &node, &head, body).await.unwrap_or_else(Failure::into_response);
     response.headers_mut().insert(REQUEST_ID_HEADER, id);
     browser::restrict(response.headers_mut());
-    if head.method == Method::HEAD { response.map(|_| Body::empty()) } else { response }
+    if head.method == Method::HEAD {
+        let length = std::mem::take(response.body_mut()).size_hint().lower();
+        response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
+    }
+    response
 }
 
 async fn serve(grpc: Grpc, node: &Node, head: &Parts, body: Body) -> Reply {
@@ -60,6 +67,9 @@ async fn serve(grpc: Grpc, node: &Node, head: &Parts, body: Body) -> Reply {
         ("kv/", "PUT") => kv::put(rpc, name, input.body()?).await,
         ("kv/", "DELETE") => kv::delete(rpc, name, input.query()?).await,
         ("kv/", _) => Err(Failure::Method("GET, PUT, DELETE")),
+        ("raw/", "GET" | "HEAD") => kv::get_raw(rpc, name, input.query()?).await,
+        ("list/", "GET" | "HEAD") => list::list(rpc, name, input.query()?).await,
+        ("watch/", "GET" | "HEAD") => watch::watch(rpc, memory, name, input.query()?).await,
         ("locks/", "GET" | "HEAD") => locks::inspect(rpc, name, input.query()?).await,
         ("locks/", "POST") => acquire::acquire(rpc, name, input.body()?).await,
         ("locks/", "DELETE") => acquire::withdraw(rpc, name, input.query()?).await,
@@ -70,7 +80,7 @@ async fn serve(grpc: Grpc, node: &Node, head: &Parts, body: Body) -> Reply {
         ("renew" | "release" | "login", _) => Err(Failure::Method("POST")),
         ("elections/", "GET" | "HEAD") => locks::leader(rpc, name, input.query()?).await,
         ("openapi.yaml", "GET" | "HEAD") => describe(input.query()?),
-        ("elections/" | "openapi.yaml", _) => Err(Failure::Method("GET")),
+        ("raw/" | "list/" | "watch/" | "elections/" | "openapi.yaml", _) => Err(Failure::Method("GET")),
         _ => Err(Failure::NoRoute),
     }
 }

@@ -69,6 +69,66 @@ paths:
         "412": { $ref: "#/components/responses/ConditionFailed" }
         default: { $ref: "#/components/responses/Failure" }
 
+  /v1/raw/{key}:
+    parameters:
+      - { name: key, in: path, required: true, schema: { type: string } }
+    get:
+      operationId: getRaw
+      summary: Read a key's bare value
+      parameters:
+        - { name: consistency, in: query, schema: { $ref: "#/components/schemas/Level" } }
+        - { name: max_age_ms, in: query, schema: { $ref: "#/components/schemas/Number" } }
+        - { name: min_revision, in: query, schema: { $ref: "#/components/schemas/Number" } }
+      responses:
+        "200":
+          description: The value.
+          headers:
+            Quorate-Revision: { schema: { $ref: "#/components/schemas/Number" } }
+            Quorate-Mod-Revision: { schema: { $ref: "#/components/schemas/Number" } }
+            Quorate-Level-Served: { schema: { $ref: "#/components/schemas/Level" } }
+          content: { application/octet-stream: {} }
+        "404":
+          description: The key does not exist.
+          content: { application/json: { schema: { $ref: "#/components/schemas/Read" } } }
+        default: { $ref: "#/components/responses/Failure" }
+
+  /v1/list/{prefix}:
+    parameters:
+      - { name: prefix, in: path, required: true, schema: { type: string } }
+    get:
+      operationId: list
+      summary: List the keys with a prefix, in pages
+      parameters:
+        - { name: limit, in: query, schema: { type: integer, default: 1000 } }
+        - { name: page, in: query, description: The next_page of the previous answer., schema: { type: string } }
+        - { name: keys_only, in: query, schema: { type: boolean, default: false } }
+        - { name: consistency, in: query, schema: { $ref: "#/components/schemas/Level" } }
+        - { name: max_age_ms, in: query, schema: { $ref: "#/components/schemas/Number" } }
+        - { name: min_revision, in: query, schema: { $ref: "#/components/schemas/Number" } }
+      responses:
+        "200":
+          description: One page.
+          content: { application/json: { schema: { $ref: "#/components/schemas/Page" } } }
+        "410": { $ref: "#/components/responses/Compacted" }
+        default: { $ref: "#/components/responses/Failure" }
+
+  /v1/watch/{key}:
+    parameters:
+      - { name: key, in: path, required: true, schema: { type: string } }
+    get:
+      operationId: watch
+      summary: Wait for the changes after a revision
+      parameters:
+        - { name: after_revision, in: query, required: true, schema: { $ref: "#/components/schemas/Number" } }
+        - { name: prefix, in: query, schema: { type: boolean, default: false } }
+        - { name: wait_ms, in: query, schema: { type: integer, default: 30000 } }
+      responses:
+        "200":
+          description: The changes in order, or none if wait_ms has passed.
+          content: { application/json: { schema: { $ref: "#/components/schemas/Changes" } } }
+        "410": { $ref: "#/components/responses/Compacted" }
+        default: { $ref: "#/components/responses/Failure" }
+
   /v1/locks/{name}:
     parameters:
       - $ref: "#/components/parameters/Name"
@@ -181,6 +241,9 @@ components:
     LockLost:
       description: The lock is not held, and nothing was changed. Stop the work that it protects.
       content: { application/json: { schema: { $ref: "#/components/schemas/Failure" } } }
+    Compacted:
+      description: The history at this revision is gone. List the keys again.
+      content: { application/json: { schema: { $ref: "#/components/schemas/Failure" } } }
     ConditionFailed:
       description: A condition does not hold, and nothing was changed.
       content: { application/json: { schema: { $ref: "#/components/schemas/Failure" } } }
@@ -221,6 +284,7 @@ components:
       properties:
         value: { type: string }
         value_base64: { $ref: "#/components/schemas/Base64" }
+        ttl_ms: { type: integer, description: Delete the key after this time unless it is put again. }
         guard: { $ref: "#/components/schemas/Grant" }
         if_value: { $ref: "#/components/schemas/IfValue" }
         if_mod_revision: { $ref: "#/components/schemas/IfModRevision" }
@@ -259,6 +323,31 @@ components:
         more: { type: boolean }
         evidence: { $ref: "#/components/schemas/Evidence" }
         error: { $ref: "#/components/schemas/Error" }
+    Page:
+      type: object
+      required: [header, kvs, count, more, revision, evidence]
+      properties:
+        header: { $ref: "#/components/schemas/Header" }
+        kvs: { type: array, items: { $ref: "#/components/schemas/Pair" } }
+        count: { type: integer, description: The number of keys on this page and the later ones. }
+        more: { type: boolean }
+        revision: { $ref: "#/components/schemas/Number", description: The revision that all pages show. }
+        next_page: { type: string, description: Absent on the last page. }
+        evidence: { $ref: "#/components/schemas/Evidence" }
+    Changes:
+      type: object
+      required: [header, events, revision]
+      properties:
+        header: { $ref: "#/components/schemas/Header" }
+        events: { type: array, items: { $ref: "#/components/schemas/Event" } }
+        revision: { $ref: "#/components/schemas/Number", description: The after_revision of the next request. }
+    Event:
+      type: object
+      required: [type, revision, kv]
+      properties:
+        type: { type: string, enum: [put, delete] }
+        revision: { $ref: "#/components/schemas/Number" }
+        kv: { $ref: "#/components/schemas/Pair" }
     Done:
       type: object
       required: [header]

@@ -77,6 +77,7 @@ fn status_of(error: &Error) -> StatusCode {
         // Proxies repeat a request after a 503, so that status must mean that nothing was done.
         _ if error.maybe_committed() => StatusCode::GATEWAY_TIMEOUT,
         (Error::LockLost { .. }, _) => StatusCode::CONFLICT,
+        (Error::Compacted { .. }, _) => StatusCode::GONE,
         (Error::TooLarge { .. }, _) => StatusCode::PAYLOAD_TOO_LARGE,
         (Error::Overloaded { .. }, _) => StatusCode::TOO_MANY_REQUESTS,
         (Error::NoSpace { .. }, _) => StatusCode::INSUFFICIENT_STORAGE,

@@ -9,7 +9,7 @@ use quorate_client::pb::{
     metadata::REQUEST_ID,
     v1::{
         self, auth_client::AuthClient, election_client::ElectionClient, kv_client::KvClient,
-        lease_client::LeaseClient, lock_client::LockClient,
+        lease_client::LeaseClient, lock_client::LockClient, watch_client::WatchClient,
     },
 };
 use quorate_node::Renewal;
@@ -60,6 +60,10 @@ impl Rpc {
 
     pub fn election(&self) -> ElectionClient<Grpc> {
         ElectionClient::new(self.grpc.clone()).max_decoding_message_size(ANY_SIZE)
+    }
+
+    pub fn watch(&self) -> WatchClient<Grpc> {
+        WatchClient::new(self.grpc.clone()).max_decoding_message_size(ANY_SIZE)
     }
 
     pub fn lease(&self) -> LeaseClient<Grpc> {

@@ -1,10 +1,18 @@
 //! A candidate that stays in an election: it campaigns again after a loss or an outage, and runs the leader's
 //! work only while it leads.
 
-use std::{future::Future, pin::pin, time::Duration};
+use std::{
+    future::Future,
+    ops::ControlFlow,
+    pin::{Pin, pin},
+    time::Duration,
+};
 
-use futures::{FutureExt, future::FusedFuture};
-use quorate_types::{Error, LockMode, LockProgress};
+use futures::{
+    FutureExt,
+    future::{Fuse, FusedFuture},
+};
+use quorate_types::{Error, LockMode, LockProgress, WorkError};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -21,36 +29,90 @@ pub(super) async fn lead<A: Api, T, W: Future<Output = Result<T, Error>>>(
     stop: impl Future<Output = ()> + Send,
     mut work: impl FnMut(Tenure<A>) -> W,
 ) -> Result<Option<T>, Error> {
-    let options = LockOptions { mode: LockMode::Exclusive, ..options };
-    let mut stop = pin!(stop.fuse());
-    let mut backoff = Backoff::default();
-    loop {
-        let guard = match lock_through_outages(api, options.clone(), &mut stop, log_failure).await {
-            Err(_) if stop.is_terminated() => return Ok(None),
-            guard => guard?,
-        };
+    let stop = pin!(stop.fuse());
+    let mut candidate = Candidate::new(api, options, stop);
+    while let Some(guard) = candidate.campaign().await? {
+        let tenure = guard.tenure();
+        if let ControlFlow::Break(outcome) = candidate.serve(guard, async { work(tenure).await }).await {
+            return outcome;
+        }
+    }
+    Ok(None)
+}
+
+/// Like [`lead`], for work whose futures borrow from its closure. A trait method cannot require those to be `Send`.
+pub(crate) async fn run<A: Api, T, E: WorkError>(
+    api: &A,
+    options: LockOptions,
+    stop: impl Future<Output = ()> + Send,
+    mut work: impl AsyncFnMut(Tenure<A>) -> Result<T, E>,
+) -> Result<Option<T>, E> {
+    let stop = pin!(stop.fuse());
+    let mut candidate = Candidate::new(api, options, stop);
+    while let Some(guard) = candidate.campaign().await? {
+        let tenure = guard.tenure();
+        if let ControlFlow::Break(outcome) = candidate.serve(guard, async { work(tenure).await }).await {
+            return outcome;
+        }
+    }
+    Ok(None)
+}
+
+struct Candidate<'a, A, S> {
+    api: &'a A,
+    options: LockOptions,
+    stop: Pin<&'a mut Fuse<S>>,
+    backoff: Backoff,
+}
+
+impl<'a, A: Api, S: Future<Output = ()> + Send> Candidate<'a, A, S> {
+    fn new(api: &'a A, options: LockOptions, stop: Pin<&'a mut Fuse<S>>) -> Self {
+        Candidate {
+            api,
+            options: LockOptions { mode: LockMode::Exclusive, ..options },
+            stop,
+            backoff: Backoff::default(),
+        }
+    }
+
+    /// Waits to be elected. Returns `None` if it is stopped first.
+    async fn campaign(&mut self) -> Result<Option<LockGuard<A>>, Error> {
+        match lock_through_outages(self.api, self.options.clone(), &mut self.stop, log_failure).await {
+            Err(_) if self.stop.is_terminated() => Ok(None),
+            guard => guard.map(Some),
+        }
+    }
+
+    /// Runs `work` for one tenure, resigns, and decides whether to campaign again.
+    async fn serve<T, E: WorkError>(
+        &mut self,
+        guard: LockGuard<A>,
+        work: impl Future<Output = Result<T, E>>,
+    ) -> ControlFlow<Result<Option<T>, E>> {
         let (tenure, elected) = (guard.tenure(), Instant::now());
         let outcome = tokio::select! {
             biased;
-            () = &mut stop => Ok(None),
-            // Inside the block, `work` is not even called if the tenure is already over.
-            output = tenure.run(async { work(tenure.clone()).await }) => {
-                output.unwrap_or_else(|| Err(tenure.lost_error())).map(Some)
-            }
+            () = &mut self.stop => Some(Ok(None)),
+            output = tenure.run(work) => output.map(|output| output.map(Some)),
         };
+        tenure.investigate().await;
         guard.end().await;
         let error = match outcome {
-            Err(error) if can_heal(&error, api.fails_over()) => error,
-            outcome => return outcome,
+            None => tenure.lost_error(),
+            Some(Ok(output)) => return ControlFlow::Break(Ok(output)),
+            Some(Err(failure)) => match failure.store_error() {
+                Some(error) if can_heal(error, self.api.fails_over()) => error.clone(),
+                _ => return ControlFlow::Break(Err(failure)),
+            },
         };
         tracing::warn!(%error, "no longer the leader: campaigning again");
         // Only work that keeps failing soon after the election is restarted more and more slowly.
-        if elected.elapsed() > options.ttl {
-            backoff = Backoff::default();
+        if elected.elapsed() > self.options.ttl {
+            self.backoff = Backoff::default();
         }
         tokio::select! {
-            () = backoff.pause(api, &error) => {}
-            () = &mut stop => return Ok(None),
+            () = self.backoff.pause(self.api, &error) => ControlFlow::Continue(()),
+            () = &mut self.stop => ControlFlow::Break(Ok(None)),
         }
     }
 }

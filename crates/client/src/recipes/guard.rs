@@ -2,6 +2,7 @@
 //! [`Leadership`] release them when dropped.
 
 use std::{
+    fmt,
     future::{Future, pending},
     ops::Deref,
     pin::pin,
@@ -14,7 +15,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Tenure,
+    Loss, Tenure,
     arrival::{Arrival, arrive},
     backoff::{Backoff, is_outage},
     candidate,
@@ -361,6 +362,7 @@ async fn granted<A: Api>(
 /// lock.release().await?;
 /// # Ok(()) }
 /// ```
+#[must_use = "the lock is released when its guard is dropped: keep it in a variable"]
 pub struct LockGuard<A: Api> {
     lease: KeptLease<A>,
     held: Held,
@@ -439,6 +441,11 @@ impl<A: Api> LockGuard<A> {
         self.lease.lost()
     }
 
+    /// Why the lock is lost, or `None` if it is held.
+    pub fn loss(&self) -> Option<Loss> {
+        self.lease.loss()
+    }
+
     /// Releases the lock and revokes its lease in one write.
     ///
     /// ```no_run
@@ -458,6 +465,7 @@ impl<A: Api> LockGuard<A> {
     /// in the background.
     pub async fn release(mut self) -> Result<(), Error> {
         let options = CallOptions { guards: vec![self.guard()], ..CallOptions::default() };
+        self.lease.begin_release();
         let released = self.lease.api().revoke(self.lease(), options).await;
         if let Ok(_) | Err(Error::LockLost { .. }) = &released {
             self.lease.disarm();
@@ -484,6 +492,15 @@ impl<A: Api> LockGuard<A> {
     }
 }
 
+impl<A: Api> fmt::Debug for LockGuard<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LockGuard")
+            .field("guard", &self.guard())
+            .field("remaining", &self.remaining())
+            .finish_non_exhaustive()
+    }
+}
+
 impl<A: Api> From<&LockGuard<A>> for Guard {
     fn from(guard: &LockGuard<A>) -> Guard {
         guard.guard()
@@ -500,6 +517,7 @@ impl<A: Api> From<&LockGuard<A>> for Guard {
 /// store.put("jobs/42/worker", "worker-1").guarded(&leadership).await?;
 /// # Ok(()) }
 /// ```
+#[must_use = "the leader resigns when this is dropped: keep it in a variable"]
 pub struct Leadership<A: Api> {
     guard: LockGuard<A>,
 }
@@ -550,5 +568,14 @@ impl<A: Api> Leadership<A> {
 impl<A: Api> From<&Leadership<A>> for Guard {
     fn from(leadership: &Leadership<A>) -> Guard {
         leadership.guard.guard()
+    }
+}
+
+impl<A: Api> fmt::Debug for Leadership<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Leadership")
+            .field("guard", &self.guard())
+            .field("remaining", &self.remaining())
+            .finish_non_exhaustive()
     }
 }

@@ -10,7 +10,7 @@
 //! the clock and acting. Guarded writes are safe even then, because the store checks the lock when it applies
 //! them.
 
-use std::{sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use quorate_types::{CallOptions, Error, Grant, Granted, LeaseId};
@@ -21,6 +21,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
+use super::Loss;
 use crate::{api::Api, env::Moment};
 
 /// The safety margin for clock drift is the time to live divided by this number (5%).
@@ -37,6 +38,9 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// The keep-alives per time to live. An outage can begin just before one, so more of them outlast longer outages.
 const RENEWALS_PER_TTL: u32 = 3;
 const RENEWALS_PER_TTL_WHILE_HELD: u32 = 5;
+
+/// How long the exact cause of a loss is worth waiting for.
+const INVESTIGATION_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// The number of attempts to revoke an unused lease. If all fail, the lease is left to expire.
 const REVOKE_ATTEMPTS: u32 = 3;
@@ -59,6 +63,7 @@ const REVOKE_ATTEMPTS: u32 = 3;
 /// }
 /// # Ok(()) }
 /// ```
+#[must_use = "the lease is revoked when this is dropped"]
 pub struct KeptLease<A: Api> {
     shared: Arc<SharedLease<A>>,
     runtime: Handle,
@@ -80,11 +85,15 @@ pub(super) struct SharedLease<A: Api> {
     ended: CancellationToken,
 }
 
-#[derive(Clone, Copy)]
 struct Trust {
     deadline: Moment,
     /// Whether the caller relies on the lease: see [`KeptLease::hold`].
     held: bool,
+    /// Whether the caller is ending the lease, which then is no loss.
+    is_releasing: bool,
+    /// Why the latest keep-alive has failed.
+    error: Option<Error>,
+    loss: Option<Loss>,
 }
 
 impl<A: Api> KeptLease<A> {
@@ -134,7 +143,13 @@ impl<A: Api> KeptLease<A> {
             api: api.clone(),
             id,
             ttl,
-            trust: Mutex::new(Trust { deadline: sent + trusted_time(ttl), held: false }),
+            trust: Mutex::new(Trust {
+                deadline: sent + trusted_time(ttl),
+                held: false,
+                is_releasing: false,
+                error: None,
+                loss: None,
+            }),
             period: watch::Sender::new(ttl / RENEWALS_PER_TTL),
             lost: CancellationToken::new(),
             ended: CancellationToken::new(),
@@ -210,6 +225,11 @@ impl<A: Api> KeptLease<A> {
         self.shared.lost.clone()
     }
 
+    /// Why the lease is lost, or `None` if it is not.
+    pub fn loss(&self) -> Option<Loss> {
+        self.shared.loss()
+    }
+
     /// Resolves when the cluster reports that the lease no longer exists.
     ///
     /// ```no_run
@@ -248,10 +268,23 @@ impl<A: Api> KeptLease<A> {
         self.shared.clone()
     }
 
+    pub(super) fn begin_release(&self) {
+        self.shared.trust.lock().is_releasing = true;
+    }
+
     /// Stops using the lease without revoking it.
     pub(super) fn disarm(&mut self) {
         self.revoke_on_drop = false;
         self.shared.lost.cancel();
+    }
+}
+
+impl<A: Api> fmt::Debug for KeptLease<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KeptLease")
+            .field("id", &self.id())
+            .field("remaining", &self.remaining())
+            .finish_non_exhaustive()
     }
 }
 
@@ -269,12 +302,41 @@ impl<A: Api> SharedLease<A> {
         if self.lost.is_cancelled() {
             return Duration::ZERO;
         }
-        let (now, Trust { deadline, held }) = (self.api.env().now(), *self.trust.lock());
-        let remaining = deadline.since(now);
+        let Trust { deadline, held, .. } = *self.trust.lock();
+        let remaining = deadline.since(self.api.env().now());
         if remaining.is_zero() && held {
-            self.lost.cancel();
+            let error = self.trust.lock().error.clone();
+            self.lose(Loss::NotRenewed(error));
         }
         remaining
+    }
+
+    /// Marks the lease as lost. The first cause counts.
+    pub fn lose(&self, loss: Loss) {
+        let mut trust = self.trust.lock();
+        let is_news = trust.loss.is_none() && !trust.is_releasing && !self.lost.is_cancelled();
+        if is_news {
+            trust.loss = Some(loss.clone());
+        }
+        let is_held = trust.held;
+        drop(trust);
+        self.lost.cancel();
+        if is_news && is_held {
+            tracing::warn!(lease = self.id, cause = %loss, "a lock or lease is lost");
+        }
+    }
+
+    pub fn loss(&self) -> Option<Loss> {
+        self.remaining().is_zero().then(|| self.trust.lock().loss.clone()).flatten()
+    }
+
+    /// Asks the cluster whether a deleted key went with its lease.
+    pub async fn investigate(&self) {
+        if self.loss() == Some(Loss::KeyDeleted)
+            && matches!(self.keep_alive(INVESTIGATION_TIME_MAX).await, Err(Error::LeaseNotFound(_)))
+        {
+            self.trust.lock().loss = Some(Loss::LeaseEnded);
+        }
     }
 
     /// Sends one keep-alive and extends the deadline. A lease that is lost stays lost.
@@ -285,11 +347,13 @@ impl<A: Api> SharedLease<A> {
             Ok(kept) => {
                 let mut trust = self.trust.lock();
                 trust.deadline = trust.deadline.max(sent + trusted_time(kept.ttl));
+                trust.error = None;
                 Ok(())
             }
             Err(error) => {
+                self.trust.lock().error = Some(error.clone());
                 if matches!(error, Error::LeaseNotFound(_)) {
-                    self.lost.cancel();
+                    self.lose(Loss::LeaseEnded);
                     self.ended.cancel();
                 }
                 Err(error)

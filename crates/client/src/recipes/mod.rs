@@ -6,7 +6,8 @@
 //! - `entry` and `waiter`: how a call joins the queue, waits in it, and leaves it.
 //! - `arrival`: the first write of a lock that has a lease of its own.
 //! - [`once`]: a job that runs once per period.
-//! - `keeper`: leases that are kept alive in the background.
+//! - `keeper`: leases that are kept alive in the background. `loss`: why one has ended.
+//! - `registration`: a key that exists while its process runs.
 //! - `guard`: the high-level API ([`Recipes`]).
 //! - `candidate` and `tenure`: the loop that stays in an election, and what it passes to the leader's work.
 //! - `backoff`: retries while the cluster is unavailable.
@@ -19,14 +20,16 @@
 
 mod arrival;
 pub(crate) mod backoff;
-mod candidate;
+pub(crate) mod candidate;
 pub mod election;
 mod entry;
 mod guard;
 mod keeper;
 pub mod lock;
+mod loss;
 pub mod once;
 mod queue;
+mod registration;
 mod tenure;
 mod waiter;
 
@@ -34,4 +37,6 @@ mod waiter;
 pub use self::candidate::lock_through_outages;
 pub use self::guard::{Leadership, LockGuard, LockOptions, Recipes};
 pub use self::keeper::KeptLease;
+pub use self::loss::Loss;
+pub use self::registration::Registration;
 pub use self::tenure::Tenure;

@@ -1,6 +1,7 @@
 //! A view of a grant that can be cloned and sent to other tasks, and that does not keep the grant alive.
 
 use std::{
+    fmt,
     future::{Future, pending, poll_fn},
     pin::pin,
     sync::Arc,
@@ -15,7 +16,7 @@ use quorate_types::{
 };
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::{election, keeper::SharedLease};
+use super::{Loss, election, keeper::SharedLease};
 use crate::api::Api;
 
 /// The pause after the watch on the entry has failed.
@@ -46,8 +47,20 @@ impl<A: Api> Tenure<A> {
         Tenure { lease, guard }
     }
 
-    pub(super) fn api(&self) -> &A {
+    /// The client or member through which this process leads.
+    pub fn store(&self) -> &A {
         &self.lease.api
+    }
+
+    /// Why the tenure was lost. `None` while it lasts, and after a resignation.
+    pub fn loss(&self) -> Option<Loss> {
+        self.lease.loss()
+    }
+
+    /// Makes [`Tenure::loss`] more exact, which can take a round trip.
+    #[doc(hidden)]
+    pub async fn investigate(&self) {
+        self.lease.investigate().await;
     }
 
     /// The error of work that was dropped because the tenure has ended.
@@ -103,8 +116,8 @@ impl<A: Api> Tenure<A> {
         tokio::select! {
             biased;
             () = self.lease.lost.cancelled() => None,
-            () = entry_deleted(self.api(), &self.guard, self.lease.ttl) => {
-                self.lease.lost.cancel();
+            () = entry_deleted(self.store(), &self.guard, self.lease.ttl) => {
+                self.lease.lose(Loss::KeyDeleted);
                 None
             }
             output = checked => output,
@@ -150,5 +163,14 @@ async fn watch_entry<A: Api>(api: &A, guard: &Guard) -> Result<(), Error> {
 impl<A: Api> From<&Tenure<A>> for Guard {
     fn from(tenure: &Tenure<A>) -> Guard {
         tenure.guard()
+    }
+}
+
+impl<A: Api> fmt::Debug for Tenure<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tenure")
+            .field("guard", &self.guard())
+            .field("remaining", &self.remaining())
+            .finish_non_exhaustive()
     }
 }

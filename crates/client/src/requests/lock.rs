@@ -1,14 +1,14 @@
 //! `lock` and `elect`.
 
-use std::{marker::PhantomData, time::Duration};
+use std::{future::pending, marker::PhantomData, time::Duration};
 
 use bytes::Bytes;
-use quorate_types::{Error, LockMode};
+use quorate_types::{Error, LockMode, WorkError};
 
 use super::Answer;
 use crate::{
     api::{Api, AsyncResult},
-    recipes::{Leadership, LockGuard, LockOptions, Recipes, Tenure, once},
+    recipes::{Leadership, LockGuard, LockOptions, Recipes, Tenure, candidate, once},
 };
 
 /// A request that waits for a lock or for leadership and resolves to the guard `G`.
@@ -119,6 +119,44 @@ impl<A: Api> LockRequest<'_, A> {
 }
 
 impl<A: Api> ElectRequest<'_, A> {
+    /// Stays in the election like [`lead`](Self::lead), with work that can own and change its state, and has an error
+    /// type of its own.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut terms = 0;
+    /// store.elect("publisher").run(async move |tenure| {
+    ///     terms += 1;
+    ///     let report = std::fs::read("report.txt")?;
+    ///     tenure.store().put(format!("reports/{terms}"), report).guarded(&tenure).await?;
+    ///     Ok(())
+    /// }).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The error of `work`, unless it [comes from the store](WorkError) and can heal; those of [`Recipes::lead`].
+    pub async fn run<T, E: WorkError>(
+        self,
+        work: impl AsyncFnMut(Tenure<A>) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let Some(output) = self.run_until(pending(), work).await? else { return pending().await };
+        Ok(output)
+    }
+
+    /// Stays in the election like [`run`](Self::run), until `stop` resolves. It then drops the work, resigns or leaves
+    /// the queue, and returns `None`.
+    ///
+    /// # Errors
+    /// The same as for [`run`](Self::run).
+    pub async fn run_until<T, E: WorkError>(
+        self,
+        stop: impl Future<Output = ()> + Send,
+        work: impl AsyncFnMut(Tenure<A>) -> Result<T, E>,
+    ) -> Result<Option<T>, E> {
+        candidate::run(self.api, self.lock, stop, work).await
+    }
+
     /// Stays in the election: runs `work` whenever this process is the leader, drops it when the leadership
     /// is lost, and campaigns again. Returns when `work` returns `Ok`. [`Recipes::lead`] has the details.
     ///

@@ -6,7 +6,7 @@
 macro_rules! request_methods {
     ($api:ty) => {
         impl $api {
-            /// Reads one key.
+            /// Reads one key. Wrap a borrowed key or value in [`bytes`]($crate::bytes()), here and in all other requests.
             ///
             /// ```no_run
             /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -188,6 +188,19 @@ macro_rules! request_methods {
                 keys: impl Into<$crate::KeyRange>,
             ) -> $crate::requests::WatchRequest<'_, Self> {
                 $crate::requests::WatchRequest::new(self, keys.into())
+            }
+
+            /// Puts a key, and keeps it until the returned [`Registration`]($crate::recipes::Registration) is
+            /// dropped or this process dies. If the key expires in an outage or is deleted, it is put again.
+            ///
+            /// # Errors
+            /// The same as for [`put`](Self::put). The user must be allowed to read and write the key.
+            pub fn register(
+                &self,
+                key: impl Into<$crate::Bytes>,
+                value: impl Into<$crate::Bytes>,
+            ) -> $crate::requests::RegisterRequest<'_, Self> {
+                $crate::requests::RegisterRequest::new(self, key.into(), value.into())
             }
 
             /// Waits for a lock, and keeps its lease alive in the background. Dropping the returned

@@ -39,6 +39,7 @@ mod lock;
 mod methods;
 mod read;
 mod ready;
+mod register;
 mod steps;
 mod ttl;
 #[cfg(feature = "serde")]
@@ -53,6 +54,7 @@ pub use self::{
     lock::{AcquireRequest, ElectRequest, LockRequest},
     read::{GetAnswer, GetRequest, RangeRequest, ReadRequest},
     ready::ReadyRequest,
+    register::RegisterRequest,
     ttl::TtlPutRequest,
     update::{TryUpdateRequest, UpdateRequest},
     watch::WatchRequest,

@@ -37,6 +37,14 @@ impl GetAnswer {
     pub fn value(&self) -> Option<&Bytes> {
         self.kv.as_ref().map(|kv| &kv.value)
     }
+
+    /// The value as text, or `None` if the key does not exist.
+    ///
+    /// # Errors
+    /// `Invalid` if the value is not UTF-8.
+    pub fn text(&self) -> Result<Option<&str>, Error> {
+        self.kv.as_ref().map(KeyValue::text).transpose()
+    }
 }
 
 impl From<RangeAnswer> for GetAnswer {

@@ -199,6 +199,7 @@ impl Client {
     ) -> Result<(), Error> {
         let mut view = self.view();
         view.learn_cluster(endpoint, header.cluster_id)?;
+        view.learn_revision(header.revision);
         view.learn_member(endpoint, header.member_id);
         view.learn_leader(header.term, leader);
         Ok(())
@@ -212,6 +213,7 @@ impl Client {
     pub(crate) fn learn_term(&self, endpoint: &str, header: &Header) -> Result<(), Error> {
         let mut view = self.view();
         view.learn_cluster(endpoint, header.cluster_id)?;
+        view.learn_revision(header.revision);
         view.learn_term(header.term);
         Ok(())
     }

@@ -54,14 +54,17 @@ fn unreadable(path: &Path, why: &str) -> String {
     format!("cannot read {name}: {why}")
 }
 
-enum Content {
+pub(super) enum Content {
     Pem(String),
     Der(Vec<u8>),
 }
 
 impl Content {
     fn read(path: &Path) -> Result<Content, String> {
-        let bytes = text::read_bytes(path)?;
+        Content::new(text::read_bytes(path)?)
+    }
+
+    pub fn new(bytes: Vec<u8>) -> Result<Content, String> {
         if let Some(archive) = text::archive(&bytes) {
             return Err(format!("it is {archive}"));
         }
@@ -77,7 +80,7 @@ impl Content {
         }
     }
 
-    fn certificates(self) -> Result<Vec<CertificateDer<'static>>, String> {
+    pub fn certificates(self) -> Result<Vec<CertificateDer<'static>>, String> {
         let has_key = format!("it holds a private key, but no certificate: {SWAPPED}");
         match self {
             Content::Der(der) if PrivateKeyDer::try_from(&der[..]).is_ok() => Err(has_key),
@@ -91,7 +94,7 @@ impl Content {
         }
     }
 
-    fn private_key(self) -> Result<PrivateKeyDer<'static>, String> {
+    pub fn private_key(self) -> Result<PrivateKeyDer<'static>, String> {
         match self {
             Content::Der(der) if contains(&der, PBES2) => Err(ENCRYPTED.to_owned()),
             Content::Der(der) => {

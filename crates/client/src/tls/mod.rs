@@ -6,6 +6,7 @@ mod explanation;
 #[doc(hidden)]
 pub mod files;
 mod identity;
+mod pem;
 mod reloaded;
 mod self_signed;
 mod subject;
@@ -34,6 +35,7 @@ use self::self_signed::OrTrusted;
 pub use self::{
     certificate::{Usage, Validity},
     explanation::explain,
+    pem::TlsPem,
     reloaded::{Configure, Reloaded, Requirement},
     subject::user_name,
 };

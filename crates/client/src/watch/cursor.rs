@@ -17,6 +17,8 @@ pub(super) struct Cursor {
     /// The events received so far for revision `next`, if it is split across several responses.
     partial: Vec<WatchEvent>,
     wants_progress: bool,
+    /// The newest revision that the client had seen when it asked for the watch.
+    seen: Revision,
 }
 
 impl Cursor {
@@ -26,7 +28,13 @@ impl Cursor {
             next: watch.start_revision,
             partial: Vec::new(),
             wants_progress: watch.progress_interval.is_some(),
+            seen: 0,
         }
+    }
+
+    /// Makes a watch without a start revision skip the changes up to `seen`, which a lagging member would report.
+    pub fn after(self, seen: Revision) -> Cursor {
+        Cursor { seen, ..self }
     }
 
     /// The revision from which to start the watch on the next member.
@@ -55,7 +63,10 @@ impl Cursor {
             });
         }
         let malformed = |error: Error| RequestKind::Read.unreadable(error.to_string());
-        let header = answer::header(response.header).map_err(malformed)?;
+        let mut header = answer::header(response.header).map_err(malformed)?;
+        if response.created && self.next == 0 {
+            header.revision = header.revision.max(self.seen);
+        }
         let revision = header.revision;
         if response.created {
             // A new watch starts after the revision reported by the member that first serves it. A resumed

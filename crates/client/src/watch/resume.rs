@@ -40,7 +40,7 @@ impl ResumingWatch {
     pub fn new(client: Client, mut watch: Watch) -> ResumingWatch {
         // On the wire, zero means no interval.
         watch.progress_interval.take_if(|interval| interval.is_zero());
-        let cursor = Cursor::new(&watch);
+        let cursor = Cursor::new(&watch).after(client.view().revision());
         ResumingWatch {
             client,
             watch,
@@ -91,6 +91,9 @@ impl ResumingWatch {
         self.failures = 0;
         let update = self.cursor.advance(response).map_err(Interruption::Cancelled)?;
         self.refused_tokens = 0;
+        if let Some(WatchUpdate::Events { header, .. }) = &update {
+            self.client.view().learn_revision(header.revision);
+        }
         Ok(update)
     }
 

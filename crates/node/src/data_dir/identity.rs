@@ -168,11 +168,21 @@ impl Identity {
     }
 }
 
+/// The canonical paths of the data directories that this process has locked.
+static LOCKED: parking_lot::Mutex<Vec<PathBuf>> = parking_lot::Mutex::new(Vec::new());
+
 /// A data directory. It is locked for this process until this value is dropped.
 pub struct DataDir {
     path: PathBuf,
     stores: Arc<dyn Stores>,
+    canonical: PathBuf,
     _lock: FileLock,
+}
+
+impl Drop for DataDir {
+    fn drop(&mut self) {
+        LOCKED.lock().retain(|path| *path != self.canonical);
+    }
 }
 
 impl DataDir {
@@ -196,14 +206,20 @@ impl DataDir {
             .write(true)
             .open(path.join(LOCK))
             .map_err(|e| fail("cannot write to data directory", e))?;
+        let canonical = path.canonicalize().unwrap_or_else(|_| path.clone());
         let lock = FileLock::new(lock).map_err(|error| match error {
+            TryLockError::WouldBlock if LOCKED.lock().contains(&canonical) => Error::Invalid(format!(
+                "data directory {} is in use by a member in this process: shut that member down, and drop all its handles",
+                path.display()
+            )),
             TryLockError::WouldBlock => {
                 Error::Invalid(format!("data directory {} is in use by another process", path.display()))
             }
             TryLockError::Error(error) => fail("cannot lock data directory", error),
         })?;
         permissions::make_private(&path);
-        Ok(DataDir { path, stores, _lock: lock })
+        LOCKED.lock().push(canonical.clone());
+        Ok(DataDir { path, stores, canonical, _lock: lock })
     }
 
     pub fn join(&self, name: &str) -> PathBuf {

@@ -74,6 +74,12 @@ impl LeadershipChanges {
     }
 }
 
+impl crate::Node {
+    pub fn is_leader(&self) -> bool {
+        matches!(self.inner.leader(), Leader::Me)
+    }
+}
+
 impl Inner {
     pub fn leader(&self) -> Leader {
         let metrics = self.raft.server_metrics();

@@ -53,6 +53,14 @@ impl<'de> Deserialize<'de> for Number {
                 Ok(Number(number))
             }
 
+            /// JSON has one kind of number, so 2500.0 is an integer. From 2^53, it may have been rounded.
+            fn visit_f64<E: de::Error>(self, number: f64) -> Result<Number, E> {
+                let is_exact = number.fract() == 0.0 && (0.0..2f64.powi(53)).contains(&number);
+                is_exact
+                    .then_some(Number(number as u64))
+                    .ok_or_else(|| E::invalid_type(de::Unexpected::Float(number), &self))
+            }
+
             fn visit_str<E: de::Error>(self, text: &str) -> Result<Number, E> {
                 let number = text.parse().map_err(|_| E::invalid_value(de::Unexpected::Str(text), &self))?;
                 Ok(Number(number))

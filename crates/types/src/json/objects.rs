@@ -8,7 +8,8 @@ use bytes::Bytes;
 use serde::{Serialize, Serializer};
 
 use crate::{
-    Error, Evidence, Header, KeyValue, LeaseId, LockEntry, LockMode, NodeId, RangeResult, WriteAnswer,
+    Error, Evidence, Header, KeyValue, LeaseId, LockEntry, LockMode, NodeId, RangeResult, Revision,
+    WatchEvent, WriteAnswer,
 };
 
 /// Output of a command that failed.
@@ -188,6 +189,30 @@ impl RangeObject {
         let RangeResult { kvs, count, more } = result;
         let pair = if keys_only { PairObject::key_only } else { PairObject::from };
         RangeObject { kvs: kvs.into_iter().map(pair).collect(), count, more }
+    }
+}
+
+/// A put or a deletion.
+#[derive(Serialize)]
+pub struct EventObject {
+    #[serde(rename = "type")]
+    kind: &'static str,
+    revision: Revision,
+    kv: PairObject,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prev_kv: Option<PairObject>,
+}
+
+impl From<WatchEvent> for EventObject {
+    fn from(event: WatchEvent) -> EventObject {
+        let WatchEvent { deleted, kv, prev_kv } = event;
+        let revision = kv.mod_revision;
+        EventObject {
+            kind: if deleted { "delete" } else { "put" },
+            revision,
+            kv: if deleted { PairObject::key_only(kv) } else { kv.into() },
+            prev_kv: prev_kv.map(Into::into),
+        }
     }
 }
 

@@ -18,10 +18,23 @@ use crate::cli::mistakes::{etcd, nearest};
 /// # Errors
 /// Returns one line, with the line number if there is one.
 pub(super) fn read(path: &Path) -> Result<Table, String> {
-    let text = respell(text::read(path)?)?;
+    parse(text::read(path)?).map(with_current_names)
+}
+
+/// Checks and rewrites settings as if they stood in a file.
+pub(super) fn respell_json(settings: &serde_json::Value) -> Result<serde_json::Value, String> {
+    let text = toml::to_string(settings).map_err(|_| "this value cannot stand in a configuration file")?;
+    parse(text).map_err(|why| match why.strip_prefix("line ").and_then(|rest| rest.split_once(": ")) {
+        Some((_, without_line)) => without_line.to_owned(),
+        None => why,
+    })
+}
+
+fn parse<T: serde::de::DeserializeOwned>(text: String) -> Result<T, String> {
+    let text = respell(text)?;
     // The text is first parsed as a `Config`, so that errors in its fields have line numbers.
     toml::from_str::<Config>(&text).map_err(|error| explain(&text, &error))?;
-    toml::from_str(&text).map(with_current_names).map_err(|error| explain(&text, &error))
+    toml::from_str(&text).map_err(|error| explain(&text, &error))
 }
 
 /// Returns a warning for each time in `settings` that may not mean what was intended.

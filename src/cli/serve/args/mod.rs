@@ -487,14 +487,7 @@ impl ConfigArgs {
         // keys to numbers only when it parses text.
         let merged = toml::to_string(&table).map_err(|error| fail(&error))?;
         let mut config: Config = toml::from_str(&merged).map_err(|error| fail(&error.message()))?;
-        if table.get("limits").and_then(|limits| limits.get("value_bytes_max")).is_none() {
-            fit_value_into_request(&mut config.limits);
-        }
-        let join: Vec<_> =
-            config.join.iter().flat_map(|list| Address::split_list(list)).map(str::to_owned).collect();
-        if !join.is_empty() {
-            config.join = join;
-        }
+        complete(&mut config, table.get("limits").and_then(|limits| limits.get("value_bytes_max")).is_some());
         let doubts = empty.into_iter().chain(file::doubts(&table)).collect();
         Ok((config, table, doubts))
     }
@@ -547,6 +540,37 @@ fn overlay(table: &mut toml::Table, over: toml::Table) {
             }
         }
     }
+}
+
+/// Derives what depends on several settings, and splits lists.
+fn complete(config: &mut Config, has_value_limit: bool) {
+    if !has_value_limit {
+        fit_value_into_request(&mut config.limits);
+    }
+    let join: Vec<_> =
+        config.join.iter().flat_map(|list| Address::split_list(list)).map(str::to_owned).collect();
+    if !join.is_empty() {
+        config.join = join;
+    }
+}
+
+/// Reads settings from a JSON object, in any form that the configuration file accepts. The Python package uses it.
+///
+/// # Errors
+/// Returns one line that names the setting.
+pub fn config_from_json(text: &str) -> Result<Config, String> {
+    let mut settings: serde_json::Map<_, _> =
+        serde_json::from_str(text).map_err(|error| error.to_string())?;
+    for (name, value) in &mut settings {
+        let alone = serde_json::json!({ name: value });
+        if Config::deserialize(&alone).is_err() {
+            *value = file::respell_json(&alone).map_err(|why| format!("setting {name}: {why}"))?[name].take();
+        }
+    }
+    let settings = serde_json::Value::from(settings);
+    let mut config = Config::deserialize(&settings).map_err(|error| error.to_string())?;
+    complete(&mut config, settings.pointer("/limits/value_bytes_max").is_some());
+    Ok(config)
 }
 
 #[cfg(test)]

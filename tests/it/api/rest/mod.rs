@@ -2,6 +2,7 @@
 
 mod access;
 mod examples;
+mod follow;
 mod keys;
 mod locks;
 pub mod openapi;

@@ -106,6 +106,8 @@ pub(crate) struct ClusterView {
     endpoints: Vec<Endpoint>,
     /// The index of the next endpoint in round-robin order.
     next: usize,
+    /// The newest revision in any answer.
+    revision: u64,
     /// The id of the cluster that answered first.
     cluster: Option<u64>,
     leader: Option<NodeId>,
@@ -124,6 +126,14 @@ impl ClusterView {
     pub fn new(addresses: Vec<String>, start: usize) -> ClusterView {
         let endpoints = addresses.into_iter().map(Endpoint::new).collect();
         ClusterView { endpoints, next: start, ..ClusterView::default() }
+    }
+
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    pub fn learn_revision(&mut self, revision: u64) {
+        self.revision = self.revision.max(revision);
     }
 
     /// The configured addresses.

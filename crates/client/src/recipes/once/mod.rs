@@ -137,7 +137,7 @@ impl Turn {
 
     /// Writes the record, and tries again for as long as the lock is held.
     async fn record<A: Api>(&self, tenure: &Tenure<A>, run: &LastRun) -> Result<(), Error> {
-        let (api, mut backoff) = (tenure.api(), Backoff::default());
+        let (api, mut backoff) = (tenure.store(), Backoff::default());
         let put = Put { key: key_of(&self.name), value: run.encode(), ..Put::default() };
         loop {
             let options = CallOptions { guards: vec![tenure.guard()], ..CallOptions::default() };

@@ -1,0 +1,40 @@
+//! Why a holder has lost its lock or lease.
+
+use std::fmt;
+
+use quorate_types::Error;
+
+/// Why a lock, a leadership or a lease has ended against its holder's will.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// let lock = store.lock("jobs/backup").await?;
+/// lock.lost().cancelled().await;
+/// if let Some(loss) = lock.loss() {
+///     println!("the lock is lost: {loss}");
+/// }
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Loss {
+    /// No renewal succeeded in time. Has the error of the last one, unless none had failed yet.
+    NotRenewed(Option<Error>),
+    /// The cluster no longer has the lease.
+    LeaseEnded,
+    /// The holder's key was deleted.
+    KeyDeleted,
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Loss::NotRenewed(Some(error)) => write!(f, "it could not be renewed in time: {error}"),
+            Loss::NotRenewed(None) => {
+                f.write_str("it could not be renewed in time: this process was paused or blocked")
+            }
+            Loss::LeaseEnded => f.write_str("the lease was revoked, or has expired"),
+            Loss::KeyDeleted => f.write_str("its key was deleted"),
+        }
+    }
+}

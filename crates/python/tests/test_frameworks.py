@@ -1,0 +1,114 @@
+"""The package inside the servers and tools that people run it in."""
+
+import asyncio
+import http.client
+import socket
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from unittest import mock
+
+import pytest
+from support import ROOT, queued, until
+
+import quorate
+
+
+@contextmanager
+def running(command, env, cwd):
+    """Runs a server on a free port, whose descriptor replaces `{}`. Yields a function that gets a page."""
+    module = command.split()[0]
+    pytest.importorskip(module, reason=f"needs {module}")
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+
+        def get(path):
+            with closing(http.client.HTTPConnection(*listener.getsockname(), timeout=60)) as connection:
+                connection.request("GET", path)
+                return connection.getresponse().read().decode()
+
+        arguments = [sys.executable, "-m", *command.format(listener.fileno()).split()]
+        with subprocess.Popen(arguments, env=env, cwd=cwd, pass_fds=[listener.fileno()]) as server:
+            try:
+                yield get
+            finally:
+                server.terminate()
+
+
+WSGI = """
+import quorate
+store = quorate.connect()
+store.ready()
+def app(request, respond):
+    with store.lock("order") as lock:
+        lock.sleep(0.01)
+    respond("200 OK", [])
+    return [b"done"]
+"""
+
+
+@pytest.mark.parametrize("options", ["--preload -w2", "-k gevent", "--preload -k gevent"])
+def test_gunicorn_serves_two_requests_that_wait_for_one_lock(cluster, client, tmp_path, options):
+    (tmp_path / "shop.py").write_text(WSGI)
+    env = cluster.env | {"HOME": str(tmp_path)}
+    with running(f"gunicorn {options} -b fd://{{}} shop:app", env, tmp_path) as get, ThreadPoolExecutor() as pool:
+        with client.lock("order"):
+            pages = pool.map(get, ["/", "/"])
+            until(lambda: queued(client, "order") == 3)
+        assert list(pages) == ["done", "done"]
+
+
+TASKS = """
+import celery, quorate
+store = quorate.connect()
+app = celery.Celery("jobs", broker="memory://")
+@app.task
+def job():
+    with store.lock("job") as lock:
+        lock.put("result", "done")
+celery.signals.worker_ready.connect(lambda **_: job.delay(), weak=False)
+"""
+
+
+def test_a_celery_worker_uses_the_modules_client(cluster, client, tmp_path):
+    (tmp_path / "jobs.py").write_text(TASKS)
+    with running("celery -A jobs worker -c1", cluster.env, tmp_path):
+        until(lambda: client.get("result").text == "done")
+
+
+def test_the_fastapi_example_recovers_from_a_full_outage(quorate_cluster):
+    store = quorate_cluster.connect(timeout=30)
+    with running("uvicorn --fd {} service:app", quorate_cluster.env, ROOT / "examples") as get:
+        until(lambda: "1 workers run" in get("/keys/report"))
+        token = store.leader("reporter").kv.create_revision
+        for member in (1, 2, 3):
+            quorate_cluster.kill(member)
+        assert "detail" in get("/keys/report")
+        for member in (1, 2, 3):
+            quorate_cluster.restart(member)
+        store.delete("report")
+        until(lambda: "1 workers run" in get("/keys/report"))
+        assert store.leader("reporter").kv.create_revision > token
+    assert queued(store, "services") == queued(store, "reporter") == 0
+
+
+def test_a_mock_has_the_real_signatures():
+    store = mock.create_autospec(quorate.Client, instance=True)
+    store.put("key", "value")
+    with pytest.raises(TypeError):
+        store.put("key")
+    mock.create_autospec(quorate.Leadership, instance=True).proclaim("value")
+    asyncio.run(mock.create_autospec(quorate.aio.Node, instance=True).put("key", "value"))
+
+
+def test_a_stream_never_blocks_the_event_loop(cluster):
+    async def main():
+        async with cluster.connect_async() as store, await store.watch("deposit") as events:
+            with pytest.raises(TypeError, match="async for"):
+                next(events)
+            with pytest.raises(TimeoutError):
+                await events.next(timeout=0.01)
+            event, _ = await asyncio.gather(events.next(timeout=60), store.put("deposit", "1"))
+            assert event.kv.value == b"1"
+
+    asyncio.run(main())

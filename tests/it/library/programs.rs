@@ -1,0 +1,119 @@
+//! What ordinary programs expect of the library.
+
+use std::{io, time::Duration};
+
+use futures::TryStreamExt;
+use quorate::{CallOptions, Config, Error, LeaseApi, Loss, Node, WatchStream, WatchUpdate, bytes};
+
+use super::start;
+use crate::support::{NEVER, SOON, embedded, eventually};
+
+type AnyError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The linter fails unless each statement causes the warning.
+async fn _an_unused_guard_gives_a_warning(node: Node) -> Result<(), Error> {
+    #[expect(unused_must_use)]
+    node.lock("job").await?;
+    #[expect(unused_must_use)]
+    node.elect("job").await?;
+    #[expect(unused_must_use)]
+    node.register("job", "").await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn work_keeps_its_state_through_losses_and_returns_its_own_error() -> Result<(), AnyError> {
+    let cluster = start(1).await?;
+    let (client, mut tenures) = (embedded::client(&cluster), Vec::new());
+    let work = async move |tenure: quorate::Tenure<quorate::Client>| -> Result<(), AnyError> {
+        tenures.push(tenure.clone());
+        match tenures.len() {
+            1 => Err(Error::NoQuorum)?,
+            2 => drop(tenure.store().delete(tenure.guard().owner_key).await?),
+            _ => {
+                assert_eq!([tenures[0].loss(), tenures[1].loss()], [None, Some(Loss::KeyDeleted)]);
+                Err(io::Error::other("disk full"))?
+            }
+        }
+        std::future::pending().await
+    };
+    let outcome = tokio::spawn(async move { client.elect("job").ttl(NEVER).run(work).await }).await?;
+    assert_eq!(outcome.unwrap_err().to_string(), "disk full");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_lost_lock_names_its_cause() -> Result<(), Error> {
+    let mut cluster = start(1).await?;
+    let (client, ttl) = (embedded::client(&cluster), Duration::from_secs(4));
+    let (revoked, stranded) = (client.lock("a").ttl(ttl).await?, client.lock("b").ttl(ttl).await?);
+    client.revoke(revoked.lease(), CallOptions::default()).await?;
+    revoked.lost().cancelled().await;
+    assert_eq!(revoked.loss(), Some(Loss::LeaseEnded));
+    cluster.stop(1).await?;
+    stranded.lost().cancelled().await;
+    assert!(matches!(stranded.loss(), Some(Loss::NotRenewed(_))), "{stranded:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_registered_key_comes_back_until_it_is_ended() -> Result<(), Error> {
+    let cluster = start(1).await?;
+    let (node, key) = (cluster.node(1), String::from("services/web"));
+    let registration = embedded::client(&cluster).register(bytes(&key), bytes(b"here")).await?;
+    let found = || {
+        eventually("the key exists", SOON, async || {
+            node.get(bytes(&key)).await.unwrap().kv.ok_or(String::new())
+        })
+    };
+    node.revoke(found().await.lease, CallOptions::default()).await?;
+    assert_eq!(found().await.text()?, "here");
+    node.delete(bytes(&key)).await?;
+    assert_eq!(found().await.key_text()?, key);
+    registration.end().await;
+    assert_eq!(node.get(key).await?.kv, None);
+    Ok(())
+}
+
+#[tokio::test]
+async fn standalone_members_share_a_machine_and_end_with_their_scope() -> Result<(), AnyError> {
+    let dir = tempfile::tempdir()?;
+    let open =
+        |name| Node::start(Config { default_timeout: SOON, ..Config::standalone(dir.path().join(name)) });
+    let (first, second) = (open("first").await?.scoped(), open("second").await?.scoped());
+    second.put("key", "value").await?;
+    assert!(second.is_leader());
+    assert_eq!(first.get("key").await?.kv, None);
+    first.shutdown().await?;
+    assert!(open("second").await.unwrap_err().to_string().contains("in this process"));
+    drop(second);
+    let again = open("second").await?.scoped();
+    assert_eq!(again.get("key").await?.text()?, Some("value"));
+    Ok(again.shutdown().await?)
+}
+
+async fn first_change(mut updates: WatchStream) -> Result<u64, Error> {
+    loop {
+        if let WatchUpdate::Events { header, .. } = updates.try_next().await?.unwrap() {
+            return Ok(header.revision);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_watch_starts_after_the_callers_own_writes() -> Result<(), Error> {
+    let cluster = embedded::start_with(3, embedded::stable_leader).await?;
+    let follower = cluster.node(cluster.leader().await?.id() % 3 + 1);
+    for _ in 0..30 {
+        follower.put("flag", "old").await?;
+        let updates = follower.watch("flag").await?;
+        assert_eq!(follower.put("flag", "new").await?.header.revision, first_change(updates).await?);
+
+        let client = embedded::client(&cluster);
+        let _open_stream = client.watch("other").await?;
+        client.put("flag", "old").await?;
+        let updates = client.watch("flag").await?;
+        assert_eq!(client.put("flag", "new").await?.header.revision, first_change(updates).await?);
+    }
+    Ok(())
+}
