@@ -19,8 +19,10 @@ fn main() -> ExitCode {
         Err(code) => return code,
     };
     // Disable the huge pages that mimalloc requests: they cost 60 MB per member, and each takes 100 µs to
-    // zero.
-    quorate_platform::disable_huge_pages();
+    // zero. A user's command would inherit that setting.
+    if !cli::runs_users_command(&cli) {
+        quorate_platform::disable_huge_pages();
+    }
     if let Err(code) = cli::adopt_owner(&cli) {
         return code;
     }

@@ -64,15 +64,17 @@ fn failure(error: quorate::Error) -> (StatusCode, String) {
 
 async fn report_until_ctrl_c(node: Node) -> Result<(), AnyError> {
     let (stop, mut reports) = (async { drop(ctrl_c().await) }, 0);
-    let election = node.elect("reporter").ttl(TTL).run_until(stop, async |tenure| -> Result<(), AnyError> {
-        loop {
-            let copies = node.range(KeyRange::prefix("services/")).await?.result.count;
-            reports += 1;
-            node.put("report", format!("{copies} copies run (report {reports} of copy {})", node.id()))
-                .guarded(&tenure)
-                .await?;
-            sleep(Duration::from_secs(1)).await;
-        }
-    });
+    let election =
+        node.elect("reporter").ttl(TTL).run_until(stop, async move |tenure| -> Result<(), AnyError> {
+            let node = tenure.store();
+            loop {
+                let copies = node.range(KeyRange::prefix("services/")).await?.result.count;
+                reports += 1;
+                node.put("report", format!("{copies} copies run (report {reports} of copy {})", node.id()))
+                    .guarded(&tenure)
+                    .await?;
+                sleep(Duration::from_secs(1)).await;
+            }
+        });
     election.await.map(drop)
 }

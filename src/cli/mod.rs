@@ -36,7 +36,7 @@ use std::{
 use clap::CommandFactory;
 use futures::future::LocalBoxFuture;
 use quorate_commands::{
-    Context, Failure, OutputForm, note,
+    ClientCommand, Context, Failure, OutputForm, note,
     output::{self, FailureObject},
     supervisor,
 };
@@ -80,6 +80,17 @@ pub fn adopt_owner(cli: &Cli) -> Result<(), ExitCode> {
     owner::adopt(&cli.command).map_err(|failure| fail(failure, cli.global.output, &mut io::stdout()))
 }
 
+/// Whether the command can start a program that the user names.
+pub fn runs_users_command(cli: &Cli) -> bool {
+    match &cli.command {
+        Command::Client(command) => {
+            matches!(command, ClientCommand::Lock(_) | ClientCommand::Elect(_) | ClientCommand::Watch(_))
+        }
+        Command::Cluster(args) => args.is_run(),
+        command => matches!(command, Command::RunLocked(_) | Command::RunHealthCheck(_)),
+    }
+}
+
 /// Creates the runtime for a command.
 ///
 /// # Errors
@@ -118,7 +129,7 @@ pub fn run(cli: Cli) -> LocalBoxFuture<'static, ExitCode> {
         let form = cli.global.output;
         let mut out = BufWriter::new(io::stdout().lock());
         let result = match dispatch(cli, &mut out).await {
-            Ok(code) => out.flush().map(|()| code).map_err(Failure::from),
+            Ok(code) => output::unless_closed(out.flush()).map(|()| code).map_err(Failure::from),
             Err(failure) => Err(failure),
         };
         result.unwrap_or_else(|failure| fail(failure, form, &mut out))

@@ -60,8 +60,8 @@ pub(super) fn parse_time(text: &str) -> Result<SystemTime, &'static str> {
     let local = humantime::parse_rfc3339_weak(&format!("{date}T{clock}{seconds}")).map_err(|_| FORM)?;
     let Some((sign, digits)) = offset.split_at_checked(1) else { return Ok(local) };
     let minutes = match (digits.replace(':', "").len(), digits.replace(':', "").parse::<u64>()) {
-        (2, Ok(hours)) => hours * 60,
-        (4, Ok(both)) => both / 100 * 60 + both % 100,
+        (2, Ok(hours @ ..24)) if !digits.contains([':', '+']) => hours * 60,
+        (4, Ok(both @ ..2400)) if both % 100 < 60 => both / 100 * 60 + both % 100,
         _ => return Err(FORM),
     };
     let offset = Duration::from_secs(minutes * 60);

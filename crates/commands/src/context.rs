@@ -83,15 +83,15 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Prints rows as a table, or as lines with tabs between the cells.
+    /// Prints rows as a table, or for a pipe as lines with tabs between the cells.
     pub(crate) fn print_rows(
         &mut self,
         head: &[&str],
         mut rows: impl Iterator<Item = Vec<String>>,
     ) -> io::Result<()> {
-        match self.global.output {
-            OutputForm::Table => writeln!(self.out, "{}", output::table(head, rows)),
-            _ => rows.try_for_each(|row| writeln!(self.out, "{}", row.join("\t"))),
+        match self.global.output == OutputForm::Table || output::is_terminal() {
+            true => writeln!(self.out, "{}", output::table(head, rows)),
+            false => rows.try_for_each(|row| writeln!(self.out, "{}", row.join("\t"))),
         }
     }
 }

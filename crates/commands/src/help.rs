@@ -118,7 +118,7 @@ Examples:
   quorate --user root lease revoke --owner checkout";
 
 pub(super) const LOCK: &str = "\
-COMMAND runs in its own process group while the lock is held, with QUORATE_LOCK_KEY and \
+COMMAND runs in its own process group while the lock is held, with QUORATE_ENDPOINTS, QUORATE_LOCK_KEY and \
 QUORATE_FENCING_TOKEN in its environment. If the lock is being lost, or if quorate is \
 stopped, killed or told to terminate, COMMAND and all that it has started get SIGTERM. SIGKILL follows after \
 --kill-after, and before the lock expires. If the lock is revoked, they are killed at once.
@@ -198,6 +198,30 @@ Examples:
   cd /etc/kubernetes/pki
   quorate import --from-etcd https://127.0.0.1:2379 --etcd-ca etcd/ca.crt \\
       --etcd-cert apiserver-etcd-client.crt --etcd-key apiserver-etcd-client.key";
+
+pub(super) const LOCKS: &str = "\
+WHO is the value of the holder or waiter, which `quorate lock` sets to its host's name. To break a lock, \
+pass its LEASE to `quorate lease revoke`.
+
+Examples:
+  quorate locks
+  quorate locks jobs/ -o json";
+
+pub(super) const EXPORT: &str = "\
+An export has one line of JSON for each key, all from one revision. It leaves out locks and other keys that expire. \
+`load` checks the whole file first, and overwrites existing keys. It is not atomic, but can be repeated.
+
+Examples:
+  quorate export app/ > app.jsonl
+  quorate load app.jsonl --endpoints db1:7401";
+
+pub(super) const HEALTH: &str = "\
+Exit codes: 0 if all members are ready, 1 if the cluster has a quorum but a member has a problem, 3 if it has no \
+quorum or cannot be reached.
+
+Examples:
+  quorate health
+  quorate health -o json";
 
 pub(super) const STATUS: &str = "\
 Queries every endpoint; an endpoint that does not respond is listed with its error. LAG is the \

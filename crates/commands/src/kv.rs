@@ -9,7 +9,10 @@ use std::{
 };
 
 use futures::StreamExt;
-use quorate_client::{api::KvApi, requests::PutRequest};
+use quorate_client::{
+    api::{KvApi, LeaseApi},
+    requests::PutRequest,
+};
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, KeyRange, KeyValue, Limit, OpResult, Range,
     RangeAnswer, RangeResult, Revision, Scan, Txn, TxnResult, WriteAnswer,
@@ -18,7 +21,7 @@ use quorate_types::{
 use super::{
     Context, Failure,
     args::{DelArgs, GetArgs, KeyArgs, OutputForm, PutArgs, ScanArgs, TxnArgs},
-    evidence, note,
+    evidence, hint, note,
     output::{
         self, AnswerObject, DeleteObject, PairObject, PutObject, RangeObject, ScanEndObject, TxnObject,
     },
@@ -64,7 +67,7 @@ pub(super) async fn get(context: &mut Context<'_>, args: GetArgs) -> Result<Exit
         ..Range::new(args.keys.range())
     };
     let answer = context.client.range_with(range, consistency, context.options()).await?;
-    let code = success_if(answer.result.count > 0);
+    let code = success_if(answer.result.count > 0 || args.missing_ok);
     if context.global.output == OutputForm::Json {
         let RangeAnswer { header, result, evidence } = answer;
         let result = RangeObject::new(result, args.keys_only);
@@ -73,8 +76,29 @@ pub(super) async fn get(context: &mut Context<'_>, args: GetArgs) -> Result<Exit
         print_range(context, &args, &answer.result)?;
         context.print_evidence(&evidence::describe_read(&answer.evidence))?;
         note_if_truncated(&answer.result, args.limit);
+        if output::is_terminal() && !args.count_only {
+            context.out.flush()?;
+            explain(context, &args.keys, &answer.result.kvs).await;
+        }
     }
     Ok(code)
+}
+
+/// Tells a person what the output of `get` does not show.
+async fn explain(context: &Context<'_>, keys: &KeyArgs, found: &[KeyValue]) {
+    match (found, keys.key.as_bytes().last()) {
+        ([], Some(b'*')) => hint("no such key; instead of *, use --prefix"),
+        ([], Some(b'/')) if !keys.prefix => {
+            hint("no such key; for the keys that start with it, add --prefix")
+        }
+        ([], _) => hint("no such key"),
+        ([kv], _) if kv.lease != 0 && context.global.output == OutputForm::Table => {
+            if let Ok(lease) = context.client.time_to_live(kv.lease, None, context.options()).await {
+                hint(format_args!("the key's lease has {} left", output::duration(lease.remaining)));
+            }
+        }
+        _ => {}
+    }
 }
 
 fn print_range(context: &mut Context<'_>, args: &GetArgs, result: &RangeResult) -> io::Result<()> {
@@ -105,6 +129,14 @@ fn note_if_truncated(result: &RangeResult, limit: u64) {
 }
 
 pub(super) async fn put(context: &mut Context<'_>, args: PutArgs) -> Result<ExitCode, Failure> {
+    if args
+        .value
+        .as_bytes()
+        .strip_prefix(b"@")
+        .is_some_and(|name| Path::new(OsStr::from_bytes(name)).is_file())
+    {
+        note("the value is stored as typed; to store a file, run `quorate put KEY - < FILE`");
+    }
     let value = if args.value == "-" { read_stdin()? } else { args.value.into_vec() };
     let mut put = context.client.put(args.key.into_vec(), value).lease(args.lease);
     if args.prev_kv {
@@ -142,7 +174,7 @@ pub(super) async fn del(context: &mut Context<'_>, args: DelArgs) -> Result<Exit
         writeln!(context.out, "{deleted} deleted, revision {}", answer.header.revision)?;
         context.print_pairs(&answer.result.prev_kvs, false)
     })?;
-    Ok(success_if(deleted > 0))
+    Ok(success_if(deleted > 0 || args.missing_ok))
 }
 
 pub(super) async fn compact(context: &mut Context<'_>, revision: Revision) -> Result<ExitCode, Failure> {

@@ -25,6 +25,7 @@ mod member;
 pub mod output;
 pub mod progress;
 pub mod signals;
+mod transfer;
 mod txn;
 mod watch;
 
@@ -62,7 +63,8 @@ impl ClientCommand {
         Box::pin(async move {
             // Opening a session costs more than a single write, so most commands do without one. A write with an
             // unknown outcome is then reported as `maybe_committed` instead of being retried.
-            let needs_session = matches!(&self, Self::Lock(_) | Self::Elect(_) | Self::Import(_));
+            let needs_session =
+                matches!(&self, Self::Lock(_) | Self::Elect(_) | Self::Import(_) | Self::Load { .. });
             let context = &mut Context::new(global, out, needs_session)?;
             match self {
                 Self::Get(args) => kv::get(context, args).await,
@@ -78,6 +80,10 @@ impl ClientCommand {
                 Self::Compact { revision } => kv::compact(context, revision).await,
                 Self::Import(args) => import::run(context, args).await,
                 Self::Status { stages } => cluster::status(context, stages).await,
+                Self::Health => cluster::health(context).await,
+                Self::Locks { prefix } => lock::list::list(context, prefix).await,
+                Self::Export { prefix } => transfer::export(context, prefix).await,
+                Self::Load { file } => transfer::load(context, &file).await,
                 Self::Members => cluster::members(context).await,
                 Self::Member(command) => member::run(context, command).await,
                 Self::TransferLeader { id } => member::change(context, MemberChange::Lead(id), false).await,
@@ -113,6 +119,13 @@ impl AccessCommand {
 /// Prints a note on standard error. Errors are ignored.
 pub fn note(message: impl Display) {
     let _ = writeln!(io::stderr(), "quorate: {message}");
+}
+
+/// Prints a note that only a person at a terminal needs.
+pub fn hint(message: impl Display) {
+    if output::is_terminal() {
+        note(message);
+    }
 }
 
 /// Returns exit code 1 for a negative answer, such as a missing key or a failed compare.

@@ -45,11 +45,16 @@ pub(super) async fn watch(context: &mut Context<'_>, args: WatchArgs) -> Result<
         writeln!(context.out, "{}", row("REVISION", "TYPE", "KEY", "VALUE"))?;
         context.out.flush()?;
     }
-    loop {
-        let update = tokio::select! {
+    let mut left = args.count.map_or(usize::MAX, usize::from);
+    while left > 0 {
+        let mut update = tokio::select! {
             update = updates.next() => update,
             _ = signals.next() => return Ok(ExitCode::SUCCESS),
         };
+        if let Some(Ok(WatchUpdate::Events { events, .. })) = &mut update {
+            events.truncate(left);
+            left -= events.len();
+        }
         match update {
             Some(Ok(WatchUpdate::Events { events, .. })) if !args.command.is_empty() => {
                 for event in events {
@@ -63,6 +68,7 @@ pub(super) async fn watch(context: &mut Context<'_>, args: WatchArgs) -> Result<
             None => return Err(Error::NotReady("the watch has ended".to_owned()).into()),
         }
     }
+    Ok(ExitCode::SUCCESS)
 }
 
 fn print(context: &mut Context<'_>, update: WatchUpdate) -> io::Result<()> {

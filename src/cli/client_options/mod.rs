@@ -7,6 +7,7 @@
 use std::ffi::OsString;
 
 use clap::{Arg, Command, CommandFactory, FromArgMatches, error::ErrorKind, parser::ValueSource};
+use quorate_commands::{hint, note};
 
 use super::{Cli, help::layout};
 
@@ -29,7 +30,9 @@ fn accepts(command: &str, option: &str) -> bool {
         "bench" => !for_single_calls,
         "get" | "scan" | "backup" => true,
         "user" | "role" | "auth" => !for_reads && option != "evidence",
-        "watch" | "lock" | "elect" | "import" => !for_reads && !for_single_calls,
+        "watch" | "lock" | "elect" | "import" | "locks" | "health" | "export" | "load" => {
+            !for_reads && !for_single_calls
+        }
         _ => !for_reads,
     }
 }
@@ -75,6 +78,14 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, cla
         if let Some(id) = ids.find(|id| !accepts(name, id) && given(id)) {
             let why = format!("--{} does not apply to {name}", id.replace('_', "-"));
             return Err(command.error(ErrorKind::ArgumentConflict, why));
+        }
+        if matches!(name, "lock" | "elect") && sub.subcommand().is_none() {
+            if !given("command") && args.last().is_some_and(|last| last == "--") {
+                note("no command follows --, so the lock is held until you interrupt it");
+            }
+            if given("timeout") && !given("wait") {
+                hint("--timeout does not limit the wait for the lock: use --wait for that");
+            }
         }
         endpoints = sub.value_source("endpoints").filter(|_| accepts(name, "endpoints"));
         if name == "torture"

@@ -3,12 +3,13 @@
 use clap::{Arg, Command};
 
 /// The groups of commands. A build may lack some of the commands.
-const GROUPS: [(&str, &[&str]); 8] = [
+const GROUPS: [(&str, &[&str]); 9] = [
     ("Start", &["cluster", "playground", "serve"]),
     ("Read and write", &["get", "put", "del", "txn", "scan", "watch", "lease"]),
-    ("Locks and elections", &["lock", "elect", "observe"]),
-    ("Operate", &["status", "console", "member", "members", "transfer-leader", "compact", "hash", "upgrade"]),
-    ("Back up and migrate", &["backup", "restore", "recover", "import"]),
+    ("Locks and elections", &["lock", "locks", "elect", "observe"]),
+    ("Operate", &["member", "members", "transfer-leader", "compact", "upgrade"]),
+    ("Monitor", &["status", "health", "console", "hash"]),
+    ("Back up and migrate", &["backup", "restore", "recover", "export", "load", "import"]),
     ("Secure", &["user", "role", "auth", "cert", "reset-root"]),
     ("Test", &["check", "torture", "bench"]),
     ("Shell", &["completion", "manual"]),
@@ -26,6 +27,10 @@ const COMMON_OPTIONS: [&str; 9] = [
     "advertise-peer",
     "advertise-client",
 ];
+
+/// For commands with many options, the only ones that `-h` shows, so that it fits a small terminal.
+const FEW_OPTIONS: [(&str, &[&str]); 3] =
+    [("get", &["prefix", "keys-only"]), ("lock", &["ttl", "wait"]), ("elect", &["ttl", "wait"])];
 
 const EXAMPLES_SHOWN: usize = 3;
 
@@ -61,12 +66,15 @@ pub fn shortened(program: Command) -> Command {
 fn shorten(command: Command) -> Command {
     let notes = command.get_after_help().map(ToString::to_string).unwrap_or_default();
     let footer = format!("{}Use --help for all options, with details.", first_examples(&notes));
-    command.after_help(footer).mut_args(shorten_option).mut_subcommands(shorten)
+    let few = FEW_OPTIONS.iter().find(|(name, _)| *name == command.get_name()).map(|(_, few)| *few);
+    command.after_help(footer).mut_args(|option| shorten_option(option, few)).mut_subcommands(shorten)
 }
 
-fn shorten_option(option: Arg) -> Arg {
-    let is_common = option.get_help_heading().is_none()
-        || option.get_long().is_none_or(|name| COMMON_OPTIONS.contains(&name));
+fn shorten_option(option: Arg, few: Option<&[&str]>) -> Arg {
+    let is_common = option.get_long().is_none_or(|name| match few {
+        Some(few) => few.contains(&name),
+        None => option.get_help_heading().is_none() || COMMON_OPTIONS.contains(&name),
+    });
     let (is_hidden, help) = (option.is_hide_set() || !is_common, first_sentence(option.get_help()));
     option.hide(is_hidden).hide_env(true).help(help)
 }

@@ -44,7 +44,7 @@ const CLIENT_OPTIONS: [(&str, &str); 11] = [
 /// Commands of `etcdctl`, each with what to run instead.
 const COMMANDS: [(&str, &str); 5] = [
     ("snapshot", "`quorate backup` or `quorate restore`"),
-    ("endpoint", "`quorate status` or `quorate hash`"),
+    ("endpoint", "`quorate health`, `quorate status` or `quorate hash`"),
     ("move-leader", "`quorate transfer-leader`"),
     ("compaction", "`quorate compact`"),
     ("make-mirror", "`quorate import`"),

@@ -1,7 +1,8 @@
-//! Recognizes what a user probably meant: by a misspelled name, by a name from etcd (`etcd`), and by a variable
-//! that nothing reads (`variables`, and `otel` for those of OpenTelemetry).
+//! Recognizes what a user probably meant: by a misspelled name, by a name from etcd (`etcd`) or another tool
+//! (`guesses`), and by a variable that nothing reads (`variables`, and `otel` for those of OpenTelemetry).
 
 pub mod etcd;
+pub mod guesses;
 mod otel;
 pub mod variables;
 

@@ -100,6 +100,14 @@ fn explain(error: ServerError) -> Failure {
 fn load(args: &ServeArgs, doubts: &mut Vec<String>) -> Result<Config, Failure> {
     let (config, more) = args.config.load_with_doubts().map_err(Failure::usage)?;
     doubts.extend(more);
+    if config.client_tls().is_none()
+        && std::env::var_os("QUORATE_CLIENT_TLS_CERT").is_some_and(|path| !path.is_empty())
+    {
+        doubts.push(
+            "this member serves without TLS: QUORATE_CLIENT_TLS_CERT is only for clients, so set QUORATE_TLS_CERT and \
+             QUORATE_TLS_KEY".to_owned(),
+        );
+    }
     // A filter that is one word names a module, unless it is a level. An unknown module turns all logs off.
     let level = &args.log_level;
     let is_module = level.contains([':', '=', ',', '_']) || ["quorate", "openraft"].contains(&&**level);

@@ -12,7 +12,10 @@ use clap::{
 };
 use quorate_types::input::{text::lookalike, unquote};
 
-use crate::cli::{Cli, mistakes::etcd};
+use crate::cli::{
+    Cli,
+    mistakes::{etcd, guesses},
+};
 
 /// Returns the error with a tip, and with plain words in place of those of Rust's number parsers.
 pub(super) fn improve(mut error: Error, args: &[OsString]) -> Error {
@@ -24,6 +27,12 @@ pub(super) fn improve(mut error: Error, args: &[OsString]) -> Error {
         let tip = tip.map_or(String::new(), |tip| format!("\n  tip: {tip}\n"));
         return Error::raw(error.kind(), format!("invalid value '{value}' for '{arg}': {expected}\n{tip}"));
     }
+    if let Some(ContextValue::Strings(mut names)) = error.remove(ContextKind::SuggestedSubcommand) {
+        names.retain(|name| !is_hidden(&Cli::command(), name));
+        if !names.is_empty() {
+            error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(names));
+        }
+    }
     if let Some(tip) = tip {
         error.remove(ContextKind::SuggestedArg);
         error.remove(ContextKind::SuggestedSubcommand);
@@ -31,6 +40,10 @@ pub(super) fn improve(mut error: Error, args: &[OsString]) -> Error {
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     error
+}
+
+fn is_hidden(command: &Command, name: &str) -> bool {
+    command.get_subcommands().any(|sub| sub.is_hide_set() && sub.get_name() == name || is_hidden(sub, name))
 }
 
 fn context(error: &Error, kind: ContextKind) -> String {
@@ -53,37 +66,73 @@ fn expected_number(error: &Error) -> Option<&'static str> {
 
 fn tip(error: &Error, args: &[&str]) -> Option<String> {
     let arg = context(error, ContextKind::InvalidArg);
+    let (top, guessed) = (Cli::command(), context(error, ContextKind::InvalidSubcommand));
+    let command = args
+        .iter()
+        .copied()
+        .find(|arg| top.find_subcommand(arg).is_some() || *arg == guessed)
+        .unwrap_or_default();
     match error.kind() {
-        ErrorKind::UnknownArgument => unknown_argument(&arg, args),
-        ErrorKind::InvalidSubcommand => {
-            let name = context(error, ContextKind::InvalidSubcommand);
-            etcd::command(&name).map(|ours| format!("for etcdctl's `{name}`, run {ours}"))
+        ErrorKind::UnknownArgument => unknown_argument(command, &arg, args),
+        ErrorKind::InvalidSubcommand if command == guessed => {
+            let from_etcd =
+                etcd::command(command).map(|ours| format!("for etcdctl's `{command}`, run {ours}"));
+            from_etcd.or(guesses::command(command).map(str::to_owned))
         }
-        ErrorKind::InvalidValue if context(error, ContextKind::InvalidValue) == "serializable" => {
-            Some("etcd's serializable reads are called eventual here".to_owned())
+        ErrorKind::InvalidValue if arg.starts_with("--consistency") => {
+            match &*context(error, ContextKind::InvalidValue) {
+                "s" | "serializable" => Some("etcd's serializable reads are called eventual here".to_owned()),
+                "l" => Some("write linearizable, which is the default".to_owned()),
+                _ => None,
+            }
+        }
+        ErrorKind::TooManyValues if !arg.contains('<') => {
+            Some(format!("{arg} takes no value: write it alone, or leave it out"))
+        }
+        ErrorKind::MissingRequiredArgument if command == "put" && arg == "<VALUE>" => {
+            Some("to read the value from standard input, pass - as VALUE".to_owned())
         }
         ErrorKind::InvalidValue | ErrorKind::ValueValidation => from_variable(&arg, args),
         _ => None,
     }
 }
 
-fn unknown_argument(arg: &str, args: &[&str]) -> Option<String> {
+fn unknown_argument(command: &str, arg: &str, args: &[&str]) -> Option<String> {
     if let Some(hint) = lookalike(arg) {
         return Some(hint.to_owned());
     }
-    if !arg.starts_with('-') {
-        let runs_commands = ["lock", "elect", "watch"].iter().any(|name| args.contains(name));
-        return match args.contains(&"grant") {
-            true => Some("give the time to live as an option, such as --ttl 60s".to_owned()),
-            false if runs_commands => Some("put -- before the command to run".to_owned()),
-            false => None,
-        };
+    // clap reports only the first letter of an option with one dash. A guessed subcommand precedes the refused word.
+    let guess = match arg.starts_with('-') {
+        true => args
+            .iter()
+            .filter(|typed| typed.starts_with(arg))
+            .find_map(|typed| guesses::argument(command, typed)),
+        false => {
+            args.iter().take_while(|typed| **typed != arg).find_map(|typed| guesses::argument(command, typed))
+        }
+    };
+    if guess.is_some() || !arg.starts_with('-') {
+        return guess.or(extra_word(command, args)).map(str::to_owned);
     }
     let ours = etcd::server_option(arg).or_else(|| etcd::client_option(arg))?;
     options(args)
         .iter()
         .any(|option| option.get_long() == Some(ours))
         .then(|| format!("for etcd's {arg}, use --{ours}"))
+}
+
+/// Returns the tip for a word beyond those that the command takes.
+fn extra_word(command: &str, args: &[&str]) -> Option<&'static str> {
+    Some(match command {
+        "lease" if args.contains(&"grant") => "give the time to live as an option, such as --ttl 60s",
+        "lock" | "elect" | "watch" => "put -- before the command to run",
+        "get" | "del" | "scan" => "for a range of keys, put --range-end before its end",
+        "put" => "quote a value that contains spaces",
+        "import" => "`import` copies a running etcd; for a file, run `quorate load FILE`",
+        "export" => "to write a file, add `> FILE`",
+        "check" => "check one history at a time",
+        _ => return None,
+    })
 }
 
 /// Names the variable from which the value of `arg` came, if it came from one.

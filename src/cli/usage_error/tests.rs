@@ -43,12 +43,30 @@ fn habits_from_etcd_and_wrong_numbers_get_a_remedy() {
         ("quorate snapshot save a", "`quorate backup`"),
         ("quorate lease grant 60", "--ttl 60s"),
         ("quorate lease grant --ttl 60", "60 has no unit"),
-        ("quorate lease revoke 694d77aa9e38260f", "hexadecimal"),
+        ("quorate member remove 694d77aa9e38260f", "hexadecimal"),
         ("quorate serve --leases-max 1,000", "expected a whole number"),
+        ("quorate ls", "scan PREFIX --keys-only"),
+        ("quorate kv get a", "leave out `kv`"),
+        ("quorate get a -recurse", "use --prefix"),
+        ("quorate get a z", "--range-end"),
+        ("quorate get a --prefix=true", "takes no value"),
+        ("quorate get a --consistency s", "called eventual"),
+        ("quorate put a", "standard input"),
+        ("quorate lock release job", "lease revoke"),
+        ("quorate lock -o json inspect job", "options at the end"),
+        ("quorate import dump.json", "quorate load"),
         ("quorate lock a ls", "put -- before"),
     ] {
         let error = client_options::parse(args(line)).expect_err(line);
         let said = one_line(&advice::improve(error, &args(line)));
         assert!(said.contains(remedy), "{said}");
+    }
+}
+
+#[test]
+fn no_tip_names_a_hidden_command() {
+    for (line, hidden) in [("quorate runlocked", "run-locked"), ("quorate cluster relax", "relay")] {
+        let error = client_options::parse(args(line)).expect_err(line);
+        assert!(!one_line(&advice::improve(error, &args(line))).contains(hidden));
     }
 }

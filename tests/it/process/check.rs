@@ -148,12 +148,12 @@ fn the_flags_that_the_messages_suggest_lead_to_a_verdict() {
     let dir = tempfile::tempdir().expect("a directory");
     let [file, out] =
         ["counter", "out"].map(|name| dir.path().join(name).to_str().expect("UTF-8").to_owned());
-    let rows = r#"[{"type":"invoke","f":"read","rack":2}, {"type":"ok","f":"read","value":-5},
+    let rows = r#"[{"type":"invoke","f":"read","table":2}, {"type":"ok","f":"read","value":-5},
         {"type":"invoke","f":"add","value":2}, {"type":"ok","f":"add","value":2},
         {"type":"invoke","f":"read"}, {"type":"ok","f":"read","value":-3}]"#;
     fs::write(&file, rows).expect("written");
-    assert!(cli::run(&["check", &file]).expect(3).stderr.contains("--ignore-field rack"));
-    let run = |flags: &[&str]| cli::run(&[&["check", &file, "--ignore-field", "rack"], flags].concat());
+    assert!(cli::run(&["check", &file]).expect(3).stderr.contains("--ignore-field table"));
+    let run = |flags: &[&str]| cli::run(&[&["check", &file, "--ignore-field", "table"], flags].concat());
     assert!(run(&[]).expect(1).stdout.contains("--initial -5"));
     run(&["--initial", "-5", "--model", "counter"]).expect(0);
     assert!(run(&["--initial", "7"]).expect(1).stdout.contains("write r = 7 (initial value)"));

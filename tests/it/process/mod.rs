@@ -20,6 +20,7 @@ mod log;
 mod members;
 mod monitoring;
 mod one_cluster;
+mod operator;
 mod overload;
 mod pages;
 mod private;

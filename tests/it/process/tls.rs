@@ -115,8 +115,11 @@ async fn a_cluster_with_mutual_tls_survives_the_death_of_its_leader() {
     let read = cluster.cli(&["get", "greeting", ca, cert, key, "--timeout", "20s"]).expect(0);
     assert_eq!(read.stdout, "hi\n");
 
-    let [ca, cert, key] = ["ca.pem", "alice.pem", "alice-key.pem"].map(|file| std::fs::read(certs.path(file)).unwrap());
-    let from_memory = ClientBuilder::new(cluster.endpoints()).timeout(SOON).tls_pem(quorate::TlsPem::new(ca).identity(cert, key));
+    let [ca, cert, key] =
+        ["ca.pem", "alice.pem", "alice-key.pem"].map(|file| std::fs::read(certs.path(file)).unwrap());
+    let from_memory = ClientBuilder::new(cluster.endpoints())
+        .timeout(SOON)
+        .tls_pem(quorate::TlsPem::new(ca).identity(cert, key));
     assert_eq!(from_memory.build().unwrap().get("greeting").await.unwrap().text(), Ok(Some("hi")));
 }
 

@@ -84,7 +84,7 @@ async fn a_lock_request_that_times_out_leaves_the_queue() {
     let nodes = Nodes::three().await;
     let held = nodes.node(0).lock_with(lasting("wait")).await.expect("the lock");
     let short = LockOptions { wait: Some(Duration::from_millis(300)), ..lasting("wait") };
-    let refused = nodes.node(1).lock_with(short).await.err().expect("too late");
+    let refused = nodes.node(1).lock_with(short).await.expect_err("too late");
     assert!(matches!(refused, Error::Deadline { maybe_committed: false, .. }), "{refused:?}");
     assert_eq!(nodes.pairs("wait/").await.len(), 1);
     assert!(held.is_held());

@@ -62,7 +62,12 @@ pub fn load(input: impl BufRead, hints: &Hints) -> Result<Recording, ReadError> 
     match (hints.format, syntax) {
         (None, Some(syntax)) | (_, Some(syntax @ Syntax::Json)) => jepsen::load(input, syntax, hints),
         (Some(Format::Edn), _) => jepsen::load(input, syntax.unwrap_or(Syntax::Edn), hints),
-        _ => Ok(Recording { history: jsonl::read(input)?, accumulator: None, timing: Timing::Clock }),
+        _ => Ok(Recording {
+            history: jsonl::read(input)?,
+            accumulator: None,
+            timing: Timing::Clock,
+            caveats: Default::default(),
+        }),
     }
 }
 

@@ -145,8 +145,11 @@ fn check_exclusion(name: &str, holds: &mut [Hold], promises: &mut Promises) {
             let until = other.end.unwrap_or(0).min(end);
             let (one, two) = (other.acquired, hold.acquired);
             let why = format!(
-                "operations {} and {} both held {name} from {begin} ns to {until} ns",
-                one.index, two.index
+                "operations {} and {} both held {name} from {:.3} s to {:.3} s",
+                one.index,
+                two.index,
+                begin as f64 / 1e9,
+                until as f64 / 1e9
             );
             let mut operations = vec![one.index, other.by.index, two.index, hold.by.index];
             operations.dedup();

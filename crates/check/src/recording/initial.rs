@@ -113,7 +113,7 @@ fn flag(setting: &str) -> String {
     }
 }
 
-fn value_of(observed: Observed<'_>) -> &str {
+pub(super) fn value_of(observed: Observed<'_>) -> &str {
     match observed {
         Observed::Found(found) => &found.value,
         Observed::Value(value) | Observed::Element(value) => value,
@@ -172,13 +172,15 @@ struct Beginning<'a> {
 
 impl<'a> Beginning<'a> {
     fn change(&mut self, operation: &Operation, change: Change<'a>) {
+        if effect::effect(operation) == Effect::None {
+            return;
+        }
         match change {
             Change::Set(value) => self.written.entry(Some(value)).or_insert(operation.call),
             Change::Delete => self.written.entry(None).or_insert(operation.call),
             Change::Append(_) => self.appended.get_or_insert(operation.call),
         };
-        let is_done = operation.is_ok() && effect::effect(operation) != Effect::None;
-        self.changed = self.changed.into_iter().chain(is_done.then_some(operation.ret)).min();
+        self.changed = self.changed.into_iter().chain(operation.is_ok().then_some(operation.ret)).min();
     }
 
     fn read(&mut self, operation: &Operation, value: Option<&'a str>) {

@@ -1,6 +1,9 @@
 //! A history from a file, together with what its rows mean.
 
+mod doubts;
 mod initial;
+
+use std::collections::BTreeSet;
 
 use crate::{
     Findings, History, Options, Verdict,
@@ -8,6 +11,7 @@ use crate::{
         self,
         accumulate::{self, counter, string},
     },
+    verdict::Tier,
     wellformed,
 };
 
@@ -21,6 +25,38 @@ pub struct Recording {
     pub(crate) history: History,
     pub(crate) accumulator: Option<Accumulator>,
     pub(crate) timing: Timing,
+    pub(crate) caveats: Caveats,
+}
+
+/// What the reader has noticed about a file.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Caveats {
+    /// The unknown fields that were skipped.
+    pub skipped_fields: BTreeSet<String>,
+    /// Whether the file shows the start of a test, but not its end.
+    pub is_cut_off: bool,
+    /// Whether a text log lacks its last line break.
+    pub ends_in_a_row: bool,
+    /// The number of calls without a completion.
+    pub open_calls: usize,
+}
+
+impl Caveats {
+    fn add_to(&self, tier: &mut Tier, verdict: Verdict) {
+        if self.is_cut_off {
+            tier.undecided("the log is cut off before the end of its test");
+        } else if self.open_calls > 0 {
+            tier.add_note(format!("{} call(s) never ended, so the file may be cut off", self.open_calls));
+        }
+        if self.ends_in_a_row && verdict == Verdict::Violated {
+            tier.add_note("the last row has no line break, so its value may be cut off");
+        }
+        if !self.skipped_fields.is_empty() {
+            let names: Vec<_> =
+                self.skipped_fields.iter().map(|name| format!(":{}", name.escape_debug())).collect();
+            tier.add_note(format!("unknown fields were skipped: {}", names.join(", ")));
+        }
+    }
 }
 
 /// What the keys hold if `Step::Append` does not append to a list.
@@ -60,7 +96,7 @@ impl Recording {
         }
     }
 
-    /// Checks the history. If initial values are the likely cause of the violations, their explanations say so.
+    /// Checks the history. If the recording or initial values are the likely cause of a violation, its explanation says so.
     pub fn check(&self, options: &Options) -> Findings {
         let mut findings = match self.accumulator {
             None => crate::check(&self.history, options),
@@ -69,6 +105,11 @@ impl Recording {
         };
         let verdict = findings.verdict();
         let tier = findings.tier(wellformed::TIER);
+        if verdict == Verdict::Ok && doubts::shows_no_write(&self.history) {
+            tier.verdict = Verdict::Void;
+            tier.add_note("no write succeeded, so no read could go wrong");
+        }
+        self.caveats.add_to(tier, verdict);
         match self.timing {
             Timing::RowOrder if verdict == Verdict::Violated => {
                 tier.add_note("the rows have no :time, so each counts as 1 ms");
@@ -77,6 +118,11 @@ impl Recording {
                 tier.undecided("the file has no :invoke rows, so the order in real time was not checked");
             }
             _ => {}
+        }
+        for violation in &mut findings.violations {
+            if let Some(cause) = doubts::likely_cause(&self.history, violation) {
+                violation.why += &format!(". {cause}");
+            }
         }
         if verdict == Verdict::Violated
             && let Some(flags) = self.likely_initial()

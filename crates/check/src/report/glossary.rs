@@ -101,7 +101,7 @@ pub fn anomaly(name: &str) -> &'static str {
     ANOMALIES.iter().find(|(known, _)| *known == name).map_or("", |(_, meaning)| meaning)
 }
 
-const ANOMALIES: [(&str, &str); 62] = [
+const ANOMALIES: [(&str, &str); 63] = [
     // Reads and writes.
     ("malformed", "The history contradicts itself, so it was recorded incorrectly."),
     ("phantom-read", "A read returned a value that was never written."),
@@ -115,6 +115,7 @@ const ANOMALIES: [(&str, &str); 62] = [
     ("counter-out-of-bounds", "A counter was lower or higher than its additions allow."),
     ("causal-reverse", "A read saw a later write but missed an earlier one."),
     ("write-order", "A write began after another was acknowledged, yet took effect first."),
+    ("no-recovery", "The client under test kept failing after all faults had ended."),
     ("broken-client", "The client under test crashed, hung, or printed something other than an answer."),
     ("applied-twice", "A write took effect twice."),
     ("duplicate-revision", "Two changes have the same revision."),

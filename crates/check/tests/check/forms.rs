@@ -159,6 +159,27 @@ fn an_unknown_field_is_refused_until_the_user_vouches_for_it() {
 }
 
 #[test]
+fn a_verdict_says_what_it_does_not_cover() {
+    let failed = "0 :invoke :write 1\n0 :fail :write 1 :timeout\n0 :invoke :read nil\n0 :ok :read ";
+    let rows = ["invoke :write 1", "ok :write 1", "invoke :read nil", "ok :read 1"]
+        .map(|row| format!("jepsen.util 0 :{row}\n"));
+    for (file, verdict, said) in [
+        (calls("write 1 :request-id 7; read nil -> 1"), Verdict::Ok, "skipped: :request-id"),
+        (format!("jepsen.core Running test\n{}", rows.concat()), Verdict::Unknown, "cut off"),
+        (format!("{failed}nil\n"), Verdict::Void, "no write succeeded"),
+        (format!("{failed}1\n"), Verdict::Violated, "unknown outcome as info"),
+        (format!("{failed}1\n"), Verdict::Violated, "--initial 1"),
+        (calls("write 4; read nil -> \"4\""), Verdict::Violated, "same type"),
+    ] {
+        let findings = check(&file);
+        assert!(
+            findings.verdict() == verdict && format!("{findings:?}").contains(said),
+            "{file}{findings:?}"
+        );
+    }
+}
+
+#[test]
 fn other_models_are_refused_by_name() {
     for (script, name) in [
         ("read nil :total 5; transfer {:from 0 :to 1 :amount 2}", "bank"),

@@ -93,7 +93,8 @@ impl<A: Api> LockRequest<'_, A> {
     ///
     /// While another machine runs the job, the call waits, and takes over if that machine dies or its job fails.
     /// `work` is dropped if the lock is lost. The period is the one in which the call begins, by this machine's
-    /// clock: a day begins at local midnight, and a week on Monday. docs/locks.md has the details.
+    /// clock: a day begins at local midnight, and a week on Monday. For the calendar's months and years, use
+    /// [`once::MONTH`] and [`once::YEAR`]. The call waits at most until its period ends. docs/locks.md has the details.
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {

@@ -1,6 +1,11 @@
 //! The arguments of the commands that read, write and watch keys.
 
-use std::{ffi::OsString, num::NonZeroU64, os::unix::ffi::OsStringExt, time::Duration};
+use std::{
+    ffi::OsString,
+    num::{NonZeroU64, NonZeroUsize},
+    os::unix::ffi::OsStringExt,
+    time::Duration,
+};
 
 use clap::{
     Args,
@@ -20,7 +25,7 @@ pub struct GuardArgs {
 }
 
 /// Parses `KEY:TOKEN`. The key may be any bytes, colons included: the token follows the last colon.
-fn parse_guard(text: OsString) -> Result<Guard, String> {
+pub(super) fn parse_guard(text: OsString) -> Result<Guard, String> {
     let mut key = text.into_vec();
     let colon = key.iter().rposition(|byte| *byte == b':').filter(|at| *at > 0);
     let token = colon.map(|at| key.split_off(at));
@@ -69,6 +74,9 @@ pub struct GetArgs {
     /// With simple output: print exactly the value's bytes, without a trailing newline.
     #[arg(long, conflicts_with_all = ["prefix", "range_end", "keys_only", "count_only"])]
     pub raw: bool,
+    /// Exit with 0 even if no key matches.
+    #[arg(long)]
+    pub missing_ok: bool,
     /// Only keys last modified at or after this revision.
     #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "REVISION")]
     pub min_mod_revision: Revision,
@@ -114,6 +122,9 @@ pub struct PutArgs {
 pub struct DelArgs {
     #[command(flatten)]
     pub keys: KeyArgs,
+    /// Exit with 0 even if no key matches.
+    #[arg(long)]
+    pub missing_ok: bool,
     /// Print the deleted key-value pairs.
     #[arg(long)]
     pub prev_kv: bool,
@@ -165,6 +176,9 @@ pub struct WatchArgs {
     /// Include the previous key-value pair, unless it has been compacted.
     #[arg(long)]
     pub prev_kv: bool,
+    /// Exit after this many events.
+    #[arg(long, value_name = "EVENTS")]
+    pub count: Option<NonZeroUsize>,
     /// Omit puts.
     #[arg(long)]
     pub no_put: bool,

@@ -23,7 +23,7 @@ pub struct LockArgs {
     /// Allow up to N holders at once.
     #[arg(long, value_name = "N")]
     pub permits: Option<u32>,
-    /// Value stored with the lock and shown by `lock inspect`.
+    /// Value stored with the lock and shown by `locks`. The default is this host's name.
     #[arg(long, value_name = "VALUE")]
     pub value: Option<OsString>,
     /// Run COMMAND only if it has not yet succeeded in this period, on any host. A day (1d) begins at midnight, by

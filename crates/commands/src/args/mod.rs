@@ -8,8 +8,10 @@ mod lease;
 mod lock;
 mod member;
 pub mod parsers;
+#[cfg(test)]
+mod properties;
 
-use std::ffi::OsString;
+use std::{ffi::OsString, path::PathBuf};
 
 use clap::Subcommand;
 use quorate_types::Revision;
@@ -44,6 +46,13 @@ pub enum ClientCommand {
     /// Hold a lock while a command runs, or inspect its queue.
     #[command(after_help = help::LOCK)]
     Lock(LockArgs),
+    /// List the holders and waiters of all locks and elections.
+    #[command(after_help = help::LOCKS)]
+    Locks {
+        /// List only the locks whose names start with PREFIX.
+        #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
+        prefix: OsString,
+    },
     /// Campaign in an election, and run a command as the leader.
     #[command(after_help = help::ELECT)]
     Elect(ElectArgs),
@@ -63,6 +72,22 @@ pub enum ClientCommand {
         /// The oldest revision that stays readable.
         revision: Revision,
     },
+    /// Print keys and values in a readable form for `load`.
+    #[command(after_help = help::EXPORT)]
+    Export {
+        /// Export only the keys that start with PREFIX.
+        #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
+        prefix: OsString,
+    },
+    /// Put the keys from a file that `export` has written.
+    #[command(after_help = help::EXPORT)]
+    Load {
+        /// The file, or `-` for standard input.
+        file: PathBuf,
+    },
+    /// Check the quorum and every member, for scripts.
+    #[command(after_help = help::HEALTH)]
+    Health,
     /// Copy a running etcd cluster, and follow its changes.
     #[command(after_help = help::IMPORT)]
     Import(ImportArgs),

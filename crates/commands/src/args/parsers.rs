@@ -17,9 +17,16 @@ where
         .try_map(move |name| value(name).ok_or("unknown name"))
 }
 
-/// Parses the id of a lease. Scripts that read JSON numbers as doubles may print it with a `.0`.
+/// Parses the id of a lease: decimal as Quorate prints it, or hexadecimal as in etcdctl and in the keys of locks. Those
+/// have 16 digits, and differ from a decimal id by a leading zero or a letter.
 pub fn lease_id(text: &str) -> Result<u64, ParseIntError> {
-    text.strip_suffix(".0").unwrap_or(text).parse()
+    let is_hex = text.len() == 16 && (text.starts_with('0') || text.contains(char::is_alphabetic));
+    if let Some(digits) = text.strip_prefix("0x").or(is_hex.then_some(text)) {
+        return u64::from_str_radix(digits, 16);
+    }
+    // Scripts that read JSON numbers as doubles add a `.0`. From 2^53, they may also have rounded the id.
+    let exact = text.strip_suffix(".0").and_then(|whole| whole.parse().ok()).filter(|id| *id < 1 << 53);
+    exact.map_or_else(|| text.parse(), Ok)
 }
 
 /// Parses a duration, and warns if it probably does not mean what its author thinks.

@@ -90,7 +90,7 @@ fn hash_table(answers: &Hashes) -> String {
             vec![endpoint.clone(), id.to_string(), revision, keys, answer.hash.clone()]
         }
         Err(error) => {
-            vec![endpoint.clone(), "-".into(), "-".into(), "-".into(), error.reason().into()]
+            vec![endpoint.clone(), "-".into(), "-".into(), "-".into(), super::reason(error)]
         }
     };
     output::table(&["ENDPOINT", "ID", "REVISION", "KEYS", "HASH"], answers.iter().map(row))

@@ -1,6 +1,7 @@
-//! `status`, `members` and `hash`: query the members, and print each member's answer.
+//! `status`, `health`, `members` and `hash`: query the members, and print each member's answer.
 
 mod hash;
+mod health;
 mod reach;
 
 use std::{
@@ -15,7 +16,7 @@ use quorate_client::{self as client, pb::v1};
 use quorate_types::{CallOptions, Error, Header};
 use serde::Serialize;
 
-pub(super) use self::hash::hash;
+pub(super) use self::{hash::hash, health::health};
 use super::{
     Context, Failure,
     args::OutputForm,
@@ -148,9 +149,19 @@ fn status_table(answers: &Answers<v1::StatusResponse>) -> String {
     let lag = lag_by_member(answers);
     let row = |(endpoint, answer): &(String, Result<v1::StatusResponse, Error>)| match answer {
         Ok(status) => status_row(endpoint, status, lag.get(&status.id)),
-        Err(error) => vec![endpoint.clone(), "-".into(), error.reason().into()],
+        Err(error) => vec![endpoint.clone(), "-".into(), reason(error)],
     };
-    output::table(&head, answers.iter().map(row))
+    let first =
+        ["ENDPOINT", "ID", "ROLE", "READY", "REVISION", "LAG", "STATE", "FREE", "UP", "CLIENTS", "VERSION"];
+    output::ranked_table(&head, &first, answers.iter().map(row))
+}
+
+/// Says in one word why an endpoint has no answer.
+fn reason(error: &Error) -> String {
+    match error {
+        Error::Connection { .. } if output::is_terminal() => "unreachable".to_owned(),
+        _ => error.reason().to_owned(),
+    }
 }
 
 fn stages_table(answers: &Answers<v1::StatusResponse>) -> String {
@@ -213,9 +224,16 @@ fn status_row(endpoint: &str, status: &v1::StatusResponse, lag: Option<&u64>) ->
 pub(super) async fn members(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
     let answer = context.client.members(context.options()).await?;
     require_one_cluster(context).await?;
-    let unreachable = reach::unreachable(context, &answer.members).await;
+    let mut unreachable = reach::unreachable(context, &answer.members).await;
     let advice: Vec<_> =
         answer.members.iter().filter(|it| unreachable.contains(&it.id)).map(reach::advice).collect();
+    if output::is_terminal() {
+        let voters = answer.members.iter().filter(|member| member.voter && !member.client_addr.is_empty());
+        let silent = voters.map(async |member| {
+            reach::status(context, member, CLUSTER_TIMEOUT).await.is_none().then_some(member.id)
+        });
+        unreachable.extend(join_all(silent).await.into_iter().flatten());
+    }
     print_list(context, answer.header, answer.members, &unreachable)?;
     advice.into_iter().for_each(note);
     Ok(ExitCode::SUCCESS)

@@ -1,6 +1,6 @@
 //! Finds the new members that the leader cannot reach. In the member list, they look as if they were catching up.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use futures::future::join_all;
 use quorate_client::pb::v1;
@@ -15,19 +15,26 @@ pub(super) async fn unreachable(context: &Context<'_>, members: &[v1::Member]) -
     let learners: Vec<_> = members.iter().filter(|member| !member.voter && !member.is_expected).collect();
     let leader = members.iter().find(|member| member.is_leader).filter(|_| !learners.is_empty());
     let Some(leader) = leader else { return BTreeSet::new() };
-    let Some(leader) = status(context, leader).await else { return BTreeSet::new() };
+    let Some(leader) = status(context, leader, CLUSTER_TIMEOUT).await else { return BTreeSet::new() };
     let has_nothing = |id| leader.lag.iter().any(|lag| lag.id == id && lag.matched_index.is_none());
     let silent = learners.into_iter().filter(|member| has_nothing(member.id)).map(|member| async move {
-        status(context, member).await.is_none_or(|own| own.leader_id == 0).then_some(member.id)
+        status(context, member, CLUSTER_TIMEOUT)
+            .await
+            .is_none_or(|own| own.leader_id == 0)
+            .then_some(member.id)
     });
     join_all(silent).await.into_iter().flatten().collect()
 }
 
 /// Asks a member for its status. This client may reach it only at an endpoint, or only at its own address.
-async fn status(context: &Context<'_>, member: &v1::Member) -> Option<v1::StatusResponse> {
+pub(super) async fn status(
+    context: &Context<'_>,
+    member: &v1::Member,
+    timeout: Duration,
+) -> Option<v1::StatusResponse> {
     let mut addresses = BTreeSet::from_iter(context.global.endpoints.iter().cloned());
     addresses.insert(member.client_addr.clone());
-    let options = CallOptions { timeout: Some(CLUSTER_TIMEOUT), ..context.options() };
+    let options = CallOptions { timeout: Some(timeout), ..context.options() };
     let answers = addresses.iter().map(|address| context.client.status(address, options.clone()));
     join_all(answers).await.into_iter().flatten().find(|status| status.id == member.id)
 }

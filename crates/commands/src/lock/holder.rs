@@ -7,11 +7,12 @@ use quorate_client::{
     Client,
     recipes::{
         LockGuard, LockOptions,
+        lock::inspect,
         once::{Due, Turn},
     },
 };
 use quorate_platform::CtrlC;
-use quorate_types::{Error, Guard, Held};
+use quorate_types::{CallOptions, Error, Guard, Held};
 use tokio::time::sleep;
 
 use super::{
@@ -39,6 +40,9 @@ const CAMPAIGN_PAUSE: Duration = Duration::from_millis(250);
 /// A command is terminated at 70 % of the time to live. With this many renewals, it outlasts an outage of half the
 /// time to live, and the election that follows.
 const RENEWALS_PER_TTL: u32 = 20;
+
+/// How long the name of a busy lock's holder is worth waiting for.
+const INSPECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs `lock` or `elect`. With a `turn`, the command runs only if it is due.
 pub(super) async fn hold(
@@ -147,13 +151,28 @@ impl<'a> Holder<'a, '_> {
             (Missed::Busy, Some(turn)) => {
                 let is_covered =
                     last_run::report_busy(&self.context.client, &self.options.name, turn).await?;
-                Ok(busy_code.unwrap_or(success_if(is_covered)))
+                Ok(busy_code.filter(|code| *code != ExitCode::SUCCESS).unwrap_or(success_if(is_covered)))
             }
-            (Missed::Busy | Missed::Unanswered, _) => {
-                note("timed out waiting for the lock");
+            (missed @ (Missed::Busy | Missed::Unanswered), _) => {
+                let holder = if matches!(missed, Missed::Busy) { self.describe_holder().await } else { None };
+                note(format_args!("timed out waiting for the lock{}", holder.unwrap_or_default()));
                 Ok(busy_code.unwrap_or(ExitCode::FAILURE))
             }
         }
+    }
+
+    async fn describe_holder(&self) -> Option<String> {
+        let options = CallOptions { timeout: Some(INSPECT_TIMEOUT), ..CallOptions::default() };
+        let holder = inspect(&self.context.client, &self.options.name, options)
+            .await
+            .ok()?
+            .entries
+            .into_iter()
+            .next()?
+            .kv;
+        let name =
+            if holder.value.is_empty() { "another client".to_owned() } else { output::bytes(&holder.value) };
+        Some(format!(": {name} holds it with lease {}", holder.lease))
     }
 
     /// Runs the command under the lock, and then releases the lock, even if the command has failed.
@@ -232,6 +251,7 @@ impl<'a> Holder<'a, '_> {
         }
         if matches!(exit, Ok(Exit::Interrupted(0))) {
             note("the command was interrupted, so it has not succeeded in this period and will run again");
+            return Ok(Exit::Interrupted(1));
         }
         exit
     }

@@ -10,12 +10,12 @@ use quorate_client::{
         once::{Due, LastRun, RunState, Turn},
     },
 };
-use quorate_types::{CallOptions, Error};
+use quorate_types::CallOptions;
 use serde::Serialize;
 use tokio::time::sleep;
 
 use crate::{
-    note,
+    Failure, note,
     output::{self, BytesField},
 };
 
@@ -64,7 +64,8 @@ pub(super) fn report_skip(run: &LastRun) {
 }
 
 /// Says why the lock was busy. Returns whether another host is running the command, or has succeeded.
-pub(super) async fn report_busy(client: &Client, name: &Bytes, turn: &Turn) -> Result<bool, Error> {
+/// Fails if the holder is the job of an earlier period.
+pub(super) async fn report_busy(client: &Client, name: &Bytes, turn: &Turn) -> Result<bool, Failure> {
     let queue = inspect(client, name, CallOptions::default()).await?.entries;
     let holder = queue.first().map(|holder| holder.kv.create_revision);
     for _ in 0..RECORD_READS_MAX {
@@ -73,7 +74,13 @@ pub(super) async fn report_busy(client: &Client, name: &Bytes, turn: &Turn) -> R
                 report_skip(&run);
                 return Ok(true);
             }
-            Due::Yes(Some(run)) if holder.is_some_and(|token| run.token >= token) => {
+            Due::Yes(Some(run))
+                if run.state == RunState::Started && holder.is_some_and(|token| run.token >= token) =>
+            {
+                if turn.is_after(&run) {
+                    let why = "the command has not run in this period, because that of an earlier period still holds the lock";
+                    return Err(Failure::new(3, format!("{why} ({})", line(&run, true))));
+                }
                 note("skipped: another host is running the command");
                 return Ok(true);
             }

@@ -1,4 +1,4 @@
-//! `lock`, `elect` and `observe`.
+//! `lock`, `locks`, `elect` and `observe`.
 //!
 //! `acquire` waits for a lock, and `holder` holds it while `job` runs the command. `health` runs the checks
 //! of `--health`, `http` answers for `--http`, and `last_run` describes a run of `--once-per`.
@@ -9,6 +9,7 @@ mod holder;
 mod http;
 pub mod job;
 pub mod last_run;
+pub mod list;
 
 use std::{ffi::OsString, io, os::unix::ffi::OsStringExt, process::ExitCode};
 
@@ -23,11 +24,14 @@ use self::{holder::hold, http::LeaderEndpoint, last_run::LastRunObject};
 use super::{
     Context, Failure,
     args::{ElectArgs, HoldArgs, LockArgs, LockCommand, OutputForm},
-    note,
+    hint, note,
     output::{self, AnswerObject, LeaderObject, LockEntryObject, LockQueueObject},
     signals::Signals,
     success_if,
 };
+
+/// Names of locks that are probably meant as a subcommand.
+const GUESSED_SUBCOMMANDS: [&str; 7] = ["list", "ls", "status", "show", "info", "leader", "observe"];
 
 pub(super) async fn lock(context: &mut Context<'_>, args: LockArgs) -> Result<ExitCode, Failure> {
     if let Some(LockCommand::Inspect { name }) = args.command {
@@ -41,7 +45,7 @@ pub(super) async fn lock(context: &mut Context<'_>, args: LockArgs) -> Result<Ex
     if args.once_per.is_some() && args.hold.command.is_empty() {
         return Err(Failure::usage("--once-per needs a command: add `-- COMMAND`"));
     }
-    let value = args.value.or_else(|| args.once_per.and_then(|_| nix::unistd::gethostname().ok()));
+    let value = args.value.or_else(|| nix::unistd::gethostname().ok());
     // clap requires a name unless there is a subcommand.
     let options = options(args.name.unwrap_or_default(), mode, value.unwrap_or_default(), &args.hold);
     let turn = args.once_per.map(|period| Turn::begin(&options, period)).transpose()?;
@@ -58,6 +62,11 @@ pub(super) async fn elect(context: &mut Context<'_>, args: ElectArgs) -> Result<
 }
 
 fn options(name: OsString, mode: LockMode, value: OsString, hold: &HoldArgs) -> LockOptions {
+    if hold.command.is_empty() && GUESSED_SUBCOMMANDS.iter().any(|guess| name == *guess) {
+        note(format_args!(
+            "taking a lock named {name:?}; to see all locks and elections, run `quorate locks`"
+        ));
+    }
     let (name, value) = (name.into_vec().into(), value.into_vec().into());
     LockOptions { name, mode, ttl: hold.ttl, wait: hold.wait, value }
 }
@@ -80,7 +89,11 @@ async fn inspect(context: &mut Context<'_>, name: OsString) -> Result<ExitCode, 
         output::json(context.out, &AnswerObject::new(header, LockQueueObject { entries, more, last_run }))?;
     } else {
         let head = ["STATE", "TOKEN", "MODE", "LEASE", "VALUE", "KEY"];
-        context.print_rows(&head, state.entries.iter().map(row))?;
+        if state.entries.is_empty() && output::is_terminal() {
+            hint("nobody holds this lock");
+        } else {
+            context.print_rows(&head, state.entries.iter().map(|entry| row(entry).into()))?;
+        }
         if state.more {
             note(format_args!("showing the first {}; there are more", state.entries.len()));
         }
@@ -91,8 +104,8 @@ async fn inspect(context: &mut Context<'_>, name: OsString) -> Result<ExitCode, 
     Ok(code)
 }
 
-fn row(entry: &LockEntry) -> Vec<String> {
-    vec![
+fn row(entry: &LockEntry) -> [String; 6] {
+    [
         if entry.holds { "holds" } else { "waits" }.to_owned(),
         entry.kv.create_revision.to_string(),
         entry.mode.to_string(),

@@ -21,7 +21,7 @@ pub(crate) use self::{
 };
 pub use self::{
     json::{ErrorObject, FailureObject},
-    table::{bytes, duration, keys, size, table},
+    table::{bytes, duration, is_terminal, keys, ranked_table, size, table},
 };
 use quorate_types::KeyValue;
 
@@ -29,6 +29,11 @@ use quorate_types::KeyValue;
 pub fn json(out: &mut dyn Write, value: &impl Serialize) -> io::Result<()> {
     quorate_types::json::write(&mut *out, value)?;
     out.write_all(b"\n")
+}
+
+/// Ignores that the reader has closed the output, so that a verdict keeps its exit code.
+pub fn unless_closed(printed: io::Result<()>) -> io::Result<()> {
+    printed.or_else(|error| if error.kind() == io::ErrorKind::BrokenPipe { Ok(()) } else { Err(error) })
 }
 
 /// Prints pairs as lines of raw bytes: `key<TAB>value`.

@@ -1,35 +1,118 @@
-//! Tables, with borders on a terminal and as plain columns elsewhere.
+//! Tables, which fit a terminal, and are plain columns elsewhere.
 
 use std::{
     io::{self, IsTerminal},
     time::Duration,
 };
 
-use comfy_table::{ContentArrangement, Table, presets};
+use comfy_table::{ColumnConstraint, ContentArrangement, Table, presets};
 use quorate_types::KeyRange;
+
+/// A table that is too wide wraps its cells if it has at most this many columns. Otherwise it is split.
+const WRAPPED_COLUMNS_MAX: usize = 6;
+
+/// A column up to this width is not wrapped, so that numbers and addresses can be copied.
+const UNWRAPPED_WIDTH_MAX: u16 = 16;
+
+/// Whether a person reads standard output.
+pub fn is_terminal() -> bool {
+    io::stdout().is_terminal()
+}
+
+fn terminal_width() -> Option<u16> {
+    let columns = rustix::termios::tcgetwinsize(io::stdout()).ok()?.ws_col;
+    Some(if columns == 0 { u16::MAX } else { columns })
+}
 
 /// Formats a table for standard output.
 pub fn table(head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
-    render(head, rows, io::stdout().is_terminal())
+    render(head, rows, terminal_width())
 }
 
-/// Formats a table, with borders if it is for a terminal.
-pub(super) fn render(head: &[&str], rows: impl Iterator<Item = Vec<String>>, terminal: bool) -> String {
-    let mut table = Table::new();
-    table.set_header(head.to_vec());
-    table.add_rows(rows);
-    if terminal {
-        table.load_style(presets::UTF8_FULL_CONDENSED);
-        table.set_content_arrangement(ContentArrangement::Dynamic);
-    } else {
+/// Like [`table`], but a terminal gets the columns named in `first` first, and only as many as fit.
+pub fn ranked_table(head: &[&str], first: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+    let Some(width) = terminal_width() else { return render(head, rows, None) };
+    let (cells, mut columns) = (Cells { head, rows: rows.collect() }, Vec::from_iter(0..head.len()));
+    columns.sort_by_key(|column| first.iter().position(|name| *name == head[*column]).unwrap_or(usize::MAX));
+    let (shown, hidden) = columns.split_at(cells.fitting(&columns, width));
+    let more = format!("\n({} more columns: widen the window, or add `| less -S`)", hidden.len());
+    cells.fit(shown, width) + if hidden.is_empty() { "" } else { &more }
+}
+
+/// Formats a table for a terminal of this width, or for a pipe.
+pub(super) fn render(head: &[&str], rows: impl Iterator<Item = Vec<String>>, width: Option<u16>) -> String {
+    let (cells, mut columns) = (Cells { head, rows: rows.collect() }, Vec::from_iter(0..head.len()));
+    let Some(width) = width else { return text(&cells.plain(&columns)) };
+    if head.len() <= WRAPPED_COLUMNS_MAX {
+        return cells.fit(&columns, width);
+    }
+    // Each part repeats the first column, which names the row.
+    let (mut parts, repeated) = (Vec::new(), usize::from(cells.rows.len() > 1));
+    while columns.len() > repeated {
+        let count = cells.fitting(&columns, width).max(repeated + 1);
+        parts.push(cells.fit(&columns[..count], width));
+        columns.drain(repeated..count);
+    }
+    parts.join("\n\n")
+}
+
+struct Cells<'a> {
+    head: &'a [&'a str],
+    rows: Vec<Vec<String>>,
+}
+
+impl Cells<'_> {
+    fn plain(&self, columns: &[usize]) -> Table {
+        let mut table = Table::new();
         table.load_style(presets::NOTHING);
-        table.set_content_arrangement(ContentArrangement::Disabled);
+        table.set_header(columns.iter().map(|column| self.head[*column]));
+        table.add_rows(
+            self.rows
+                .iter()
+                .map(|row| columns.iter().map(|column| row.get(*column).map_or("", String::as_str))),
+        );
         for column in table.column_iter_mut() {
             column.set_padding((0, 2));
         }
+        table
     }
-    let lines: Vec<_> = table.lines().map(|line| line.trim_end().to_owned()).collect();
-    lines.join("\n")
+
+    /// How many of these columns fit without borders. It is at least one.
+    fn fitting(&self, columns: &[usize], width: u16) -> usize {
+        let (widths, mut used) = (self.plain(columns).column_max_content_widths(), 0);
+        let fits = |column: &u16| {
+            used += usize::from(*column) + 2;
+            used <= usize::from(width)
+        };
+        widths.into_iter().take_while(fits).count().max(1)
+    }
+
+    /// Draws borders if there is room for the whole table, and wraps long cells if there is too little.
+    fn fit(&self, columns: &[usize], width: u16) -> String {
+        let mut table = self.plain(columns);
+        let widths = table.column_max_content_widths();
+        let sum =
+            |each: fn(u16) -> u16| widths.iter().map(|column| usize::from(each(*column)) + 3).sum::<usize>();
+        let has_borders = columns.len() == self.head.len() && sum(|column| column) < width.into();
+        let has_room = sum(|column| column.min(UNWRAPPED_WIDTH_MAX)) <= usize::from(width) + widths.len();
+        for (column, content) in table.column_iter_mut().zip(&widths) {
+            if has_borders {
+                column.set_padding((1, 1));
+            } else if has_room && *content <= UNWRAPPED_WIDTH_MAX {
+                column.set_constraint(ColumnConstraint::ContentWidth);
+            }
+        }
+        if has_borders {
+            table.load_style(presets::UTF8_FULL_CONDENSED);
+        } else {
+            table.set_content_arrangement(ContentArrangement::Dynamic).set_width(width);
+        }
+        text(&table)
+    }
+}
+
+fn text(table: &Table) -> String {
+    table.lines().map(|line| line.trim_end().to_owned()).collect::<Vec<_>>().join("\n")
 }
 
 /// Formats bytes as one line of text. Input that contains control characters or invalid UTF-8 is escaped.

@@ -173,8 +173,8 @@ fn a_status_has_all_documented_fields() {
 #[test]
 fn tables_have_borders_only_on_a_terminal() {
     let rows = || [vec!["a".to_owned(), "long value".to_owned()], vec!["bb".to_owned()]].into_iter();
-    assert_eq!(render(&["KEY", "VALUE"], rows(), false), "KEY  VALUE\na    long value\nbb");
-    assert!(render(&["KEY", "VALUE"], rows(), true).contains('│'));
+    assert_eq!(render(&["KEY", "VALUE"], rows(), None), "KEY  VALUE\na    long value\nbb");
+    assert!(render(&["KEY", "VALUE"], rows(), Some(80)).contains('│'));
 }
 
 #[test]
@@ -194,4 +194,14 @@ fn pairs_are_raw_bytes_in_simple_output() {
     pairs(&mut out, &[pair(b"k", b"\xff\x00")], false).expect("writing to a Vec cannot fail");
     pairs(&mut out, &[pair(b"k", b"")], true).expect("writing to a Vec cannot fail");
     assert_eq!(out, b"k\t\xff\x00\nk\n");
+}
+
+#[test]
+fn a_table_fits_the_terminal_and_loses_nothing() {
+    for (columns, length, width) in [(2, 200, 80), (6, 20, 80), (6, 16, 40), (16, 10, 80), (9, 100, 60)] {
+        let row = [vec!["name".to_owned()], vec!["x".repeat(length); columns - 1]].concat();
+        let table = render(&vec!["HEAD"; columns], [row.clone(), row].into_iter(), Some(width));
+        assert!(table.lines().all(|line| line.chars().count() <= width.into()), "{table}");
+        assert_eq!(table.matches('x').count(), 2 * length * (columns - 1));
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! A word is a run of characters other than white space, quotes and ``( ) = ! < > ; #``. Any other
 //! text must be quoted. Escapes inside quotes are `\n`, `\t`, `\r`, `\\`, `\"` and `\xNN` (one
-//! byte). `#` starts a comment that runs to the end of the line.
+//! byte). `#` starts a comment that runs to the end of the line. It must not touch a word.
 
 use super::ParseError;
 
@@ -44,6 +44,9 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Token>, ParseError> {
             _ => {
                 let ends = |c: char| c.is_whitespace() || "\"()=!<>;#".contains(c);
                 let length = rest.find(ends).unwrap_or(rest.len());
+                if rest[length..].starts_with('#') {
+                    return Err(error(length, "quote text that contains #, or put a space before a comment"));
+                }
                 (Kind::Word(rest[..length].to_owned()), length)
             }
         };

@@ -22,6 +22,7 @@ use super::{
     ParseError,
     lexer::{Kind, Token, tokens},
 };
+use crate::{args::parsers::lease_id, note};
 
 /// Parses a transaction.
 ///
@@ -75,7 +76,7 @@ impl Parser<'_> {
             "version" => (self.operator()?, CompareTarget::Version(self.number()?)),
             "create" => (self.operator()?, CompareTarget::CreateRevision(self.number()?)),
             "mod" => (self.operator()?, CompareTarget::ModRevision(self.number()?)),
-            _ => (self.operator()?, CompareTarget::Lease(self.number()?)),
+            _ => (self.operator()?, CompareTarget::Lease(self.lease()?)),
         };
         Ok(Compare { keys, operator, target })
     }
@@ -104,7 +105,14 @@ impl Parser<'_> {
                 let (start, end) = (self.bytes("the first key")?, self.bytes("the end of the range")?);
                 Ok(KeyRange::interval(start, Some(end.into())))
             }
-            _ => Ok(KeyRange::key(self.bytes("a key")?)),
+            word => {
+                if let Some(keyword @ ("prefix" | "range")) = word {
+                    note(format_args!(
+                        "nothing follows `{keyword}`, so it is taken as a key; quote it if that is meant"
+                    ));
+                }
+                Ok(KeyRange::key(self.bytes("a key")?))
+            }
         }
     }
 
@@ -118,7 +126,7 @@ impl Parser<'_> {
 
     fn put(&mut self) -> Result<Op, ParseError> {
         let (key, value) = (self.bytes("a key")?.into(), self.bytes("a value")?.into());
-        let lease = if self.accept_word("lease") { self.number()? } else { 0 };
+        let lease = if self.accept_word("lease") { self.lease()? } else { 0 };
         Ok(Op::Put(Put { key, value, lease, prev_kv: self.accept_word("prev") }))
     }
 
@@ -148,6 +156,12 @@ impl Parser<'_> {
         let number = number.ok_or_else(|| self.expected("a number"))?;
         self.at += 1;
         Ok(number)
+    }
+
+    fn lease(&mut self) -> Result<u64, ParseError> {
+        let id = self.word().and_then(|word| lease_id(word).ok()).ok_or_else(|| self.expected("a number"))?;
+        self.at += 1;
+        Ok(id)
     }
 
     /// Consumes one of the keywords.

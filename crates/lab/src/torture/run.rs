@@ -153,7 +153,7 @@ async fn run_phases(
     let group = Group::create().map_err(TortureError::io("cannot create a process group"))?;
     let testbed = Testbed::prepare(options, subject, drills, &group).await?;
     let fleet = match &subject.client {
-        Some(program) => Some(Fleet::start(program, testbed.workload(options), &options.out).await),
+        Some(program) => Some(Fleet::start(program, testbed.workload(options), &options.out).await?),
         None => None,
     };
     let about = about(options, &title, testbed.monitor.listed().len());
@@ -187,7 +187,8 @@ async fn run_phases(
     }
     report::save(&history, &findings, &options.out.join("report.html"))
         .map_err(TortureError::io("cannot write the report"))?;
-    let not_checked = tally.not_checked.clone();
+    let mut not_checked = tally.not_checked.clone();
+    not_checked.extend(fleet.iter().flat_map(|fleet| fleet.not_checked()));
     let summary = Summary::new(options, &history, &findings, &live, tally, convergence);
     let conclusion = Conclusion::new(summary, fleet.as_deref(), not_checked);
     conclusion

@@ -15,6 +15,15 @@ const FORM: &str = "write a number and a unit (ms, s, m, h or d), such as 500ms,
 /// milliseconds, seconds or hours by it.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let text = unquote(text);
+    // `humantime` would read `1 30m` as 130 minutes.
+    let (words, is_digit) = (text.split_whitespace(), |c: char| c.is_ascii_digit());
+    if words
+        .clone()
+        .zip(words.skip(1))
+        .any(|(left, right)| left.ends_with(is_digit) && right.starts_with(is_digit))
+    {
+        return Err(format!("{text:?} has a space between digits: {FORM}"));
+    }
     let parsed = parse_duration(text).or_else(|_| parse_duration(&respelled(text)));
     parsed.map_err(|error| match error {
         _ if text.starts_with('-') => "a duration cannot be negative".to_owned(),

@@ -64,6 +64,21 @@ async fn a_waiting_host_takes_over_from_a_runner_that_is_killed_or_interrupted()
 }
 
 #[tokio::test]
+async fn a_job_that_hangs_makes_later_periods_fail() {
+    needs::require!(tool("bash"));
+    let (jobs, often) = (Jobs::new().await, ["lock", "job", "--once-per", "3s"]);
+    let hanging = jobs.arguments(&[&often[..], &["--value", "db7"]].concat(), r#"echo > "$0"; sleep 600"#);
+    let _runner = Started(quorate(&jobs.cluster, &hanging).spawn().expect("the program starts"));
+    written_line(&jobs.file).await;
+    // An attempt waits until its period ends, so the following ones belong to later periods.
+    jobs.run(&often, "exit 7");
+    for options in [&[][..], &["--wait", "0s", "--busy-exit-code", "0"]] {
+        let late = jobs.run(&[&often, options].concat(), "exit 7").expect(3);
+        assert!(late.stderr.contains("running on db7, started at 20"), "{late:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_plain_holder_is_not_taken_for_a_runner() {
     needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
@@ -91,7 +106,7 @@ async fn hosts_that_start_together_and_do_not_wait_all_succeed() {
 async fn an_interrupted_job_that_exits_with_0_is_said_to_run_again() {
     needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
-    let done = jobs.run(&ONCE, "trap 'exit 0' TERM; kill $PPID; while :; do sleep 0.05; done").expect(0);
+    let done = jobs.run(&ONCE, "trap 'exit 0' TERM; kill $PPID; while :; do sleep 0.05; done").expect(1);
     assert!(done.stderr.contains("will run again"), "{done:?}");
     jobs.run(&ONCE, "exit 7").expect(7);
 }
@@ -131,7 +146,7 @@ async fn three_hosts_run_a_job_once_in_each_of_twenty_periods_while_members_and_
             // In every fifth period, the first runner dies before it has done anything.
             let dies = if period % 5 == 2 && host == 0 { "kill -KILL $PPID; sleep 600;" } else { "" };
             let script = format!("{dies} echo {period} >> runs");
-            let arguments = ["lock", "job", "--once-per", "4s", "--ttl", "3s", "--", "sh", "-c", &script];
+            let arguments = ["lock", "job", "--once-per", "4s", "--ttl", "2s", "--", "sh", "-c", &script];
             let started = quorate(&cluster, &arguments).current_dir(dir.path()).stderr(Stdio::null()).spawn();
             hosts.push(Started(started.expect("the program starts")));
             match (period % 5, host) {

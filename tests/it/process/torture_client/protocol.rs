@@ -89,3 +89,8 @@ async fn sigkill_leaves_neither_members_nor_paused_clients() {
     let none = async || processes().next().map_or(Ok(()), |process| Err(format!("{process:?}")));
     eventually("all processes end", SOON, none).await;
 }
+
+#[test]
+fn a_slow_start_violates_nothing() {
+    Run::new("sleep 100", "--nemesis none --client-timeout 1s", 2).says(&["did not start within 1s"]);
+}

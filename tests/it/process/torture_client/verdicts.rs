@@ -63,7 +63,24 @@ fn a_holder_that_ignores_its_clock_and_its_guard_is_found() {
         &bugs,
         "--workload lock --holders 3 --lock-ttl 2s --nemesis client-pause --duration 13s",
     );
-    run.says(&["both held"]);
+    run.says(&["split-brain-lock", "both held", "(client ", "mutual exclusion"]);
     run.reports("split-brain-lock");
     run.says(&["wrote with token"]);
+}
+
+#[test]
+fn a_holder_that_checks_its_clock_instead_of_guarding_is_found() {
+    needs::require!(python());
+    let unguarded = r#"sent < self.renewed + 0.95 * self.ttl and bool(call("kv/put", key=key, value=value))"#;
+    let bug = ("put_if(guard, key=key, value=value) > 0", unguarded);
+    run_with_bugs(&[bug], "--workload lock --holders 6 --nemesis none --duration 6s")
+        .reports("stale-token-write");
+}
+
+#[test]
+fn a_client_that_never_reconnects_is_found() {
+    needs::require!(python());
+    let bug = ("ENDPOINTS.append(ENDPOINTS.pop(0))", r#"ENDPOINTS[0] = "127.0.0.1:0""#);
+    run_with_bugs(&[bug], "--workload set --nemesis kill --duration 6s --client-timeout 6s")
+        .reports("no-recovery");
 }

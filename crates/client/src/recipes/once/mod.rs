@@ -16,6 +16,7 @@ use chrono::{DateTime, FixedOffset, Local, TimeDelta};
 use quorate_types::{CallOptions, Error, KeyRange, Level, LockMode, Put, Range, error::printable};
 
 use self::period::Period;
+pub use self::period::{MONTH, YEAR};
 pub use self::record::{LastRun, RunState};
 use super::{
     LockOptions, Recipes, Tenure,
@@ -26,6 +27,9 @@ use crate::api::Api;
 
 /// A success that lies this far in the future, and more than a period, shows that a clock is wrong.
 const SKEW_MAX: TimeDelta = TimeDelta::minutes(15);
+
+/// A try that begins just before the end of its period still gets this long for the lock.
+const WAIT_MIN: Duration = Duration::from_secs(2);
 
 /// Reads the last run of the job `name`. Returns `None` if it has never run.
 ///
@@ -94,6 +98,7 @@ impl Turn {
 
     /// Returns the run that has succeeded in this period, so that the caller need not wait for the lock. The time that
     /// this takes is deducted from `wait`. If some is left during an outage, the question is left until the lock is held.
+    /// `wait` is also cut to the end of the period.
     ///
     /// # Errors
     /// Those of [`Turn::is_due`].
@@ -108,15 +113,32 @@ impl Turn {
         match due {
             Ok(Due::No(run)) => Ok(Some(run)),
             Err(error) if !is_outage(&error, api.fails_over()) || *wait <= Some(Duration::ZERO) => Err(error),
-            Ok(Due::Yes(_)) | Err(_) => Ok(None),
+            Ok(Due::Yes(_)) | Err(_) => {
+                *wait = Some(self.time_left().min(wait.unwrap_or(Duration::MAX)));
+                Ok(None)
+            }
         }
+    }
+
+    /// How much longer this try may start the job.
+    fn time_left(&self) -> Duration {
+        let elapsed = (now() - self.began).to_std().unwrap_or_default();
+        self.period.rest_after(self.began).max(WAIT_MIN).saturating_sub(elapsed)
+    }
+
+    /// Whether `run` started before this try's period.
+    pub fn is_after(&self, run: &LastRun) -> bool {
+        self.period.number_of(run.started) < self.period.number_of(self.began)
     }
 
     /// Records that the job starts under `tenure`. `last` is what [`Turn::is_due`] has found under it.
     ///
     /// # Errors
-    /// `LockLost`, or a refusal of the write.
+    /// `LockLost`, or a refusal of the write. `Deadline` if the period is over.
     pub async fn start<A: Api>(&self, tenure: &Tenure<A>, last: Option<LastRun>) -> Result<LastRun, Error> {
+        if self.time_left().is_zero() {
+            return Err(Error::deadline("the lock until the period was over"));
+        }
         let last_success = last.and_then(|last| last.last_success);
         let run = LastRun::begin(tenure.token(), self.value.clone(), now(), last_success);
         self.record(tenure, &run).await.map(|()| run)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, FixedOffset, TimeDelta};
+use chrono::{DateTime, Datelike, FixedOffset, Local, TimeDelta};
 use quorate_types::Error;
 
 /// Periods are counted from the first Monday of 1970, so that a week begins on a Monday.
@@ -11,6 +11,12 @@ const ORIGIN_SECONDS: i64 = 4 * 24 * 3600;
 /// Periods up to this length follow UTC, so that they go on during the hour that repeats in autumn. Longer ones follow
 /// local time, so that a job at a fixed time of day stays in its period when the clocks change.
 const UTC_SECONDS_MAX: i64 = 3600;
+
+/// As a period, this and its multiples stand for months of the calendar. It is what `1month` parses to.
+pub const MONTH: Duration = Duration::from_secs(2_630_016);
+
+/// As a period, this and its multiples stand for years of the calendar. It is what `1year` parses to.
+pub const YEAR: Duration = Duration::from_secs(31_557_600);
 
 #[derive(Clone, Copy)]
 pub(super) struct Period {
@@ -35,8 +41,26 @@ impl Period {
     /// The number of the period that contains `time`.
     pub fn number_of(self, time: DateTime<FixedOffset>) -> i64 {
         let length = i64::from(self.seconds);
+        for (unit, months) in [(YEAR.as_secs() as i64, 12), (MONTH.as_secs() as i64, 1)] {
+            if length % unit == 0 {
+                let month = i64::from(time.year() - 1970) * 12 + i64::from(time.month0());
+                return month.div_euclid(length / unit * months);
+            }
+        }
         let offset = if length > UTC_SECONDS_MAX { time.offset().local_minus_utc() } else { 0 };
         (time.timestamp() + i64::from(offset) - ORIGIN_SECONDS).div_euclid(length)
+    }
+
+    /// The time from `time` until its period ends, rounded up to seconds. It is searched for, because months and
+    /// local days differ in length.
+    pub fn rest_after(self, time: DateTime<FixedOffset>) -> Duration {
+        let (mut inside, mut outside) = (0_i64, 2 * i64::from(self.seconds));
+        while outside - inside > 1 {
+            let middle = inside.midpoint(outside);
+            let later = (time + TimeDelta::seconds(middle)).with_timezone(&Local).fixed_offset();
+            *(if self.number_of(later) > self.number_of(time) { &mut outside } else { &mut inside }) = middle;
+        }
+        Duration::from_secs(outside.unsigned_abs())
     }
 }
 
@@ -63,6 +87,21 @@ mod tests {
         assert_eq!(periods_between("1d", "2027-03-28T00:00:00+00:00", "2027-03-29T00:00:00+01:00"), 1);
         assert_eq!(periods_between("1d", "2027-10-31T02:30:00+02:00", "2027-10-31T02:30:00+01:00"), 0);
         assert_eq!(periods_between("1h", "2027-10-31T02:30:00+02:00", "2027-10-31T02:30:00+01:00"), 1);
+    }
+
+    #[test]
+    fn months_and_years_are_those_of_the_calendar() {
+        for (period, first, second, between) in [
+            ("1month", "2027-02-07", "2027-03-07", 1),
+            ("1month", "2027-01-01", "2027-01-31", 0),
+            ("3months", "2027-01-01", "2027-03-31", 0),
+            ("3months", "2027-03-31", "2027-04-01", 1),
+            ("1year", "2028-01-01", "2028-12-31", 0),
+            ("1year", "2028-12-31", "2029-01-01", 1),
+        ] {
+            let [first, second] = [first, second].map(|day| format!("{day}T00:30:00+09:00"));
+            assert_eq!(periods_between(period, &first, &second), between, "{period} from {first}");
+        }
     }
 
     #[test]

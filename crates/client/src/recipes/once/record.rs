@@ -38,7 +38,7 @@ pub struct LastRun {
     pub token: Revision,
     /// The value of the runner's lock, such as the name of its machine.
     pub value: Bytes,
-    started: DateTime<FixedOffset>,
+    pub(super) started: DateTime<FixedOffset>,
     finished: Option<DateTime<FixedOffset>>,
     /// When the last try that succeeded began. That may have been an earlier run.
     pub(super) last_success: Option<DateTime<FixedOffset>>,

@@ -51,6 +51,7 @@ use crate::credentials::{is_secret, withhold};
 use crate::{
     Failure,
     args::{GlobalArgs, GuardLockedArgs, HoldArgs, RunLockedArgs},
+    launcher::client_variables,
     note,
     signals::Signals,
 };
@@ -89,6 +90,7 @@ impl Supervised {
             .args(&args.command)
             .env("QUORATE_LOCK_KEY", OsStr::from_bytes(guard.owner_key()))
             .env("QUORATE_FENCING_TOKEN", guard.token().to_string())
+            .envs(client_variables(&global.endpoints, global.tls()))
             .env(&marker, "1")
             .spawn()?;
         drop(start_rx);
@@ -169,7 +171,26 @@ pub fn run(args: RunLockedArgs) -> Result<ExitCode, Failure> {
     close(args.start).map_err(io::Error::from)?;
     let (program, arguments) = args.command.split_first().ok_or_else(|| Failure::usage("no command"))?;
     let why = Command::new(program).args(arguments).exec();
-    Err(Failure::usage(format!("cannot run {}: {why}", program.display())))
+    let advice = (why.kind() == io::ErrorKind::NotFound).then(|| explain_missing(program)).flatten();
+    Err(Failure::usage(format!("cannot run {}: {why}{}", program.display(), advice.unwrap_or_default())))
+}
+
+/// Explains why the system has not found a program that the user believes to exist.
+fn explain_missing(program: &OsStr) -> Option<String> {
+    let Ok(file) = File::open(program) else {
+        return program
+            .as_bytes()
+            .contains(&b' ')
+            .then(|| "; to run a command line, put `sh -c` before it".to_owned());
+    };
+    if !program.as_bytes().contains(&b'/') {
+        return Some("; for the file in this directory, put ./ before its name".to_owned());
+    }
+    let mut start = Vec::new();
+    file.take(256).read_to_end(&mut start).ok()?;
+    let interpreter = start.strip_prefix(b"#!")?.split(|byte| *byte == b'\n').next()?;
+    let remedy = if interpreter.ends_with(b"\r") { ": save the script with Unix line ends" } else { "" };
+    Some(format!("; its interpreter {} is missing{remedy}", interpreter.escape_ascii()))
 }
 
 /// Terminates the command and its descendants if the lock holder fails.

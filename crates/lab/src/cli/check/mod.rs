@@ -22,7 +22,7 @@ mod verdict;
 
 #[derive(Debug, Args)]
 pub struct CheckArgs {
-    /// The history to check, or `-` to read it from standard input. It may be compressed with gzip.
+    /// The history to check, the directory of a run, or `-` for standard input. It may be compressed with gzip.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// Format of the history [default: detected from its first bytes]
@@ -82,10 +82,10 @@ pub(super) fn check(args: &CheckArgs, global: &GlobalArgs, out: &mut dyn Write) 
         let written = with_progress("writing the report", || check::report::save(history, &findings, path));
         written.map_err(|error| file_error(path, &error))?;
     }
-    match global.output {
-        OutputForm::Json => output::json(out, &verdict::VerdictObject::new(history, &findings))?,
-        _ => verdict::print(history, &findings, out)?,
-    }
+    output::unless_closed(match global.output {
+        OutputForm::Json => output::json(out, &verdict::VerdictObject::new(history, &findings)),
+        _ => verdict::print(history, &findings, out),
+    })?;
     Ok(match findings.verdict() {
         Verdict::Ok => ExitCode::SUCCESS,
         Verdict::Violated => ExitCode::FAILURE,
@@ -96,13 +96,17 @@ pub(super) fn check(args: &CheckArgs, global: &GlobalArgs, out: &mut dyn Write) 
 /// Buffer size for reading and writing histories, in bytes.
 const BUFFER_BYTES: usize = 1 << 20;
 
+/// What torture and Jepsen call the history in the directory of a run.
+const HISTORY_NAMES: [&str; 4] = ["history.jsonl", "history.edn", "history.txt", "jepsen.log"];
+
 fn read(args: &CheckArgs) -> Result<Recording, Failure> {
     let mut hints = Hints::default();
     (hints.format, hints.model, hints.ignored_fields) = (args.format, args.model, args.ignore_field.clone());
     let recording = match &*args.file.to_string_lossy() {
         "-" => format::load(io::stdin().lock(), &hints),
         _ => {
-            let file = File::open(&args.file);
+            let inside = HISTORY_NAMES.iter().map(|name| args.file.join(name)).find(|path| path.is_file());
+            let file = File::open(inside.as_ref().unwrap_or(&args.file));
             let file = file.map_err(|error| file_error(&args.file, &unreadable(&args.file, &error)))?;
             format::load(BufReader::with_capacity(BUFFER_BYTES, file), &hints)
         }

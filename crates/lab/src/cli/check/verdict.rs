@@ -110,6 +110,9 @@ fn print_violation(history: &History, violation: &Violation, out: &mut dyn Write
             printable(&in_words(operation))
         )?;
     }
+    if violation.level.is_none_or(|level| level == "linearizable") && violation.tier != "t4" {
+        writeln!(out, "\nThe standard is linearizability, and for transactions strict serializability.")?;
+    }
     Ok(())
 }
 

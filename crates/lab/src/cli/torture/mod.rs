@@ -245,10 +245,10 @@ pub(super) async fn torture(
     };
     progress.clear();
     let conclusion = conclusion?;
-    match global.output {
-        OutputForm::Json => output::json(out, &conclusion)?,
-        _ => print(&conclusion, subject.store, starts_members, out)?,
-    }
+    output::unless_closed(match global.output {
+        OutputForm::Json => output::json(out, &conclusion),
+        _ => print(&conclusion, subject.store, starts_members, out),
+    })?;
     Ok(match conclusion.summary.verdict {
         torture::Outcome::Ok => ExitCode::SUCCESS,
         torture::Outcome::Violated => ExitCode::FAILURE,

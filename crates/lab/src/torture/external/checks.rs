@@ -1,7 +1,7 @@
 //! The tier `client`. The checker needs revisions to find a repeated write or a missing guard, and the answers of
 //! the user's clients have none. These checks use the keys' final versions and real time instead.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use quorate_check::{
     Findings, History, Verdict,
@@ -9,21 +9,49 @@ use quorate_check::{
     verdict::Violation,
 };
 
-use super::Breach;
+use super::{Breach, Fleet};
 
 const TIER: &str = "client";
 
-pub(super) fn check(history: &History, breach: Option<&Breach>, findings: &mut Findings) {
+pub(super) fn check(history: &History, fleet: &Fleet, findings: &mut Findings) {
     findings.tier(TIER).checked = history.operations.len() as u64;
     check_coverage(history, findings);
-    if let Some(Breach { why, operation }) = breach {
+    if let Some(why) = fleet.slow_start.get() {
+        findings.tier(TIER).verdict = Verdict::Void;
+        findings.tier(TIER).add_note(why);
+    }
+    fleet.unrecovered.lock().drain(..).for_each(|violation| findings.violated(violation));
+    if let Some(Breach { why, operation }) = fleet.breach.get() {
         findings.violated(violation("broken-client", why.clone(), Vec::from_iter(*operation)));
     }
     check_versions(history, findings);
     check_guards(history, findings);
+    let sessions = fleet.sessions.lock();
+    findings.violations.iter_mut().for_each(|violation| explain(violation, history, &sessions));
 }
 
-fn violation(anomaly: &'static str, why: String, operations: Vec<u64>) -> Violation {
+/// Adds the clients, the standard and the likely cause to a violation.
+fn explain(violation: &mut Violation, history: &History, sessions: &BTreeMap<u64, usize>) {
+    let (standard, cause) = match violation.anomaly {
+        "broken-client" | "diverged" => return,
+        "split-brain-lock" => {
+            ("mutual exclusion", "`held` does not compare the clock with the lease's deadline")
+        }
+        "stale-token-write" => ("fencing", "the write has no guard that the store checks"),
+        "token-reuse" | "token-order" => ("fencing", "the token is not the revision of the lock's key"),
+        "applied-twice" => ("at most once", "a write of unknown outcome is repeated, or reported as `fail`"),
+        "aborted-read" => ("linearizability", "a timeout is reported as `fail` instead of `info`"),
+        "no-recovery" => ("recovery", "the client does not reconnect, or needs a longer --client-timeout"),
+        _ => ("linearizability", "a read uses a weaker level, a `cas` is not atomic, or a write is repeated"),
+    };
+    let involved =
+        history.operations.iter().filter(|operation| violation.operations.contains(&operation.index));
+    let clients: BTreeSet<_> = involved.filter_map(|operation| sessions.get(&operation.session)).collect();
+    let clients: String = clients.iter().map(|number| format!("client {number}, ")).collect();
+    violation.why += &format!(" ({clients}standard: {standard}). Likely cause: {cause}");
+}
+
+pub(super) fn violation(anomaly: &'static str, why: String, operations: Vec<u64>) -> Violation {
     Violation { tier: TIER, anomaly, level: None, why, operations }
 }
 

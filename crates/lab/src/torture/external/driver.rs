@@ -20,18 +20,21 @@ use super::{
 use crate::torture::{Part, recorder::Recorder};
 
 /// The pause after a failure. Each write with an unknown outcome makes the history harder to check.
-const FAILURE_PAUSE: Duration = Duration::from_millis(200);
+pub const FAILURE_PAUSE: Duration = Duration::from_millis(200);
 
 pub struct Driver {
     pub fleet: Arc<Fleet>,
     pub rng: SmallRng,
     instance: Instance,
-    recorder: Arc<Recorder>,
+    pub recorder: Arc<Recorder>,
     stop: CancellationToken,
     process: u64,
     session: u64,
     /// The number of values that the driver has generated.
     values: u64,
+    /// Whether any request has succeeded.
+    pub has_worked: bool,
+    pub last_operation: Option<Operation>,
 }
 
 impl Driver {
@@ -44,10 +47,21 @@ impl Driver {
         let rng =
             SmallRng::seed_from_u64(fleet.workload.seed ^ (instance.control.number as u64).rotate_left(32));
         let (process, session) = (recorder.next_process(), recorder.next_process());
-        Driver { fleet, rng, instance, recorder, stop, process, session, values: 0 }
+        Driver {
+            fleet,
+            rng,
+            instance,
+            recorder,
+            stop,
+            process,
+            session,
+            values: 0,
+            has_worked: false,
+            last_operation: None,
+        }
     }
 
-    pub fn control(&self) -> &Control {
+    pub fn control(&self) -> &Arc<Control> {
         &self.instance.control
     }
 
@@ -96,7 +110,9 @@ impl Driver {
         let outcome = match &answer {
             Ok(answer) => answer.outcome(&request),
             Err(NoAnswer::Killed) => request.unknown("the client was killed"),
-            Err(NoAnswer::Breach(_)) => request.unknown("the client broke the protocol"),
+            Err(NoAnswer::Breach(_) | NoAnswer::SlowStart(_)) => {
+                request.unknown("the client broke the protocol")
+            }
         };
         let answer =
             answer.map_err(|failure| self.fleet.report(failure, Some(index))).ok().filter(Answer::is_ok);
@@ -122,6 +138,9 @@ impl Driver {
         if operation.is_unknown() {
             self.process = self.recorder.next_process();
         }
+        self.fleet.sessions.lock().insert(self.session, self.control().number);
+        self.has_worked |= operation.is_ok();
+        self.last_operation = Some(operation.clone());
         self.recorder.operation(operation, 0);
     }
 

@@ -36,6 +36,8 @@ pub enum NoAnswer {
     Killed,
     /// The client has crashed, hangs, or has printed something else. Contains the message for the user.
     Breach(String),
+    /// The client was not ready in time, which violates nothing.
+    SlowStart(String),
 }
 
 /// The part of an [`Instance`] that the nemesis shares. Dropping it kills the processes.
@@ -101,6 +103,12 @@ impl Instance {
                     self.lines
                 ),
             },
+            None if control.process.is_alive() && matches!(request, Request::Start) => {
+                return Err(NoAnswer::SlowStart(format!(
+                    "client {} did not start within {limit:?}: compile it first, flush each line, or raise --client-timeout",
+                    control.number
+                )));
+            }
             None if control.process.is_alive() => format!(
                 "did not answer {asked}, within {limit:?}: flush each line, give each call a deadline, or raise \
                  --client-timeout"

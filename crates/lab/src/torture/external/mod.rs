@@ -5,27 +5,35 @@
 //! - `driver`: sends a client its operations, records them, and restarts it after it was killed.
 //! - `workload`: which operations are sent.
 //! - `nemesis`: pauses and kills clients.
+//! - `late_write`: moves a lock between a holder's last look at it and its write.
+//! - `recovery`: requires each client to work after the faults.
 //! - `checks`: what is checked in addition to the usual tiers.
 
 mod checks;
 mod driver;
 mod instance;
+mod late_write;
 mod nemesis;
 mod protocol;
+mod recovery;
 mod workload;
 
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
     process::Command,
-    sync::{Arc, OnceLock, Weak},
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use quorate_check::{Findings, History};
+use quorate_check::{Findings, History, verdict::Violation};
 use quorate_commands::{SECRET_VARIABLES, launcher};
+use quorate_types::Error;
 use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -40,7 +48,10 @@ pub use self::{
     nemesis::ClientFault,
     workload::{PARTS, POLLS_PER_SECOND},
 };
-use super::{recorder::Recorder, workload::Workload};
+use super::{
+    recorder::Recorder,
+    workload::{Workload, client::StoreClient},
+};
 
 /// The user's program, and how it is tested.
 #[derive(Clone, Debug)]
@@ -84,6 +95,15 @@ pub struct Fleet {
     /// The latest process of each client.
     running: Mutex<BTreeMap<usize, Weak<Control>>>,
     locks: Mutex<LockCounts>,
+    /// The run's own connection to the store.
+    store: StoreClient,
+    /// The client of each session in the history.
+    sessions: Mutex<BTreeMap<u64, usize>>,
+    /// The token of the latest grant of each lock.
+    tokens: Mutex<BTreeMap<String, u64>>,
+    has_answered_late_write: AtomicBool,
+    unrecovered: Mutex<Vec<Violation>>,
+    slow_start: OnceLock<String>,
     breach: OnceLock<Breach>,
     /// Cancelled at the first breach, which ends the run.
     pub aborted: CancellationToken,
@@ -91,11 +111,17 @@ pub struct Fleet {
 
 impl Fleet {
     /// Starts the clients, and waits until all have answered or one has failed.
-    pub async fn start(program: &Program, workload: Workload, out: &Path) -> Arc<Fleet> {
+    pub async fn start(program: &Program, workload: Workload, out: &Path) -> Result<Arc<Fleet>, Error> {
         let fleet = Fleet {
             program: program.clone(),
             roles: Role::all(&workload.parts, program.holders),
+            store: workload.client(false, 0)?,
             workload,
+            sessions: Mutex::default(),
+            tokens: Mutex::default(),
+            has_answered_late_write: AtomicBool::new(false),
+            unrecovered: Mutex::default(),
+            slow_start: OnceLock::new(),
             out: out.to_owned(),
             started: Mutex::default(),
             running: Mutex::default(),
@@ -109,7 +135,7 @@ impl Fleet {
         let first = join_all(roles.by_ref().take(1).map(&start)).await;
         let others = join_all(roles.map(&start)).await;
         fleet.started.lock().extend(first.into_iter().chain(others).flatten());
-        Arc::new(fleet)
+        Ok(Arc::new(fleet))
     }
 
     /// Runs the workloads until `stop` is cancelled.
@@ -120,7 +146,20 @@ impl Fleet {
 
     /// Adds the findings that are specific to the user's clients.
     pub fn check(&self, history: &History, findings: &mut Findings) {
-        checks::check(history, self.breach.get(), findings);
+        checks::check(history, self, findings);
+    }
+
+    /// Names the promises of a client that this run has not put to the test.
+    pub fn not_checked(&self) -> Vec<String> {
+        let Some(locks) = self.lock_counts() else { return Vec::new() };
+        let untested = [
+            (
+                !self.has_answered_late_write.load(Relaxed),
+                "fencing: no guarded write was answered just after its lock had moved",
+            ),
+            (locks.lost_by_paused_holders == 0, "expiry: no holder lost its lock during a pause"),
+        ];
+        untested.into_iter().filter(|(applies, _)| *applies).map(|(_, what)| what.to_owned()).collect()
     }
 
     /// The time to live of a lock.
@@ -176,9 +215,11 @@ impl Fleet {
 
     /// Aborts the run if the client is to blame for a missing answer.
     fn report(&self, failure: NoAnswer, operation: Option<u64>) {
-        if let NoAnswer::Breach(why) = failure {
-            self.breach.get_or_init(|| Breach { why, operation });
-            self.aborted.cancel();
+        match failure {
+            NoAnswer::Killed => return,
+            NoAnswer::Breach(why) => drop(self.breach.set(Breach { why, operation })),
+            NoAnswer::SlowStart(why) => drop(self.slow_start.set(why)),
         }
+        self.aborted.cancel();
     }
 }

@@ -63,7 +63,7 @@ impl Fleet {
 
     fn choose(&self, prefers_holder: bool, rng: &mut SmallRng) -> Option<Arc<Control>> {
         let mut clients: Vec<_> = self.running.lock().values().filter_map(Weak::upgrade).collect();
-        clients.retain(|client| client.process.is_alive());
+        clients.retain(|client| client.process.is_alive() && client.state.lock().paused_until.is_none());
         // A fault would hide that a client hangs.
         clients.retain(|client| client.state.lock().due.is_none_or(|due| Instant::now() < due));
         let holders: Vec<_> =
@@ -84,7 +84,7 @@ impl Control {
         landed
     }
 
-    fn interrupt(&self, signal: Signal, paused_until: Option<Instant>) {
+    pub(super) fn interrupt(&self, signal: Signal, paused_until: Option<Instant>) {
         let mut state = self.state.lock();
         state.paused_until = paused_until;
         state.interruptions += 1;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use rand::{RngExt, seq::IndexedRandom};
 use tokio::time::Instant;
 
-use super::{driver::Driver, protocol::Request};
+use super::{driver::Driver, late_write::write_late, protocol::Request, recovery};
 use crate::torture::Part;
 
 /// The workloads that the protocol can express.
@@ -45,11 +45,15 @@ impl Role {
 
     pub async fn play(self, mut driver: Driver) {
         match self {
-            Role::Keys(parts) => use_keys(&mut driver, &parts).await,
+            Role::Keys(parts) => {
+                use_keys(&mut driver, &parts).await;
+                recovery::require(&mut driver, parts[0]).await;
+            }
             Role::Lock(number) => {
                 while driver.next_turn(Instant::now() + POLL_INTERVAL).await {
                     use_lock(&mut driver, number).await;
                 }
+                recovery::require(&mut driver, Part::Lock).await;
             }
         }
         driver.finish().await;
@@ -88,12 +92,21 @@ async fn use_lock(driver: &mut Driver, number: u16) {
     let acquire = Request::Acquire { lock, ttl, wait: ttl * u64::from(HOLD_TTLS_MAX) };
     let Some(token) = driver.run(Part::Lock, acquire).await.and_then(|answer| answer.token) else { return };
 
+    driver.fleet.tokens.lock().insert(lock.clone(), token);
     driver.control().state.lock().holds_lock = true;
     let is_lost = hold(driver, Request::Held { lock, token }).await;
     driver.control().state.lock().holds_lock = false;
 
     let (key, value) = (&driver.key(Part::Lock, format_args!("data/{number}")), &driver.unique_value());
-    let written = driver.run(Part::Lock, Request::Guarded { lock, token, key, value }).await;
+    let write = Request::Guarded { lock, token, key, value };
+    let is_undisturbed =
+        !is_lost && !driver.is_killed() && driver.control().state.lock().paused_until.is_none();
+    let written = if is_undisturbed && driver.rng.random() {
+        write_late(driver, lock, token, write).await;
+        None
+    } else {
+        driver.run(Part::Lock, write).await
+    };
     let is_lost = is_lost || written.is_some_and(|answer| answer.done == Some(false));
     let was_paused = driver.control().state.lock().interruptions != interruptions;
     driver.run(Part::Lock, Request::Release { lock, token }).await;

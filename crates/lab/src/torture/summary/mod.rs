@@ -247,8 +247,9 @@ fn reasons(findings: &Findings) -> Vec<String> {
     let (mut violations, mut anomalies) = (Vec::from_iter(&findings.violations), BTreeSet::new());
     violations.sort_by_key(|violation| violation.operations.len());
     violations.retain(|violation| anomalies.insert(violation.anomaly));
-    let violations = violations.into_iter().map(|violation| violation.why.as_str());
-    violations.chain(findings.inconclusive()).map(str::to_owned).collect()
+    let violations =
+        violations.into_iter().map(|violation| format!("{}: {}", violation.anomaly, violation.why));
+    violations.chain(findings.inconclusive().map(str::to_owned)).collect()
 }
 
 fn levels(history: &History, findings: &Findings) -> BTreeMap<&'static str, LevelCounts> {

@@ -5,7 +5,7 @@
 //! write them.
 
 mod actor;
-mod client;
+pub(super) mod client;
 mod election;
 mod keys;
 mod leases;
@@ -272,7 +272,7 @@ impl Workload {
     }
 
     /// Creates the client of actor `number`. etcd has no sessions.
-    fn client(&self, sessions: bool, number: usize) -> Result<StoreClient, Error> {
+    pub(super) fn client(&self, sessions: bool, number: usize) -> Result<StoreClient, Error> {
         let tls = self.tls.clone();
         Ok(match self.store {
             Store::Quorate => {

@@ -11,6 +11,7 @@ use crate::format::{
     edn::{Edn, Node, Reader},
     start::is_blank_or_comment,
 };
+use crate::recording::Caveats;
 
 const EXPECTED: &str = "a row of Jepsen's text log, such as `0 :invoke :write 3`";
 
@@ -21,13 +22,17 @@ const TEST_STARTS: [&str; 2] = ["Running test", "Relative time begins now"];
 pub(super) fn rows(
     mut input: impl BufRead,
     mut add: impl FnMut(Node) -> Result<(), Malformed>,
-) -> Result<(), ReadError> {
-    let (mut log, mut line) = (Log::default(), Vec::new());
+) -> Result<Caveats, ReadError> {
+    let (mut log, mut line, mut ends_in_a_row) = (Log::default(), Vec::new(), false);
     for number in 1.. {
         line.clear();
         match input.by_ref().take(ROW_BYTES_MAX as u64 + 1).read_until(b'\n', &mut line)? {
             0 => break,
-            1..=ROW_BYTES_MAX => log.line(line.trim_ascii_end(), number)?.map_or(Ok(()), &mut add)?,
+            1..=ROW_BYTES_MAX => {
+                let row = log.line(line.trim_ascii_end(), number)?;
+                ends_in_a_row = row.is_some() && !line.ends_with(b"\n");
+                row.map_or(Ok(()), &mut add)?;
+            }
             _ => {
                 let what = format!("expected a line of at most {ROW_BYTES_MAX} bytes");
                 return Err(Malformed::new(number, ROW_BYTES_MAX, what).into());
@@ -35,7 +40,11 @@ pub(super) fn rows(
         }
     }
     match log.has_prefixes {
-        Some(_) => Ok(()),
+        Some(_) => Ok(Caveats {
+            is_cut_off: log.is_running && !log.in_analysis,
+            ends_in_a_row,
+            ..Caveats::default()
+        }),
         None => Err(Malformed::new(1, 1, format!("expected JSON, EDN, or {EXPECTED}")).into()),
     }
 }
@@ -48,6 +57,8 @@ struct Log {
     in_error: bool,
     /// Whether the analysis has begun. It quotes rows without a prefix.
     in_analysis: bool,
+    /// Whether the log has announced a test, but not its end.
+    is_running: bool,
 }
 
 impl Log {
@@ -70,7 +81,9 @@ impl Log {
 
     /// Skips a line that is not a row, unless that could change the verdict.
     fn message(&mut self, text: &str) -> Result<(), String> {
-        if self.has_prefixes.is_some() && TEST_STARTS.iter().any(|start| text.contains(start)) {
+        let is_start = TEST_STARTS.iter().any(|start| text.contains(start));
+        self.is_running = (self.is_running || is_start) && !text.contains("Run complete");
+        if self.has_prefixes.is_some() && is_start {
             return Err("a second test begins here: check the log of each test by itself".into());
         }
         self.in_analysis |=

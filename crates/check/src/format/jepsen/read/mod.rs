@@ -7,7 +7,7 @@ mod nemesis;
 mod row;
 mod workload;
 
-use std::io::BufRead;
+use std::{collections::BTreeSet, io::BufRead};
 
 use self::{calls::Calls, convert::Converter, workload::Workload};
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
         order::{self, LineNumbers},
     },
     history::{About, History},
-    recording::Timing,
+    recording::{Caveats, Timing},
 };
 
 /// The notations in which people keep Jepsen's rows.
@@ -43,22 +43,24 @@ pub(in crate::format) fn load(
     hints: &Hints,
 ) -> Result<Recording, ReadError> {
     let (mut calls, mut fields) = (Calls::new(hints.ignores("time")), Ok(()));
+    let (mut caveats, mut skipped) = (Caveats::default(), BTreeSet::new());
     let add = |form: Node| {
         let row = row::Row::new(form)?;
         if fields.is_ok() {
-            fields = row.check_fields(hints);
+            fields = row.check_fields(hints, &mut skipped);
         }
         calls.add(row)
     };
     match syntax {
         Syntax::Edn => forms(Reader::new(input), add)?,
         Syntax::Json => forms(Reader::json(input), add)?,
-        Syntax::Log => log::rows(input, add)?,
+        Syntax::Log => caveats = log::rows(input, add)?,
     }
     // An unsupported workload is reported first, because it explains the unknown fields.
     let workload = Workload::infer(&calls.calls, hints.model)?;
     fields?;
-    Ok(convert(calls, workload)?)
+    let open_calls = calls.calls.iter().filter(|call| call.end.is_none()).count();
+    Ok(convert(calls, workload, Caveats { skipped_fields: skipped, open_calls, ..caveats })?)
 }
 
 /// Passes on each form at the top level, or in one enclosing vector.
@@ -80,7 +82,7 @@ fn forms(
     }
 }
 
-fn convert(calls: Calls, workload: Workload) -> Result<Recording, Malformed> {
+fn convert(calls: Calls, workload: Workload, caveats: Caveats) -> Result<Recording, Malformed> {
     let timing = calls.timing()?;
     let title =
         if timing == Timing::RowOrder { "a Jepsen history, at 1 ms per row" } else { "a Jepsen history" };
@@ -92,5 +94,5 @@ fn convert(calls: Calls, workload: Workload) -> Result<Recording, Malformed> {
         history.operations.push(converter.operation(call)?);
     }
     order::finish(&mut history, lines)?;
-    Ok(Recording { history, accumulator: workload.accumulator(), timing })
+    Ok(Recording { history, accumulator: workload.accumulator(), timing, caveats })
 }

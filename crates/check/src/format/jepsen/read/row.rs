@@ -1,5 +1,7 @@
 //! The fields of a row.
 
+use std::collections::BTreeSet;
+
 use crate::format::{
     Hints, Malformed,
     edn::{Edn, Node},
@@ -52,6 +54,15 @@ const REMARKS: [&str; 15] = [
     "note",
 ];
 
+/// Fields that would say which data an operation concerns, under which condition, or with which result.
+const MEANINGFUL: &str = "account bucket collection column counter database db document k key-id keys keyspace lock \
+    namespace object partition path queue reg register row shard table topic \
+    amount delta expect expected from new old to ttl v val values output result return \
+    consistency isolation stale";
+
+/// The most skipped fields that a note names.
+const SKIPPED_MAX: usize = 8;
+
 impl Row {
     pub fn new(form: Node) -> Result<Row, Malformed> {
         let form = match form.edn {
@@ -94,24 +105,30 @@ impl Row {
         self.get(name).map(|node| natural(node).ok_or_else(|| wrong(node))).transpose()
     }
 
-    /// Rejects a field that could change what the row means. An `:info` row claims nothing, so it may have any.
-    pub fn check_fields(&self, hints: &Hints) -> Result<(), Malformed> {
+    /// Rejects a field that could change what the row means, and adds other unknown ones to `skipped`. An `:info` row
+    /// claims nothing, so it may have any.
+    pub fn check_fields(&self, hints: &Hints, skipped: &mut BTreeSet<String>) -> Result<(), Malformed> {
         let Edn::Map(fields) = &self.form.edn else { return Ok(()) };
         let is_used = |field: &Node| matches!(&field.edn, Edn::Keyword(name) if USED.contains(&&**name));
-        let (unknown, names): (Vec<_>, Vec<_>) = fields
+        let unknown = fields
             .iter()
-            .filter(|(field, value)| !is_used(field) && value.edn != Edn::Nil)
+            .filter(|(field, value)| {
+                self.end != Some(EndType::Info) && !is_used(field) && value.edn != Edn::Nil
+            })
             .map(|(field, _)| (field, text_of(&field.edn).trim_start_matches(':').to_owned()))
-            .filter(|(_, name)| !hints.ignores(name) && !REMARKS.contains(&&*name.replace('_', "-")))
-            .unzip();
-        match unknown.first() {
-            Some(field) if self.end != Some(EndType::Info) => Err(field.error(format!(
-                "the field :{} is unknown, and could change what the row means; if it does not, pass --ignore-field {}",
-                names[0].escape_debug(),
-                names.join(",").escape_debug()
-            ))),
-            _ => Ok(()),
+            .filter(|(_, name)| !hints.ignores(name) && !REMARKS.contains(&&*name.replace('_', "-")));
+        for (field, name) in unknown {
+            let plain = name.trim_end_matches('?').replace('_', "-").to_lowercase();
+            if MEANINGFUL.split(' ').chain(USED).any(|known| known == plain) {
+                return Err(field.error(format!(
+                    "the field :{name} is unknown, and could change what the row means; if it does not, pass --ignore-field {name}"
+                )));
+            }
+            if skipped.len() < SKIPPED_MAX {
+                skipped.insert(name);
+            }
         }
+        Ok(())
     }
 }
 

@@ -1,0 +1,45 @@
+//! `health`: the state of the whole cluster as an exit code.
+
+use std::process::ExitCode;
+
+use futures::future::join_all;
+use quorate_client::pb::v1;
+use serde_json::json;
+
+use super::reach;
+use crate::{Context, Failure, OutputForm, output, success_if};
+
+pub async fn health(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
+    let timeout = context.global.timeout;
+    context.client.ready().timeout(timeout).await?;
+    let members = context.client.members(context.options()).await?.members;
+    let examine = async |member: &v1::Member| {
+        let problem = problem(reach::status(context, member, timeout / 2).await)?;
+        Some(format!("member {} {problem}", member.id))
+    };
+    let problems: Vec<_> = join_all(members.iter().map(examine)).await.into_iter().flatten().collect();
+    let (is_healthy, count) = (problems.is_empty(), members.len());
+    output::unless_closed(match context.global.output {
+        OutputForm::Json => {
+            output::json(context.out, &json!({ "healthy": is_healthy, "problems": problems }))
+        }
+        _ if is_healthy => writeln!(context.out, "healthy: {count} of {count} members are ready"),
+        _ => writeln!(context.out, "degraded: the cluster has a quorum, but\n  {}", problems.join("\n  ")),
+    })?;
+    Ok(success_if(is_healthy))
+}
+
+fn problem(status: Option<v1::StatusResponse>) -> Option<String> {
+    match status {
+        None => Some("cannot be reached from here".to_owned()),
+        Some(v1::StatusResponse { sickness: Some(sickness), .. }) => {
+            Some(format!("is sick: {}", sickness.description))
+        }
+        Some(status) if !status.ready => Some("is not ready".to_owned()),
+        Some(status) if !status.low_space.is_empty() => Some(format!("lacks space: {}", status.low_space)),
+        Some(status) => {
+            let failed = status.backups.filter(|backups| !backups.error.is_empty())?;
+            Some(format!("has failed to make a backup: {}", failed.error))
+        }
+    }
+}
