@@ -36,6 +36,8 @@ metadata:
   labels: { app: quorate }
 spec:
   maxUnavailable: 1
+  # Without a quorum, no pod is ready, and they must still be replaceable.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: { app: quorate }
 ---

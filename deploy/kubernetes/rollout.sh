@@ -13,6 +13,8 @@ evict() {
         k create --raw "/api/v1/namespaces/$namespace/pods/$1/eviction" --filename - >/dev/null
 }
 
+# Without the budget, nothing would stop the evictions.
+k get poddisruptionbudget quorate >/dev/null
 generation=$(of_set .metadata.generation)
 k wait statefulset/quorate --for "jsonpath={.status.observedGeneration}=$generation" >/dev/null
 outdated="app=quorate,controller-revision-hash,controller-revision-hash!=$(of_set .status.updateRevision)"
@@ -21,9 +23,12 @@ while :; do
     pods=$(k get pods --selector "$outdated" --output "jsonpath={range .items[*]}$ready,{.metadata.name} {end}")
     [ -n "$pods" ] || break
     # A pod that is not ready comes first: the change may be what it needs.
-    pod=$(echo "$pods" | xargs -n 1 | LC_ALL=C sort | sed -n '1s/.*,//p')
+    pod=$(echo "$pods" | xargs -n 1 | sed 's/^Unknown/False/' | LC_ALL=C sort | sed -n '1s/.*,//p')
     echo "replacing $pod"
-    evict "$pod" || echo "waiting until the other pods are ready"
+    refusal=$(evict "$pod" 2>&1) || case $refusal in
+        *Forbidden* | *Unauthorized*) echo "$refusal" >&2 && exit 1 ;;
+        *) echo "waiting: $refusal" ;;
+    esac
     sleep 5
 done
 replicas=$(of_set .spec.replicas)

@@ -28,7 +28,7 @@ pub(super) async fn await_stopping(limit: Duration) {
 /// # }
 /// ```
 #[derive(Debug)]
-#[must_use = "the member shuts down when this is dropped: keep it in a variable"]
+#[must_use = "the member shuts down when this is dropped: write `let _name =`, not `let _ =`"]
 pub struct ScopedNode {
     /// `None` only while this value is being dropped.
     node: Option<Node>,

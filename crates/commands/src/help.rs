@@ -209,7 +209,7 @@ Examples:
 
 pub(super) const EXPORT: &str = "\
 An export has one line of JSON for each key, all from one revision. It leaves out locks and other keys that expire. \
-`load` checks the whole file first, and overwrites existing keys. It is not atomic, but can be repeated.
+`load` checks the form of the whole file first, and overwrites existing keys. It is not atomic, but can be repeated.
 
 Examples:
   quorate export app/ > app.jsonl
@@ -217,7 +217,7 @@ Examples:
 
 pub(super) const HEALTH: &str = "\
 Exit codes: 0 if all members are ready, 1 if the cluster has a quorum but a member has a problem, 3 if it has no \
-quorum or cannot be reached.
+quorum or cannot be reached, 5 without a valid login.
 
 Examples:
   quorate health

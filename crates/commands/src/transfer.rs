@@ -6,7 +6,7 @@ use std::{
     collections::BTreeMap,
     ffi::OsString,
     fs::File,
-    io::{self, BufReader, Read},
+    io::{self, BufRead, BufReader, Read},
     os::unix::ffi::OsStringExt,
     path::Path,
     process::ExitCode,
@@ -131,8 +131,14 @@ enum Mark {
 
 /// Reads and checks a whole file.
 fn read(input: &mut dyn Read) -> Result<Vec<(Bytes, Bytes)>, String> {
-    let lines =
-        serde_json::Deserializer::from_reader(BufReader::new(text::Reader::new(BufReader::new(input))));
+    let mut input = BufReader::new(text::Reader::new(BufReader::new(input)));
+    if input.fill_buf().is_ok_and(|start| start.trim_ascii_start().starts_with(b"[")) {
+        return Err(
+            "it is a JSON array; convert Consul's export with `jq -c '.[] | {key, value_base64: .value}'`"
+                .to_owned(),
+        );
+    }
+    let lines = serde_json::Deserializer::from_reader(input);
     let (mut pairs, mut unended) = (BTreeMap::new(), 0);
     for (number, line) in (1..).zip(lines.into_iter::<Line>()) {
         let line =

@@ -494,7 +494,7 @@ impl Config {
     #[doc(hidden)]
     pub fn history_kept_under_pressure(&self) -> Option<Duration> {
         let kept = self.history_kept_min.or((self.history_kept == HISTORY_KEPT).then_some(Duration::ZERO));
-        kept.filter(|kept| *kept < self.history_kept)
+        kept.filter(|kept| *kept < self.history_kept || self.history_kept.is_zero())
     }
 
     /// Returns where periodic backups are stored, or `None` if they are disabled.
@@ -568,7 +568,9 @@ impl Config {
                 self.lease_margin
             ));
         }
-        if let Some(min) = self.history_kept_min.filter(|min| *min > self.history_kept) {
+        if let Some(min) =
+            self.history_kept_min.filter(|min| *min > self.history_kept && !self.history_kept.is_zero())
+        {
             return Err(format!(
                 "history_kept_min is {min:?}: it must not exceed history_kept ({:?})",
                 self.history_kept

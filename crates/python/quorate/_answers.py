@@ -28,6 +28,11 @@ class KeyValue:
     version: int
     lease: int
 
+    @property
+    def text(self) -> str:
+        """The value, decoded as UTF-8."""
+        return self.value.decode()
+
 
 @dataclass(slots=True)
 class Evidence:

@@ -20,6 +20,7 @@ class BaseNode:
         raise TypeError("use Node.start(data_dir) to start a member")
 
     def _start(self, data_dir: str | os.PathLike[str], settings: dict[str, Any]) -> Call[tuple[int, str | None]]:
+        settings = {name: value for name, value in settings.items() if value is not None}
         if not settings.keys() & {"members", "join"}:
             settings = _standalone(settings.get("id", 1), settings.get("advertise_peer")) | settings
         text = json.dumps({"data_dir": data_dir, **settings}, default=os.fspath)

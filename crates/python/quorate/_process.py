@@ -1,5 +1,6 @@
 """What the stores of a process share: the grants that are held, and the clean-up at exit."""
 
+import asyncio
 import atexit
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -12,6 +13,13 @@ from ._errors import Error, Forked
 from ._log import log, start_forwarding
 
 
+def _current_task() -> "asyncio.Task[object] | None":
+    try:
+        return asyncio.current_task()
+    except RuntimeError:
+        return None
+
+
 @dataclass
 class Holder:
     """Who uses a lock or a lease."""
@@ -19,7 +27,12 @@ class Holder:
     store: _native.Store
     grant: _native.Hold
     thread: Thread = field(default_factory=current_thread)
+    task: "asyncio.Task[object] | None" = field(default_factory=_current_task)
     is_in_block: bool = False
+
+    def may_be_working(self) -> bool:
+        in_other_task = self.task is not None and not self.task.done() and self.task is not _current_task()
+        return self.is_in_block or in_other_task or self.runs_elsewhere()
 
     def runs_elsewhere(self) -> bool:
         return self.thread.is_alive() and self.thread is not current_thread()
@@ -50,7 +63,7 @@ def close(store: _native.Store, *, is_exiting: bool = False) -> _native.Call[Non
     members.discard(store)
     closing = store.close()
     for holder in holders.copy().values():
-        if holder.store is store and (is_exiting or not (holder.is_in_block or holder.runs_elsewhere())):
+        if holder.store is store and (is_exiting or not holder.may_be_working()):
             with suppress(Forked):
                 holder.grant.release()
     for registration, owner in registrations.copy().items():

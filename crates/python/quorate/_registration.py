@@ -17,7 +17,10 @@ class BaseRegistration:
     @property
     def registered(self) -> bool:
         """Whether the key exists, as far as this process can tell."""
-        return self._hold.remaining() > 0
+        try:
+            return self._hold.remaining() > 0
+        except Forked:
+            return False
 
     @contextmanager
     def _starting(self) -> Iterator[Call[tuple[int, Guard | None]]]:

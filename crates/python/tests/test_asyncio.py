@@ -113,3 +113,15 @@ async def test_an_election_survives_a_loss_inside_a_task_group(store):
 def test_the_blocking_election_refuses_async_work(client):
     with pytest.raises(TypeError, match=r"quorate\.aio"):
         client.lead("scheduler", lambda _: asyncio.sleep(0))
+
+
+def test_closing_leaves_another_task_its_lock(cluster, client):
+    async def main():
+        store = cluster.connect_async()
+        lock = await store.lock("ledger").acquire()
+        await asyncio.create_task(store.close())
+        assert client.leader("ledger").kv.text == ""
+        with pytest.raises(quorate.LockLost, match="store was closed"):
+            await lock.release()
+
+    asyncio.run(main())

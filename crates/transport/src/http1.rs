@@ -50,6 +50,7 @@ where
     // for the member, and does not count as stalled.
     let is_working = &Arc::new(AtomicBool::new(false));
     let answer = service_fn(|request: Request<Incoming>| {
+        let is_head = request.method() == http::Method::HEAD;
         admitted.record_use();
         let memory = CallMemory::new(connection.clone());
         let working = is_working.clone();
@@ -63,8 +64,8 @@ where
         async move {
             let (mut head, body) = answer.await?.into_parts();
             is_working.store(false, Relaxed);
-            // Set the length explicitly, because `charged` hides it from hyper.
-            if let Some(length) = body.size_hint().exact() {
+            // Set the length explicitly, because `charged` hides it from hyper. For HEAD, it would have to be that of a GET.
+            if let Some(length) = body.size_hint().exact().filter(|_| !is_head) {
                 head.headers.insert(CONTENT_LENGTH, length.into());
             }
             Ok::<_, Infallible>(Response::from_parts(head, charged(body, memory, is_working.clone())))

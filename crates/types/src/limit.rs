@@ -112,7 +112,9 @@ impl Limit {
             Limit::TxnOps => format!("the transaction has {actual} operations"),
             Limit::TxnDepth => format!("the transaction is nested {actual} deep"),
             Limit::IndexBytes => {
-                format!("the stored keys take {actual} bytes of memory (delete keys and compact)")
+                format!(
+                    "the stored keys take {actual} bytes of memory with their history (delete keys and compact, or lower history_kept)"
+                )
             }
             Limit::KeysVisited => format!("the write visits at least {actual} keys"),
             Limit::KeysDeleted => format!("the write deletes at least {actual} keys and must be split up"),

@@ -62,6 +62,12 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, cla
     let mut command = definition();
     let args = Vec::from_iter(args);
     let mut matches = command.try_get_matches_from_mut(&args).map_err(|error| {
+        // clap takes any word that begins with -h as a request for help, and would exit with 0.
+        let guessed = args.iter().filter_map(|arg| arg.to_str()).find(|arg| arg.starts_with("-http"));
+        if let Some(option) = guessed.filter(|_| error.kind() == ErrorKind::DisplayHelp) {
+            return command
+                .error(ErrorKind::ArgumentConflict, format!("for Consul's {option}, use --endpoints"));
+        }
         let is_short_help = error.kind() == ErrorKind::DisplayHelp && args.iter().any(|arg| arg == "-h");
         let short_help = || layout::shortened(definition()).try_get_matches_from(&args).err();
         is_short_help.then(short_help).flatten().unwrap_or(error)

@@ -29,8 +29,15 @@ const COMMON_OPTIONS: [&str; 9] = [
 ];
 
 /// For commands with many options, the only ones that `-h` shows, so that it fits a small terminal.
-const FEW_OPTIONS: [(&str, &[&str]); 3] =
-    [("get", &["prefix", "keys-only"]), ("lock", &["ttl", "wait"]), ("elect", &["ttl", "wait"])];
+const FEW_OPTIONS: [(&str, &[&str]); 7] = [
+    ("watch", &["prefix", "count"]),
+    ("check", &["model", "report"]),
+    ("torture", &["duration", "out", "client"]),
+    ("bench", &["clients", "duration"]),
+    ("get", &["prefix", "keys-only", "consistency"]),
+    ("lock", &["ttl", "wait"]),
+    ("elect", &["ttl", "wait"]),
+];
 
 const EXAMPLES_SHOWN: usize = 3;
 
@@ -59,6 +66,13 @@ pub fn shortened(program: Command) -> Command {
         format!("\n  {title:<21}{}", present.join(", "))
     };
     let list = GROUPS.map(line).concat();
+    // A command needs its own copy of a global option to hide it.
+    let globals: Vec<_> = program.get_arguments().filter(|option| option.is_global_set()).cloned().collect();
+    let program = program.mut_subcommands(|command| {
+        let lacks = |option: &&Arg| command.get_arguments().all(|own| own.get_id() != option.get_id());
+        let copies: Vec<_> = globals.iter().filter(lacks).cloned().collect();
+        command.args(copies)
+    });
     shorten(program)
         .help_template(format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\nCommands:{list}{{after-help}}"))
 }

@@ -28,7 +28,7 @@ const ARGUMENTS: [(&str, &str, &str); 15] = [
     ("get", "--order", "use --sort-by and --desc"),
     ("get", "-detailed --detailed", "use -o table"),
     ("get scan", "-stale --stale", "use --consistency eventual"),
-    ("put del", "-cas --cas -modify-index", "use `quorate txn 'if mod(KEY) = REVISION; then put KEY VALUE'`"),
+    ("put del", "-cas --cas -modify-index", "use `quorate txn 'if mod(KEY) = REVISION; then …'`"),
     ("lock", "-n --nonblock -try --try", "use --wait 0s to try once, or --permits N for several holders"),
     ("lock", "-w -timeout", "use --wait"),
     ("lock elect", "release unlock break delete rm resign", BREAK_LOCK),
@@ -39,7 +39,7 @@ const ARGUMENTS: [(&str, &str, &str); 15] = [
     ),
     ("elect", "-l --listen", "run `quorate observe NAME`"),
     ("export locks", "--prefix", "give the prefix without this option"),
-    ("get put del lock watch members", "-http-addr", "use --endpoints"),
+    ("watch", "--rev", "use --from-revision"),
 ];
 
 fn has(words: &str, word: &str) -> bool {

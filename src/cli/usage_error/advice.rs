@@ -56,6 +56,7 @@ fn expected_number(error: &Error) -> Option<&'static str> {
         return Some("expected a number such as 0.05");
     }
     Some(match cause.downcast_ref::<ParseIntError>()?.kind() {
+        IntErrorKind::Zero => "expected a number above 0",
         IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => "the number is too large",
         _ if value.len() > 12 && u64::from_str_radix(&value, 16).is_ok() => {
             "expected a decimal number, as Quorate prints it; etcdctl prints ids in hexadecimal"

@@ -55,6 +55,7 @@ fn habits_from_etcd_and_wrong_numbers_get_a_remedy() {
         ("quorate lock release job", "lease revoke"),
         ("quorate lock -o json inspect job", "options at the end"),
         ("quorate import dump.json", "quorate load"),
+        ("quorate put -http-addr=a:1 k v", "use --endpoints"),
         ("quorate lock a ls", "put -- before"),
     ] {
         let error = client_options::parse(args(line)).expect_err(line);

@@ -127,6 +127,18 @@ async fn a_full_disk_loses_no_acknowledged_write() {
     assert!(found >= acknowledged, "found only {found} of {acknowledged} keys");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn overwriting_a_few_keys_never_fills_a_small_disk_for_good() {
+    let Some(disk) = SmallDisk::mount("300m") else { return };
+    let cluster = Cluster::start(Spec { flags: Vec::new(), ..disk.member_without_reserve() }).await;
+    let (node, value) = (cluster.node(1), "x".repeat(64 << 10));
+    for number in 0..3000 {
+        let put =
+            async || node.put(&format!("k{}", number % 50), &value).await.map_err(|error| error.to_string());
+        eventually("history makes room", SOON, put).await;
+    }
+}
+
 /// Regression: if the state ran out of space before the log, the process hung in sled's destructor, and no
 /// supervisor could restart it. Only a member without a reserve gets that far.
 #[tokio::test]

@@ -70,6 +70,15 @@ async fn a_registered_key_comes_back_until_it_is_ended() -> Result<(), Error> {
     assert_eq!(found().await.text()?, "here");
     node.delete(bytes(&key)).await?;
     assert_eq!(found().await.key_text()?, key);
+    let own = found().await.lease;
+    node.put(bytes(&key), "successor").await?;
+    node.revoke(own, CallOptions::default()).await?;
+    eventually("the loss is noticed", SOON, async || {
+        (!registration.is_registered()).then_some(()).ok_or(String::new())
+    })
+    .await;
+    assert_eq!(node.delete(bytes(&key)).prev_kv().await?.result.prev_kvs[0].text()?, "successor");
+    assert_eq!(found().await.text()?, "here");
     registration.end().await;
     assert_eq!(node.get(key).await?.kv, None);
     Ok(())

@@ -18,7 +18,10 @@ use std::{
 };
 
 use self::jepsen::Syntax;
-use crate::{History, Model, Recording, recording::Timing};
+use crate::{
+    History, Model, Recording,
+    recording::{Caveats, Timing},
+};
 
 /// File format of a history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,12 +65,17 @@ pub fn load(input: impl BufRead, hints: &Hints) -> Result<Recording, ReadError> 
     match (hints.format, syntax) {
         (None, Some(syntax)) | (_, Some(syntax @ Syntax::Json)) => jepsen::load(input, syntax, hints),
         (Some(Format::Edn), _) => jepsen::load(input, syntax.unwrap_or(Syntax::Edn), hints),
-        _ => Ok(Recording {
-            history: jsonl::read(input)?,
-            accumulator: None,
-            timing: Timing::Clock,
-            caveats: Default::default(),
-        }),
+        _ => {
+            let history = jsonl::read(input)?;
+            // A torture run ends with the members' states and its last reads.
+            let has_end = !history.finals.is_empty()
+                || history.operations.iter().any(|it| it.part.as_deref() == Some("last"));
+            let caveats = Caveats {
+                is_cut_off: history.about.title.starts_with("torture") && !has_end,
+                ..Caveats::default()
+            };
+            Ok(Recording { history, accumulator: None, timing: Timing::Clock, caveats })
+        }
     }
 }
 

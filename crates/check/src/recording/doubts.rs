@@ -1,5 +1,7 @@
 //! What a verdict on a user's recording must add: whether it proves anything, and whether the recorder is to blame.
 
+use std::collections::BTreeSet;
+
 use super::{INITIAL, initial::value_of};
 use crate::{
     History,
@@ -13,6 +15,14 @@ const INDEFINITE: [&str; 5] = ["timeout", "timed", "deadline", "unknown", "reset
 
 /// Whether the history is about keys, and shows no change of any.
 pub(super) fn shows_no_write(history: &History) -> bool {
+    let initial =
+        history.operations.iter().take_while(|operation| operation.part.as_deref() == Some(INITIAL));
+    let mut initial_values = BTreeSet::new();
+    for operation in initial {
+        if let Action::Write { value, .. } = &operation.action {
+            initial_values.insert(&**value);
+        }
+    }
     let (mut may_have_written, mut has_read_a_value) = (false, false);
     for operation in history.operations.iter().filter(|operation| operation.part.as_deref() != Some(INITIAL))
     {
@@ -23,7 +33,7 @@ pub(super) fn shows_no_write(history: &History) -> bool {
             return false;
         }
         may_have_written |= effect::effect(operation) == Effect::Unknown;
-        effect::observed(operation, |_, _| has_read_a_value = true);
+        effect::observed(operation, |_, seen| has_read_a_value |= !initial_values.contains(value_of(seen)));
     }
     history.deliveries.is_empty() && !(has_read_a_value && (may_have_written || !history.about.complete))
 }

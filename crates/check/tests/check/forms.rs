@@ -153,6 +153,8 @@ fn each_workload_keeps_its_keys_apart() {
 fn an_unknown_field_is_refused_until_the_user_vouches_for_it() {
     let file = calls("write 1 :node \"n1\"; read nil :table 2 -> 1");
     assert_refused(&file, "pass --ignore-field table");
+    assert_refused(calls("write 1 :key-name 1; read nil :key-name 2 -> 1"), "--ignore-field key-name");
+    assert_decides(&calls("write 1 :table 2; read nil :table 2 -> ?"), "1", "2");
     let mut hints = Hints::default();
     hints.ignored_fields.push("table".into());
     assert!(format::load(file.as_bytes(), &hints).is_ok());
@@ -166,6 +168,7 @@ fn a_verdict_says_what_it_does_not_cover() {
     for (file, verdict, said) in [
         (calls("write 1 :request-id 7; read nil -> 1"), Verdict::Ok, "skipped: :request-id"),
         (format!("jepsen.core Running test\n{}", rows.concat()), Verdict::Unknown, "cut off"),
+        (r#"{"quorate_history":1,"title":"torture, 3 members"}"#.to_owned(), Verdict::Void, "cut off"),
         (format!("{failed}nil\n"), Verdict::Void, "no write succeeded"),
         (format!("{failed}1\n"), Verdict::Violated, "unknown outcome as info"),
         (format!("{failed}1\n"), Verdict::Violated, "--initial 1"),

@@ -362,7 +362,7 @@ async fn granted<A: Api>(
 /// lock.release().await?;
 /// # Ok(()) }
 /// ```
-#[must_use = "the lock is released when its guard is dropped: keep it in a variable"]
+#[must_use = "the lock is released when its guard is dropped: write `let _name =`, not `let _ =`"]
 pub struct LockGuard<A: Api> {
     lease: KeptLease<A>,
     held: Held,
@@ -441,7 +441,8 @@ impl<A: Api> LockGuard<A> {
         self.lease.lost()
     }
 
-    /// Why the lock is lost, or `None` if it is held.
+    /// Why the lock is lost, or `None` if it is held. A guard follows only its lease, so it does not notice that
+    /// someone has deleted its key.
     pub fn loss(&self) -> Option<Loss> {
         self.lease.loss()
     }
@@ -517,7 +518,7 @@ impl<A: Api> From<&LockGuard<A>> for Guard {
 /// store.put("jobs/42/worker", "worker-1").guarded(&leadership).await?;
 /// # Ok(()) }
 /// ```
-#[must_use = "the leader resigns when this is dropped: keep it in a variable"]
+#[must_use = "the leader resigns when this is dropped: write `let _name =`, not `let _ =`"]
 pub struct Leadership<A: Api> {
     guard: LockGuard<A>,
 }

@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use quorate_types::{CallOptions, Error, Guard, Put};
+use quorate_types::{CallOptions, Compare, Error, Guard, KeyRange, Op, OpResult, Put, Range, Txn};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -25,7 +25,7 @@ type Current<A> = Arc<Mutex<Option<Arc<SharedLease<A>>>>>;
 /// registration.end().await;
 /// # Ok(()) }
 /// ```
-#[must_use = "the key is deleted when this is dropped: keep it in a variable"]
+#[must_use = "the key is deleted when this is dropped: write `let _name =`, not `let _ =`"]
 pub struct Registration<A: Api> {
     current: Current<A>,
     stop: DropGuard,
@@ -37,7 +37,7 @@ impl<A: Api> Registration<A> {
         let (current, stop) = (Current::default(), CancellationToken::new());
         let lease = KeptLease::grant(api, ttl, CallOptions::default()).await?;
         let mut keeper = Keeper { put, lease, current: current.clone() };
-        let (entry, stopped) = (keeper.put().await?, stop.clone());
+        let (entry, stopped) = (keeper.put(&[]).await?, stop.clone());
         let task = tokio::spawn(async move {
             stopped.run_until_cancelled(keeper.keep(entry)).await;
             keeper.lease.end().await;
@@ -70,11 +70,17 @@ struct Keeper<A: Api> {
 }
 
 impl<A: Api> Keeper<A> {
-    /// Puts the key, and returns it with the revision that created it.
-    async fn put(&mut self) -> Result<Guard, Error> {
-        let api = self.lease.api().clone();
-        let put =
-            |lease| api.put_with(Put { lease, prev_kv: true, ..self.put.clone() }, CallOptions::default());
+    /// Puts the key if `compares` hold. Returns the key with the revision that created it.
+    async fn put(&mut self, compares: &[Compare]) -> Result<Guard, Error> {
+        let (api, get) =
+            (self.lease.api().clone(), Op::Range(Range::new(KeyRange::key(self.put.key.clone()))));
+        let put = |lease| {
+            let then_ops = vec![Op::Put(Put { lease, ..self.put.clone() }), get.clone()];
+            api.txn_with(
+                Txn { compares: compares.to_vec(), then_ops, else_ops: vec![get.clone()] },
+                CallOptions::default(),
+            )
+        };
         let answer = match put(self.lease.id()).await {
             Err(Error::LeaseNotFound(_)) => {
                 self.lease = KeptLease::grant(&api, self.lease.ttl(), CallOptions::default()).await?;
@@ -82,16 +88,21 @@ impl<A: Api> Keeper<A> {
             }
             answer => answer?,
         };
-        *self.current.lock() = Some(self.lease.share());
-        let created = answer.result.map_or(answer.header.revision, |previous| previous.create_revision);
-        Ok(Guard { owner_key: self.put.key.clone(), fencing_token: created })
+        let found = match answer.result.results.last() {
+            Some(OpResult::Range(found)) => found.kvs.first(),
+            _ => None,
+        };
+        let kv = found.ok_or_else(|| Error::Protocol("the answer lacks the registered key".into()))?;
+        *self.current.lock() = (kv.lease == self.lease.id()).then(|| self.lease.share());
+        Ok(Guard { owner_key: kv.key.clone(), fencing_token: kv.create_revision })
     }
 
     /// Runs until it is dropped. A key that another process has overwritten is left alone while it exists.
     async fn keep(&mut self, mut entry: Guard) {
         loop {
+            let is_own = self.current.lock().is_some();
             tokio::select! {
-                () = self.lease.ended() => {}
+                () = self.lease.ended(), if is_own => {}
                 () = entry_deleted(self.lease.api(), &entry, READ_INTERVAL) => {}
             }
             *self.current.lock() = None;
@@ -104,7 +115,7 @@ impl<A: Api> Keeper<A> {
     async fn put_again(&mut self) -> Guard {
         let (mut backoff, mut logged) = (Backoff::default(), None);
         loop {
-            let error = match self.put().await {
+            let error = match self.put(&[Compare::missing(self.put.key.clone())]).await {
                 Ok(entry) => return entry,
                 Err(error) => error,
             };

@@ -45,7 +45,7 @@ pub struct GlobalArgs {
     /// Read from: any, nearest, leader, follower, or an id
     #[arg(long, global = true, default_value = "any", value_name = "ROUTE")]
     pub route: Route,
-    /// Time limit for a request, retries included; for the wait for a lock, use --wait
+    /// Time limit for each request, retries included
     #[arg(long, global = true, value_parser = positive_duration, value_name = "TIME", default_value = "5s")]
     pub timeout: Duration,
     /// Output format: simple, json or table

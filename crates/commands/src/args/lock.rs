@@ -38,7 +38,7 @@ pub struct LockArgs {
 /// Subcommands of `lock`.
 #[derive(Debug, Subcommand)]
 pub enum LockCommand {
-    /// Show the holders and waiters of a lock, and its last run; exit code 1 if nobody holds it.
+    /// Show the holders and waiters of a lock, and its last run. Exit code 1 if nobody holds it.
     Inspect {
         /// Name of the lock.
         #[arg(value_name = "NAME")]
@@ -49,10 +49,10 @@ pub enum LockCommand {
 /// Options for holding a lock or leading an election.
 #[derive(Debug, Args)]
 pub struct HoldArgs {
-    /// Time after which the lock is released if its holder dies.
+    /// How long the lock outlives a dead holder.
     #[arg(long, value_parser = super::parsers::duration, default_value = "10s", value_name = "TIME")]
     pub ttl: Duration,
-    /// How long to wait for the lock; 0s fails immediately if it is taken [default: no limit]
+    /// How long to wait for the lock. 0s fails immediately if it is taken [default: no limit]
     #[arg(long, value_parser = super::parsers::duration, value_name = "TIME")]
     pub wait: Option<Duration>,
     /// Exit code if another client still holds the lock after --wait [default: 1]

@@ -30,7 +30,7 @@ struct LockObject {
 }
 
 pub async fn list(context: &mut Context<'_>, prefix: OsString) -> Result<ExitCode, Failure> {
-    let scan = Scan { keys: KeyRange::prefix(prefix.into_vec()), revision: 0, keys_only: true };
+    let scan = Scan { keys: KeyRange::prefix(prefix.clone().into_vec()), revision: 0, keys_only: true };
     let mut keys = context.client.scan(scan, Consistency::default(), context.options()).await?;
     let mut names = BTreeSet::new();
     while let Some(chunk) = keys.chunks.try_next().await? {
@@ -48,7 +48,11 @@ pub async fn list(context: &mut Context<'_>, prefix: OsString) -> Result<ExitCod
         let locks = locks.into_iter().map(object).collect();
         output::json(context.out, &AnswerObject::new(keys.header, ListObject { locks }))?;
     } else if locks.is_empty() {
-        hint("no lock is held");
+        hint(if prefix.is_empty() {
+            "no lock is held".to_owned()
+        } else {
+            format!("no lock's name starts with {prefix:?}")
+        });
     } else {
         let rows = locks.iter().flat_map(|(name, queue)| queue.entries.iter().map(|entry| row(name, entry)));
         context.print_rows(&["NAME", "STATE", "WHO", "MODE", "TOKEN", "LEASE"], rows)?;

@@ -47,7 +47,8 @@ pub(super) fn render(head: &[&str], rows: impl Iterator<Item = Vec<String>>, wid
         return cells.fit(&columns, width);
     }
     // Each part repeats the first column, which names the row.
-    let (mut parts, repeated) = (Vec::new(), usize::from(cells.rows.len() > 1));
+    let (mut parts, repeated) =
+        (Vec::new(), usize::from(cells.fitting(&columns, width) > 2 || cells.rows.len() > 1));
     while columns.len() > repeated {
         let count = cells.fitting(&columns, width).max(repeated + 1);
         parts.push(cells.fit(&columns[..count], width));

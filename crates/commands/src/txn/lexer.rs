@@ -44,12 +44,12 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Token>, ParseError> {
             _ => {
                 let ends = |c: char| c.is_whitespace() || "\"()=!<>;#".contains(c);
                 let length = rest.find(ends).unwrap_or(rest.len());
-                if rest[length..].starts_with('#') {
-                    return Err(error(length, "quote text that contains #, or put a space before a comment"));
-                }
                 (Kind::Word(rest[..length].to_owned()), length)
             }
         };
+        if matches!(kind, Kind::Word(_) | Kind::Quoted(_)) && rest[length..].starts_with('#') {
+            return Err(error(length, "quote text that contains #, or put a space before a comment"));
+        }
         tokens.push(Token { kind, start });
         rest = skip_blanks(&rest[length..]);
     }

@@ -24,6 +24,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Freed disk space shows only after a snapshot, so this many checks lie between two steps for the disk.
 const CHECKS_PER_DISK_STEP: u32 = 10;
 
+/// The size of a member's files, as a multiple of its snapshot and log. Measuring the state's files would be slow.
+const FILES_FACTOR: u64 = 3;
+
 /// How far compaction has come on this member.
 #[derive(Default)]
 pub struct Pressure {
@@ -100,9 +103,10 @@ pub async fn make_room(node: Arc<Inner>, kept: Duration) -> Infallible {
 }
 
 impl Inner {
-    /// Returns the free space beyond the reserve, and how much of it would be ample. Freeing space takes a snapshot.
+    /// Returns the free space beyond the reserve, and how much of it would be ample. Freeing space takes new
+    /// copies of the files.
     fn disk_room(&self) -> (u64, u64) {
-        let ample = self.config.free_bytes_min.max(self.snapshot_bytes().saturating_mul(2));
+        let ample = self.config.free_bytes_min.max((self.snapshot_bytes() + self.log.size()) * FILES_FACTOR);
         match self.space.is_tight() || self.low_space().is_some() {
             true => (0, ample),
             false => (self.space.free_bytes().saturating_sub(self.config.free_bytes_min), ample),
@@ -111,8 +115,12 @@ impl Inner {
 
     /// Whether compacted records should be removed at full speed.
     pub(super) fn is_short_of_room(&self) -> bool {
-        self.state.index_bytes() > self.config.index_bytes_max / 2
-            || self.space.free_bytes() < self.config.free_bytes_min.saturating_mul(2)
+        self.state.index_bytes() > self.config.index_bytes_max / 2 || self.is_short_of_disk()
+    }
+
+    pub(super) fn is_short_of_disk(&self) -> bool {
+        let (left, ample) = self.disk_room();
+        left < ample
     }
 
     /// Fails if the index is full. While history is making room, it may exceed its limit by a quarter.

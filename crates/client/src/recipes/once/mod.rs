@@ -140,7 +140,11 @@ impl Turn {
             return Err(Error::deadline("the lock until the period was over"));
         }
         let last_success = last.and_then(|last| last.last_success);
-        let run = LastRun::begin(tenure.token(), self.value.clone(), now(), last_success);
+        // Other machines tell the run's period by its start, which `WAIT_MIN` can push into the next one.
+        let started =
+            Some(now()).filter(|now| self.period.number_of(*now) == self.period.number_of(self.began));
+        let run =
+            LastRun::begin(tenure.token(), self.value.clone(), started.unwrap_or(self.began), last_success);
         self.record(tenure, &run).await.map(|()| run)
     }
 

@@ -38,14 +38,18 @@ impl Period {
         TimeDelta::seconds(self.seconds.into())
     }
 
+    /// The length in months, if it is a sum of years and months.
+    fn months(self) -> Option<i64> {
+        let (length, year, month) = (i64::from(self.seconds), YEAR.as_secs() as i64, MONTH.as_secs() as i64);
+        let years = (0..=length / year).find(|years| (length - years * year) % month == 0)?;
+        Some(years * 12 + (length - years * year) / month)
+    }
+
     /// The number of the period that contains `time`.
     pub fn number_of(self, time: DateTime<FixedOffset>) -> i64 {
         let length = i64::from(self.seconds);
-        for (unit, months) in [(YEAR.as_secs() as i64, 12), (MONTH.as_secs() as i64, 1)] {
-            if length % unit == 0 {
-                let month = i64::from(time.year() - 1970) * 12 + i64::from(time.month0());
-                return month.div_euclid(length / unit * months);
-            }
+        if let Some(months) = self.months() {
+            return (i64::from(time.year() - 1970) * 12 + i64::from(time.month0())).div_euclid(months);
         }
         let offset = if length > UTC_SECONDS_MAX { time.offset().local_minus_utc() } else { 0 };
         (time.timestamp() + i64::from(offset) - ORIGIN_SECONDS).div_euclid(length)
@@ -96,6 +100,7 @@ mod tests {
             ("1month", "2027-01-01", "2027-01-31", 0),
             ("3months", "2027-01-01", "2027-03-31", 0),
             ("3months", "2027-03-31", "2027-04-01", 1),
+            ("1y 6months", "2027-01-01", "2028-06-30", 0),
             ("1year", "2028-01-01", "2028-12-31", 0),
             ("1year", "2028-12-31", "2029-01-01", 1),
         ] {

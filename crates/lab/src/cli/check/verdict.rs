@@ -86,7 +86,12 @@ pub(super) fn print(history: &History, findings: &Findings, out: &mut dyn Write)
         vec![(*name).to_owned(), verdict, tier.checked.to_string(), tier.violations.to_string(), note]
     });
     writeln!(out, "\n{}", output::table(&["TIER", "VERDICT", "CHECKED", "VIOLATIONS", "NOTE"], tiers))?;
-    print_guarantees(findings, out)?;
+    // On a small screen, these tables would push the verdict out of sight.
+    if output::is_terminal() && findings.guarantees.len() > 1 {
+        writeln!(out, "\nFor the counts of each guarantee, add `| less -S` or --report FILE.")?;
+    } else {
+        print_guarantees(findings, out)?;
+    }
     let shown = witness(findings).map_or("", |violation| violation.anomaly);
     let others = findings.violations.iter().map(|violation| violation.anomaly);
     let others: BTreeSet<&str> = others.filter(|name| *name != shown).collect();

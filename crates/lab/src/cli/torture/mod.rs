@@ -219,7 +219,7 @@ pub(super) async fn torture(
     subject.skipped.iter().for_each(note);
     let progress = &Progress::new(PROGRESS_INTERVAL);
     let (started, last_phase) = (Instant::now(), Cell::new(None));
-    let mut signals = Signals::new()?;
+    let mut signals = Signals::all()?;
     let starts_members = options.endpoints.is_empty();
     let on_progress = move |phase, live: &LiveStats| {
         if phase == Phase::Starting && !starts_members {

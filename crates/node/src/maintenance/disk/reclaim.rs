@@ -95,7 +95,12 @@ pub async fn reclaim_space(
                 Err(why) => warn!(%why, "cannot rewrite files to free disk space"),
             }
         }
-        pause = CHECK_INTERVAL.max(began.elapsed() * PAUSE_FACTOR);
+        pause = match node.is_short_of_disk()
+            && checked_at_revision != Some(node.state.view().compact_revision)
+        {
+            true => super::CHECK_INTERVAL.max(began.elapsed()),
+            false => CHECK_INTERVAL.max(began.elapsed() * PAUSE_FACTOR),
+        };
     }
 }
 
@@ -109,7 +114,7 @@ async fn has_finished(compactor: &Compactor, revision: Revision) -> bool {
 struct Rewritten {
     data: u64,
     files: u64,
-    /// The free space, if the rewrite failed.
+    /// The free space that the rewrite could use, if it failed.
     failed_with_free: Option<u64>,
 }
 
@@ -170,15 +175,23 @@ impl Inner {
         let Measured { applied, size } = self.measure_data().await?;
         let is_sparse = |files: u64, files_min| files >= files_min && size <= files / factor;
         let fits = |bytes| self.space.check_snapshot(bytes).is_ok();
-        if is_sparse(log_files, log_min) && fits(with_margin(size)) {
+        let is_replaced = self.snapshot_and_purged().1 >= applied.map(|at| at.index)
+            && self.snapshot_bytes() <= with_margin(size);
+        if is_sparse(log_files, log_min) && !is_replaced && fits(with_margin(size)) {
             self.replace_log(applied, size).await?;
         }
-        let free = self.space.free_bytes();
+        // As in `space_guard`, the reserve is available only on a tight disk.
+        self.space.measure().map_err(failed)?;
+        let reserve = if self.space.is_tight() { 0 } else { self.config.free_bytes_min };
+        let free = self.space.free_bytes().saturating_sub(reserve);
         let may_help = last.is_none_or(|last| last.is_outdated(size, state_files, free));
         if is_sparse(state_files, state_min) && may_help && fits(size * REWRITTEN_SIZE_FACTOR) {
+            let log_before = self.log.size();
             let rewritten = self.rewrite_state(size).await;
-            // Other failures, such as a purge of the log during the copy, may not recur.
-            if let Ok(()) | Err(Error::NoSpace { .. }) = rewritten {
+            // Other failures, such as a purge of the log during the copy, may not recur. Nor does a copy that has
+            // competed with many writes say how the next one will do.
+            let was_calm = self.log.size() < log_before + COPY_MARGIN_BYTES.max(size / 4);
+            if was_calm && matches!(rewritten, Ok(()) | Err(Error::NoSpace { .. })) {
                 let failed_with_free = rewritten.is_err().then_some(free);
                 *last = Some(Rewritten { data: size, files: self.state.size(), failed_with_free });
             }

@@ -2,12 +2,13 @@
 
 mod calls;
 mod convert;
+mod fields;
 mod log;
 mod nemesis;
 mod row;
 mod workload;
 
-use std::{collections::BTreeSet, io::BufRead};
+use std::io::BufRead;
 
 use self::{calls::Calls, convert::Converter, workload::Workload};
 use crate::{
@@ -42,13 +43,11 @@ pub(in crate::format) fn load(
     syntax: Syntax,
     hints: &Hints,
 ) -> Result<Recording, ReadError> {
-    let (mut calls, mut fields) = (Calls::new(hints.ignores("time")), Ok(()));
-    let (mut caveats, mut skipped) = (Caveats::default(), BTreeSet::new());
+    let (mut calls, mut fields) = (Calls::new(hints.ignores("time")), fields::Fields::default());
+    let mut caveats = Caveats::default();
     let add = |form: Node| {
         let row = row::Row::new(form)?;
-        if fields.is_ok() {
-            fields = row.check_fields(hints, &mut skipped);
-        }
+        fields.add(&row, hints);
         calls.add(row)
     };
     match syntax {
@@ -58,9 +57,9 @@ pub(in crate::format) fn load(
     }
     // An unsupported workload is reported first, because it explains the unknown fields.
     let workload = Workload::infer(&calls.calls, hints.model)?;
-    fields?;
+    let skipped_fields = fields.skip(calls.calls.len())?;
     let open_calls = calls.calls.iter().filter(|call| call.end.is_none()).count();
-    Ok(convert(calls, workload, Caveats { skipped_fields: skipped, open_calls, ..caveats })?)
+    Ok(convert(calls, workload, Caveats { skipped_fields, open_calls, ..caveats })?)
 }
 
 /// Passes on each form at the top level, or in one enclosing vector.

@@ -1,11 +1,8 @@
 //! The fields of a row.
 
-use std::collections::BTreeSet;
-
 use crate::format::{
-    Hints, Malformed,
+    Malformed,
     edn::{Edn, Node},
-    jepsen::value::text_of,
     text::one_of,
 };
 
@@ -31,37 +28,6 @@ pub(super) enum EndType {
 }
 
 pub(super) const TYPES: [&str; 4] = ["invoke", "ok", "fail", "info"];
-
-/// The fields that the reader uses.
-const USED: [&str; 8] = ["process", "type", "f", "key", "value", "time", "index", "error"];
-
-/// Fields that say only where or how an operation ran.
-const REMARKS: [&str; 15] = [
-    "node",
-    "host",
-    "client",
-    "thread",
-    "op-index",
-    "txn-info",
-    "latency",
-    "duration",
-    "final?",
-    "exception",
-    "message",
-    "debug",
-    "trace",
-    "comment",
-    "note",
-];
-
-/// Fields that would say which data an operation concerns, under which condition, or with which result.
-const MEANINGFUL: &str = "account bucket collection column counter database db document k key-id keys keyspace lock \
-    namespace object partition path queue reg register row shard table topic \
-    amount delta expect expected from new old to ttl v val values output result return \
-    consistency isolation stale";
-
-/// The most skipped fields that a note names.
-const SKIPPED_MAX: usize = 8;
 
 impl Row {
     pub fn new(form: Node) -> Result<Row, Malformed> {
@@ -103,32 +69,6 @@ impl Row {
     pub fn number(&self, name: &str) -> Result<Option<u64>, Malformed> {
         let wrong = |node: &Node| node.error(format!("expected a non-negative integer as the {name}"));
         self.get(name).map(|node| natural(node).ok_or_else(|| wrong(node))).transpose()
-    }
-
-    /// Rejects a field that could change what the row means, and adds other unknown ones to `skipped`. An `:info` row
-    /// claims nothing, so it may have any.
-    pub fn check_fields(&self, hints: &Hints, skipped: &mut BTreeSet<String>) -> Result<(), Malformed> {
-        let Edn::Map(fields) = &self.form.edn else { return Ok(()) };
-        let is_used = |field: &Node| matches!(&field.edn, Edn::Keyword(name) if USED.contains(&&**name));
-        let unknown = fields
-            .iter()
-            .filter(|(field, value)| {
-                self.end != Some(EndType::Info) && !is_used(field) && value.edn != Edn::Nil
-            })
-            .map(|(field, _)| (field, text_of(&field.edn).trim_start_matches(':').to_owned()))
-            .filter(|(_, name)| !hints.ignores(name) && !REMARKS.contains(&&*name.replace('_', "-")));
-        for (field, name) in unknown {
-            let plain = name.trim_end_matches('?').replace('_', "-").to_lowercase();
-            if MEANINGFUL.split(' ').chain(USED).any(|known| known == plain) {
-                return Err(field.error(format!(
-                    "the field :{name} is unknown, and could change what the row means; if it does not, pass --ignore-field {name}"
-                )));
-            }
-            if skipped.len() < SKIPPED_MAX {
-                skipped.insert(name);
-            }
-        }
-        Ok(())
     }
 }
 
