@@ -14,12 +14,12 @@ if can_check "the Python scripts" mypy; then
     # aetcd has no type information.
     mypy --strict --ignore-missing-imports --cache-dir target/mypy examples/torture
 fi
-for module in examples/go examples/torture/clientv3; do
-    release=$(sed -n 's/^go \([0-9]*\.[0-9]*\).*/\1/p' $module/go.mod)
+for package in examples/go examples/torture/clientv3 tests/etcd-failover/fleet; do
+    release=$(sed -n 's/^go \([0-9]*\.[0-9]*\).*/\1/p' "${package%/fleet}/go.mod")
     if go list -f '{{context.ReleaseTags}}' runtime 2>/dev/null | grep -qFw "go$release"; then
-        [ -z "$(gofmt -l $module)" ] || fail "run gofmt -w $module"
-        go vet -C $module -trimpath ./...
+        [ -z "$(gofmt -l $package)" ] || fail "run gofmt -w $package"
+        go vet -C $package -trimpath ./...
     else
-        skip $module "Go $release"
+        skip $package "Go $release"
     fi
 done

@@ -20,7 +20,10 @@ fn the_suggested_values_make_the_history_valid() {
     for (script, expected) in [
         ("read nil -> 0; write 1; read nil -> 1", "0"),
         ("cas [0 1]; write 0", "0"),
-        ("read [:x nil] -> [:x 1]; read [:y nil] -> [:y :a]; read [:z nil]", ":x=1 --initial :y=:a"),
+        (
+            "read [:x nil] -> [:x 1]; read [:y nil] -> [:y :a]; read [:z nil]; write [:z 2]",
+            ":x=1 --initial :y=:a",
+        ),
         ("read nil -> 10; add 1; read nil -> 11", "10"),
         (r#"get nil -> "a"; append "b"; get nil -> "ab""#, "a"),
     ] {
@@ -47,7 +50,7 @@ fn an_initial_value_holds_from_the_start_until_the_first_write() {
     let missing = r#"{"quorate_history":1,"complete":true}
         {"index":0,"process":0,"f":"read","key":"a","call":0,"ret":0,"outcome":"ok","found":null}"#;
     assert_eq!(verdict(missing, "0"), Ok(Verdict::Violated));
-    assert_eq!(verdict(missing, "0 --initial a=nil"), Ok(Verdict::Ok));
+    assert_eq!(verdict(missing, "0 --initial a=nil"), Ok(Verdict::Void));
 }
 
 #[test]

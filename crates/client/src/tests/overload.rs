@@ -84,7 +84,8 @@ async fn only_keep_alives_and_a_few_calls_are_sent_to_a_silent_member() {
     let client = client.build().expect("a client");
     let read = |millis| client.range_with(range(), Level::Linearizable.into(), within(millis));
     read(10_000).await.expect("an answer");
-    client.view().learn_direct(&client.endpoints()[0], true);
+    let endpoints = client.endpoints();
+    client.view().learn_direct(&endpoints[0], true);
     is_open.send_replace(false);
     join_all((0..20).map(|_| read(100))).await;
 

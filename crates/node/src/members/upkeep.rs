@@ -136,11 +136,11 @@ async fn announce_until_accepted(node: &Inner) {
             Err(error) => debug!(%error, "the announcement was not accepted"),
         }
         // If all members have moved, only the configuration has their addresses.
-        let listed = node.peer_addrs();
+        let listed = node.membership();
         for (id, configured) in
             node.config.members.iter().filter(|(id, _)| !node.config.peer_dial.contains_key(id))
         {
-            if *id != member_id && listed.get(id) != Some(&configured.peer) {
+            if *id != member_id && listed.get_node(id).is_none_or(|peer| peer.peer_addr != configured.peer) {
                 hints.lock().insert(configured.peer.clone());
             }
         }

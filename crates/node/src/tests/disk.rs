@@ -45,7 +45,7 @@ fn is_refused_for(member: NodeId) -> impl Fn(&Result<(), Error>) -> bool {
 
 #[tokio::test]
 async fn comparisons_and_leases_cannot_use_up_the_space_for_deletes() {
-    let cluster = Cluster::start(1, |_| ()).await;
+    let cluster = Cluster::start(1, |config| config.history_kept_min = Some(config.history_kept)).await;
     let node = &cluster.nodes[0];
     write(node).await.expect("control: a write");
     cluster.disks[&1].set_free(mib(100));
