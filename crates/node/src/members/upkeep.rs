@@ -140,7 +140,7 @@ async fn announce_until_accepted(node: &Inner) {
         for (id, configured) in
             node.config.members.iter().filter(|(id, _)| !node.config.peer_dial.contains_key(id))
         {
-            if *id != member_id && listed.get_node(id).is_none_or(|peer| peer.peer_addr != configured.peer) {
+            if *id != member_id && listed.get_node(id).is_some_and(|peer| peer.peer_addr != configured.peer) {
                 hints.lock().insert(configured.peer.clone());
             }
         }
