@@ -1,10 +1,10 @@
 //! Peer clients. There is one HTTP/2 connection to each peer, shared by all calls.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use quorate_client::{
-    env::Net,
+    env::{Dialer, Net},
     pb::{
         convert::{RequestKind, from_status},
         v1,
@@ -58,8 +58,9 @@ struct Dialled {
     addr: String,
     link: Arc<Link>,
     at: Instant,
-    /// How many earlier connections to this address have led to another process.
-    misses: usize,
+    dialer: Arc<Dialer>,
+    /// Whether the member has called from a new IP address since the link was made.
+    has_moved: bool,
 }
 
 #[derive(Clone)]
@@ -134,6 +135,15 @@ impl PeerClients {
         self.traffic.with_caller(sender)
     }
 
+    /// Records where a member's call has come from, in case its name leads elsewhere.
+    pub fn note_call(&self, sender: NodeId, source: IpAddr) {
+        if !self.dial_overrides.contains_key(&sender)
+            && let Some(known) = self.links.lock().get_mut(&sender)
+        {
+            known.has_moved |= known.dialer.note_call(source);
+        }
+    }
+
     /// Becomes true when a peer reports that this member was removed from the cluster.
     pub fn removal(&self) -> watch::Receiver<bool> {
         self.removed.subscribe()
@@ -155,19 +165,27 @@ impl PeerClients {
 
     fn link(&self, target: NodeId, addr: &str) -> Result<Arc<Link>, String> {
         let mut links = self.links.lock();
-        let misses = match links.get(&target).filter(|known| known.addr == addr) {
+        let dialer = match links.get(&target).filter(|known| known.addr == addr) {
             Some(known) if known.link.is_misdirected() && known.at.elapsed() >= REDIAL_INTERVAL => {
-                known.misses + 1
+                known.dialer.try_another();
+                known.dialer.clone()
             }
+            Some(known) if known.has_moved && known.at.elapsed() >= REDIAL_INTERVAL => known.dialer.clone(),
             Some(known) => return Ok(known.link.clone()),
-            None => 0,
+            None => Dialer::new(self.net.clone(), &Address::tidy(addr))?,
         };
         let envelope = Envelope { cluster_id: self.cluster_id, from: self.me, to: target };
-        let channel = self.net.clone().channel_skipping(&Address::tidy(addr), misses)?;
+        let channel = dialer.clone().channel();
         let link = Link::new(PeerChannel::new(channel, self.traffic.with(target)), envelope, self.pacing);
         links.insert(
             target,
-            Dialled { addr: addr.to_owned(), link: link.clone(), at: Instant::now(), misses },
+            Dialled {
+                addr: addr.to_owned(),
+                link: link.clone(),
+                at: Instant::now(),
+                dialer,
+                has_moved: false,
+            },
         );
         Ok(link)
     }

@@ -5,6 +5,7 @@
 
 mod blocking;
 mod clock;
+mod dialer;
 mod handshake;
 mod listen;
 mod lookups;
@@ -17,6 +18,8 @@ use std::sync::Arc;
 
 pub use self::blocking::{Blocking, BlockingError, blocking};
 pub use self::clock::{Clock, Moment, SystemClock};
+#[doc(hidden)]
+pub use self::dialer::Dialer;
 #[doc(hidden)]
 pub use self::listen::{BACKLOG, bind_any};
 pub(crate) use self::net::connect_within;

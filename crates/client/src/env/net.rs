@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, IoSlice},
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     pin::Pin,
     task::{Context, Poll},
     time::Duration,
@@ -13,15 +13,14 @@ use futures::{
     future::{BoxFuture, ready, select_all},
     stream::{self, FuturesUnordered},
 };
-use hyper_util::rt::TokioIo;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpListener, TcpStream, lookup_host},
     time::{sleep, timeout},
 };
-use tonic::transport::{Channel, Endpoint, Uri, server::Connected};
+use tonic::transport::{Channel, Endpoint, server::Connected};
 
-use super::{BACKLOG, bind_any, handshake, lookups, simulation::is_simulated};
+use super::{BACKLOG, Dialer, bind_any, lookups, simulation::is_simulated};
 use crate::tls::explain;
 
 trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -32,12 +31,21 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 /// `is_write_vectored` deliberately returns false, so that the HTTP/2 library collects the small frames of
 /// many calls in one buffer. With vectored writes the library makes 1.7 system calls per answer instead of
 /// 0.2 (measured with 256 clients on 16 connections).
-pub struct BoxIo(Box<dyn Io>);
+pub struct BoxIo {
+    io: Box<dyn Io>,
+    source: Option<IpAddr>,
+}
 
 impl BoxIo {
     /// Wraps any byte stream.
     pub fn new(io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> BoxIo {
-        BoxIo(Box::new(io))
+        BoxIo { io: Box::new(io), source: None }
+    }
+
+    /// Where an accepted TCP connection comes from.
+    #[doc(hidden)]
+    pub fn source(&self) -> Option<IpAddr> {
+        self.source
     }
 }
 
@@ -53,13 +61,13 @@ impl AsyncRead for BoxIo {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0).poll_read(cx, buf).map_err(explain)
+        Pin::new(&mut *self.io).poll_read(cx, buf).map_err(explain)
     }
 }
 
 impl AsyncWrite for BoxIo {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.0).poll_write(cx, buf)
+        Pin::new(&mut *self.io).poll_write(cx, buf)
     }
 
     /// TLS uses this to send several records at once.
@@ -68,15 +76,15 @@ impl AsyncWrite for BoxIo {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.0).poll_write_vectored(cx, bufs)
+        Pin::new(&mut *self.io).poll_write_vectored(cx, bufs)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0).poll_flush(cx)
+        Pin::new(&mut *self.io).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0).poll_shutdown(cx)
+        Pin::new(&mut *self.io).poll_shutdown(cx)
     }
 }
 
@@ -163,31 +171,7 @@ impl dyn Net {
     /// # Errors
     /// Fails if `addr` does not have the form `host:port`.
     pub fn channel(self: std::sync::Arc<Self>, addr: &str) -> Result<Channel, String> {
-        self.channel_skipping(addr, 0)
-    }
-
-    /// Creates a channel that tries the first `skipped` addresses of the name last.
-    #[doc(hidden)]
-    pub fn channel_skipping(
-        self: std::sync::Arc<Self>,
-        addr: &str,
-        skipped: usize,
-    ) -> Result<Channel, String> {
-        let uri: Uri =
-            format!("http://{addr}").parse().map_err(|e| format!("{addr:?} is not an address: {e}"))?;
-        let target = uri.authority().ok_or_else(|| format!("{addr:?} is not an address"))?.to_string();
-        let endpoint = Endpoint::from(uri).keep_alive_while_idle(true);
-        let endpoint = self.with_keepalive(endpoint);
-        Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
-            let (net, target) = (self.clone(), target.clone());
-            async move {
-                let mut addrs = connect_within(CONNECT_TIMEOUT, net.resolve(target)).await?;
-                let first = skipped % addrs.len().max(1);
-                addrs.rotate_left(first);
-                let (_, io) = connect_within(CONNECT_TIMEOUT, net.dial_any(&addrs)).await?;
-                connect_within(CONNECT_TIMEOUT, handshake::complete(io)).await.map(TokioIo::new)
-            }
-        })))
+        Dialer::new(self, addr).map(Dialer::channel)
     }
 }
 
@@ -260,7 +244,9 @@ impl Net for Tcp {
 async fn accept(listener: &TcpListener) -> io::Result<BoxIo> {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) if stream.set_nodelay(true).is_ok() => return Ok(BoxIo::new(stream)),
+            Ok((stream, from)) if stream.set_nodelay(true).is_ok() => {
+                return Ok(BoxIo { io: Box::new(stream), source: Some(from.ip().to_canonical()) });
+            }
             Ok(_) => {}
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
