@@ -1,7 +1,7 @@
 //! Compacts history early, before a full index or disk makes the leader refuse writes.
 //!
 //! Each step discards the older half of the history. A compaction reads the whole state, so the next step waits until
-//! half of the remaining room is used up too. At the limit, all history goes.
+//! a part of the remaining room is used up too. At the limit, all history goes.
 
 use std::{
     convert::Infallible,
@@ -39,6 +39,8 @@ pub struct Pressure {
 /// The room in the index or on the disk.
 #[derive(Default)]
 struct Room {
+    /// The next step is due when the room has shrunk by one of this many parts.
+    parts: u64,
     /// The most that has been left since the last step.
     peak: u64,
     has_stepped: bool,
@@ -48,9 +50,9 @@ impl Room {
     /// Whether it is time for a step, given that `left` bytes are left, and `ample` would be no reason for concern.
     fn needs_step(&mut self, left: u64, ample: u64) -> bool {
         self.peak = self.peak.max(left);
-        let is_due = left < ample && (!self.has_stepped || left <= self.peak / 2);
+        let is_due = left < ample && (!self.has_stepped || left <= self.peak - self.peak / self.parts);
         if is_due {
-            *self = Room { peak: left, has_stepped: true };
+            *self = Room { peak: left, has_stepped: true, ..*self };
         }
         is_due
     }
@@ -58,7 +60,9 @@ impl Room {
 
 /// Keeps at least `kept` of the history. Runs until the member stops.
 pub async fn make_room(node: Arc<Inner>, kept: Duration) -> Infallible {
-    let (mut records, mut index, mut disk) = (Records::new(kept), Room::default(), Room::default());
+    // The disk needs earlier steps, because freeing its space takes time, and more space.
+    let [mut index, mut disk] = [2, 8].map(|parts| Room { parts, ..Room::default() });
+    let mut records = Records::new(kept);
     let (log, mut checks) = (<LogLimit>::default(), 0);
     loop {
         node.tick(CHECK_INTERVAL).await;
@@ -121,6 +125,13 @@ impl Inner {
     pub(super) fn is_short_of_disk(&self) -> bool {
         let (left, ample) = self.disk_room();
         left < ample
+    }
+
+    /// Whether the log takes so much of the remaining room that it should be replaced by a snapshot early.
+    pub(super) fn is_log_in_the_way(&self) -> bool {
+        self.space.is_tight()
+            || self.log.size() * FILES_FACTOR
+                > self.space.free_bytes().saturating_sub(self.config.free_bytes_min)
     }
 
     /// Fails if the index is full. While history is making room, it may exceed its limit by a quarter.

@@ -78,7 +78,7 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
             _ => {}
         }
         was_low = low.is_some();
-        if node.space.is_tight() {
+        if node.is_log_in_the_way() {
             node.snapshots.pacing().speed_up();
             node.purge_log().await;
         }
@@ -196,7 +196,13 @@ pub async fn take_snapshots(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> 
             compacted == compacted_before && node.space.free_bytes() / ROOMY_FACTOR > GROWTH_BYTES_MAX;
         let patient = (last_size * GROWTH_FACTOR).min(GROWTH_BYTES_MAX);
         let due = node.config.snapshot_log_bytes.max(last_size).max(if can_wait { patient } else { 0 });
-        let due = if node.space.is_tight() { due.min(LOW_LOG_BYTES) } else { due };
+        let due = if node.space.is_tight() {
+            due.min(LOW_LOG_BYTES)
+        } else if compacted != compacted_before && node.is_log_in_the_way() {
+            due.min(LOW_LOG_BYTES.max(last_size))
+        } else {
+            due
+        };
         if !must_replace && log_bytes < due {
             continue;
         }
