@@ -205,9 +205,12 @@ impl Node {
     }
 
     /// Returns the members for a client. A new member may know none yet, and a client that takes its endpoints
-    /// from the answer would be left without any.
+    /// from the answer would be left without any. A member that is cut off names no leader, so that clients go elsewhere.
     pub fn known_members(&self) -> Result<Vec<Member>, Error> {
-        let members = self.members();
+        let mut members = self.members();
+        if self.lacks_leader() {
+            members.iter_mut().for_each(|member| member.is_leader = false);
+        }
         if members.is_empty() {
             return Err(Error::NotReady("it does not know the members of its cluster yet".to_owned()));
         }

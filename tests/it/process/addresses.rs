@@ -72,6 +72,26 @@ async fn an_endpoint_that_moves_to_another_cluster_takes_no_write() {
     assert_eq!(connect(&near).get("who").await.unwrap().value(), None);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_client_does_not_begin_with_a_member_that_is_cut_off() {
+    let cluster = quorate::testing::Cluster::start(3).await.unwrap();
+    cluster.isolate(1);
+    let alone = ClientBuilder::new([&cluster.endpoints()[0]]).build().unwrap();
+    eventually("the member names no leader", SOON, async || {
+        let members = alone.members(Default::default()).await.unwrap().members;
+        members.iter().all(|member| !member.is_leader).then_some(()).ok_or(format!("{members:?}"))
+    })
+    .await;
+    cluster.client().put("k", "v").timeout(SOON).await.unwrap();
+    let mut served = 0;
+    for _ in 0..60 {
+        let client = ClientBuilder::new(&cluster.endpoints()[..2]).build().unwrap();
+        served += u32::from(client.get("k").at(Level::Eventual).await.unwrap().header.member_id == 1);
+    }
+    // On a busy machine, the other member can take too long to connect.
+    assert!(served < 15, "{served} of 60 clients began with it");
+}
+
 #[tokio::test]
 async fn a_member_refuses_a_call_for_another_cluster() {
     let cluster = one_member().await;

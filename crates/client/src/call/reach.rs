@@ -34,8 +34,41 @@ impl Client {
         let best = self.next_endpoint(plan, attempts)?;
         match self.inner.pool.connected(&best) {
             Some(connection) => Ok(connection),
-            None => Box::pin(self.connect_to_any(best, plan, attempts, token)).await,
+            None => Box::pin(self.connect_to_healthy(best, plan, attempts, token)).await,
         }
+    }
+
+    /// Connects to any endpoint. If its member turns out to be cut off, the other configured ones get a brief chance.
+    async fn connect_to_healthy(
+        &self,
+        best: String,
+        plan: &Plan,
+        attempts: &mut Attempts,
+        token: Option<&Token>,
+    ) -> Result<Arc<Connection>, Error> {
+        let began = Instant::now();
+        let first = self.connect_to_any(best, plan, attempts, token).await?;
+        let is_healthy = |address: &str| self.view().is_healthy(address, Instant::now());
+        if is_healthy(&first.address) || plan.first_endpoint.is_some() {
+            return Ok(first);
+        }
+        let mut others = self.view().ranked(plan.route, began);
+        others.retain(|other| {
+            !attempts.tried.contains(other) && is_healthy(other) && self.view().is_configured(other)
+        });
+        let mut outcomes: FuturesUnordered<_> =
+            others.iter().map(|other| self.dial(other, token).outcome).collect();
+        let until = Instant::now() + (began.elapsed() + HEAD_START).min(plan.remaining() / 4);
+        while let Ok(Some(outcome)) = timeout_at(until, outcomes.next()).await {
+            if let Ok(other) = outcome
+                && is_healthy(&other.address)
+            {
+                attempts.tried.remove(&first.address);
+                attempts.tried.insert(other.address.clone());
+                return Ok(other);
+            }
+        }
+        Ok(first)
     }
 
     async fn connect_to_any(

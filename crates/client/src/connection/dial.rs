@@ -59,7 +59,12 @@ impl Client {
         }
         let error_of = |status| Error::from(Failure::from_status(&status, address, Kind::Read));
         match connection.probe(token).await.map_err(error_of) {
-            Ok(members) => self.learn_members(address, &members)?,
+            Ok(answer) => {
+                self.learn_members(address, &answer)?;
+                if answer.members.len() > 1 && !answer.members.iter().any(|member| member.is_leader) {
+                    self.view().learn_leaderless(address, Instant::now());
+                }
+            }
             Err(error @ Error::Connection { .. }) => return Err(error),
             Err(_) if !needs_proof => {}
             Err(error) if error.refusal().is_none() => return Err(not_connected(address, error)),

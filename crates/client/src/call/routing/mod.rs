@@ -452,6 +452,13 @@ impl ClusterView {
         *avoided = Some((now + pause, pause));
     }
 
+    /// Records that the member at `address` knows no leader, so that calls would probably wait there in vain.
+    pub fn learn_leaderless(&mut self, address: &str, now: Instant) {
+        if self.addresses().any(|other| other != address) {
+            self.avoid(address, DOWN_FOR, now);
+        }
+    }
+
     /// Applies the leader hint from an error. Without a hint, the member at `address` is no longer considered
     /// the leader.
     fn learn_hint(&mut self, address: &str, hint: Option<&LeaderHint>) {
