@@ -5,7 +5,7 @@
 use std::{iter::once, sync::Arc, time::Duration};
 
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
-use quorate_types::Error;
+use quorate_types::{Error, Route};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Attempts, Plan, failure::Failure, login::Token, retry::PAUSE_MAX};
@@ -38,7 +38,7 @@ impl Client {
         }
     }
 
-    /// Connects to any endpoint. If its member turns out to be cut off, the other configured ones get a brief chance.
+    /// Connects to any endpoint. If its member turns out to be cut off, the other configured ones get a chance.
     async fn connect_to_healthy(
         &self,
         best: String,
@@ -46,19 +46,24 @@ impl Client {
         attempts: &mut Attempts,
         token: Option<&Token>,
     ) -> Result<Arc<Connection>, Error> {
-        let began = Instant::now();
-        let first = self.connect_to_any(best, plan, attempts, token).await?;
+        let (began, tried) = (Instant::now(), attempts.tried.clone());
+        let first = self.connect_to_any(best.clone(), plan, attempts, token).await?;
         let is_healthy = |address: &str| self.view().is_healthy(address, Instant::now());
         if is_healthy(&first.address) || plan.first_endpoint.is_some() {
             return Ok(first);
         }
         let mut others = self.view().ranked(plan.route, began);
         others.retain(|other| {
-            !attempts.tried.contains(other) && is_healthy(other) && self.view().is_configured(other)
+            (*other == best || !tried.contains(other))
+                && is_healthy(other)
+                && self.view().is_configured(other)
         });
         let mut outcomes: FuturesUnordered<_> =
             others.iter().map(|other| self.dial(other, token).outcome).collect();
-        let until = Instant::now() + (began.elapsed() + HEAD_START).min(plan.remaining() / 4);
+        // The first member may be able to serve other calls, so only those for the leader wait for a distant one.
+        let is_patient = plan.route == Route::Leader && !plan.is_urgent;
+        let wait = if is_patient { Duration::MAX } else { began.elapsed() + HEAD_START };
+        let until = Instant::now() + wait.min(plan.remaining() / 4);
         while let Ok(Some(outcome)) = timeout_at(until, outcomes.next()).await {
             if let Ok(other) = outcome
                 && is_healthy(&other.address)

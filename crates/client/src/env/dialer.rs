@@ -72,7 +72,8 @@ impl Dialer {
         }
         let mut known = self.known.lock();
         let earlier = known.source.replace((source, Instant::now()));
-        earlier.is_none_or(|(ip, _)| ip != source) && known.reached.is_some_and(|ip| ip != source)
+        // If earlier calls came from elsewhere too, the member is behind NAT, where each connection may get another source.
+        known.reached.is_some_and(|reached| reached != source && earlier.is_none_or(|(ip, _)| ip == reached))
     }
 
     async fn connect(&self) -> io::Result<BoxIo> {
@@ -153,6 +154,9 @@ mod tests {
     async fn a_member_behind_nat_seems_to_move_only_once() {
         let dialer = called("db:7501", "10.0.0.1");
         dialer.known.lock().reached = "10.0.0.1".parse().ok();
-        assert_eq!([1, 9, 9].map(|last| dialer.note_call([10, 0, 0, last].into())), [false, true, false]);
+        assert_eq!(
+            [1, 9, 9, 8].map(|last| dialer.note_call([10, 0, 0, last].into())),
+            [false, true, false, false]
+        );
     }
 }
