@@ -28,7 +28,11 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{Client, ClientBuilder, api::KvApi};
+use quorate_client::{
+    Client, ClientBuilder,
+    api::KvApi,
+    env::{Net, Tcp},
+};
 use quorate_types::{CallOptions, Consistency, KeyRange, Level, Put, Range, Revision, Route, mutant::Mutant};
 use turmoil::Sim;
 
@@ -36,7 +40,7 @@ use crate::{
     nemesis::CLIENTS,
     run::{Report, build, drive, judge, simulating},
     workload::{self, Call, Clients, LIVENESS, Op, Outcome, Parts, Plan, padded},
-    world::{BANDWIDTH_MIN, Layout, LocalReads, Loss, Member, World, client_addr, ms, now},
+    world::{BANDWIDTH_MIN, Layout, LocalReads, Loss, Member, World, client_addr, ms, now, set_keepalive},
 };
 
 type Script = fn(Arc<Stage>) -> Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -57,6 +61,8 @@ pub struct Scenario {
     pub twin: Option<Twin>,
     /// How long a follower refuses to vote for another candidate; `None` selects the default.
     promise: Option<Duration>,
+    /// How long a silent connection lasts until it is pinged; `None` selects the default.
+    keepalive: Option<Duration>,
     script: Script,
 }
 
@@ -107,6 +113,7 @@ impl Scenario {
             local_reads: LocalReads::None,
             twin: None,
             promise: None,
+            keepalive: None,
             script,
         }
     }
@@ -136,6 +143,11 @@ impl Scenario {
         Scenario { promise: Some(promise), ..self }
     }
 
+    /// Keeps silent connections open for as long as real ones.
+    fn with_real_keepalive(self) -> Scenario {
+        Scenario { keepalive: Some(Tcp.keepalive()), ..self }
+    }
+
     /// Runs the scenario once. If `protected` is set, its bug is disabled. Otherwise the run ends as soon as
     /// the bug is caught.
     pub fn play(&self, seed: u64, protected: bool) -> Report {
@@ -146,6 +158,7 @@ impl Scenario {
                 Layout { founders, joiners, bandwidth: self.bandwidth, local_reads: self.local_reads };
             let world = World::new(seed, layout, true);
             world.members.iter().for_each(|member| member.set_promise(self.promise));
+            set_keepalive(self.keepalive);
             let parts = Parts { kv: false, locks: false, leases: false, watches: false, registers: false };
             let clients = Clients::new(
                 world.clone(),

@@ -24,6 +24,7 @@ pub fn scenarios() -> Vec<Scenario> {
         Scenario::new("a_leader_that_is_starved", 5, |s| Box::pin(sick_leader(s, Sick::Starved)))
             .catches(Mutant::SickLeaderStays, "progress: "),
         Scenario::new("a_deaf_leader_of_five", 5, |s| Box::pin(deaf_leader(s)))
+            .with_real_keepalive()
             .catches(Mutant::QuorumUnprobed, "progress: "),
         Scenario::new("all_disks_crawl", 3, |s| Box::pin(all_slow(s))),
         Scenario::new("a_stalled_leader_among_slow_disks", 3, |s| Box::pin(stall_among_slow(s))),
@@ -98,7 +99,14 @@ async fn deaf_leader(stage: Arc<Stage>) {
     for id in &others {
         stage.cut_one_way(*id, leader).await;
     }
+    let elections = stage.world().ledger.elections();
     write_until(&stage, leader, now() + RECOVERY_MAX / 2).await;
+    if stage.world().ledger.elections() == elections {
+        stage
+            .world()
+            .trace
+            .violation("progress: a deaf leader prevents an election while its connections last");
+    }
     expect_service(stage.world(), &stage.client_for(&others[1..], TTL), Lag::default(), now() + TTL).await;
 }
 

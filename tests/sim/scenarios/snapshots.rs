@@ -129,6 +129,8 @@ async fn two_snapshots(stage: Arc<Stage>) {
     let client = stage.client_of(&[leader]);
     stage.put_until_acked(&client, "k").await;
     let watcher = Watcher::begin(&stage, &stage.client_of(&[follower])).await;
+    // A client's watch may move to another member, but the embedding program's must stay.
+    let embedded = Watcher::begin(&stage, &stage.member(follower).node().expect("the follower runs")).await;
     let installed = || stage.world().coverage().get("snapshot installed").copied().unwrap_or(0);
     for pause in [20, 60, 120] {
         stage.isolate(follower).await;
@@ -141,6 +143,7 @@ async fn two_snapshots(stage: Arc<Stage>) {
         stage.put(&client, "k", 300).await;
     }
     watcher.wait_caught_up(&stage, &client).await;
+    embedded.wait_caught_up(&stage, &client).await;
 }
 
 /// While a follower with a slow disk is still installing a snapshot, a new leader sends it entries and the

@@ -38,8 +38,8 @@ pub struct Watcher {
 }
 
 impl Watcher {
-    /// Starts a watch through a client.
-    pub async fn begin(stage: &Arc<Stage>, client: &Client) -> Watcher {
+    /// Starts a watch through a client or a member's own node.
+    pub async fn begin(stage: &Arc<Stage>, store: &impl WatchApi) -> Watcher {
         let watch = Watch {
             prev_kv: true,
             progress_interval: Some(ms(500)),
@@ -47,7 +47,7 @@ impl Watcher {
             ..Watch::new(KeyRange::prefix("k"))
         };
         let ((until, wanted), (reads, reading)) = (watch::channel(0), watch::channel(true));
-        let (stage, updates) = (stage.clone(), client.watch_with(watch.clone()).await);
+        let (stage, updates) = (stage.clone(), store.watch_with(watch.clone()).await);
         let task = tokio::spawn(async move {
             let name = "watch of the scripts' keys".to_owned();
             let mut watched = Watched { name, watch, from: 1, events: Vec::new(), until: 0 };

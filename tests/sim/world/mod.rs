@@ -28,7 +28,7 @@ pub use self::{
     disk::{Broken, Flip, Loss},
     ledger::{Entry as LedgerEntry, Ledger},
     member::{Member, Stray, client_addr, compare, host},
-    net::{SimNet, swap_names},
+    net::{SimNet, set_keepalive, swap_names},
     trace::{Trace, WireHash},
 };
 
@@ -87,6 +87,7 @@ impl World {
     /// Creates a world of members that have never run. `keep_lines` records the timeline for printing.
     pub fn new(seed: u64, layout: Layout, keep_lines: bool) -> Arc<World> {
         swap_names(None);
+        set_keepalive(None);
         let trace = Trace::new(keep_lines);
         let dir = fresh_dir(seed);
         let ledger = Ledger::new(trace.clone());

@@ -10,6 +10,12 @@ use super::bandwidth::{Bandwidth, Paced};
 
 thread_local! {
     static SWAPPED: Cell<Option<(u64, u64)>> = const { Cell::new(None) };
+    static KEEPALIVE: Cell<Option<Duration>> = const { Cell::new(None) };
+}
+
+/// Replaces the short keepalive interval of the simulated network.
+pub fn set_keepalive(interval: Option<Duration>) {
+    KEEPALIVE.set(interval);
 }
 
 /// Makes the names of two members lead to each other's hosts, as when they have exchanged their addresses and the name
@@ -72,6 +78,6 @@ impl Net for SimNet {
     /// turmoil does not retransmit. A connection with a lost segment hangs until a keep-alive
     /// detects it. The interval is just above the longest lasting round trip.
     fn keepalive(&self) -> Duration {
-        Duration::from_millis(400)
+        KEEPALIVE.get().unwrap_or(Duration::from_millis(400))
     }
 }
