@@ -3,11 +3,13 @@
 use std::{
     io,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use futures::future::BoxFuture;
 use quorate_client::{
-    Client, ClientBuilder, Error, Level,
+    Client, ClientBuilder, Error, Grant, Level, Route,
+    api::LeaseApi,
     env::{BoxIo, Env, Listener, Net, Tcp},
     pb::{metadata::CLUSTER_ID, v1},
 };
@@ -90,6 +92,43 @@ async fn a_new_client_does_not_begin_with_a_member_that_is_cut_off() {
     }
     // On a busy machine, the other member can take too long to connect.
     assert!(served < 15, "{served} of 60 clients began with it");
+}
+
+/// A network that records where it connects to.
+#[derive(Default)]
+struct Recording(Mutex<Vec<String>>);
+
+impl Net for Recording {
+    fn dial(&self, addr: String) -> BoxFuture<'static, io::Result<BoxIo>> {
+        self.0.lock().unwrap().push(addr.clone());
+        Tcp.dial(addr)
+    }
+
+    fn listen(&self, addr: String) -> BoxFuture<'static, io::Result<Listener>> {
+        Tcp.listen(addr)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keep_alives_do_not_keep_calling_a_member_that_is_down() {
+    let (mut cluster, net) = (Cluster::start(Spec::stable_leader()).await, Arc::new(Recording::default()));
+    let client = ClientBuilder::new([1, 2, 3].map(|id| cluster.client_addr(id))).sessions(false);
+    let client = client.env(Env::real().with_net(net.clone())).build().unwrap();
+    let grant = Grant { id: 0, ttl: SOON * 2, session: false };
+    let lease = client.grant(grant, Default::default()).await.unwrap().result.id;
+    let follower = cluster.leader().await % 3 + 1;
+    let read = async || client.get("k").route(Route::Member(follower)).timeout(SOON / 15).await;
+    read().await.unwrap();
+    cluster.kill(follower);
+    read().await.unwrap_err();
+    client.keep_alive(lease, Default::default()).await.unwrap();
+    net.0.lock().unwrap().clear();
+    for _ in 0..5 {
+        // A client refreshes its list of members at most once a second.
+        tokio::time::sleep(Duration::from_millis(1100)).await;
+        client.keep_alive(lease, Default::default()).await.unwrap();
+    }
+    assert!(!net.0.lock().unwrap().iter().any(|addr| addr == cluster.client_addr(follower)));
 }
 
 #[tokio::test]

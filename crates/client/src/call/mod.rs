@@ -119,7 +119,9 @@ impl Client {
         F: Future<Output = Result<Response<A>, Status>>,
     {
         let mut attempts = Attempts::default();
-        if !plan.is_login {
+        // A fleet's keep-alives would otherwise cause twice the load for as long as one member is down.
+        let knows_enough = plan.is_urgent && self.view().is_leader_up();
+        if !plan.is_login && !knows_enough {
             self.refresh_if_needed(plan).await;
         }
         loop {

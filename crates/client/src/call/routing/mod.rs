@@ -195,6 +195,12 @@ impl ClusterView {
         self.endpoints.iter().any(|endpoint| endpoint.address == address && test(endpoint))
     }
 
+    /// Whether the leader has an address whose most recent call did not fail.
+    pub fn is_leader_up(&self) -> bool {
+        self.leader.is_some()
+            && self.endpoints.iter().any(|it| it.member == self.leader && it.down_until.is_none())
+    }
+
     /// Whether the leader or its address is unknown.
     pub fn lacks_leader(&self) -> bool {
         !self.leader.is_some_and(|leader| self.knows(leader))
