@@ -120,6 +120,7 @@ def test_a_loss_names_its_cause(node, caplog, cause, options, act):
         act(node, lock)
         lock.sleep()
     until(lambda: "a lock or lease" in caplog.text)
+    assert cause == "progress_timeout" or "ledger" in caplog.text
 
 
 def test_a_registered_key_comes_back_until_its_block_ends(store):

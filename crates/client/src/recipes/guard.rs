@@ -370,6 +370,7 @@ pub struct LockGuard<A: Api> {
 
 impl<A: Api> LockGuard<A> {
     async fn new(lease: KeptLease<A>, held: Held) -> Result<LockGuard<A>, Error> {
+        lease.share().owner_key.get_or_init(|| held.owner_key.clone());
         lease.hold().await?;
         Ok(LockGuard { lease, held })
     }

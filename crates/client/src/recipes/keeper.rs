@@ -10,14 +10,19 @@
 //! the clock and acting. Guarded writes are safe even then, because the store checks the lock when it applies
 //! them.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_types::{CallOptions, Error, Grant, Granted, LeaseId};
+use quorate_types::{CallOptions, Error, Grant, Granted, LeaseId, LockKey, error::printable};
 use tokio::{
     runtime::Handle,
     sync::watch,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
@@ -44,6 +49,8 @@ const INVESTIGATION_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// The number of attempts to revoke an unused lease. If all fail, the lease is left to expire.
 const REVOKE_ATTEMPTS: u32 = 3;
+/// After this time, [`KeptLease::end`] leaves further attempts to the background.
+const REVOKE_PATIENCE: Duration = Duration::from_secs(1);
 
 /// A lease that is kept alive until it is dropped. Dropping it revokes the lease in the background.
 ///
@@ -76,6 +83,8 @@ pub(super) struct SharedLease<A: Api> {
     pub api: A,
     pub id: LeaseId,
     pub ttl: Duration,
+    /// The holder's key, if this is the lease of a lock.
+    pub owner_key: OnceLock<Bytes>,
     trust: Mutex<Trust>,
     /// The time between two keep-alives.
     pub period: watch::Sender<Duration>,
@@ -143,6 +152,7 @@ impl<A: Api> KeptLease<A> {
             api: api.clone(),
             id,
             ttl,
+            owner_key: OnceLock::new(),
             trust: Mutex::new(Trust {
                 deadline: sent + trusted_time(ttl),
                 held: false,
@@ -243,8 +253,8 @@ impl<A: Api> KeptLease<A> {
         self.shared.ended.cancelled().await;
     }
 
-    /// Revokes the lease and waits for the answer. If the cluster does not answer, the lease is left to
-    /// expire.
+    /// Revokes the lease and waits for the answer. If the cluster does not answer within the timeout, a few
+    /// more attempts run in the background, and then the lease is left to expire.
     ///
     /// ```no_run
     /// # async fn example(lease: quorate_client::recipes::KeptLease<quorate_client::Client>)
@@ -255,9 +265,10 @@ impl<A: Api> KeptLease<A> {
     /// ```
     pub async fn end(mut self) {
         self.shared.lost.cancel();
-        revoke(self.shared.clone()).await;
-        // Only now, so that the lease is still revoked if this future is dropped early.
-        self.disarm();
+        if revoke(self.shared.clone(), REVOKE_PATIENCE).await {
+            // Only now, so that the lease is still revoked if this future is dropped early.
+            self.disarm();
+        }
     }
 
     pub(super) fn api(&self) -> &A {
@@ -292,7 +303,7 @@ impl<A: Api> Drop for KeptLease<A> {
     fn drop(&mut self) {
         self.shared.lost.cancel();
         if self.revoke_on_drop && !self.shared.ended.is_cancelled() {
-            self.runtime.spawn(revoke(self.shared.clone()));
+            self.runtime.spawn(revoke(self.shared.clone(), Duration::MAX));
         }
     }
 }
@@ -322,7 +333,8 @@ impl<A: Api> SharedLease<A> {
         drop(trust);
         self.lost.cancel();
         if is_news && is_held {
-            tracing::warn!(lease = self.id, cause = %loss, "a lock or lease is lost");
+            let lock = self.owner_key.get().and_then(LockKey::name_in).map(|name| printable(&name));
+            tracing::warn!(lock = lock.map(tracing::field::display), lease = self.id, cause = %loss, "a lock or lease is lost");
         }
     }
 
@@ -404,12 +416,18 @@ async fn check_clock<A: Api>(shared: &SharedLease<A>) {
     }
 }
 
-async fn revoke<A: Api>(shared: Arc<SharedLease<A>>) {
+/// Returns whether the lease is gone. No attempt starts after `patience`.
+async fn revoke<A: Api>(shared: Arc<SharedLease<A>>, patience: Duration) -> bool {
+    let (began, pause) = (Instant::now(), check_interval(shared.ttl));
     for _ in 0..REVOKE_ATTEMPTS {
         match shared.api.revoke(shared.id, CallOptions::default()).await {
-            Ok(_) | Err(Error::LeaseNotFound(_)) => return,
+            Ok(_) | Err(Error::LeaseNotFound(_)) => return true,
             Err(error) => tracing::debug!(lease = shared.id, %error, "cannot revoke a lease"),
         }
-        sleep(shared.ttl / CHECKS_PER_TTL).await;
+        if began.elapsed() + pause > patience {
+            break;
+        }
+        sleep(pause).await;
     }
+    false
 }

@@ -36,3 +36,13 @@ async fn a_write_to_a_proxy_without_a_member_is_known_to_have_failed() {
     let error = pb::convert::from_status(&status, "the proxy", pb::convert::RequestKind::Write);
     assert!(!error.maybe_committed(), "{error:?}");
 }
+
+#[tokio::test]
+async fn ending_a_lease_in_an_outage_waits_for_one_timeout() {
+    use_idle_time();
+    let ((_listener, address), limit) = (frozen(), Duration::from_secs(1));
+    let client = ClientBuilder::new([address]).timeout(limit).build().expect("a client");
+    let granted = quorate_types::Granted { id: 7, ttl: Duration::from_secs(10) };
+    let lease = recipes::KeptLease::keep(&client, granted, Env::real().now());
+    timeout(2 * limit, lease.end()).await.expect("further attempts run in the background");
+}

@@ -36,6 +36,8 @@ use crate::{
 
 /// The pause between a loss and the next campaign. It bounds how often the command is restarted.
 const CAMPAIGN_PAUSE: Duration = Duration::from_millis(250);
+/// How long the exit waits for the session to close. A session that stays open only expires later.
+const CLOSING_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A command is terminated at 70 % of the time to live. With this many renewals, it outlasts an outage of half the
 /// time to live, and the election that follows.
@@ -288,6 +290,7 @@ impl<'a> Holder<'a, '_> {
             closed = self.context.client.close_session() => if let Err(error) = closed {
                 tracing::debug!(%error, "cannot close the session: it will expire");
             },
+            () = sleep(CLOSING_TIME_MAX) => {}
             _ = self.signals.next() => {}
         }
     }
