@@ -46,6 +46,10 @@ const LAST: &[&[&str]] = &[
     &["lock", "inspect", "jobs"],
     &["lock", "daily", "--once-per", "1d", "--", "true"],
     &["lock", "inspect", "daily"],
+    &["locks"],
+    &["health"],
+    &["load", "keys.jsonl"],
+    &["export", "loaded/"],
     &["compact", "3"],
     &["members"],
     &["member", "list"],
@@ -106,6 +110,7 @@ pub fn names(program: &Path, cluster: &Cluster) -> Names {
     let history = Path::new(ROOT).join("crates/check/tests/histories/stale-read.jsonl");
     fs::copy(history, dir.path().join("history.jsonl")).unwrap();
     fs::write(dir.path().join("password"), "the password").unwrap();
+    fs::write(dir.path().join("keys.jsonl"), r#"{"key":"loaded/k","value":"v"}"#).unwrap();
     let command = |arguments: &[&str]| {
         let mut command = cli::isolated(Command::new(program));
         command.current_dir(&dir).env("QUORATE_ENDPOINTS", cluster.endpoints().join(","));
