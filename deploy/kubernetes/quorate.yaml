@@ -89,7 +89,7 @@ spec:
             matchLabels: { app: quorate }
       containers:
         - name: quorate
-          image: quorate:0.1.2
+          image: quorate:0.1.3
           args: [serve]
           env:
             - name: QUORATE_ID
