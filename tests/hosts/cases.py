@@ -69,7 +69,6 @@ def move(addresses):
         for member, address in addresses.items():
             cluster.power_on(member, address)
         time.sleep(6)
-        assert cluster.etcd or within(30, cluster.has_quorum), "the members wait for the name server"
         cluster.network.names |= {f"db{member}": address for member, address in addresses.items()}
 
     return run
@@ -180,8 +179,8 @@ CASES = {
     "two-of-five-lose-power": Case(power_cut(1, 2), size=5),
     "five-split": lasting(12, lambda net: net.sever([1, 2], [3, 4, 5]), size=5),
     "new-address": Case(move({1: 11})),
-    "swapped-addresses": Case(move({2: 3, 3: 2})),
-    "two-new-addresses": Case(move({2: 12, 3: 13})),
+    "swapped-addresses": Case(move({2: 3, 3: 2}), **OUTAGE),
+    "two-new-addresses": Case(move({2: 12, 3: 13}), **OUTAGE),
     "two-new-addresses-with-tls": Case(move({1: 11, 2: 12}), tls=True, suits_etcd=False, **OUTAGE),
     "all-addresses-changed": Case(reconfigure_all, suits_etcd=False, **OUTAGE),
     "dns-down": Case(no_names),

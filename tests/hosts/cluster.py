@@ -113,9 +113,6 @@ class Cluster:
     def all_serve(self):
         return all(self.ask(member, "kv/range", {"key": "aw=="}) for member in self.members)
 
-    def has_quorum(self):
-        return any(self.ask(member, "kv/range", {"key": "aw=="}) for member in self.members)
-
     def make_first_lead(self):
         def leads():
             status = self.ask(1, "maintenance/status", {})

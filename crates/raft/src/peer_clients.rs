@@ -1,6 +1,6 @@
 //! Peer clients. There is one HTTP/2 connection to each peer, shared by all calls.
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use quorate_client::{
@@ -59,8 +59,6 @@ struct Dialled {
     link: Arc<Link>,
     at: Instant,
     dialer: Arc<Dialer>,
-    /// Whether the member has called from a new IP address since the link was made.
-    has_moved: bool,
 }
 
 #[derive(Clone)]
@@ -135,15 +133,6 @@ impl PeerClients {
         self.traffic.with_caller(sender)
     }
 
-    /// Records where a member's call has come from, in case its name leads elsewhere.
-    pub fn note_call(&self, sender: NodeId, source: IpAddr) {
-        if !self.dial_overrides.contains_key(&sender)
-            && let Some(known) = self.links.lock().get_mut(&sender)
-        {
-            known.has_moved |= known.dialer.note_call(source);
-        }
-    }
-
     /// Becomes true when a peer reports that this member was removed from the cluster.
     pub fn removal(&self) -> watch::Receiver<bool> {
         self.removed.subscribe()
@@ -170,7 +159,6 @@ impl PeerClients {
                 known.dialer.try_another();
                 known.dialer.clone()
             }
-            Some(known) if known.has_moved && known.at.elapsed() >= REDIAL_INTERVAL => known.dialer.clone(),
             Some(known) => return Ok(known.link.clone()),
             None => Dialer::new(self.net.clone(), &Address::tidy(addr))?,
         };
@@ -179,13 +167,7 @@ impl PeerClients {
         let link = Link::new(PeerChannel::new(channel, self.traffic.with(target)), envelope, self.pacing);
         links.insert(
             target,
-            Dialled {
-                addr: addr.to_owned(),
-                link: link.clone(),
-                at: Instant::now(),
-                dialer,
-                has_moved: false,
-            },
+            Dialled { addr: addr.to_owned(), link: link.clone(), at: Instant::now(), dialer },
         );
         Ok(link)
     }

@@ -159,10 +159,7 @@ async fn accept<IO, F>(
 }
 
 /// Returns the address of the client, if the transport knows it.
-fn address<IO: Connected + 'static>(io: &IO) -> Option<IpAddr> {
-    if let Some(boxed) = (io as &dyn Any).downcast_ref::<BoxIo>() {
-        return boxed.source();
-    }
+fn address<IO: Connected>(io: &IO) -> Option<IpAddr> {
     let info = io.connect_info();
     let tcp = (&info as &dyn Any).downcast_ref::<TcpConnectInfo>()?;
     Some(tcp.remote_addr()?.ip().to_canonical())

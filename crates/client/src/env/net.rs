@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, IoSlice},
-    net::{IpAddr, SocketAddr},
+    net::SocketAddr,
     pin::Pin,
     task::{Context, Poll},
     time::Duration,
@@ -31,21 +31,12 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 /// `is_write_vectored` deliberately returns false, so that the HTTP/2 library collects the small frames of
 /// many calls in one buffer. With vectored writes the library makes 1.7 system calls per answer instead of
 /// 0.2 (measured with 256 clients on 16 connections).
-pub struct BoxIo {
-    io: Box<dyn Io>,
-    source: Option<IpAddr>,
-}
+pub struct BoxIo(Box<dyn Io>);
 
 impl BoxIo {
     /// Wraps any byte stream.
     pub fn new(io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> BoxIo {
-        BoxIo { io: Box::new(io), source: None }
-    }
-
-    /// Where an accepted TCP connection comes from.
-    #[doc(hidden)]
-    pub fn source(&self) -> Option<IpAddr> {
-        self.source
+        BoxIo(Box::new(io))
     }
 }
 
@@ -61,13 +52,13 @@ impl AsyncRead for BoxIo {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.io).poll_read(cx, buf).map_err(explain)
+        Pin::new(&mut *self.0).poll_read(cx, buf).map_err(explain)
     }
 }
 
 impl AsyncWrite for BoxIo {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.io).poll_write(cx, buf)
+        Pin::new(&mut *self.0).poll_write(cx, buf)
     }
 
     /// TLS uses this to send several records at once.
@@ -76,15 +67,15 @@ impl AsyncWrite for BoxIo {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.io).poll_write_vectored(cx, bufs)
+        Pin::new(&mut *self.0).poll_write_vectored(cx, bufs)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.io).poll_flush(cx)
+        Pin::new(&mut *self.0).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.io).poll_shutdown(cx)
+        Pin::new(&mut *self.0).poll_shutdown(cx)
     }
 }
 
@@ -244,9 +235,7 @@ impl Net for Tcp {
 async fn accept(listener: &TcpListener) -> io::Result<BoxIo> {
     loop {
         match listener.accept().await {
-            Ok((stream, from)) if stream.set_nodelay(true).is_ok() => {
-                return Ok(BoxIo { io: Box::new(stream), source: Some(from.ip().to_canonical()) });
-            }
+            Ok((stream, _)) if stream.set_nodelay(true).is_ok() => return Ok(BoxIo::new(stream)),
             Ok(_) => {}
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");

@@ -1,4 +1,4 @@
-//! Records the traffic and the source of the calls that other members make.
+//! Records the traffic of the calls that other members make.
 
 use std::{
     convert::Infallible,
@@ -8,7 +8,6 @@ use std::{
 
 use futures::future::{BoxFuture, Either};
 use http::{Request, Response};
-use quorate_transport::CallMemory;
 use tonic::body::Body;
 use tower::Service;
 
@@ -41,10 +40,6 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let caller = envelope::sender(request.headers()).zip(self.context.get());
-        let source = request.extensions().get::<Arc<CallMemory>>().and_then(|it| it.connection().address);
-        if let Some(((sender, context), source)) = caller.zip(source) {
-            context.peer_clients.note_call(sender, source);
-        }
         let traffic = caller.and_then(|(sender, context)| context.peer_clients.traffic_from(sender));
         let Some(traffic) = traffic else { return Either::Left(self.service.call(request)) };
         let response = self.service.call(request.map(|body| traffic.clone().receiving(body)));
