@@ -95,6 +95,28 @@ async fn a_wiped_founder_stops_for_good_when_its_former_cluster_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_wiped_founder_stops_although_its_former_cluster_knows_it_by_a_later_id() {
+    let mut cluster = grown(3).await;
+    let founding = cluster.serve_command(1, &[]);
+    wipe(&mut cluster, 1);
+    cluster.replace_in_place(1, 4, 2);
+    eventually("member 4 has replaced member 1", SOON, async || {
+        let list = cluster.cli_at(2, &["members"]).stdout;
+        let ids: Vec<_> =
+            list.lines().filter(|line| line.contains(" voter")).map(|line| &line[..1]).collect();
+        if ids == ["2", "3", "4"] { Ok(()) } else { Err(list.clone()) }
+    })
+    .await;
+    [2, 3].into_iter().for_each(|id| cluster.kill(id));
+    wipe(&mut cluster, 4);
+    cluster.spawn(4, founding);
+    cluster.wait_ready(4).await;
+    cluster.launch(2, &[]);
+    assert_eq!(cluster.wait_exit(4), Some(FAILED));
+    assert!(cluster.log(4).contains(&format!("member 4 {LOST}")), "{}", cluster.log(4));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_founder_is_not_restored_into_its_running_cluster() {
     let (mut cluster, dir) = (grown(3).await, tempfile::tempdir().expect("a directory"));
     let backup = dir.path().join("backup");

@@ -67,7 +67,7 @@ impl Bootstrap {
     /// Reads the identity from the data directory, if there is one.
     pub fn open(config: &Config, dir: Arc<DataDir>) -> Result<Bootstrap, Error> {
         let identity = dir.identity(config)?;
-        let strangers = Strangers::new(dir.clone(), config.id);
+        let strangers = Strangers::new(dir.clone());
         if is_founder(config) || identity.is_some() {
             strangers.refuse_recorded(identity.as_ref().map_or(0, |own| own.cluster_id))?;
         }

@@ -6,7 +6,7 @@
 //! before it founds a cluster.
 //!
 //! If the former cluster is down or cut off at that time, a sole founder cannot be told from a new one, and
-//! serves. It stops once that cluster calls for its id repeatedly, unless its new cluster has had a second member.
+//! serves. It stops once that cluster calls repeatedly, unless its new cluster has had a second member.
 //!
 //! Restored and recovered members expect calls from the remains of their former cluster. They refuse only their
 //! first start, and only if that cluster still has a leader.
@@ -30,11 +30,9 @@ const LISTEN_HEARTBEATS: u32 = 7;
 /// The calls that other clusters make to this member's address.
 pub struct Strangers {
     dir: Arc<DataDir>,
-    me: NodeId,
-    /// The last call for any member id.
     last: watch::Sender<Option<Envelope>>,
-    /// The last call for this member's id, and whether a cluster has made two in a row.
-    for_me: watch::Sender<Option<(Envelope, bool)>>,
+    /// The first call that has followed another one from the same cluster.
+    repeated: watch::Sender<Option<Envelope>>,
     /// The last call from a leader.
     from_leader: watch::Sender<Option<Envelope>>,
 }
@@ -51,9 +49,9 @@ struct FormerCluster {
 }
 
 impl Strangers {
-    pub fn new(dir: Arc<DataDir>, me: NodeId) -> Strangers {
-        let (last, for_me, from_leader) = Default::default();
-        Strangers { dir, me, last, for_me, from_leader }
+    pub fn new(dir: Arc<DataDir>) -> Strangers {
+        let (last, repeated, from_leader) = Default::default();
+        Strangers { dir, last, repeated, from_leader }
     }
 
     /// Notes a call from another cluster.
@@ -61,14 +59,9 @@ impl Strangers {
         if Mutant::WipedFounderServes.is_on() {
             return;
         }
-        self.last.send_replace(Some(call));
-        if call.to == self.me {
-            self.for_me.send_modify(|last| match *last {
-                Some((_, true)) => {}
-                earlier => {
-                    *last = Some((call, earlier.is_some_and(|(it, _)| it.cluster_id == call.cluster_id)))
-                }
-            });
+        let earlier = self.last.send_replace(Some(call));
+        if earlier.is_some_and(|it| it.cluster_id == call.cluster_id) && self.repeated.borrow().is_none() {
+            self.repeated.send_replace(Some(call));
         }
     }
 
@@ -149,17 +142,18 @@ async fn listen(calls: &watch::Sender<Option<Envelope>>, heartbeat: Duration) ->
     *calls.borrow()
 }
 
-/// Permanently stops a member that founded a cluster alone, once another cluster calls it by its id. A cluster
-/// keeps calling a member that it misses, so one stray call does not count.
+/// Permanently stops a member that founded a cluster alone, once another cluster calls it. The id does not
+/// matter, because that cluster may have replaced the founder at the same address. A cluster keeps calling a member that it
+/// misses, so one stray call does not count.
 pub async fn stop_when_called(node: Arc<Inner>) {
     if !node.bootstrap.identity().is_some_and(|own| own.founded_alone) {
         return;
     }
     let strangers = &node.bootstrap.strangers;
-    let mut calls = strangers.for_me.subscribe();
-    let repeated = calls.wait_for(|last| matches!(last, Some((_, true)))).await.ok().and_then(|last| *last);
+    let mut calls = strangers.repeated.subscribe();
+    let repeated = calls.wait_for(Option::is_some).await.ok().and_then(|last| *last);
     let has_grown = node.members.highest_id() > node.config.id || node.membership().nodes().count() > 1;
-    if let Some((call, _)) = repeated.filter(|_| !has_grown) {
+    if let Some(call) = repeated.filter(|_| !has_grown) {
         node.lifecycle.fail(&strangers.record(node.cluster_id, call));
     }
 }
