@@ -80,7 +80,7 @@ groups:
         expr: quorate_diverged_members > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} and another member have different data"
+          summary: "{{ $labels.instance }} and another member have different data: save every member's data first"
           runbook: docs/runbook.md#diverged-member
       - alert: QuorateMemberSick
         expr: quorate_sick == 1

@@ -3,6 +3,9 @@
 //! Every few seconds, a member takes a *fingerprint* of its state: its revision, its number of keys, and a hash of the
 //! next slice of its pairs. It asks one voter for the fingerprint at the same position. If the two differ, it asks all
 //! voters, and stops for good if a majority of them agrees on something else.
+//!
+//! A state that came as a snapshot has the errors of its sender. Its member therefore testifies against nobody, until
+//! all voters have confirmed all of its slices.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -15,7 +18,7 @@ use parking_lot::Mutex;
 use quorate_client::env::blocking;
 use quorate_raft::{
     members::MemberStatus,
-    space::VoterSets,
+    space::{VoterSets, is_quorum},
     wire::{CompareRequest, Fingerprint},
 };
 use quorate_store::state::{SliceHash, View};
@@ -74,7 +77,10 @@ impl Divergence {
             let CompareRequest { index, revision, .. } = *request;
             error!(
                 member,
-                index, revision, "another member has different data (docs/runbook.md#diverged-member)"
+                index,
+                revision,
+                "another member has different data: save the data of every member before you start, restart or \
+                 replace one (docs/runbook.md#diverged-member)"
             );
         }
         differs
@@ -92,6 +98,8 @@ impl Node {
 /// Compares this member's state with that of the voters. Returns only if the member must stop.
 pub async fn compare_states(node: Arc<Inner>) -> &'static str {
     let (mut after, mut pause, mut turn) = (None, PAUSE_MIN, 0);
+    // The log index at which this pass over the slices began, as long as all voters have confirmed each of them.
+    let mut unanimous_since = None;
     loop {
         sleep(pause).await;
         let (view, mut others) = (node.state.view(), node.other_voters());
@@ -117,16 +125,21 @@ pub async fn compare_states(node: Arc<Inner>) -> &'static str {
             return DIVERGED;
         }
         // A slice is repeated until a voter has confirmed it.
-        if let Some(slice) = slice
-            && answers.values().any(|answer| answer.slice_hash == own.slice_hash)
+        let confirmations = answers.values().filter(|answer| answer.slice_hash == own.slice_hash).count();
+        let Some(slice) = slice.filter(|_| confirmations > 0) else { continue };
+        let pass_began = if after.is_none() { Some(applied.index) } else { unanimous_since };
+        (after, unanimous_since) = (slice.next, pass_began.filter(|_| confirmations == others.len()));
+        if let Some(since) = unanimous_since.filter(|_| after.is_none() && node.has_copied_state())
+            && let Err(error) = node.record(move |identity| identity.record_confirmed(since)).await
         {
-            after = slice.next;
+            warn!(%error, "cannot record that the other members have confirmed this member's data");
         }
     }
 }
 
 impl Inner {
-    /// Returns this member's fingerprint for the position and the slice that the member `from` has hashed.
+    /// Returns this member's fingerprint for the position and the slice that the member `from` has hashed. A copied state
+    /// gives no fingerprint that would contradict that member's.
     pub async fn answer_comparison(
         &self,
         from: NodeId,
@@ -135,15 +148,19 @@ impl Inner {
         self.applied.wait_for(request.index, &self.begin_internal(TIMEOUT)).await?;
         let position = self.divergence.position_at(request.index);
         let own = fingerprint(position, self.hash_slice(&request).await.as_ref());
-        self.divergence.check(from, &request, &own);
-        Ok(own)
+        let differs = self.divergence.check(from, &request, &own);
+        Ok(if differs && self.has_copied_state() { Fingerprint::default() } else { own })
+    }
+
+    fn has_copied_state(&self) -> bool {
+        self.bootstrap.identity().is_some_and(|own| own.copied_at.is_some())
     }
 
     fn other_voters(&self) -> Vec<NodeId> {
         self.membership().voter_ids().filter(|id| *id != self.config.id).collect()
     }
 
-    /// Asks the first of `voters`, and the others too unless that one agrees.
+    /// Asks the first of `voters`, and the others too unless that one agrees. A copied state needs all answers.
     async fn collect_fingerprints(
         &self,
         voters: &[NodeId],
@@ -158,7 +175,7 @@ impl Inner {
                 is_confirmed = !self.divergence.check(*id, request, &answer);
                 answers.insert(*id, answer);
             }
-            if is_confirmed {
+            if is_confirmed && !self.has_copied_state() {
                 break;
             }
         }
@@ -188,12 +205,13 @@ fn fingerprint(position: Option<View>, slice: Option<&SliceHash>) -> Fingerprint
     }
 }
 
-/// Whether a majority of the voters agrees on a value that differs from this member's.
+/// Whether a majority of the voters agrees on a value that differs from this member's. A sole voter is only
+/// one witness, so it cannot outvote its read replicas.
 fn is_outvoted(own: &Fingerprint, answers: &BTreeMap<NodeId, Fingerprint>, voters: &VoterSets) -> bool {
     FIELDS.iter().any(|field| {
         let has_majority = |value| {
-            let agrees = |id: &&NodeId| answers.get(id).and_then(field) == Some(value);
-            voters.iter().all(|set| set.iter().filter(agrees).count() * 2 > set.len())
+            let agrees = |id: &NodeId| answers.get(id).and_then(field) == Some(value);
+            is_quorum(voters, agrees) && answers.keys().filter(|id| agrees(id)).count() > 1
         };
         field(own).is_some_and(|own| {
             answers.values().filter_map(field).any(|value| value != own && has_majority(value))
@@ -219,5 +237,13 @@ mod tests {
         assert!(!must_stop(&[a, a, a]) && !must_stop(&[a, a, b]));
         assert!(!must_stop(&[a, b]) && !must_stop(&[a, b, c]) && !must_stop(&[a, b, b, None, None]));
         assert!(!must_stop(&[a, None, None]) && !must_stop(&[None, b, b]), "unknown is not different");
+    }
+
+    #[test]
+    fn a_sole_voter_cannot_outvote_its_read_replica() {
+        let [own, other] =
+            [1, 2].map(|hash| Fingerprint { slice_hash: Some(hash), ..Fingerprint::default() });
+        assert!(!is_outvoted(&own, &[(1, other)].into(), &vec![[1].into()]));
+        assert!(is_outvoted(&own, &[(1, other), (2, other)].into(), &vec![[1, 2].into()]));
     }
 }

@@ -50,6 +50,10 @@ impl LeaderHandler for NodeHandler {
         }
     }
 
+    async fn expect_snapshot(&self, index: u64) -> Result<(), Error> {
+        self.node()?.record(move |identity| identity.record_copied(index)).await
+    }
+
     fn has_forgotten(&self, acknowledged: RaftLogId) -> Error {
         let node = match self.node() {
             Ok(node) => node,

@@ -448,6 +448,16 @@ impl Starting {
 }
 
 impl Inner {
+    /// Changes the identity on a blocking thread, so that heartbeats go on. A shutdown waits for the change.
+    pub async fn record(
+        &self,
+        change: impl FnOnce(&Bootstrap) -> Result<(), Error> + Send + 'static,
+    ) -> Result<(), Error> {
+        let (bootstrap, (done, result)) = (self.bootstrap.clone(), tokio::sync::oneshot::channel());
+        self.lifecycle.spawn_last("identity", blocking(move || done.send(change(&bootstrap))).map(|_| None));
+        result.await.unwrap_or(Err(Error::ShuttingDown))
+    }
+
     /// Starts routing peer calls to Raft and this node.
     fn accept_peers(self: &Arc<Self>, context: &OnceLock<PeerContext<NodeHandler>>, guard: Duration) {
         let node = Arc::downgrade(self);
@@ -538,19 +548,12 @@ fn as_flags(members: &BTreeMap<NodeId, Peer>) -> String {
     members.iter().map(flag).collect::<Vec<_>>().join(" ")
 }
 
-/// Changes the identity on a blocking thread, so that heartbeats go on. A shutdown waits for the change.
-async fn record(node: &Inner, change: fn(&Bootstrap) -> Result<(), Error>) -> Result<(), Error> {
-    let (bootstrap, (done, result)) = (node.bootstrap.clone(), tokio::sync::oneshot::channel());
-    node.lifecycle.spawn_last("identity", blocking(move || done.send(change(&bootstrap))).map(|_| None));
-    result.await.unwrap_or(Err(Error::ShuttingDown))
-}
-
 /// Lets this member campaign once the promises that it made before the restart have expired
 /// (hazard H2 in docs/adr/0002-openraft.md).
 async fn allow_elections(node: Arc<Inner>, guard: Duration) {
     sleep(guard).await;
     node.end_vote_guard();
-    if let Err(error) = record(&node, Bootstrap::clear_former_promises).await {
+    if let Err(error) = node.record(Bootstrap::clear_former_promises).await {
         // This is harmless: the next start merely waits longer than necessary before voting.
         warn!(%error, "cannot record that the promises of earlier runs have expired");
     }
@@ -560,7 +563,7 @@ async fn allow_elections(node: Arc<Inner>, guard: Duration) {
 async fn fence_older_versions(node: Arc<Inner>) {
     let mut applied = node.applied.progress.clone();
     let is_upgraded = applied.wait_for(|_| node.members.log_format() >= FENCED_FORMAT).await.is_ok();
-    if is_upgraded && let Err(error) = record(&node, Bootstrap::record_fence).await {
+    if is_upgraded && let Err(error) = node.record(Bootstrap::record_fence).await {
         // Older versions still refuse the membership, with a less helpful message.
         warn!(%error, "cannot record the new format of the data directory");
     }
@@ -612,7 +615,7 @@ async fn become_ready(node: Arc<Inner>) {
     loop {
         if let Ok(LogId { index, .. }) = node.read_index.by_quorum.join("").await {
             if node.applied.reaches(index).await {
-                if let Err(error) = record(&node, Bootstrap::record_caught_up).await {
+                if let Err(error) = node.record(Bootstrap::record_caught_up).await {
                     // This is harmless: after the next start, local reads wait for a quorum again.
                     warn!(%error, "cannot record that this member has caught up");
                 }

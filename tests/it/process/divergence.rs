@@ -1,6 +1,6 @@
 //! A member whose state differs from that of the others stops, and `quorate hash` passes only what it has compared.
 
-use std::{fs, process::Command};
+use std::{fs, process::Command, time::Duration};
 
 use quorate::{ClientBuilder, Config, Level, NodeId, Put};
 use quorate_node::{Disks, Stores};
@@ -95,6 +95,64 @@ async fn a_lost_write_is_reported_but_stops_no_member_without_a_majority() {
 
     cluster.launch(down, &[]);
     assert_eq!(cluster.wait_exit(wrong), Some(3));
+}
+
+/// Makes `lagging` miss entries that the leader `from` purges, so that it returns with a copy of that leader's state.
+async fn copy_state(cluster: &mut Cluster, from: NodeId, lagging: NodeId) {
+    cluster.cli(&["transfer-leader", &from.to_string()]).expect(0);
+    cluster.node(from).put("missed", "v").await.unwrap();
+    let missed = cluster.node(from).status().await.unwrap().last_log_index;
+    eventually("the leader purges its log", SOON, async || {
+        cluster.node(from).put("filler", &"f".repeat(1 << 10)).await.map_err(|error| error.to_string())?;
+        let first = cluster.node(from).status().await.unwrap().first_log_index;
+        if first > missed { Ok(()) } else { Err(format!("it begins at {first}")) }
+    })
+    .await;
+    cluster.launch(lagging, &[]);
+    cluster.wait_ready(lagging).await;
+}
+
+fn with_early_snapshots() -> Spec {
+    let mut spec = Spec::stable_leader();
+    spec.flags.extend(["--snapshot-log-bytes", "4KiB", "--log-entries-kept", "2"].map(str::to_owned));
+    spec
+}
+
+fn is_marked_as_copy(cluster: &Cluster, id: NodeId) -> bool {
+    fs::read_to_string(cluster.data_dir(id).join("identity.toml")).unwrap().contains("copied_at")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_leader_and_its_copy_do_not_stop_the_member_with_the_right_data() {
+    let mut cluster = Cluster::start(with_early_snapshots()).await;
+    let put = Put { key: "balance".into(), value: "999".into(), ..Put::default() };
+    let wrong = misapply(&mut cluster, Operation::Put(put)).await;
+    let (copy, right) = (wrong % 3 + 1, (wrong + 1) % 3 + 1);
+    cluster.stop(copy);
+    cluster.launch(wrong, &[]);
+    cluster.wait_ready(wrong).await;
+    copy_state(&mut cluster, wrong, copy).await;
+    // The record must survive a restart.
+    cluster.stop(copy);
+    cluster.launch(copy, &[]);
+    cluster.wait_ready(copy).await;
+    reports_diverged(&cluster, copy, 1).await;
+    // A member compares its state with all voters within two rounds of three seconds.
+    tokio::time::sleep(Duration::from_secs(7)).await;
+    reports_diverged(&cluster, right, 2).await;
+    assert!(is_marked_as_copy(&cluster, copy));
+    assert_eq!(cluster.node(right).get("balance", Level::Eventual).await.unwrap().result.kvs[0].value, "150");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copied_state_becomes_a_witness_once_all_voters_have_confirmed_it() {
+    let mut cluster = Cluster::start(with_early_snapshots()).await;
+    cluster.stop(3);
+    copy_state(&mut cluster, 1, 3).await;
+    assert!(is_marked_as_copy(&cluster, 3));
+    let is_cleared =
+        async || if is_marked_as_copy(&cluster, 3) { Err("it is marked".to_owned()) } else { Ok(()) };
+    eventually("the copy is confirmed", SOON, is_cleared).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

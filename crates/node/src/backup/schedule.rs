@@ -123,7 +123,9 @@ impl Node {
             return Ok(Attempt::Reserved);
         }
         let saved = self.back_up(files).await?;
-        self.unless_stopped(files.add(saved, slot, self.inner.config.backup_keep)).await?;
+        // While the members' data differs, an older backup may be the only right one.
+        let keep = if self.diverged_members() > 0 { usize::MAX } else { self.inner.config.backup_keep };
+        self.unless_stopped(files.add(saved, slot, keep)).await?;
         Ok(Attempt::Made)
     }
 

@@ -134,6 +134,16 @@ impl Bootstrap {
         self.update(Identity::mark_diverged).map(drop)
     }
 
+    /// Records on disk that this member's state is a copy of another member's at the log index `index`.
+    pub fn record_copied(&self, index: u64) -> Result<(), Error> {
+        self.update(|own| own.copied_at = own.copied_at.max(Some(index))).map(drop)
+    }
+
+    /// Records on disk that all voters have confirmed the whole state, from the log index `since` on.
+    pub fn record_confirmed(&self, since: u64) -> Result<(), Error> {
+        self.update(|own| own.copied_at = own.copied_at.filter(|index| *index > since)).map(drop)
+    }
+
     /// Records on disk that older versions must not open the data directory.
     pub fn record_fence(&self) -> Result<(), Error> {
         self.update(Identity::fence).map(drop)

@@ -97,6 +97,9 @@ pub struct Identity {
     /// Whether the member's state has differed from that of a majority. It never starts again.
     #[serde(default, skip_serializing_if = "ops::Not::not")]
     diverged: bool,
+    /// The log index of the last snapshot that this member has received, until all voters have confirmed its state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copied_at: Option<u64>,
     /// Whether this member founded its cluster alone and without data. It may have lost the data of another
     /// cluster.
     #[serde(default, skip_serializing_if = "ops::Not::not")]
@@ -132,6 +135,7 @@ impl Identity {
             lost_entry: None,
             removed: false,
             diverged: false,
+            copied_at: None,
             founded_alone: false,
             awaits_data: !super::bootstrap::is_founder(config),
             founders: config.members.keys().copied().filter(|_| config.join.is_empty()).collect(),

@@ -98,6 +98,9 @@ pub trait LeaderHandler: ReadIndexHandler {
     /// Notes that the leader is handing over, so that this member does not compete with its successor.
     fn expect_successor(&self);
 
+    /// Durably records that this member's state is about to become a copy of the leader's at the log index `index`.
+    fn expect_snapshot(&self, index: u64) -> impl Future<Output = Result<(), Error>> + Send;
+
     /// Compares this member's state with that of the member `from`.
     fn compare_state(
         &self,

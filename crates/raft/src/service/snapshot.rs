@@ -48,6 +48,7 @@ pub async fn receive<L: LeaderHandler>(
     let file = TemporaryFile(context.snapshots.temporary_path());
     store(&file.0, size, &mut chunks).await?;
     let snapshot = verify(&file, &meta).await?;
+    context.leader.expect_snapshot(meta.last_log_id.map_or(0, |at| at.index())).await.map_err(refuse)?;
     let raft = context.raft.clone();
     // This call is dropped if the sender hangs up, for example when the leader steps down. Raft would carry
     // on with the installation and fail if the file had been deleted, so a separate task owns the file.

@@ -105,6 +105,6 @@ impl FollowerSpace {
 }
 
 /// Whether the members selected by `counts` form a majority of each set of voters.
-fn is_quorum(voters: &VoterSets, counts: impl Fn(&NodeId) -> bool) -> bool {
+pub fn is_quorum(voters: &VoterSets, counts: impl Fn(&NodeId) -> bool) -> bool {
     voters.iter().all(|set| set.iter().filter(|id| counts(id)).count() > set.len() / 2)
 }

@@ -25,7 +25,7 @@ use std::{
 use quorate_types::{Error, NodeId};
 
 pub use self::{
-    followers::{FollowerSpace, VoterSets},
+    followers::{FollowerSpace, VoterSets, is_quorum},
     purpose::Purpose,
 };
 use super::wire as pb;

@@ -160,6 +160,10 @@ impl ReadIndexHandler for UnusedNode {
 impl LeaderHandler for UnusedNode {
     fn expect_successor(&self) {}
 
+    async fn expect_snapshot(&self, _: u64) -> Result<(), Error> {
+        Ok(())
+    }
+
     async fn propose(&self, _: NodeId, _: ProposeRequest, _: CallOptions) -> Result<Applied, Error> {
         Err(Error::NoLeader)
     }
