@@ -222,10 +222,12 @@ impl Starting {
         );
         let (progress, applied_bytes) = (applier.progress(), applier.applied_bytes());
         let members = applier.members()?;
-        self.bootstrap.refuse_copy(&self.env, &members).await?;
-        let peer_clients = PeerClients::new(self.config.id, cluster_id, self.env.net(), dial_overrides);
-        let peer_clients =
-            Arc::new(peer_clients.with_members(members.clone()).with_heartbeat(self.config.heartbeat));
+        let peer_clients = PeerClients::new(self.config.id, cluster_id, self.env.net(), dial_overrides)
+            .with_process(self.bootstrap.process)
+            .with_members(members.clone())
+            .with_heartbeat(self.config.heartbeat);
+        let peer_clients = Arc::new(peer_clients);
+        self.bootstrap.refuse_copy(&self.env, &members, &peer_clients).await?;
         // Count the bytes applied before the restart. Otherwise a member that restarts often would never take
         // a snapshot.
         applied_bytes.fetch_add(recovered.bytes_since_snapshot, Ordering::Relaxed);

@@ -22,6 +22,7 @@ use super::{
 const CLUSTER: &str = "quorate-cluster-id";
 const FROM: &str = "quorate-from";
 const TO: &str = "quorate-to";
+const PROCESS: &str = "quorate-process";
 const CALLER: &str = "quorate-caller-bin";
 const TIMEOUT_MS: &str = "quorate-timeout-ms";
 
@@ -58,6 +59,17 @@ impl Envelope {
 /// Reads the sender from the headers of a request.
 pub fn sender(headers: &HeaderMap) -> Option<NodeId> {
     headers.get(FROM)?.to_str().ok()?.parse().ok()
+}
+
+/// Attaches the number of the sending process. The receiver checks that this process has the member's address.
+pub fn with_process<T>(mut request: Request<T>, process: u64) -> Request<T> {
+    request.metadata_mut().insert(PROCESS, AsciiMetadataValue::from(process));
+    request
+}
+
+/// Reads the number of the sending process, if the request has one.
+pub fn process(metadata: &MetadataMap) -> Option<u64> {
+    metadata.get(PROCESS)?.to_str().ok()?.parse().ok().filter(|process| *process != 0)
 }
 
 /// Attaches the current span, if there is one.

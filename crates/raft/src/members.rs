@@ -29,6 +29,8 @@ struct Known {
     peers: BTreeMap<NodeId, Peer>,
     /// The peer addresses that members have announced, and that no applied membership has yet.
     announced: BTreeMap<NodeId, String>,
+    /// The last new address that each member has announced, whether or not it was accepted.
+    claimed: BTreeMap<NodeId, String>,
     /// The highest id that the cluster has ever assigned.
     highest_id: NodeId,
 }
@@ -40,6 +42,7 @@ impl Known {
         self.announced.retain(|id, _| {
             self.peers.get(id).zip(peers.get(id)).is_some_and(|(old, new)| old.peer_addr == new.peer_addr)
         });
+        self.claimed.retain(|id, _| peers.contains_key(id));
         self.peers = peers;
         let newest = self.peers.keys().next_back().copied().unwrap_or(0);
         self.highest_id = self.highest_id.max(newest).max(highest_id);
@@ -81,6 +84,20 @@ impl Members {
     /// leader might not reach enough members to commit the address change.
     pub fn use_announced(&self, id: NodeId, peer_addr: String) {
         self.known.write().announced.insert(id, peer_addr);
+    }
+
+    /// Returns to the membership's addresses for all members but `kept`.
+    pub fn forget_announced_except(&self, kept: [NodeId; 2]) {
+        self.known.write().announced.retain(|id, _| kept.contains(id));
+    }
+
+    /// Remembers the address that a member has announced, without using it.
+    pub fn note_claimed(&self, id: NodeId, peer_addr: String) {
+        self.known.write().claimed.insert(id, peer_addr);
+    }
+
+    pub fn claimed_addr(&self, id: NodeId) -> Option<String> {
+        self.known.read().claimed.get(&id).cloned()
     }
 
     /// Returns the peer address of a member.

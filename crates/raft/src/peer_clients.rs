@@ -1,6 +1,10 @@
 //! Peer clients. There is one HTTP/2 connection to each peer, shared by all calls.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use quorate_client::{
@@ -17,7 +21,7 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     codec,
-    envelope::{Envelope, with_client, with_request_id, with_timeout, with_trace},
+    envelope::{Envelope, with_client, with_process, with_request_id, with_timeout, with_trace},
     link::{Link, PacedChannel, Pacing},
     members::Members,
     request_stream::RequestStream,
@@ -39,6 +43,8 @@ const REDIAL_INTERVAL: Duration = Duration::from_millis(250);
 /// A member's clients for all of its peers.
 pub struct PeerClients {
     me: NodeId,
+    /// The random number that tells this process from copies of the same member.
+    process: u64,
     cluster_id: ClusterId,
     net: Arc<dyn Net>,
     /// Addresses that replace the published ones, for members behind a proxy or address
@@ -66,6 +72,7 @@ pub struct PeerClient {
     /// The client for small messages. See [`PeerClient::paced`] for large ones.
     pub grpc: GrpcClient<PeerChannel>,
     pub link: Arc<Link>,
+    own_process: u64,
     removed: watch::Sender<bool>,
 }
 
@@ -82,6 +89,7 @@ impl PeerClients {
         let (members, removed, traffic) = (Arc::default(), watch::Sender::default(), Traffic::default());
         PeerClients {
             me,
+            process: 0,
             cluster_id,
             net,
             dial_overrides,
@@ -97,6 +105,11 @@ impl PeerClients {
     /// Makes the clients pace large messages so that heartbeats are answered within `heartbeat`.
     pub fn with_heartbeat(self, heartbeat: Duration) -> PeerClients {
         PeerClients { pacing: Pacing { heartbeat, ..self.pacing }, ..self }
+    }
+
+    /// Makes the clients name this process in the calls that count toward a quorum.
+    pub fn with_process(self, process: u64) -> PeerClients {
+        PeerClients { process, ..self }
     }
 
     /// Makes the clients look up current addresses in `members`. The address that openraft passes can be
@@ -115,7 +128,7 @@ impl PeerClients {
         let grpc = GrpcClient::new(link.channel.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        Ok(PeerClient { grpc, link, removed: self.removed.clone() })
+        Ok(PeerClient { grpc, link, own_process: self.process, removed: self.removed.clone() })
     }
 
     /// Returns the link to a member, if this member has called it before.
@@ -179,6 +192,11 @@ impl PeerClient {
         self.link.envelope.wrap(message)
     }
 
+    /// Creates a request that the peer accepts only from the process at this member's address.
+    pub fn checked_request<T>(&self, message: T) -> Request<T> {
+        with_process(self.request(message), self.own_process)
+    }
+
     /// Returns a client for messages that may be large enough to delay heartbeats.
     pub fn paced(&self) -> GrpcClient<PacedChannel> {
         GrpcClient::new(PacedChannel::new(self.link.clone()))
@@ -191,7 +209,7 @@ impl PeerClient {
         stream: &mut ReadIndexStream,
         request: pb::ReadIndexRequest,
     ) -> Result<LogId, Error> {
-        let open = async |requests| self.grpc.clone().read_index(self.request(requests)).await;
+        let open = async |requests| self.grpc.clone().read_index(self.checked_request(requests)).await;
         let reply = stream.send(request, open).await;
         let reply = self.answered(reply, RequestKind::Read)?;
         self.required("read_index", reply.read_index)
@@ -199,7 +217,7 @@ impl PeerClient {
 
     /// Asks the leader for the rest of its lease.
     pub async fn borrow_lease(&mut self, request: pb::BorrowRequest) -> Result<pb::BorrowReply, Error> {
-        let request = self.request(request);
+        let request = self.checked_request(request);
         let reply = self.grpc.borrow_lease(request).await;
         self.answered(reply, RequestKind::Read).map(Response::into_inner)
     }
@@ -248,15 +266,24 @@ impl PeerClient {
         self.answered(reply, RequestKind::Read).map(Response::into_inner)
     }
 
+    /// Asks which process the peer finds at the address of the member `member_id`.
+    pub async fn locate(&mut self, member_id: NodeId) -> Result<pb::LocateReply, Error> {
+        let request = self.request(pb::LocateRequest { member_id });
+        let reply = self.grpc.locate(request).await;
+        self.answered(reply, RequestKind::Read).map(Response::into_inner)
+    }
+
     pub async fn identify(&mut self) -> Result<pb::IdentifyReply, Error> {
         let request = self.request(pb::IdentifyRequest {});
         let reply = self.grpc.identify(request).await;
         let reply = self.answered(reply, RequestKind::Read).map(Response::into_inner);
-        if reply
-            .as_ref()
-            .map_or_else(is_no_peer_port, |reply| reply.cluster_id != self.link.envelope.cluster_id)
-        {
-            self.link.mark_misdirected();
+        match &reply {
+            Ok(peer) if peer.cluster_id == self.link.envelope.cluster_id => {
+                self.link.process.store(peer.process, Relaxed);
+            }
+            Ok(_) => self.link.mark_misdirected(),
+            Err(error) if is_no_peer_port(error) => self.link.mark_misdirected(),
+            Err(_) => {}
         }
         reply
     }

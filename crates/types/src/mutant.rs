@@ -139,6 +139,10 @@ pub enum Mutant {
     OutageCounted,
     /// A renewal needs a log entry that a full disk refuses.
     RenewalNeedsSpace,
+    /// A member votes for a candidate that does not answer at the candidate's address.
+    CallerUnchecked,
+    /// A member follows a peer to a new address, although that peer may still run at its old one.
+    MoveUnchecked,
 }
 
 impl Mutant {

@@ -1,6 +1,6 @@
 //! Tests adding, replacing, moving and removing members that run as real processes.
 
-use std::{collections::BTreeMap, fs, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use quorate_client::Client;
 use quorate_lab::torture::cluster::proxy::{CLIENTS, LinkFault, Network};
@@ -112,7 +112,7 @@ async fn a_member_can_change_address_but_a_copy_of_a_running_member_is_refused()
 
     let copy = tempfile::tempdir().expect("a temporary directory");
     cluster.stop(3);
-    copy_dir(&cluster.data_dir(3), copy.path());
+    cluster.copy_data(3, copy.path());
     cluster.launch(3, &[]);
     cluster.wait_ready(3).await;
     let refused = cli::finish(cluster.serve_command_on(copy.path(), 3, &moved));
@@ -190,17 +190,5 @@ async fn reads_go_to_the_nearest_member_and_then_to_the_next_nearest() {
         })
         .await;
         cluster.kill(nearest);
-    }
-}
-
-fn copy_dir(from: &std::path::Path, to: &std::path::Path) {
-    fs::create_dir_all(to).expect("a directory");
-    for entry in fs::read_dir(from).expect("a directory").flatten() {
-        let target = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            copy_dir(&entry.path(), &target);
-        } else {
-            fs::copy(entry.path(), target).expect("a copy");
-        }
     }
 }

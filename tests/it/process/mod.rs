@@ -8,6 +8,7 @@ mod chaos;
 mod check;
 mod cli;
 mod console;
+mod copies;
 mod deploy;
 mod disk_space;
 mod divergence;

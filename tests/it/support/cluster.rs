@@ -186,6 +186,13 @@ impl Cluster {
         }
     }
 
+    /// Copies the contents of a stopped member's data directory to `to`.
+    pub fn copy_data(&self, id: NodeId, to: &Path) {
+        let mut copy = Command::new("cp");
+        copy.arg("-a").arg(self.data_dir(id).join(".")).arg(to);
+        cli::finish(copy).expect(0);
+    }
+
     /// The log output of a member since its first start.
     pub fn log(&self, id: NodeId) -> String {
         self.members[&id].dir.log_since(0)

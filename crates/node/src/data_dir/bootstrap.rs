@@ -23,8 +23,8 @@ use parking_lot::Mutex;
 use quorate_client::env::{Env, random};
 use quorate_config::{Config, MemberAddr};
 use quorate_raft::{
-    envelope::Envelope, format::LOG_FORMAT, members::Members, peer_clients::PeerClients,
-    service::BootstrapHandler, types::Peer, wire::IdentifyReply,
+    envelope::Envelope, format::LOG_FORMAT, peer_clients::PeerClients, service::BootstrapHandler,
+    types::Peer, wire::IdentifyReply,
 };
 use quorate_telemetry::{info, warn};
 use quorate_types::{ClusterId, Error, LogId, NodeId};
@@ -39,14 +39,14 @@ use super::{
 /// The delay between attempts to reach the other members.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The timeout for a single request to a peer.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of attempts between log messages about missing members.
 const ATTEMPTS_PER_REPORT: u32 = 25;
 
 /// Holds a member's identity and runs its side of the bootstrap protocol. The identity is empty until the
 /// member belongs to a cluster.
 pub struct Bootstrap {
-    config: Config,
+    pub(super) config: Config,
     dir: Arc<DataDir>,
     identity: Mutex<Option<Identity>>,
     /// Held while a change of the identity is written. Readers do not wait for the disk.
@@ -55,7 +55,7 @@ pub struct Bootstrap {
     /// Signalled when this member joins a cluster.
     joined: Notify,
     /// A random number that distinguishes this process from others with the same member id.
-    process: u64,
+    pub process: u64,
     /// The newest log format that all founding members can read, or 0 until they have answered.
     format: AtomicU32,
     /// Why the founding members that are missing did not answer the last call.
@@ -277,23 +277,6 @@ impl Bootstrap {
                 peer.cluster_id,
                 self.config.id
             ))),
-        }
-    }
-
-    /// Fails if this member is still running at its previous address. The data directory is then a copy,
-    /// and two members with one id would vote twice.
-    pub async fn refuse_copy(&self, env: &Env, members: &Members) -> Result<(), Error> {
-        let (id, own) = (self.config.id, self.config.advertised().peer);
-        let Some(former) = members.peer_addr(id).filter(|former| *former != own) else { return Ok(()) };
-        let peers = PeerClients::new(0, 0, env.net(), BTreeMap::new());
-        let cluster_id = self.cluster_id.get().copied();
-        match identify(&peers, id, &former).await {
-            Some(member) if Some(member.cluster_id) == cluster_id && member.process != self.process => {
-                Err(Error::Invalid(format!(
-                    "member {id} is still running at {former}: never start a copy of its data directory"
-                )))
-            }
-            _ => Ok(()),
         }
     }
 

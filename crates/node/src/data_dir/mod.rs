@@ -7,6 +7,7 @@
 //! | empty, and the member joins a cluster | `join` |
 //! | empty, because the disk was lost | `wiped` for a founder, `bootstrap` for the others |
 //! | this member's, after a stop or a crash | `crash_recovery` |
+//! | a copy of a running member's | `copies` |
 //! | another cluster's | `contradictions` |
 //! | made from a backup (`quorate restore`) | `restore_backup` |
 //! | all that is left of a cluster (`quorate recover`) | `disaster_recovery` |
@@ -16,6 +17,7 @@
 
 pub mod bootstrap;
 pub mod contradictions;
+pub mod copies;
 pub mod crash_recovery;
 pub mod disaster_recovery;
 pub mod identity;

@@ -1,4 +1,4 @@
-//! Checks the addresses that a member announces or that an operator assigns to it.
+//! Checks the addresses that an operator assigns to a member.
 
 use quorate_config::Port;
 use quorate_raft::peer_clients::PeerClients;
@@ -22,14 +22,6 @@ impl Inner {
             }
         }
         Ok(change)
-    }
-
-    /// Checks that a member answers at the address that it announces.
-    pub(super) async fn check_reachable(&self, id: NodeId, addr: &str) -> Result<(), Error> {
-        match id == self.config.id || self.answers_at(id, addr).await? {
-            true => Ok(()),
-            false => Err(Error::ChangeRefused(format!("member {id} is unreachable at {addr}"))),
-        }
     }
 
     /// Checks that moving a member to the peer address `addr` neither cuts it off nor costs the quorum.

@@ -9,6 +9,7 @@
 //! they survive a leader change.
 
 mod addresses;
+mod moves;
 mod plan;
 mod upkeep;
 mod warnings;
@@ -148,10 +149,9 @@ impl Inner {
         // A member of an earlier release sends its addresses as they were typed.
         let (peer_addr, client_addr) = (Address::tidy(&peer_addr), Address::tidy(&client_addr));
         let known = self.members.peer_addr(member_id).or_else(|| self.peer_addrs().remove(&member_id));
-        if known.is_some_and(|known| known != peer_addr) {
+        if let Some(known) = known.filter(|known| *known != peer_addr) {
             check_syntax(&peer_addr, &client_addr)?;
-            self.check_reachable(member_id, &peer_addr).await?;
-            self.members.use_announced(member_id, peer_addr.clone());
+            self.follow_move(member_id, &known, &peer_addr).await?;
         }
         let redirect = |leader_addr| {
             let peer_addrs = if member_id == 0 { BTreeMap::new() } else { self.peer_addrs() };

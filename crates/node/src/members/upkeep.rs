@@ -40,6 +40,7 @@ pub async fn complete_changes(node: Arc<Inner>) -> Infallible {
     let mut warnings = Warnings::default();
     loop {
         warnings.update(&node);
+        node.leave_moves_to_leader();
         let committed = node.state.view().applied.map(|at| at.index);
         sleep(COMPLETION_INTERVAL).await;
         if node.leads()
@@ -119,6 +120,7 @@ pub async fn announce(node: Arc<Inner>) -> Infallible {
         while !is_silent() && (!node.is_listed_wrongly() || Mutant::WrongAddressAccepted.is_on()) {
             node.tick(ANNOUNCE_INTERVAL).await;
         }
+        node.stop_if_copy().await;
     }
 }
 
@@ -151,10 +153,21 @@ async fn announce_until_accepted(node: &Inner) {
             Err(error) => debug!(%error, "cannot look up the join addresses"),
         }
         sleep(ANNOUNCE_INTERVAL).await;
+        node.stop_if_copy().await;
     }
 }
 
 impl Inner {
+    /// Stops this process if the peers have another one as this member. A copy that starts during a partition learns
+    /// that only later.
+    async fn stop_if_copy(&self) {
+        let mut others = self.peer_addrs();
+        others.remove(&self.config.id);
+        if let Err(error) = self.bootstrap.ask_peers(&self.peer_clients, others).await {
+            self.lifecycle.fail(&error.to_string());
+        }
+    }
+
     /// Announces this member to the leader, by way of all known peers and the addresses in `hints`.
     ///
     /// The replies list more addresses, which are added to `hints` for the next attempt. A voter that joined or

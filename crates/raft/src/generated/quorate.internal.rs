@@ -767,6 +767,20 @@ pub struct JoinReply {
     >,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LocateRequest {
+    #[prost(uint64, tag = "1")]
+    pub member_id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LocateReply {
+    /// The address that the receiver has for the member.
+    #[prost(string, tag = "1")]
+    pub peer_addr: ::prost::alloc::string::String,
+    /// The number of the member's process that answers there, as in IdentifyReply.
+    #[prost(uint64, tag = "2")]
+    pub process: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentifyRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentifyReply {
@@ -1210,6 +1224,29 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("quorate.internal.Peer", "ChangeMembers"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the process that the receiver finds at a member's address. Members before 0.1.3 answer
+        /// UNIMPLEMENTED.
+        pub async fn locate(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LocateRequest>,
+        ) -> std::result::Result<tonic::Response<super::LocateReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::PeerCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.internal.Peer/Locate",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.internal.Peer", "Locate"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Bootstrap: returns the member's identity.
         pub async fn identify(
             &mut self,
@@ -1352,6 +1389,12 @@ pub mod peer_server {
             tonic::Response<::quorate_client::pb::v1::ChangeMembersResponse>,
             tonic::Status,
         >;
+        /// Returns the process that the receiver finds at a member's address. Members before 0.1.3 answer
+        /// UNIMPLEMENTED.
+        async fn locate(
+            &self,
+            request: tonic::Request<super::LocateRequest>,
+        ) -> std::result::Result<tonic::Response<super::LocateReply>, tonic::Status>;
         /// Bootstrap: returns the member's identity.
         async fn identify(
             &self,
@@ -2000,6 +2043,49 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ChangeMembersSvc(inner);
+                        let codec = crate::codec::PeerCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.internal.Peer/Locate" => {
+                    #[allow(non_camel_case_types)]
+                    struct LocateSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::LocateRequest>
+                    for LocateSvc<T> {
+                        type Response = super::LocateReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LocateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::locate(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LocateSvc(inner);
                         let codec = crate::codec::PeerCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -15,7 +15,7 @@ use std::{
     pin::pin,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -59,6 +59,8 @@ pub struct Link {
     /// When the peer last answered a probe.
     progressed_at: Mutex<Instant>,
     is_misdirected: AtomicBool,
+    /// The process that has last identified itself as the peer on this link, or 0.
+    pub process: AtomicU64,
 }
 
 impl Link {
@@ -71,6 +73,7 @@ impl Link {
             turn: AsyncMutex::default(),
             progressed_at: Mutex::new(pacing.origin),
             is_misdirected: AtomicBool::new(false),
+            process: AtomicU64::new(0),
         })
     }
 

@@ -182,7 +182,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
 
     async fn vote(&mut self, rpc: VoteRequest, _option: RPCOption) -> Result<VoteResponse, RPCError> {
         let mut client = self.client()?;
-        let call = client.grpc.vote(client.request(rpc.into()));
+        let call = client.grpc.vote(client.checked_request(rpc.into()));
         let reply = self.within(RPCTypes::Vote, self.answer_timeout() + SYNC_ALLOWANCE, call).await?;
         codec::vote_reply(reply.into_inner()).map_err(garbled)
     }
@@ -191,7 +191,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     /// grants every pre-vote without asking (hazard H4 in ADR 0002).
     async fn pre_vote(&mut self, rpc: VoteRequest, _option: RPCOption) -> Result<VoteResponse, RPCError> {
         let mut client = self.client()?;
-        let call = client.grpc.pre_vote(client.request(rpc.into()));
+        let call = client.grpc.pre_vote(client.checked_request(rpc.into()));
         let reply = self.within(RPCTypes::Vote, self.answer_timeout(), call).await?;
         codec::vote_reply(reply.into_inner()).map_err(garbled)
     }

@@ -4,6 +4,7 @@
 //! is running, it answers Raft calls with `UNAVAILABLE`. Calls from another cluster, or for another member,
 //! never reach Raft. `validate` also rejects messages that a correct member would never send.
 
+mod copies;
 mod counted;
 mod non_members;
 mod refusals;
@@ -32,7 +33,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Response, Status, Streaming};
 use tower::ServiceExt;
 
-pub use self::refusals::Refusals;
+pub use self::{copies::copy_error, refusals::Refusals};
 use self::{counted::Counted, validate::Validator};
 use super::{
     codec,
@@ -272,6 +273,23 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
         Ok((context, envelope))
     }
 
+    /// Like [`admit`](Self::admit), for a call that a copy of the member must not make. Releases before 0.1.3 do not
+    /// name their process, and pass.
+    fn admit_original<'a, T>(
+        &'a self,
+        request: &Request<T>,
+    ) -> impl Future<Output = Result<(&'a PeerContext<L>, Envelope), Status>> + use<'a, T, F, L> {
+        let (admitted, process) = (self.admit(request), envelope::process(request.metadata()));
+        async move {
+            let (context, caller) = admitted?;
+            if let Some(process) = process {
+                let checked = context.check_not_a_copy(caller.from, process).await;
+                checked.map_err(|error| self.refusals.refuse(Some(caller), error))?;
+            }
+            Ok((context, caller))
+        }
+    }
+
     fn admit_caller(&self, envelope: Envelope) -> Result<(&PeerContext<L>, Envelope), Status> {
         let own = self.cluster_id.get();
         let own = own.ok_or_else(|| refuse(Error::NotReady("it has not joined a cluster yet".to_owned())))?;
@@ -293,11 +311,11 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
     /// Refuses to vote for one lease period after a restart, because this member may have promised its leader
     /// not to vote just before it stopped (hazard H2 in docs/adr/0002-openraft.md). Leadership
     /// transfers are exempt, because the old leader has given up its lease.
-    fn vote_request(
+    async fn vote_request(
         &self,
         request: Request<pb::VoteRequest>,
     ) -> Result<(&PeerContext<L>, VoteRequest), Status> {
-        let (context, caller) = self.admit(&request)?;
+        let (context, caller) = self.admit_original(&request).await?;
         let is_transfer = request.get_ref().leadership_transfer;
         let request = context.validator(caller.from).vote_request(request.into_inner());
         let mut request = request.map_err(|why| self.refusals.refuse(Some(caller), Error::Invalid(why)))?;
@@ -408,7 +426,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     }
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Answer<pb::VoteReply> {
-        let (context, request) = self.vote_request(request)?;
+        let (context, request) = self.vote_request(request).await?;
         // Raft would let its own leader's new campaign end a promise, on which the leader's grants still rely (hazard
         // H14 in ADR 0002). A pre-vote applies the same rules without that exception.
         if request.leadership_transfer_from.is_none() {
@@ -426,7 +444,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     }
 
     async fn pre_vote(&self, request: Request<pb::VoteRequest>) -> Answer<pb::VoteReply> {
-        let (context, request) = self.vote_request(request)?;
+        let (context, request) = self.vote_request(request).await?;
         Ok(Response::new(context.raft.pre_vote(request).await.map_err(fatal)?.into()))
     }
 
@@ -449,7 +467,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
         &self,
         request: Request<Streaming<pb::ReadIndexRequest>>,
     ) -> Answer<Self::ReadIndexStream> {
-        let (_, Envelope { from, .. }) = self.admit(&request)?;
+        let (_, Envelope { from, .. }) = self.admit_original(&request).await?;
         let context = self.context.clone();
         let answers = request.into_inner().and_then(move |request| {
             let context = context.clone();
@@ -466,7 +484,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     }
 
     async fn borrow_lease(&self, request: Request<pb::BorrowRequest>) -> Answer<pb::BorrowReply> {
-        let (context, caller) = self.admit(&request)?;
+        let (context, caller) = self.admit_original(&request).await?;
         let grant = context.read_leases.lend(caller.from, request.get_ref().term).await;
         Ok(Response::new(grant.map_or_else(pb::BorrowReply::default, |grant| pb::BorrowReply {
             duration_us: grant.duration.as_micros() as u64,
@@ -538,6 +556,11 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
             .change_members(caller.from, envelope::client(request.metadata()), request.into_inner(), options)
             .await;
         changed.map(Response::new).map_err(|error| to_status(&error, &id))
+    }
+
+    async fn locate(&self, request: Request<pb::LocateRequest>) -> Answer<pb::LocateReply> {
+        let (context, _) = self.admit(&request)?;
+        context.locate(request.get_ref().member_id).await.map(Response::new).map_err(refuse)
     }
 
     async fn identify(&self, request: Request<pb::IdentifyRequest>) -> Answer<pb::IdentifyReply> {

@@ -258,6 +258,10 @@ impl Peer for Recorder {
         Ok(Response::new(self.read_indexes.answer(request.into_inner())))
     }
 
+    async fn locate(&self, _: Request<pb::LocateRequest>) -> Result<Response<pb::LocateReply>, Status> {
+        silent()
+    }
+
     async fn borrow_lease(&self, _: Request<pb::BorrowRequest>) -> Result<Response<pb::BorrowReply>, Status> {
         silent()
     }

@@ -1,0 +1,54 @@
+//! Keeps a copy of a member from speaking in that member's name (docs/adr/0034-copies.md).
+//!
+//! A copy has the member's id, data and certificate, but not its address. So a call that counts toward a quorum
+//! names the sending process, and is accepted only if that process answers at the member's address.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use openraft::async_runtime::WatchReceiver;
+use quorate_types::{Error, NodeId, mutant::Mutant};
+
+use super::PeerContext;
+use crate::wire::LocateReply;
+
+/// The error for a process that finds the member `id` running at `addr`.
+pub fn copy_error(id: NodeId, addr: &str) -> Error {
+    Error::Invalid(format!(
+        "member {id} is still running at {addr}: never start a copy of its data directory or its machine \
+         (docs/runbook.md#copy-of-a-member)"
+    ))
+}
+
+impl<L> PeerContext<L> {
+    /// Fails unless `process` answers at the address of member `id`. This takes a call only if the process is new.
+    pub(super) async fn check_not_a_copy(&self, id: NodeId, process: u64) -> Result<(), Error> {
+        // A lagging member must be able to elect a member that it does not know yet.
+        let Some(addr) = self.address_of(id).filter(|_| !Mutant::CallerUnchecked.is_on()) else {
+            return Ok(());
+        };
+        if self.peer_clients.to(id, &addr).is_ok_and(|member| member.link.process.load(Relaxed) == process) {
+            return Ok(());
+        }
+        let found = self.locate(id).await?;
+        if found.process == process { Ok(()) } else { Err(copy_error(id, &found.peer_addr)) }
+    }
+
+    /// Returns the process of member `id` that answers at the member's address now.
+    pub(super) async fn locate(&self, id: NodeId) -> Result<LocateReply, Error> {
+        let peer_addr = self.address_of(id).ok_or(Error::MemberNotFound(id))?;
+        let mut member = self.peer_clients.to(id, &peer_addr).map_err(Error::NotReady)?;
+        match member.identify().await {
+            Ok(found) if found.cluster_id == member.link.envelope.cluster_id => {
+                Ok(LocateReply { peer_addr, process: found.process })
+            }
+            _ => Err(Error::NotReady(format!("it cannot reach member {id} at {peer_addr}"))),
+        }
+    }
+
+    fn address_of(&self, id: NodeId) -> Option<String> {
+        self.members.peer_addr(id).or_else(|| {
+            let logged = self.raft.server_metrics().borrow_watched().membership_config.clone();
+            Some(logged.membership().get_node(&id)?.peer_addr.clone())
+        })
+    }
+}

@@ -1,0 +1,53 @@
+//! A copy of a member's data directory never counts as that member.
+
+use quorate_commands::launcher::Process;
+use tempfile::TempDir;
+
+use crate::support::{
+    SOON, cli,
+    cluster::{Cluster, Spec},
+    eventually, ports,
+};
+
+const REFUSAL: &str = "member 3 is still running at";
+
+/// Starts three members, and returns them with an outdated copy of member 3's data. Member 1 leads.
+async fn with_copy() -> (Cluster, TempDir) {
+    let (mut cluster, copy) = (Cluster::start(Spec::stable_leader()).await, tempfile::tempdir().unwrap());
+    cluster.stop(3);
+    cluster.copy_data(3, copy.path());
+    cluster.launch(3, &[]);
+    cluster.wait_ready(3).await;
+    cluster.cli(&["transfer-leader", "1"]).expect(0);
+    (cluster, copy)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_with_the_same_settings_refuses_to_start() {
+    let (cluster, copy) = with_copy().await;
+    let (peer, client) = (ports::free_addr(), ports::free_addr());
+    let on_another_machine = ["--listen-peer", &peer, "--listen-client", &client];
+    let refused = cli::finish(cluster.serve_command_on(copy.path(), 3, &on_another_machine)).expect(3);
+    assert!(refused.stderr.contains(REFUSAL) && !refused.stderr.contains("member started"), "{refused:?}");
+    cluster.wait_all_ready().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_starts_during_a_partition_forms_no_quorum_and_exits_afterwards() {
+    let ((cluster, copy), logs) = (with_copy().await, tempfile::tempdir().unwrap());
+    [2, 3].into_iter().for_each(|id| cluster.pause(id));
+    let (peer, client) = (ports::free_addr(), ports::free_addr());
+    let moved = ["--advertise-peer", &peer, "--advertise-client", &client];
+    let process = Process::start(cluster.serve_command_on(copy.path(), 3, &moved), logs.path()).unwrap();
+    eventually("member 1 refuses the new address", SOON, async || match cluster.log(1) {
+        log if log.contains("member 3 may still run at") => Ok(()),
+        log => Err(log),
+    })
+    .await;
+    assert_ne!(cluster.cli_at(1, &["--timeout", "2s", "put", "k", "v"]).code, Some(0));
+
+    [2, 3].into_iter().for_each(|id| cluster.resume(id));
+    assert_eq!(process.wait(SOON).expect("the copy exits").code(), Some(3));
+    cluster.wait_all_ready().await;
+    assert!(!cluster.cli(&["members"]).expect(0).stdout.contains(&peer));
+}
