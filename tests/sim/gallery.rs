@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// All known bugs.
-const ALL: [Mutant; 58] = [
+const ALL: [Mutant; 60] = [
     Mutant::LeaderRestored,
     Mutant::VoteUnguarded,
     Mutant::ApplyBeforeDurable,
@@ -78,6 +78,8 @@ const ALL: [Mutant; 58] = [
     Mutant::RenewalAwaitsApply,
     Mutant::OutageCounted,
     Mutant::RenewalNeedsSpace,
+    Mutant::CallerUnchecked,
+    Mutant::MoveUnchecked,
 ];
 
 /// Number of seeds for each scenario.

@@ -7,6 +7,7 @@
 
 mod addresses;
 mod bandwidth;
+mod copies;
 mod distance;
 mod joint;
 mod leases;
@@ -95,6 +96,7 @@ pub fn all() -> Vec<Scenario> {
         lock_calls::scenarios(),
         members::scenarios(),
         addresses::scenarios(),
+        copies::scenarios(),
         bandwidth::scenarios(),
         watches::scenarios(),
     ];

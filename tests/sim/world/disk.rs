@@ -122,6 +122,13 @@ impl SimDisk {
         SimDisk { log: log::Disk::default(), health, generations, state: Mutex::new(state) }
     }
 
+    /// Returns another disk with the durable part of this one's log. Its state is empty, and is rebuilt at the start.
+    pub fn copy(&self, seed: u64) -> SimDisk {
+        let copy = SimDisk::new(seed);
+        *copy.log.image() = self.log.image().clone();
+        copy
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -27,7 +27,7 @@ pub use self::{
     clock::SimClock,
     disk::{Broken, Flip, Loss},
     ledger::{Entry as LedgerEntry, Ledger},
-    member::{Member, Stray, client_addr, compare, host},
+    member::{COPY, Member, MemberCopy, Stray, client_addr, compare, host},
     net::{SimNet, set_keepalive, swap_names},
     trace::{Trace, WireHash},
 };

@@ -1,5 +1,6 @@
 //! A simulated member: its disk and clock, which survive a crash, and each run of its host.
 
+mod copy;
 mod lease_model;
 mod stray;
 mod watched_log;
@@ -19,8 +20,11 @@ use quorate_types::{CallOptions, Error, LogId, MemberChange, MemberRole};
 use tokio::{runtime::Handle, sync::Notify, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
-pub use self::stray::Stray;
 use self::watched_log::WatchedLog;
+pub use self::{
+    copy::{COPY, MemberCopy},
+    stray::Stray,
+};
 use super::{
     Layout, SimClock, SimNet, World,
     disk::{Flip, Loss, Lost, SimDisk, SimStores},
