@@ -10,9 +10,9 @@ use std::{
 
 use bytes::{Buf, Bytes};
 use h2::{Reason, SendStream, server::SendResponse};
-use http::{HeaderMap, Response, header::CONTENT_TYPE};
+use http::{HeaderMap, Response, StatusCode, header::CONTENT_TYPE};
 use http_body::{Body as _, Frame};
-use tonic::{Status, body::Body};
+use tonic::{Code, Status, body::Body};
 
 use super::{
     buffers::{IdleTimer, SendBuffer},
@@ -62,12 +62,13 @@ struct Ended;
 /// dropped or never started.
 pub async fn answer(
     answering: impl Future<Output = Result<Response<Body>, Infallible>>,
-    mut reply: SendResponse<Piece>,
+    reply: SendResponse<Piece>,
     memory: Arc<CallMemory>,
 ) {
+    let mut call = OpenCall { reply, has_ended: false };
     let (mut answering, mut idle) = (pin!(answering), IdleTimer::default());
     let answered = poll_fn(|cx| {
-        if reply.poll_reset(cx).is_ready() {
+        if call.reply.poll_reset(cx).is_ready() {
             return Poll::Ready(None);
         }
         match answering.as_mut().poll(cx) {
@@ -78,18 +79,40 @@ pub async fn answer(
     let Some(response) = answered.await else { return };
     let (head, body) = response.into_parts();
     let (is_complete, is_grpc) = (body.is_end_stream(), is_grpc(&head.headers));
-    let Ok(stream) = reply.send_response(Response::from_parts(head, ()), is_complete) else { return };
+    let Ok(stream) = call.reply.send_response(Response::from_parts(head, ()), is_complete) else { return };
     if !is_complete {
         let mut sender = BodySender { stream, memory, is_grpc, idle, stall: StallTimer::default() };
         // An error means that the client is no longer waiting for the answer.
         let _ = sender.send(body).await;
     }
+    call.has_ended = true;
 }
 
-/// Returns a response that both gRPC and plain HTTP clients understand as "unavailable".
+/// Resets a call that is dropped before its end, as after a panic. The HTTP/2 library would give the reason `CANCEL`,
+/// after which etcd's client repeats a write.
+struct OpenCall {
+    reply: SendResponse<Piece>,
+    has_ended: bool,
+}
+
+impl Drop for OpenCall {
+    fn drop(&mut self) {
+        if !self.has_ended {
+            self.reply.send_reset(Reason::INTERNAL_ERROR);
+        }
+    }
+}
+
+/// Returns the response for an aborted call. Its HTTP status means the same as its gRPC code, because some clients
+/// read only one of them.
 fn aborted(memory: &CallMemory) -> Response<Body> {
-    let mut response = memory.aborted().into_http();
-    *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
+    let status = memory.aborted();
+    let http_status = match status.code() {
+        Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    };
+    let mut response = status.into_http();
+    *response.status_mut() = http_status;
     response
 }
 

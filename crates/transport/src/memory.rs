@@ -178,14 +178,15 @@ pub struct CallMemory {
     held: AtomicUsize,
     pub(super) buffers: Buffers,
     is_paged: AtomicBool,
+    is_write: AtomicBool,
 }
 
 impl CallMemory {
     /// Charges a new call to the budget, even if the budget is exhausted. It is up to the service to check
     /// the budget and refuse the call.
     pub fn new(connection: Arc<Connection>) -> Arc<CallMemory> {
-        let (held, is_paged) = (AtomicUsize::new(0), AtomicBool::new(false));
-        let memory = CallMemory { connection, held, buffers: Buffers::default(), is_paged };
+        let (held, is_paged, is_write) = Default::default();
+        let memory = CallMemory { connection, held, buffers: Buffers::default(), is_paged, is_write };
         memory.hold(CALL_BYTES);
         Arc::new(memory)
     }
@@ -266,10 +267,19 @@ impl CallMemory {
         Ok(Charge { memory: self.clone(), bytes })
     }
 
-    /// Returns the status for a call that is aborted to free memory. Clients treat it like a lost connection:
-    /// they resume watches, and the outcome of a write is unknown.
+    /// Records that the call may change data from now on, so that aborting it does not invite a retry.
+    pub fn note_write(&self) {
+        self.is_write.store(true, Relaxed);
+    }
+
+    /// Returns the status for a call that is aborted to free memory. After `UNAVAILABLE`, clients resume watches
+    /// and repeat reads. Some would also repeat a write, which therefore gets `UNKNOWN`.
     pub fn aborted(&self) -> Status {
-        Status::unavailable(format!("the call was aborted: {}", self.exhausted()))
+        let message = format!("the call was aborted: {}", self.exhausted());
+        match self.is_write.load(Relaxed) {
+            true => Status::unknown(message + "; the write may have been applied"),
+            false => Status::unavailable(message),
+        }
     }
 
     /// Charges `bytes` unconditionally, for data that is already in memory.

@@ -310,6 +310,47 @@ async fn idle_streams_keep_their_buffers_until_another_call_is_refused() {
     assert_eq!(connections.memory().held() / MIB, 4, "exactly one stream must be aborted");
 }
 
+/// Regression: the reason was `CANCEL`, after which etcd's client repeats a write.
+#[tokio::test(start_paused = true)]
+async fn a_call_whose_handler_panics_is_reset_as_an_internal_error() {
+    let (client, _) = served(8 * MIB, |request: Request<Body>| async {
+        read(request.into_body()).await.expect("a request");
+        panic!("a bug after the write")
+    });
+    let (answer, mut stream) = open(&connect(client, 65_535).await).await;
+    stream.send_data(message(1), true).expect("sent");
+    assert_eq!(answer.await.expect_err("reset").reason(), Some(h2::Reason::INTERNAL_ERROR));
+}
+
+/// Regression: a write got `UNAVAILABLE` and status 503, which clients and proxies take as a reason to repeat it.
+#[tokio::test(start_paused = true)]
+async fn only_a_read_is_aborted_as_unavailable() {
+    for (is_write, expected) in [(false, (503, "14")), (true, (500, "2"))] {
+        let (client, _) = served(16 * MIB, move |request: Request<Body>| async move {
+            let memory = request.extensions().get::<Arc<CallMemory>>().expect("a budget").clone();
+            if let Err(status) = read(request.into_body()).await {
+                return Ok(status.into_http());
+            }
+            if is_write {
+                memory.note_write();
+            }
+            std::future::pending().await
+        });
+        let requests = connect(client, 65_535).await;
+        let mut answers = Vec::new();
+        for _ in 0..3 {
+            let (answer, mut stream) = open(&requests).await;
+            stream.send_data(message(3 * MIB), true).expect("sent");
+            answers.push(answer);
+            sleep(Duration::from_secs(60)).await;
+        }
+        assert_eq!(answers.pop().expect("a call").await.expect("refused").headers()["grpc-status"], "8");
+        let aborted = futures::future::select_all(answers).await.0.expect("aborted");
+        assert_eq!(aborted.status(), expected.0);
+        assert_eq!(aborted.headers()["grpc-status"], expected.1);
+    }
+}
+
 /// A body made of arbitrary frames.
 struct Frames(stream::BoxStream<'static, Result<http_body::Frame<Bytes>, tonic::Status>>);
 
