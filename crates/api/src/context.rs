@@ -1,7 +1,7 @@
 //! The context of a call: its request id, its deadline and its memory. Handlers use it to call the node, and to
 //! turn the result into a response.
 
-use std::{future::Future, pin::pin, sync::Arc, time::Duration};
+use std::{future::Future, ops::Range, pin::pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt, stream};
 use http::{HeaderMap, HeaderName};
@@ -43,6 +43,8 @@ pub struct RpcContext {
     deadline: Instant,
     /// The deadline that the client set, not capped at the configured maximum.
     own_deadline: Option<Instant>,
+    /// How long the client still waits after `own_deadline`.
+    margin: Duration,
     timeouts: Timeouts,
     memory: Arc<CallMemory>,
     caller: Caller,
@@ -84,6 +86,7 @@ impl RpcContext {
             request_id,
             deadline: now + timeout,
             own_deadline,
+            margin: requested.map_or(Duration::ZERO, deadline::margin),
             timeouts,
             memory,
             caller: Caller::Nobody,
@@ -196,6 +199,7 @@ impl RpcContext {
         &self,
         write_options: Option<v1::WriteOptions>,
     ) -> Result<CallOptions, Error> {
+        self.memory.note_write();
         Ok(convert::with_write_options(self.options()?, write_options))
     }
 
@@ -282,6 +286,11 @@ impl RpcContext {
     /// Returns the deadline that the client set, if any, not capped at the configured maximum.
     pub(super) fn own_deadline(&self) -> Option<Instant> {
         self.own_deadline
+    }
+
+    /// Returns the time between the member's last moment to answer and the client's real deadline, if it has one.
+    pub(super) fn margin(&self) -> Option<Range<Instant>> {
+        self.own_deadline.map(|end| end..end + self.margin)
     }
 
     /// Logs an error and converts it into a gRPC status.
@@ -411,6 +420,7 @@ pub(super) mod tests {
             request_id: "id".to_owned(),
             deadline: Instant::now(),
             own_deadline: None,
+            margin: Duration::ZERO,
             timeouts,
             memory,
             caller: Caller::Nobody,

@@ -4,6 +4,9 @@
 //! error, which does not say whether a write may have been applied. The node therefore gets slightly less
 //! time, so that its own answer arrives first (see [`margin`]). That answer can still be late if the timeout
 //! is very short or a machine stalls. The client then treats the outcome of a write as unknown.
+//!
+//! etcd's clients are an exception. An error is not sent to them during the margin, because clientv3 takes a timeout
+//! that precedes its own as a reason to send the request again.
 
 use std::time::Duration;
 
@@ -50,7 +53,7 @@ pub fn budget(timeout: Duration, timeout_max: Duration) -> Duration {
 
 /// Returns the time reserved for sending the response and for scheduling delays: a tenth of the
 /// timeout, at most 50 ms.
-fn margin(timeout: Duration) -> Duration {
+pub fn margin(timeout: Duration) -> Duration {
     (timeout / 10).min(Duration::from_millis(50))
 }
 

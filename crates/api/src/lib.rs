@@ -44,6 +44,8 @@ mod probes;
 mod refusal;
 pub mod request;
 mod rest;
+#[cfg(test)]
+mod retry_tests;
 mod services;
 mod slots;
 #[cfg(test)]

@@ -20,14 +20,15 @@ use quorate_node::Node;
 use quorate_telemetry::trace::{self, Tracer};
 use quorate_transport::CallMemory;
 use quorate_types::Error;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Status, body::Body};
 use tower::Service;
 
 use super::{
     access,
     context::{REQUEST_ID_HEADER, RpcContext, Timeouts, discard_invalid_id, log_error, random_id},
-    etcd, large, metadata,
+    etcd::{self, EtcdError},
+    large, metadata,
     probes::calls::{Calls, RunningCall},
     refusal, slots,
 };
@@ -177,6 +178,8 @@ where
             false => call.deadline(),
         };
         let (id, end) = (call.id().to_owned(), end + BACKSTOP);
+        let is_etcd = etcd::serves(request.uri().path());
+        let margin = call.margin().filter(|_| is_etcd);
         // The method is copied only if it will be logged.
         let log =
             quorate_telemetry::debug_enabled!().then(|| (request.uri().path().to_owned(), Instant::now()));
@@ -190,8 +193,15 @@ where
         Box::pin(async move {
             let response = match response.await {
                 Ok(response) => refusal::explain(large::attach(response?), &id),
-                Err(_) => timeout_response(&id),
+                Err(_) => timeout_response(is_etcd, &id),
             };
+            // An etcd client must not get a timeout before its own timer fires: see `deadline`.
+            if let Some(margin) = margin
+                && !is_ok(&response)
+                && margin.contains(&Instant::now())
+            {
+                sleep_until(margin.end).await;
+            }
             line.iter_mut().for_each(|line| line.answered(is_ok(&response)));
             if let Some((method, began)) = log {
                 let (ok, took_us) = (is_ok(&response), began.elapsed().as_micros() as u64);
@@ -215,11 +225,11 @@ fn refusal_for(path: &str, error: Error, request_id: &str) -> Status {
 }
 
 /// Returns the response for a call that timed out while being received or handled.
-fn timeout_response(request_id: &str) -> Response<Body> {
+fn timeout_response(is_etcd: bool, request_id: &str) -> Response<Body> {
     let waiting_for = "the request to be received and handled".to_owned();
     let error = Error::Deadline { waiting_for, maybe_committed: true };
     log_error(request_id, &error);
-    convert::to_status(&error, request_id).into_http()
+    if is_etcd { EtcdError::from(error).into() } else { convert::to_status(&error, request_id) }.into_http()
 }
 
 /// Returns whether the headers carry no error status. A stream may still fail later.

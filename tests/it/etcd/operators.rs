@@ -79,3 +79,11 @@ async fn a_member_with_several_peer_urls_gets_one_of_them() {
         "etcdserver: given member URLs are invalid"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removing_the_only_voter_fails_with_the_message_of_etcd() {
+    let member = server::start().await;
+    let id = call(&member, "cluster/member/list", json!({})).await["members"][0]["ID"].clone();
+    let refused = call(&member, "cluster/member/remove", json!({ "ID": id })).await;
+    assert_eq!(refused["message"], "etcdserver: re-configuration failed due to not enough started members");
+}

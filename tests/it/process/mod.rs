@@ -31,6 +31,7 @@ mod runbook;
 mod sickness;
 mod slow_links;
 mod snapshot;
+mod timed_out_writes;
 mod tls;
 mod torture;
 mod torture_client;

@@ -75,6 +75,7 @@ impl EtcdCall {
     /// Returns the options for a write, with the session and the guards.
     pub fn write_options(&self) -> Result<CallOptions, Error> {
         let options = self.context.options()?;
+        self.context.memory().note_write();
         Ok(CallOptions { session: self.session, guards: self.guards.clone(), ..options })
     }
 
@@ -110,17 +111,8 @@ impl EtcdCall {
 
 /// Logs an error and converts it into a status.
 fn status(context: &RpcContext, error: EtcdError) -> Status {
-    let has_passed = |end: Instant| end <= Instant::now();
-    let error = match &error.cause {
-        // The client's deadline has passed, so return the same error that the client's timer would report.
-        Some(cause)
-            if matches!(**cause, Error::Deadline { .. })
-                && context.own_deadline().is_some_and(has_passed) =>
-        {
-            EtcdError { cause: error.cause, ..DEADLINE }
-        }
-        _ => error,
-    };
+    let is_late = context.own_deadline().is_some_and(|end| end <= Instant::now());
+    let error = if is_late { error.at_deadline() } else { error };
     if let Some(cause) = &error.cause {
         context.log(cause);
     }

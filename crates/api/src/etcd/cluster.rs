@@ -11,7 +11,7 @@ use super::{
     super::Reply,
     Etcd,
     call::EtcdCall,
-    error::{EtcdError, LEARNER_NOT_READY, MEMBER_NOT_FOUND, URLS_INVALID, URLS_TAKEN},
+    error::{EtcdError, LAST_VOTER, LEARNER_NOT_READY, MEMBER_NOT_FOUND, URLS_INVALID, URLS_TAKEN},
     pb,
 };
 
@@ -94,6 +94,19 @@ impl Etcd {
         Err(refusal)
     }
 
+    async fn remove(&self, id: u64, call: &EtcdCall) -> Result<Changed, EtcdError> {
+        let id = self.member_id(id);
+        let is_only_voter =
+            || self.node.members().iter().filter(|member| member.voter).map(|member| member.id).eq([id]);
+        let removed = self.change(MemberChange::Remove(id), call).await;
+        removed.map_err(|error| match error.cause.as_deref() {
+            Some(cause @ Error::Invalid(_)) if cause.refusal().is_none() && is_only_voter() => {
+                EtcdError { cause: error.cause, ..LAST_VOTER }
+            }
+            _ => error,
+        })
+    }
+
     async fn promote(&self, id: u64, call: &EtcdCall) -> Result<Changed, EtcdError> {
         let promoted = self.change(MemberChange::Promote(self.member_id(id)), call).await;
         promoted.map_err(|error| match error.cause.as_deref() {
@@ -134,7 +147,7 @@ impl pb::cluster_server::Cluster for Etcd {
         request: Request<pb::MemberRemoveRequest>,
     ) -> Reply<pb::MemberRemoveResponse> {
         let (call, request) = EtcdCall::begin(request)?;
-        let removed = self.change(MemberChange::Remove(self.member_id(request.id)), &call).await;
+        let removed = self.remove(request.id, &call).await;
         call.reply(
             removed.map(|Changed { header, members, .. }| pb::MemberRemoveResponse { header, members }),
         )

@@ -1,4 +1,8 @@
 //! etcd's errors. Clients match on both the code and the message, so both are part of the API.
+//!
+//! The code also decides whether a client's library sends the request again. clientv3 repeats every call after
+//! `DEADLINE_EXCEEDED` or `CANCELLED`. After `UNAVAILABLE`, it repeats lease grants and revocations, and jetcd 0.7
+//! repeats every write. A write whose outcome is unknown therefore has etcd's message, but the code `UNKNOWN`.
 
 use std::borrow::Cow;
 
@@ -60,6 +64,8 @@ pub const DEADLINE: EtcdError = refusal(DeadlineExceeded, "context deadline exce
 pub const MEMBER_NOT_FOUND: EtcdError = refusal(NotFound, "etcdserver: member not found");
 pub const URLS_INVALID: EtcdError = refusal(InvalidArgument, "etcdserver: given member URLs are invalid");
 pub const URLS_TAKEN: EtcdError = refusal(FailedPrecondition, "etcdserver: Peer URLs already exists");
+pub const LAST_VOTER: EtcdError =
+    refusal(FailedPrecondition, "etcdserver: re-configuration failed due to not enough started members");
 pub const LEARNER_NOT_READY: EtcdError =
     refusal(FailedPrecondition, "etcdserver: can only promote a learner member which is in sync with leader");
 pub const TRANSFEREE: EtcdError = refusal(FailedPrecondition, "etcdserver: bad leader transferee");
@@ -154,7 +160,9 @@ fn own(code: Code, error: &Error) -> EtcdError {
 
 impl From<Error> for EtcdError {
     fn from(error: Error) -> EtcdError {
-        EtcdError { cause: Some(Box::new(error.clone())), ..counterpart(&error) }
+        let EtcdError { code, text, .. } = counterpart(&error);
+        let code = if error.maybe_committed() { Unknown } else { code };
+        EtcdError { code, text, cause: Some(Box::new(error)) }
     }
 }
 
@@ -167,6 +175,8 @@ impl From<EtcdError> for Status {
             metadata.insert("quorate-reason", error.reason().parse().expect("error reasons are ASCII"));
             if error.maybe_committed() {
                 metadata.insert("quorate-maybe-committed", AsciiMetadataValue::from_static("true"));
+                // This overrules a retry policy in the client's gRPC service config (gRFC A6).
+                metadata.insert("grpc-retry-pushback-ms", AsciiMetadataValue::from_static("-1"));
             }
         }
         status
@@ -174,6 +184,26 @@ impl From<EtcdError> for Status {
 }
 
 impl EtcdError {
+    /// Converts a timeout into the error that the client's own timer reports, unless the outcome of a write is
+    /// unknown.
+    pub fn at_deadline(self) -> EtcdError {
+        match self.cause.as_deref() {
+            Some(Error::Deadline { maybe_committed: false, .. }) => {
+                EtcdError { cause: self.cause, ..DEADLINE }
+            }
+            _ => self,
+        }
+    }
+
+    /// Converts the error of a lease renewal. Repeating one is harmless, so the client need not know whether it
+    /// was applied, and must get a code after which it tries again.
+    pub fn of_renewal(error: Error) -> EtcdError {
+        match error.maybe_committed() {
+            true => counterpart(&error),
+            false => error.into(),
+        }
+    }
+
     /// Replaces the code of an overload with `Unavailable`, for a stream of watches. clientv3 resumes them only
     /// after `Unavailable` or `Internal`.
     pub fn resumable(self) -> EtcdError {

@@ -62,7 +62,7 @@ impl Etcd {
             Err(Error::LeaseNotFound(_)) => {
                 Ok(pb::LeaseKeepAliveResponse { header: Some(self.header()), id, ttl: 0 })
             }
-            Err(error) => Err(call.status(error)),
+            Err(error) => Err(call.status(EtcdError::of_renewal(error))),
         }
     }
 

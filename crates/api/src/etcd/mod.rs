@@ -40,6 +40,7 @@ use self::{
 };
 pub use self::{
     call::METADATA,
+    error::EtcdError,
     gate::{refusal, serves},
 };
 

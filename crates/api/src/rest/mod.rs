@@ -26,12 +26,8 @@ use quorate_transport::CallMemory;
 use quorate_types::Error;
 use tonic::body::Body;
 
-pub use self::rpc::Grpc;
-use self::{
-    input::Input,
-    reply::{Failure, Reply},
-    rpc::Rpc,
-};
+use self::{input::Input, reply::Reply, rpc::Rpc};
+pub use self::{reply::Failure, rpc::Grpc};
 use super::context::{REQUEST_ID_HEADER, random_id};
 
 /// The beginning of the path of every route.

@@ -194,7 +194,7 @@ fn respond(status: StatusCode, body: Body) -> Response<Body> {
     response
 }
 
-fn failure(status: &Status) -> Response<Body> {
+pub(crate) fn failure(status: &Status) -> Response<Body> {
     failure_with(status, json::error(status))
 }
 
