@@ -1,7 +1,9 @@
 //! Requests that only clients of the etcd API send, and the import of their data.
 
 use quorate_store::state::{Import, Operation, Outcome, SetAlarm};
-use quorate_types::{Alarm, CallOptions, Error, Grant, Granted, NodeId, Revision, WriteAnswer};
+use quorate_types::{
+    Alarm, CallOptions, Error, Grant, Granted, NodeId, Revision, WriteAnswer, WriteEvidence,
+};
 
 use super::{Node, leases::Requester};
 
@@ -38,5 +40,11 @@ impl Node {
     /// The oldest revision that this member can read.
     pub fn compact_revision(&self) -> Revision {
         self.inner.state.view().compact_revision
+    }
+
+    /// Whether a compaction that has just succeeded found its revision already compacted. False if this member
+    /// has not applied its log entry.
+    pub fn is_repeated_compaction(&self, write: &WriteEvidence) -> bool {
+        self.inner.state.is_repeated_compaction(write.log_index)
     }
 }

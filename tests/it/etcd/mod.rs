@@ -3,6 +3,7 @@
 //! `recorded/` contains a real etcd server's responses to the conformance suite. Each request is replayed as
 //! recorded and must get the same response.
 
+mod compaction;
 mod gateway;
 mod import;
 mod metadata;
@@ -14,6 +15,7 @@ use std::{fs, path::Path};
 
 use prost_reflect::{DynamicMessage, MethodDescriptor};
 use quorate::{Client, Limits};
+use quorate_etcd_proto::etcdserverpb::RangeStreamResponse;
 use tonic::{Status, client::Grpc, transport::Channel};
 
 use self::text::{Codec, Names, pool};
@@ -132,6 +134,19 @@ async fn the_last_pairs_of_a_stream_come_with_its_header() {
         let part = part.as_message().expect("a message");
         assert!(part.has_field_by_name("kvs") && part.has_field_by_name("header"), "limit {limit}: {part:?}");
     }
+}
+
+/// Regression: the pairs came in the order of their keys.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_with_a_sort_target_but_no_order_is_sorted() {
+    let (member, names) = (server::start().await, Names::default());
+    for put in ["key='a' value='3'", "key='b' value='1'", "key='c' value='2'"] {
+        prepare(&member, &names, &format!("KV.Put {put}")).await;
+    }
+    let part = prepare(&member, &names, "KV.RangeStream key='a' range_end='z' sort_target=VALUE").await;
+    let part: RangeStreamResponse = part.transcode_to().expect("a part");
+    let keys: Vec<_> = part.range_response.expect("a range").kvs.into_iter().map(|kv| kv.key).collect();
+    assert_eq!(keys, ["b", "c", "a"]);
 }
 
 /// Regression: every large range reserved 16 MiB, which never fit in a small budget.

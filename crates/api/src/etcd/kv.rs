@@ -4,10 +4,10 @@ use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
 use quorate_client::api::{KvApi, LeaseApi};
 use quorate_node::{Fetched, Node, only_delete, only_put, only_range};
-use quorate_store::state::{EtcdOp, EtcdTxn, Operation};
+use quorate_store::state::{EtcdOp, EtcdRange, EtcdTxn, Operation};
 use quorate_types::{
-    CallOptions, Consistency, DeleteResult, Error, Header, KeyRange, KeyValue, Level, Range, RangeAnswer,
-    RangeResult, Scan, SortBy, TxnResult, WriteAnswer,
+    CallOptions, Consistency, DeleteResult, Error, FIRST_REVISION, Header, KeyRange, KeyValue, Level, Range,
+    RangeAnswer, RangeResult, Scan, SortBy, TxnResult, WriteAnswer,
 };
 use tonic::{Request, Response};
 
@@ -102,20 +102,26 @@ impl Etcd {
     ) -> Result<Messages<pb::RangeStreamResponse>, EtcdError> {
         let consistency = call.consistency(request.serializable);
         let is_ordered = request.sort_order() != SortOrder::None;
-        let range = convert::range(request)?.range;
+        let query = convert::range(request)?;
+        let range = &query.range;
         if range.descending || (is_ordered && range.sort_by != SortBy::Key) {
             return Err(STREAM_ORDER);
         }
         if range.has_revision_bounds() {
             return Err(STREAM_FILTERS);
         }
+        let message = |part| pb::RangeStreamResponse { range_response: Some(part) };
+        if range.sort_by != SortBy::Key {
+            let sorted = self.sorted(query, consistency, &call).await?;
+            return Ok(stream::iter([Ok(message(sorted))]).boxed());
+        }
+        let range = query.range;
         let (last, revision) = self.last_part(&range, consistency, &call).await?;
         let wanted = match range.limit {
             _ if range.count_only => 0,
             0 => last.count as usize,
             limit => limit.min(last.count as u64) as usize,
         };
-        let message = |part| pb::RangeStreamResponse { range_response: Some(part) };
         if wanted == 0 {
             return Ok(stream::iter([Ok(message(last))]).boxed());
         }
@@ -139,6 +145,19 @@ impl Etcd {
             message(pb::RangeResponse { kvs: convert::pairs(page), ..rest })
         });
         Ok(parts.boxed())
+    }
+
+    /// Reads a stream that has a sort target but no order, which etcd sorts in ascending order. Sorting needs all
+    /// pairs, so they form one part.
+    async fn sorted(
+        &self,
+        query: EtcdRange,
+        consistency: Consistency,
+        call: &EtcdCall,
+    ) -> Result<pb::RangeResponse, Error> {
+        let op = Operation::EtcdTxn(EtcdTxn::only(EtcdOp::Range(query)));
+        let (answer, _) = self.node(call).transact(op, consistency, call.options()?).await?;
+        Ok(range_response(&answer.header, only_range(answer.result.whole().await?)?))
     }
 
     /// Returns the header and the count for the last part of a stream, and the revision to read.
@@ -229,15 +248,20 @@ impl Etcd {
         }
     }
 
-    /// Compacts the history. As in etcd, compacting the same revision twice is an error. To detect that, this
-    /// member first catches up with all acknowledged compactions.
+    /// Compacts the history. As in etcd, compacting the same revision twice is an error, although the state
+    /// machine allows it. The first revision is exempt, because a new store counts as compacted to it.
     async fn compact_to(&self, revision: i64, call: &EtcdCall) -> Result<pb::CompactionResponse, EtcdError> {
         self.catch_up(call, call.options()?).await?;
-        let revision = u64::try_from(revision).map_err(|_| COMPACTED)?;
-        if revision <= self.node.compact_revision() {
+        let revision = u64::try_from(revision).map_err(|_| COMPACTED)?.max(FIRST_REVISION);
+        let is_first = revision == FIRST_REVISION;
+        if !is_first && revision <= self.node.compact_revision() {
             return Err(COMPACTED);
         }
         let answer = self.node(call).compact(revision, call.write_options()?).await?;
+        // A concurrent compaction may have passed the check above too.
+        if !is_first && self.node.is_repeated_compaction(&answer.write) {
+            return Err(COMPACTED);
+        }
         Ok(pb::CompactionResponse { header: Some(header(&answer.header)) })
     }
 }

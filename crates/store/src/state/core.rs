@@ -7,6 +7,7 @@
 //! meantime notices this and returns [`ReadError::Compacted`].
 
 use std::{
+    collections::VecDeque,
     sync::{Arc, atomic::AtomicBool},
     vec,
 };
@@ -38,6 +39,10 @@ const CHUNK_KEYS: usize = 1024;
 /// A chunk of long keys ends at this size.
 const CHUNK_BYTES: usize = 256 << 10;
 
+/// How many repeated compactions are remembered. Their callers ask right after they are applied, so the oldest
+/// ones are forgotten.
+const REPEATED_COMPACTIONS_MAX: usize = 256;
+
 /// The committed state in memory. A commit changes all of it under one lock, except that a large one adds its
 /// records to the index beforehand. Readers do not see them, because they read at the head's revision or below.
 #[derive(Default)]
@@ -54,9 +59,18 @@ pub(crate) struct Published {
     /// The digest of all records ever added to the engine.
     pub added: SetDigest,
     pub holds: Holds,
+    /// The log indexes of recent compactions to the revision that was already the compact revision. They are
+    /// neither stored nor replicated, and `apply` never reads them.
+    pub repeated_compactions: VecDeque<u64>,
 }
 
 impl Published {
+    pub fn remember_repeated_compactions(&mut self, indexes: Vec<u64>) {
+        self.repeated_compactions.extend(indexes);
+        let excess = self.repeated_compactions.len().saturating_sub(REPEATED_COMPACTIONS_MAX);
+        self.repeated_compactions.drain(..excess);
+    }
+
     pub fn view(&self) -> View {
         View {
             revision: self.head.revision,
@@ -165,8 +179,18 @@ impl Core {
         }
         let (cache, holds, keys) = (RecordCache::default(), Holds::default(), index.live());
         let times = RevisionTimes::load(&*engine)?;
-        let published =
-            RwLock::new(Published { index, cache, head, keys, membership, leases, times, added, holds });
+        let published = RwLock::new(Published {
+            index,
+            cache,
+            head,
+            keys,
+            membership,
+            leases,
+            times,
+            added,
+            holds,
+            repeated_compactions: VecDeque::new(),
+        });
         Ok((Core { engine, published, progress: Mutex::new(progress) }, journal))
     }
 

@@ -157,6 +157,7 @@ impl StateMachine {
             }
             published.leases = batch.leases;
             published.times = batch.times;
+            published.remember_repeated_compactions(batch.repeated_compactions);
         }
         let vacated = left_leases.into_iter().map(|lease| LeaseChange::Vacated { lease });
         Ok(Committed {

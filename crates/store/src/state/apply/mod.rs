@@ -159,7 +159,7 @@ impl Execution<'_> {
             Operation::Put(put) => self.put(put).map(Outcome::Put),
             Operation::Delete(delete) => self.delete(delete).map(Outcome::Delete),
             Operation::Txn(txn) => self.txn(txn).map(Outcome::Txn),
-            Operation::Compact(revision) => self.compact(*revision),
+            Operation::Compact(revision) => self.compact(at, *revision),
             Operation::Marker => Ok(Outcome::Marker),
             Operation::Grant(grant) => self.grant(at, grant, &command.caller),
             Operation::Revoke(lease) => self.revoke(*lease),
@@ -288,7 +288,7 @@ impl Execution<'_> {
 
     /// Advances the compact revision. [`super::Compactor`] removes the records later. Compacting to the
     /// current compact revision again is allowed.
-    fn compact(&mut self, requested: Revision) -> Result<Outcome, Abort> {
+    fn compact(&mut self, at: LogId, requested: Revision) -> Result<Outcome, Abort> {
         let head = &mut self.batch.head;
         let (current, compacted) = (head.revision, head.compact_revision);
         if requested > current {
@@ -298,6 +298,9 @@ impl Execution<'_> {
             return Err(Abort::Refused(Rejection::Compacted { requested, compacted }));
         }
         head.compact_revision = requested;
+        if requested == compacted {
+            self.batch.repeated_compactions.push(at.index);
+        }
         Ok(Outcome::Compact)
     }
 

@@ -126,6 +126,11 @@ impl StateReader {
         self.shared.core().published.read().index.bytes()
     }
 
+    /// Returns whether the log entry `index`, which this member has just applied, repeated an earlier compaction.
+    pub fn is_repeated_compaction(&self, index: u64) -> bool {
+        self.shared.core().published.read().repeated_compactions.contains(&index)
+    }
+
     /// Returns the recorded times of revisions.
     pub fn times(&self) -> RevisionTimes {
         self.shared.core().published.read().times.clone()

@@ -46,6 +46,8 @@ pub struct ApplyBatch {
     pub(crate) lease_ops: Vec<LeaseOp>,
     /// The recorded times after the batch.
     pub(crate) times: RevisionTimes,
+    /// The log indexes of the compactions that changed nothing.
+    pub(crate) repeated_compactions: Vec<u64>,
     pub(crate) rules: Rules,
 }
 
@@ -76,6 +78,7 @@ impl ApplyBatch {
             leases,
             lease_ops: Vec::new(),
             times,
+            repeated_compactions: Vec::new(),
             rules: Rules::default(),
         }
     }
