@@ -166,7 +166,13 @@ powercut: build ## Simulate power cuts; needs root: make powercut ROUNDS=20
 	@scripts/test/powercut.sh --rounds $(or $(ROUNDS),20)
 
 ##@ Test with other software
-.PHONY: etcd-failover import-etcd patroni haproxy prometheus backup-s3
+.PHONY: etcd-robustness kubernetes-storage etcd-failover import-etcd patroni haproxy prometheus backup-s3
+
+etcd-robustness: $(if $(QUORATE_BIN),,build) ## Let etcd's robustness suite judge members under faults: make etcd-robustness [RUNS=30] [FALSIFY=read]
+	@scripts/interop/etcd-robustness.sh $(if $(RUNS),--runs $(RUNS)) $(if $(FALSIFY),--falsify $(FALSIFY))
+
+kubernetes-storage: $(if $(QUORATE_BIN),,build) ## Run the tests of Kubernetes' etcd storage: make kubernetes-storage [ARGS='-v -run TestWatch']
+	@scripts/interop/kubernetes-storage.sh $(ARGS)
 
 etcd-failover: build ## Check etcd's Go client while leaders are killed: make etcd-failover MINUTES=5
 	@scripts/interop/etcd-failover.sh $(or $(MINUTES),1)m

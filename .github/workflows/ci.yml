@@ -78,6 +78,35 @@ jobs:
       - run: make sweep SEEDS=4000
       - run: make sweep SEEDS=1000 ARGS=--progress
 
+  outside-suites:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache-dependency-path: "**/go.sum"
+      - uses: Swatinem/rust-cache@v2
+      # `make check` leaves this out, because it would compile etcd's server and Kubernetes.
+      - run: go vet -C tests/etcd-robustness ./...
+      - run: go vet -C tests/kubernetes-storage . go.etcd.io/etcd/server/v3/embed
+      - run: make etcd-robustness
+      - name: Each check rejects a falsified response
+        run: |
+          for kind in read old-read watch; do
+            if make etcd-robustness RUNS=1 FALSIFY=$kind >falsified.log; then exit 1; fi
+            grep ^FAILED falsified.log
+          done
+      - run: make kubernetes-storage
+        if: ${{ !cancelled() }}
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: etcd-robustness
+          path: target/etcd-robustness/*/
+
   packages:
     if: github.ref_type == 'tag'
     needs: [tests, demo-on-macos, long]

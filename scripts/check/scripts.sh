@@ -23,3 +23,9 @@ for package in examples/go examples/torture/clientv3 tests/etcd-failover/fleet; 
         skip $package "Go $release"
     fi
 done
+# Vetting these would compile etcd's server and Kubernetes, so the nightly workflow does that.
+if can_check "the format of the outside suites" gofmt; then
+    for package in tests/etcd-robustness tests/kubernetes-storage; do
+        [ -z "$(gofmt -l $package)" ] || fail "run gofmt -w $package"
+    done
+fi

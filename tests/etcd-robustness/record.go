@@ -1,0 +1,119 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"go.etcd.io/etcd/tests/v3/robustness/client"
+	"go.etcd.io/etcd/tests/v3/robustness/identity"
+	"go.etcd.io/etcd/tests/v3/robustness/report"
+	"go.etcd.io/etcd/tests/v3/robustness/traffic"
+	"go.uber.org/zap"
+	"golang.org/x/time/rate"
+)
+
+const (
+	// faultsTime is how long new faults are begun, and calmTime is the time before and after each of them.
+	faultsTime = 5 * time.Second
+	calmTime   = 700 * time.Millisecond
+
+	// recoveryTimeout limits each wait for the cluster after a fault has ended.
+	recoveryTimeout = 30 * time.Second
+)
+
+// record runs a scenario, and returns what every client sent and received.
+func record(c *cluster, s scenario) ([]report.ClientReport, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), faultsTime+3*recoveryTimeout)
+	defer cancel()
+	clients := client.NewSet(identity.NewIDProvider(), time.Now())
+	lastRevision, done := make(chan int64, 1), make(chan error, 2)
+	go func() {
+		// One watch of all keys on each member.
+		done <- client.CollectClusterWatchEvents(ctx, client.CollectClusterWatchEventsParam{
+			Lg: zap.NewNop(), Endpoints: c.endpoints, MaxRevisionChan: lastRevision, ClientSet: clients,
+		})
+	}()
+	go func() {
+		defer close(lastRevision)
+		revision, err := exercise(ctx, c, s, clients)
+		done <- err
+		lastRevision <- revision
+	}()
+	// Some of the suite's loops ignore their context, so they are abandoned if it ends.
+	for range cap(done) {
+		select {
+		case err := <-done:
+			if err != nil {
+				return nil, err
+			}
+		case <-ctx.Done():
+			return nil, errors.New("a request or a watch did not finish after the faults")
+		}
+	}
+	return clients.Reports(), nil
+}
+
+// exercise sends traffic during the faults, and then a last write, whose revision it returns.
+func exercise(ctx context.Context, c *cluster, s scenario, clients *client.ClientSet) (int64, error) {
+	if err := traffic.CheckEmptyDatabaseAtStart(ctx, zap.NewNop(), c.endpoints, clients); err != nil {
+		return 0, err
+	}
+	var running sync.WaitGroup
+	finish := make(chan struct{})
+	err := startTraffic(ctx, &running, c.endpoints, clients, s.traffic, finish)
+	time.Sleep(calmTime)
+	for end := time.Now().Add(faultsTime); err == nil && time.Now().Before(end); time.Sleep(calmTime) {
+		err = s.inject(c, s.faultDuration())
+	}
+	close(finish)
+	if err != nil {
+		return 0, err
+	}
+	running.Wait()
+	return writeLast(ctx, c, clients)
+}
+
+// startTraffic starts the suite's readers, writers, watchers and compactor. They run until finish is closed.
+func startTraffic(ctx context.Context, running *sync.WaitGroup, endpoints []string, clients *client.ClientSet,
+	kind traffic.Traffic, finish <-chan struct{},
+) error {
+	load, watches := traffic.KeyValueMedium, traffic.WatchDefault
+	limiter := rate.NewLimiter(rate.Limit(load.MaximalQPS), int(load.MaximalQPS))
+	keys, objects := traffic.NewKeyStore(10, "key"), traffic.NewKubernetesStorage()
+	return errors.Join(
+		traffic.SimulateKeyValueTraffic(ctx, running, &load, endpoints, clients, kind, traffic.RunTrafficLoopParam{
+			QPSLimiter: limiter, KeyStore: keys, Storage: objects, Finish: finish,
+			IDs: clients.IdentityProvider(), LeaseIDStorage: identity.NewLeaseIDStorage(),
+			NonUniqueRequestConcurrencyLimiter: traffic.NewConcurrencyLimiter(load.MaxNonUniqueRequestConcurrency),
+		}),
+		traffic.SimulateWatchTraffic(ctx, running, &watches, endpoints, clients, kind, traffic.RunWatchLoopParam{
+			QPSLimiter: limiter, KeyStore: keys, Storage: objects, Finish: finish, Config: watches, Logger: zap.NewNop(),
+		}),
+		traffic.SimulateCompactionTraffic(ctx, running, &traffic.CompactionDefault, endpoints, clients, kind,
+			traffic.RunCompactLoopParam{Period: traffic.CompactionDefault.Period, Finish: finish}),
+	)
+}
+
+// writeLast makes the successful write with which the suite's validation expects a history to end.
+func writeLast(ctx context.Context, c *cluster, clients *client.ClientSet) (int64, error) {
+	last, err := clients.NewClient(c.endpoints)
+	if err != nil {
+		return 0, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
+	defer cancel()
+	for attempt := 0; ; attempt++ {
+		// Writes that have timed out may still be on their way.
+		time.Sleep(calmTime)
+		response, err := last.Put(ctx, "last", fmt.Sprint(attempt))
+		if err == nil {
+			return response.Header.Revision, nil
+		}
+		if ctx.Err() != nil {
+			return 0, fmt.Errorf("no write succeeded within %v after the faults: %w", recoveryTimeout, err)
+		}
+	}
+}
