@@ -16,9 +16,15 @@ import (
 )
 
 const (
-	// faultsTime is how long new faults are begun, and calmTime is the time before and after each of them.
-	faultsTime = 5 * time.Second
-	calmTime   = 700 * time.Millisecond
+	// New faults are begun for faultsTime, and until there have been faultsMin of them.
+	faultsTime = 4 * time.Second
+	faultsMin  = 2
+
+	// Before and after each fault, the cluster gets calmTime. That is extended up to calmTimeMax until it has applied
+	// calmWrites writes.
+	calmTime    = 500 * time.Millisecond
+	calmTimeMax = 5 * time.Second
+	calmWrites  = 30
 
 	// recoveryTimeout limits each wait for the cluster after a fault has ended.
 	recoveryTimeout = 30 * time.Second
@@ -63,10 +69,16 @@ func exercise(ctx context.Context, c *cluster, s scenario, clients *client.Clien
 	}
 	var running sync.WaitGroup
 	finish := make(chan struct{})
-	err := startTraffic(ctx, &running, c.endpoints, clients, s.traffic, finish)
-	time.Sleep(calmTime)
-	for end := time.Now().Add(faultsTime); err == nil && time.Now().Before(end); time.Sleep(calmTime) {
+	observer, err := clients.NewClient(c.endpoints)
+	if err != nil {
+		return 0, err
+	}
+	err = startTraffic(ctx, &running, c.endpoints, clients, s.traffic, finish)
+	revision := awaitWrites(ctx, observer, 0)
+	end := time.Now().Add(faultsTime)
+	for faults := 0; err == nil && (faults < faultsMin || time.Now().Before(end)); faults++ {
 		err = s.inject(c, s.faultDuration())
+		revision = awaitWrites(ctx, observer, revision)
 	}
 	close(finish)
 	if err != nil {
@@ -74,6 +86,20 @@ func exercise(ctx context.Context, c *cluster, s scenario, clients *client.Clien
 	}
 	running.Wait()
 	return writeLast(ctx, c, clients)
+}
+
+// awaitWrites leaves the cluster alone until it has made progress since a revision, so that a slow machine does not
+// spend a whole run in faults. It returns the new revision.
+func awaitWrites(ctx context.Context, observer *client.RecordingClient, since int64) (revision int64) {
+	ctx, cancel := context.WithTimeout(ctx, calmTimeMax)
+	defer cancel()
+	for revision = since; revision < since+calmWrites && ctx.Err() == nil; {
+		time.Sleep(calmTime)
+		if response, err := observer.Get(ctx, "last"); err == nil {
+			revision = response.Header.Revision
+		}
+	}
+	return revision
 }
 
 // startTraffic starts the suite's readers, writers, watchers and compactor. They run until finish is closed.
