@@ -5,6 +5,7 @@
 
 mod jobs_and_owners;
 mod lab;
+mod losses_and_scopes;
 mod node;
 mod signatures;
 mod types;
