@@ -206,15 +206,16 @@ impl Inner {
             let turn = Box::pin(self.admission.compaction(call)).await.map_err(Attempt::Final)?;
             held = Some(Arc::new((turn, held)));
         }
+        if let Some(tracked) = self.deadlines.unapplied.track(op) {
+            Box::pin(self.await_expiries(&tracked, call)).await.map_err(Attempt::Final)?;
+            held = Some(Arc::new((tracked, held)));
+        }
         let space = self.accept(&proposal, tombstone_bytes).map_err(Attempt::Final)?;
         let revoked = if let Operation::Revoke(lease) = proposal.command().op { Some(lease) } else { None };
         debug!(request_id = %call.request_id, "proposing");
         let began = Instant::now();
         let span = self.tracer.child("propose");
         let proposal = proposal.traced(span.context());
-        if let Some(tracked) = self.deadlines.unapplied.track(&proposal.command().op) {
-            held = Some(Arc::new((tracked, held)));
-        }
         let (responder, result) = Responder::new(held, space);
         self.submit(proposal, responder, call).await?;
         match self.await_result(result, call).await?.data {

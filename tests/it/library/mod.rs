@@ -6,5 +6,6 @@ mod local_reads;
 mod programs;
 mod server;
 mod service;
+mod vacated_leases;
 
 use crate::support::embedded::start;

@@ -154,7 +154,8 @@ impl Inner {
 
     fn take_expired(&self) -> Vec<ExpiredLease> {
         let (mut leases, mut keys) = (0, 0);
-        self.deadlines.take_expired(self.lease_now(), |lease| {
+        let has_keys = |lease| self.state.lease_key_count(lease) > 0;
+        self.deadlines.take_expired(self.lease_now(), has_keys, |lease| {
             keys += self.state.lease_key_count(lease);
             leases += 1;
             leases == 1 || (leases <= LEASES_MAX && keys <= KEYS_MAX)

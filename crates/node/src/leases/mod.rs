@@ -26,6 +26,7 @@ use quorate_types::{
 use tokio::{task::yield_now, time::sleep};
 
 pub(super) use self::ids::Requester;
+use self::unapplied::Tracked;
 use super::{
     Inner, Node,
     call::{Call, cooperate},
@@ -289,6 +290,14 @@ impl Inner {
             call.within("the log to renew or expire the lease", sleep(PENDING_POLL)).await?;
             renewed = self.deadlines.renew(lease, confirmed.term, now);
         }
+    }
+
+    /// Holds a proposal back while it races with an expiry. Its puts then find their leases either gone, or safe.
+    pub(crate) async fn await_expiries(&self, proposal: &Tracked, call: &Call) -> Result<(), Error> {
+        while self.deadlines.races_with_expiry(proposal) {
+            call.within("the log to expire the lease", sleep(PENDING_POLL)).await?;
+        }
+        Ok(())
     }
 
     /// Waits while a lease is ending. Whichever member leads deletes its keys in steps.

@@ -81,6 +81,18 @@ impl Operation {
         }
     }
 
+    /// Calls `visit` with the lease that each put names, in any branch. That is 0 for a put without a lease.
+    pub fn for_each_put_lease(&self, visit: &mut dyn FnMut(LeaseId)) {
+        match self {
+            Operation::Put(put) => visit(put.lease),
+            Operation::Txn(txn) => for_each_put_lease_in(txn, visit),
+            Operation::Claim(claim) => for_each_put_lease_in(&claim.txn, visit),
+            Operation::Import(import) => import.pairs.iter().for_each(|pair| visit(pair.lease)),
+            Operation::EtcdTxn(txn) => txn.for_each_put_lease(visit),
+            _ => {}
+        }
+    }
+
     /// Whether the operation is a transaction without a put or a delete, in any branch.
     pub fn is_read_only(&self) -> bool {
         match self {
@@ -134,6 +146,14 @@ fn txn_puts(txn: &Txn) -> bool {
         Op::Txn(nested) => txn_puts(nested),
         Op::Delete(_) | Op::Range(_) => false,
     })
+}
+
+fn for_each_put_lease_in(txn: &Txn, visit: &mut dyn FnMut(LeaseId)) {
+    txn.ops().for_each(|op| match op {
+        Op::Put(put) => visit(put.lease),
+        Op::Txn(nested) => for_each_put_lease_in(nested, visit),
+        Op::Delete(_) | Op::Range(_) => {}
+    });
 }
 
 fn any_keys_in(txn: &Txn, is: &mut dyn FnMut(&KeyRange, Revision) -> bool) -> bool {

@@ -4,6 +4,9 @@
 //! that the log has recorded ([`progress`]), and gives every other lease its full time to live. From then on,
 //! each commit updates the table. A former leader may still track deadlines, but cannot expire a lease: its
 //! proposals carry its old term, so the state machine ignores them.
+//!
+//! A key's own lease is *vacated* when the key leaves it. It keeps its deadline, but expires early if the expiry cannot
+//! delete a key: the lease is empty, and no put on it is under way. Later puts wait until the expiry is decided.
 
 mod clock;
 mod progress;
@@ -20,7 +23,7 @@ use quorate_types::{Error, LeaseId};
 use tokio::sync::Notify;
 
 use self::{clock::ServiceClock, progress::Progress};
-use super::unapplied::Unapplied;
+use super::unapplied::{Tracked, Unapplied};
 
 /// How much of the time since the last recorded reading of the lease clock a new leader counts. It covers an
 /// election. A longer outage is not counted, because no client could renew its lease during it.
@@ -31,7 +34,7 @@ const UNRECORDED_MAX: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub struct Deadlines {
     pub clock: ServiceClock,
-    /// The proposals that a renewal must wait for.
+    /// The proposals that a renewal or an early expiry must wait for.
     pub unapplied: Unapplied,
     table: Mutex<Option<Table>>,
     /// The changes that were committed while the table is being built. Locked before `table`.
@@ -47,6 +50,8 @@ struct Table {
     leases: BTreeMap<LeaseId, Deadline>,
     /// Leases by deadline, except those that are expiring.
     queue: BTreeSet<(Moment, LeaseId)>,
+    /// The vacated leases that have yet to be considered for an early expiry.
+    vacated: BTreeSet<LeaseId>,
     progress: Progress,
 }
 
@@ -61,6 +66,22 @@ struct Deadline {
     /// Whether the lease comes from a backup, and therefore cannot be renewed.
     is_restored: bool,
     is_renewed: bool,
+    /// Whether the key that the lease was granted for has left it.
+    is_vacated: bool,
+}
+
+impl Deadline {
+    fn new(at: Moment, ttl: Duration, granted_at: u64) -> Deadline {
+        Deadline {
+            at,
+            ttl,
+            granted_at,
+            expiring: false,
+            is_restored: false,
+            is_renewed: false,
+            is_vacated: false,
+        }
+    }
 }
 
 impl Deadlines {
@@ -160,26 +181,46 @@ impl Deadlines {
         Ok(tracked_in(term, &mut self.table.lock())?.deadline(lease)?.at.since(now))
     }
 
-    /// Returns expired leases, earliest first, stopping at the first one that `accept` rejects.
-    /// They cannot be renewed until they are passed to [`Deadlines::put_back`].
-    pub fn take_expired(&self, now: Moment, mut accept: impl FnMut(LeaseId) -> bool) -> Vec<ExpiredLease> {
+    /// Returns the expired leases, earliest first, and then the vacated ones that are still empty. Stops at the first
+    /// one that `accept` rejects. They cannot be renewed until they are passed to [`Deadlines::put_back`].
+    pub fn take_expired(
+        &self,
+        now: Moment,
+        has_keys: impl Fn(LeaseId) -> bool,
+        mut accept: impl FnMut(LeaseId) -> bool,
+    ) -> Vec<ExpiredLease> {
         let mut table = self.table.lock();
         let Some(table) = table.as_mut() else { return Vec::new() };
         let mut expired = Vec::new();
-        while let Some(&(at, lease)) = table.queue.first() {
-            if at > now || !accept(lease) {
-                break;
+        while let Some(&(_, lease)) = table.queue.first().filter(|(at, _)| *at <= now) {
+            if !accept(lease) {
+                return expired;
             }
             table.queue.pop_first();
-            if let Some(deadline) = table.leases.get_mut(&lease) {
-                deadline.expiring = true;
-                expired.push(ExpiredLease { lease, granted_at: deadline.granted_at });
+            expired.extend(table.begin_expiry(lease));
+        }
+        // Puts are checked before keys, because a put stays unapplied until its key is visible.
+        while let Some(&lease) = table.vacated.iter().find(|lease| !self.unapplied.puts_on(**lease)) {
+            // A renewal has promised the full time to live to whoever sent it.
+            let is_unused = table.leases.get(&lease).is_some_and(|it| !it.expiring && !it.is_renewed);
+            if is_unused && !has_keys(lease) {
+                if !accept(lease) {
+                    break;
+                }
+                expired.extend(table.begin_expiry(lease));
             }
+            table.vacated.remove(&lease);
         }
         expired
     }
 
-    /// Requeues leases whose expiry could not be proposed. They remain due, but can be renewed
+    /// Whether a proposal puts a key on a lease whose expiry is being proposed, and so could overtake that expiry.
+    pub fn races_with_expiry(&self, proposal: &Tracked) -> bool {
+        let is_expiring = |lease| self.table.lock().as_ref()?.leases.get(&lease).map(|it| it.expiring);
+        proposal.put_leases().any(|lease| is_expiring(lease) == Some(true))
+    }
+
+    /// Requeues leases whose expiry could not be proposed. They remain due or vacated, but can be used
     /// until they are taken again.
     pub fn put_back(&self, leases: &[ExpiredLease]) {
         let mut table = self.table.lock();
@@ -190,6 +231,7 @@ impl Deadlines {
             {
                 deadline.expiring = false;
                 table.queue.insert((deadline.at, expired.lease));
+                table.vacated.extend(deadline.is_vacated.then_some(expired.lease));
             }
         }
     }
@@ -207,33 +249,37 @@ impl Table {
             let ttl = Duration::from_millis(ttl_ms);
             let idle = idle_since_ms.map(|since_ms| clock.saturating_sub(Duration::from_millis(since_ms)));
             let at = now + ttl.saturating_sub(idle.unwrap_or_default());
-            (lease, Deadline { at, ttl, granted_at, expiring: false, is_restored, is_renewed: false })
+            (lease, Deadline { is_restored, ..Deadline::new(at, ttl, granted_at) })
         };
         // Collecting builds a tree in one pass, which is many times faster than inserting.
         let leases: BTreeMap<_, _> = times.iter().map(deadline).collect();
         let queue = leases.iter().map(|(lease, deadline)| (deadline.at, *lease)).collect();
-        Table { term, leases, queue, progress: Progress::inherit(now, clock, times) }
+        Table {
+            term,
+            leases,
+            queue,
+            vacated: BTreeSet::new(),
+            progress: Progress::inherit(now, clock, times),
+        }
     }
 
     fn apply(&mut self, change: LeaseChange, now: Moment) {
         match change {
             LeaseChange::Granted { lease, ttl_ms, granted_at } => {
                 let ttl = Duration::from_millis(ttl_ms);
-                let (expiring, is_restored) = (false, false);
-                self.set(
-                    lease,
-                    Deadline { at: now + ttl, ttl, granted_at, expiring, is_restored, is_renewed: false },
-                );
+                self.vacated.remove(&lease);
+                self.set(lease, Deadline::new(now + ttl, ttl, granted_at));
                 self.progress.grant(lease, ttl, now);
             }
             LeaseChange::Ended { lease } => {
                 self.remove(lease);
+                self.vacated.remove(&lease);
                 self.progress.remove(lease);
             }
             LeaseChange::Vacated { lease } => {
-                // A renewal has promised the full time to live to whoever sent it.
-                if let Some(&deadline) = self.leases.get(&lease).filter(|it| !it.expiring && !it.is_renewed) {
-                    self.set(lease, Deadline { at: deadline.at.min(now), ..deadline });
+                if let Some(deadline) = self.leases.get_mut(&lease) {
+                    deadline.is_vacated = true;
+                    self.vacated.insert(lease);
                 }
             }
             LeaseChange::Clock => {}
@@ -244,6 +290,13 @@ impl Table {
     fn deadline(&self, lease: LeaseId) -> Result<Deadline, Error> {
         let found = self.leases.get(&lease).filter(|deadline| !deadline.ttl.is_zero());
         found.copied().ok_or(Error::LeaseNotFound(lease))
+    }
+
+    fn begin_expiry(&mut self, lease: LeaseId) -> Option<ExpiredLease> {
+        let deadline = self.leases.get_mut(&lease)?;
+        deadline.expiring = true;
+        self.queue.remove(&(deadline.at, lease));
+        Some(ExpiredLease { lease, granted_at: deadline.granted_at })
     }
 
     fn set(&mut self, lease: LeaseId, deadline: Deadline) {

@@ -1,3 +1,6 @@
+use quorate_store::state::{EtcdOp, EtcdTxn, Operation};
+use quorate_types::{Op, Put, Txn};
+
 use super::*;
 
 fn at(seconds: u64) -> Moment {
@@ -17,7 +20,7 @@ fn tracking(ttls: &[(LeaseId, u64)]) -> Deadlines {
 }
 
 fn take(deadlines: &Deadlines, now: Moment, accept: impl FnMut(LeaseId) -> bool) -> Vec<LeaseId> {
-    deadlines.take_expired(now, accept).into_iter().map(|expired| expired.lease).collect()
+    deadlines.take_expired(now, |_| false, accept).into_iter().map(|expired| expired.lease).collect()
 }
 
 fn expired(lease: LeaseId) -> ExpiredLease {
@@ -55,12 +58,15 @@ fn a_keep_alive_never_shortens_a_lease() {
 #[test]
 fn a_lease_that_is_granted_again_does_not_expire_with_the_old_one() {
     let deadlines = tracking(&[(1, 1000)]);
-    let first = deadlines.take_expired(at(101), |_| true);
+    let first = deadlines.take_expired(at(101), |_| false, |_| true);
     deadlines.update(&[LeaseChange::Ended { lease: 1 }], at(101));
     deadlines.update(&[LeaseChange::Granted { lease: 1, ttl_ms: 9000, granted_at: 77 }], at(101));
     deadlines.put_back(&first);
     assert_eq!(take(&deadlines, at(109), |_| true), [0; 0]);
-    assert_eq!(deadlines.take_expired(at(110), |_| true), [ExpiredLease { lease: 1, granted_at: 77 }]);
+    assert_eq!(
+        deadlines.take_expired(at(110), |_| false, |_| true),
+        [ExpiredLease { lease: 1, granted_at: 77 }]
+    );
 }
 
 #[test]
@@ -150,4 +156,68 @@ fn commits_go_on_while_the_leases_are_taken_over() {
         }
     });
     assert_eq!(take(&deadlines, at(102), |_| true), [2]);
+}
+
+/// Tracks lease 1, which has 9 s to live and has just been vacated.
+fn vacated() -> Deadlines {
+    let deadlines = tracking(&[(1, 9000)]);
+    deadlines.update(&[LeaseChange::Vacated { lease: 1 }], at(100));
+    deadlines
+}
+
+/// A put on lease 1: alone, and deep in a transaction of each API.
+fn puts() -> [Operation; 3] {
+    let put = Put { lease: 1, ..Put::default() };
+    let inner = Txn { else_ops: vec![Op::Put(put.clone())], ..Txn::default() };
+    let txn = Txn { then_ops: vec![Op::Txn(inner)], ..Txn::default() };
+    let etcd = EtcdTxn::only(EtcdOp::Txn((&txn).into()));
+    [Operation::Put(put), Operation::Txn(txn), Operation::EtcdTxn(etcd)]
+}
+
+#[test]
+fn a_vacated_lease_that_has_a_key_again_keeps_its_deadline() {
+    let deadlines = vacated();
+    assert_eq!(deadlines.take_expired(at(101), |_| true, |_| true), []);
+    assert_eq!(deadlines.remaining(1, 7, at(101)), Ok(Duration::from_secs(8)));
+    assert_eq!(deadlines.take_expired(at(109), |_| true, |_| true), [expired(1)]);
+}
+
+#[test]
+fn a_vacated_lease_that_is_renewed_keeps_its_deadline() {
+    let deadlines = vacated();
+    deadlines.renew(1, 7, at(100)).unwrap();
+    assert_eq!(take(&deadlines, at(108), |_| true), [0; 0]);
+}
+
+#[test]
+fn an_early_expiry_waits_for_a_put_that_is_under_way() {
+    for put in puts() {
+        let deadlines = vacated();
+        let tracked = deadlines.unapplied.track(&put).unwrap();
+        assert_eq!(take(&deadlines, at(101), |_| true), [0; 0]);
+        assert!(!deadlines.races_with_expiry(&tracked));
+        drop(tracked);
+        assert_eq!(take(&deadlines, at(101), |_| true), [1], "the put has left the lease empty");
+    }
+}
+
+#[test]
+fn a_put_waits_for_an_early_expiry_that_is_under_way() {
+    let deadlines = vacated();
+    assert_eq!(take(&deadlines, at(101), |_| true), [1]);
+    let tracked = deadlines.unapplied.track(&puts()[0]).unwrap();
+    assert!(deadlines.races_with_expiry(&tracked));
+    deadlines.put_back(&[expired(1)]);
+    assert_eq!(take(&deadlines, at(101), |_| true), [0; 0], "now the put goes first");
+    assert!(!deadlines.races_with_expiry(&tracked));
+    drop(tracked);
+    assert_eq!(take(&deadlines, at(101), |_| true), [1], "the lease is still vacated");
+}
+
+#[test]
+fn a_lease_that_is_granted_again_is_not_vacated() {
+    let deadlines = vacated();
+    let granted = LeaseChange::Granted { lease: 1, ttl_ms: 9000, granted_at: 77 };
+    deadlines.update(&[LeaseChange::Ended { lease: 1 }, granted], at(100));
+    assert_eq!(take(&deadlines, at(101), |_| true), [0; 0]);
 }

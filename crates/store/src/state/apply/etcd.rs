@@ -10,8 +10,8 @@
 use std::collections::VecDeque;
 
 use quorate_types::{
-    Compare, Delete, Error, KeyRange, KeyValue, Limit, Limits, MESSAGE_PARTS_MAX, Op, OpResult, Put, Range,
-    RangeResult, Revision, SortBy, Txn, TxnResult,
+    Compare, Delete, Error, KeyRange, KeyValue, LeaseId, Limit, Limits, MESSAGE_PARTS_MAX, Op, OpResult, Put,
+    Range, RangeResult, Revision, SortBy, Txn, TxnResult,
 };
 
 use super::{ANSWER_BYTES_MAX, Abort, Execution, budget::Budget, validate};
@@ -141,6 +141,15 @@ impl EtcdTxn {
                 EtcdOp::Range(read) => is(&read.range.keys, read.range.revision),
                 EtcdOp::Txn(nested) => nested.any_keys(is),
             })
+    }
+
+    /// Like [`Operation::for_each_put_lease`].
+    pub(crate) fn for_each_put_lease(&self, visit: &mut dyn FnMut(LeaseId)) {
+        self.ops().for_each(|op| match op {
+            EtcdOp::Put(put) => visit(put.put.lease),
+            EtcdOp::Txn(nested) => nested.for_each_put_lease(visit),
+            EtcdOp::Delete(_) | EtcdOp::Range(_) => {}
+        });
     }
 
     /// Counts the puts that keep their value, in both branches and at any depth.
