@@ -41,6 +41,7 @@ pub(super) async fn run(
     if !matches!(point, RestorePoint::Newest) {
         note(describe_point(&restored));
     }
+    note_unknown_ttls(&restored.keys_with_unknown_ttl);
     note_deleted_locks(&restored);
     super::owner::note_if_roots(&data_dir);
     if has_others {
@@ -76,13 +77,23 @@ fn since_epoch(time: SystemTime) -> Duration {
 fn describe_point(restored: &RestoredCluster) -> String {
     let RestoredCluster { restored_revision, restored_time_ms, leases_granted_again, .. } = restored;
     let time = restored_time_ms.map_or(String::new(), |unix_ms| format!(", reached at {}", time(unix_ms)));
-    let ttl = Duration::from_millis(ENDED_LEASE_TTL_MS);
     let leases = match leases_granted_again {
         0 => String::new(),
-        1 => format!("; 1 lease had ended since then, and was granted again for {ttl:?}"),
-        count => format!("; {count} leases had ended since then, and were granted again for {ttl:?}"),
+        1 => "; 1 lease had ended since then, and was granted again".to_owned(),
+        count => format!("; {count} leases had ended since then, and were granted again"),
     };
     format!("restored the keys as of revision {restored_revision}{time}{leases}")
+}
+
+fn note_unknown_ttls(keys: &[String]) {
+    if !keys.is_empty() {
+        note(format!(
+            "the time to live of these keys ({}) is unknown. Unless you put them again, they expire {:?} after the start:\n  {}",
+            keys.len(),
+            Duration::from_millis(ENDED_LEASE_TTL_MS),
+            keys.join("\n  ")
+        ));
+    }
 }
 
 pub(super) fn note_deleted_locks(restored: &RestoredCluster) {

@@ -117,8 +117,9 @@ to live. The data directory must be empty. Exit code 2 if it is not, or if the b
 
 --revision and --time restore the keys as they were earlier; `quorate backup inspect` prints the \
 possible values. While clients write, the time is recorded every 5 seconds, and less often in a long \
-history. --time selects the last recorded time at or before TIME. Leases \
-have no history: those that have since ended are granted again for 60 seconds, with their keys.
+history. --time selects the last recorded time at or before TIME. A key \
+that was put with a time to live gets that time back. Other leases that have since ended are granted again \
+for 60 seconds, and their keys are listed.
 
 Examples:
   quorate restore monday.backup --data-dir data

@@ -130,7 +130,7 @@ pub async fn put(rpc: &Rpc, key: Bytes, args: PutArgs) -> Reply {
 /// Grants a lease that ends as soon as `key` leaves it.
 async fn grant_for(rpc: &Rpc, key: &[u8], ttl_ms: u64) -> Result<LeaseId, Failure> {
     loop {
-        let id = ttl_lease::id_for(key, random());
+        let id = ttl_lease::id_for(key, Duration::from_millis(ttl_ms), random());
         match rpc
             .lease()
             .grant(v1::LeaseGrantRequest { id, ttl_ms, write_options: None })

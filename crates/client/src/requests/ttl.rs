@@ -96,7 +96,7 @@ impl<'a, A: Api> IntoFuture for TtlPutRequest<'a, A> {
 /// Grants the lease. An error never has an unknown outcome, because the put has not been sent: at worst, an
 /// empty lease stays until it expires.
 async fn grant(api: &impl Api, key: &[u8], ttl: Duration, steps: &Steps) -> Result<LeaseId, Error> {
-    let id = ttl_lease::id_for(key, api.env().random());
+    let id = ttl_lease::id_for(key, ttl, api.env().random());
     match api.grant(Grant { id, ttl, session: false }, steps.guarded()).await {
         Ok(granted) => Ok(granted.result.id),
         Err(Error::Deadline { .. }) => Err(Error::deadline("a lease for the key")),

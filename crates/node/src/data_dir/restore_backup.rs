@@ -13,6 +13,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use bytes::Bytes;
 use quorate_backup::{BackupReader, Location, unpack};
 use quorate_client::env::random;
 use quorate_config::Config;
@@ -67,6 +68,8 @@ pub struct RestoredCluster {
     /// The number of expired or revoked leases that were granted again because keys at the restored
     /// revision belong to them.
     pub leases_granted_again: u64,
+    /// The keys on those of them whose time to live is unknown, escaped like `deleted_keys`.
+    pub keys_with_unknown_ttl: Vec<String>,
     /// The number of holders and waiters that were taken out of the queues of locks and elections.
     pub lock_entries_deleted: u64,
     /// Their keys, with bytes that are not printable ASCII escaped.
@@ -115,7 +118,8 @@ pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Resul
         })
     })?;
     let Written { cluster_id, at, restored } = written;
-    let Restored { machine, leases_granted_again, lock_entries_deleted, deleted_keys } = restored;
+    let Restored { machine, leases_granted_again, keys_with_unknown_ttl, lock_entries_deleted, deleted_keys } =
+        restored;
     let state = machine.reader();
     let begins_with = BackupSummary {
         cluster_id,
@@ -132,9 +136,14 @@ pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Resul
         restored_revision: revision,
         restored_time_ms: time,
         leases_granted_again,
+        keys_with_unknown_ttl: escaped(&keys_with_unknown_ttl),
         lock_entries_deleted,
-        deleted_keys: deleted_keys.iter().map(|key| key.escape_ascii().to_string()).collect(),
+        deleted_keys: escaped(&deleted_keys),
     })
+}
+
+fn escaped(keys: &[Bytes]) -> Vec<String> {
+    keys.iter().map(|key| key.escape_ascii().to_string()).collect()
 }
 
 /// Verifies a backup and returns a summary of its contents. This call blocks.

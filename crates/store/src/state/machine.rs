@@ -144,8 +144,11 @@ impl StateMachine {
         let mut left_leases = Vec::new();
         {
             let mut published = add_to_index(&core, &batch, &mut left_leases)?;
-            left_leases
-                .retain(|lease| batch.leases.is_live(*lease) && published.index.leased.count(*lease) == 0);
+            left_leases.retain(|&lease| {
+                batch.leases.is_live(lease)
+                    && batch.leases.get(lease).is_some_and(|it| ttl_lease::agrees_with(lease, it.ttl_ms))
+                    && published.index.leased.count(lease) == 0
+            });
             if has_auth_changes {
                 self.shared.is_auth_enabled.store(batch.leases.auth.is_enabled(), Ordering::Release);
             }

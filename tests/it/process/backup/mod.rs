@@ -11,6 +11,7 @@ use std::{
 };
 
 use futures::{Stream, StreamExt, TryStreamExt};
+use quorate::LeaseApi;
 use quorate_types::{CallOptions, Consistency, Error, KeyRange, Scan};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -189,6 +190,43 @@ async fn an_earlier_state_can_be_restored_by_revision_and_by_time() {
         let refused = new.restore_with(1, &file, &[option, &value]).expect(2);
         assert!(refused.stderr.contains(why) && !new.data_dir(1).exists(), "{refused:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn undoing_a_delete_or_an_overwrite_brings_back_the_time_to_live() {
+    let ((_dir, file), one) = (backup_file(), || Spec { members: 1, ..Spec::default() });
+    let old = Cluster::start(one()).await;
+    let keys = [("deleted", "30d"), ("overwritten", "90m"), ("refreshed", "365d")];
+    for (key, ttl) in keys {
+        old.cli(&["put", key, "paid", "--ttl", ttl]).expect(0);
+    }
+    old.cli(&["lease", "grant", "--id", "77", "--ttl", "1h"]).expect(0);
+    let last = old.cli(&["put", "revoked", "x", "--lease", "77", "-o", "json"]).expect(0).json();
+    old.cli(&["del", "deleted"]).expect(0);
+    old.cli(&["put", "overwritten", "oops"]).expect(0);
+    old.cli(&["put", "refreshed", "oops", "--ttl", "1h"]).expect(0);
+    old.cli(&["lease", "revoke", "77"]).expect(0);
+    eventually("the vacated leases end", SOON, async || {
+        let list = old.cli(&["lease", "list", "-o", "json"]).expect(0).json();
+        let leases = list["leases"].as_array().expect("a list").iter();
+        (leases.filter(|lease| lease["session"] == false).count() == 1).then_some(()).ok_or(list.to_string())
+    })
+    .await;
+    old.cli(&["backup", "save", text(&file)]).expect(0);
+
+    let mut new = Cluster::prepare(one()).await;
+    let restored =
+        new.restore_with(1, &file, &["--revision", &last["header"]["revision"].to_string()]).expect(0);
+    new.launch_all(&[]);
+    new.wait_all_ready().await;
+    let client = connect(&new);
+    for (key, ttl) in keys {
+        let lease = client.get(key).await.expect("a read").kv.expect("the key").lease;
+        let lease = client.time_to_live(lease, None, CallOptions::default()).await.expect("the lease");
+        assert_eq!(Ok(lease.ttl), humantime::parse_duration(ttl), "{key}");
+    }
+    assert_eq!(restored.json()["keys_with_unknown_ttl"], serde_json::json!(["revoked"]));
+    assert!(restored.stderr.contains("expire 60s after the start:\n  revoked"), "{restored:?}");
 }
 
 /// Returns the number of periodic backups that each running member has completed.

@@ -137,9 +137,9 @@ pub fn inspect(mut source: impl Read) -> Result<VerifiedBackup, SnapshotError> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use std::{sync::Arc, time::Duration};
 
-    use quorate_types::{Delete, KeyRange, LogId, Put, SessionSeq};
+    use quorate_types::{Delete, KeyRange, LogId, Put, SessionSeq, ttl_lease};
 
     use super::*;
     use crate::{
@@ -258,10 +258,25 @@ mod tests {
         apply(&mut old, Operation::Revoke(7));
         let restored = restore(&backup_of(&old), 4);
         assert_eq!(restored.leases_granted_again, 1);
+        assert_eq!(restored.keys_with_unknown_ttl, ["b"]);
         let reader = restored.machine.reader();
         assert_eq!(reader.lease(7).unwrap().ttl_ms, ENDED_LEASE_TTL_MS);
         assert_eq!(reader.keys_of_lease(7, b"").keys, ["b"]);
         assert!(reader.lease(8).is_some(), "a lease that was granted later is kept");
+    }
+
+    #[test]
+    fn every_key_on_the_ended_lease_of_a_put_gets_its_time_to_live_back() {
+        let (mut old, id) = (filled(), ttl_lease::id_for(b"own", Duration::from_secs(9), 1));
+        apply(&mut old, lease(id, false));
+        put(&mut old, "guest", id);
+        put(&mut old, "own", id);
+        apply(&mut old, Operation::Revoke(id));
+        for revision in [6, 7] {
+            let restored = restore(&backup_of(&old), revision);
+            assert_eq!(restored.machine.reader().lease(id).unwrap().ttl_ms, 9000);
+            assert_eq!((restored.leases_granted_again, restored.keys_with_unknown_ttl.len()), (1, 0));
+        }
     }
 
     /// If the response were kept, a retry would report success for a write that the restored state does not

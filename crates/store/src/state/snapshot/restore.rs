@@ -4,8 +4,8 @@
 //! snapshot's final state and adjusted:
 //!
 //! - A lease that had keys at the restored revision but has since been removed is granted again; otherwise
-//!   its keys would never be deleted. Its original time to live is unknown, so it gets
-//!   [`ENDED_LEASE_TTL_MS`].
+//!   its keys would never be deleted. The lease of a put with a time to live has that time in its id
+//!   ([`ttl_lease`]). That of any other lease is unknown, so it gets [`ENDED_LEASE_TTL_MS`].
 //! - Stored responses to writes after the restored revision are dropped, because those writes are not part of
 //!   the restored state.
 //! - A lease that was granted later remains. It has no keys and eventually expires.
@@ -17,10 +17,14 @@
 //! none of them becomes valid again. The entries in the queues of locks are deleted. Every lease runs for one
 //! more time to live, and cannot be renewed: that tells its owner that whatever it held is lost.
 
-use std::{collections::BTreeSet, io::Read, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::Read,
+    sync::Arc,
+};
 
 use bytes::Bytes;
-use quorate_types::{LockKey, Revision};
+use quorate_types::{LeaseId, LockKey, Revision, ttl_lease};
 
 use super::{
     SnapshotError, SnapshotHeader,
@@ -39,7 +43,7 @@ use crate::{
     storage::{Batch, Engine},
 };
 
-/// The time to live of a lease that is granted again.
+/// The time to live of a lease that is granted again, if its own is unknown.
 pub const ENDED_LEASE_TTL_MS: u64 = 60_000;
 
 /// A restored state.
@@ -47,6 +51,8 @@ pub struct Restored {
     pub machine: StateMachine,
     /// The number of leases that had been removed and were granted again.
     pub leases_granted_again: u64,
+    /// The keys on those of them that got [`ENDED_LEASE_TTL_MS`], in order.
+    pub keys_with_unknown_ttl: Vec<Bytes>,
     /// The number of holders and waiters that were taken out of the queues of locks and elections.
     pub lock_entries_deleted: u64,
     /// Their keys.
@@ -66,7 +72,12 @@ impl StateMachine {
         let mut reader = SnapshotReader::begin(reader)?;
         let is_earlier = revision < reader.header.revision;
         let (mut index, mut entries) = (Index::default(), LockEntries::default());
+        let mut ttls_ms = BTreeMap::new();
         let records = load_records(&*engine, &mut reader, |record| {
+            // Any revision will do: the lease may have had only other keys at the restored one.
+            if is_earlier && let Some(ttl_ms) = ttl_lease::ttl_ms_of(record.meta.lease, &record.key) {
+                ttls_ms.insert(record.meta.lease, ttl_ms);
+            }
             if record.meta.main > revision {
                 return false;
             }
@@ -78,7 +89,8 @@ impl StateMachine {
         })?;
         let header = change(reader.header);
         let mut leases = leases_at(&reader.leases, revision)?;
-        let leases_granted_again = grant_again(&mut leases, &index);
+        let (leases_granted_again, mut keys_with_unknown_ttl) = grant_again(&mut leases, &index, &ttls_ms);
+        keys_with_unknown_ttl.retain(|key| !entries.0.contains(key));
         drop(index);
         leases.apply(&LeaseOp::Restored { index: header.applied.map_or(0, |at| at.index) });
         let deleted_keys = entries.0.iter().cloned().collect();
@@ -86,7 +98,13 @@ impl StateMachine {
         let deletions =
             entries.delete(&*engine, header.compact_revision.saturating_sub(1).max(revision + 1))?;
         let machine = finish(engine, header, &leases, &RevisionTimes::default(), records.plus(deletions))?;
-        Ok(Restored { machine, leases_granted_again, lock_entries_deleted: deletions.count, deleted_keys })
+        Ok(Restored {
+            machine,
+            leases_granted_again,
+            keys_with_unknown_ttl,
+            lock_entries_deleted: deletions.count,
+            deleted_keys,
+        })
     }
 }
 
@@ -138,15 +156,16 @@ fn leases_at(leases: &Leases, revision: Revision) -> Result<Leases, Corruption> 
     Ok(kept)
 }
 
-/// Recreates the missing leases that keys in `index` refer to. Returns how many were recreated.
-fn grant_again(leases: &mut Leases, index: &Index) -> u64 {
-    let mut granted = 0;
-    for lease in index.leased.leases() {
-        if leases.get(lease).is_none() {
-            let record = LeaseRecord { lease, ttl_ms: ENDED_LEASE_TTL_MS, session: false, granted_at: 0 };
-            leases.apply(&LeaseOp::Grant(record));
-            granted += 1;
-        }
+/// Recreates the missing leases that keys in `index` refer to. Returns how many were recreated, and the keys of those
+/// that are not in `ttls_ms`.
+fn grant_again(leases: &mut Leases, index: &Index, ttls_ms: &BTreeMap<LeaseId, u64>) -> (u64, Vec<Bytes>) {
+    let missing: Vec<_> = index.leased.leases().filter(|lease| leases.get(*lease).is_none()).collect();
+    for &lease in &missing {
+        let ttl_ms = ttls_ms.get(&lease).copied().unwrap_or(ENDED_LEASE_TTL_MS);
+        leases.apply(&LeaseOp::Grant(LeaseRecord { lease, ttl_ms, session: false, granted_at: 0 }));
     }
-    granted
+    let unknown = missing.iter().filter(|lease| !ttls_ms.contains_key(lease));
+    let mut keys: Vec<_> = unknown.flat_map(|lease| index.leased.keys_from(*lease, b"")).collect();
+    keys.sort();
+    (missing.len() as u64, keys)
 }
