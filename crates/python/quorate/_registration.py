@@ -16,7 +16,7 @@ class BaseRegistration:
 
     @property
     def registered(self) -> bool:
-        """Whether the key exists, as far as this process can tell."""
+        """Whether the key exists and no other client has overwritten it, as far as this process can tell."""
         try:
             return self._hold.remaining() > 0
         except Forked:

@@ -171,7 +171,6 @@ impl Keeper {
         let tenure = lock.tenure();
         self.publish((lock.lease(), Some(lock.guard())), move || (tenure.remaining(), tenure.loss()));
         lock.tenure().run(self.until_unwanted()).await;
-        lock.tenure().investigate().await;
         self.withdraw();
         lock.release().await
     }

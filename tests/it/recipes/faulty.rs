@@ -1,6 +1,6 @@
 //! A node that can behave like a faulty remote member: it delays grants, refuses reads as if it
-//! were shutting down, refuses watches, and loses the answers to writes. It also counts the keys that its
-//! clients read.
+//! were shutting down, refuses watches, lags, compacts, and loses the answers to writes. It also records its
+//! clients' calls, and counts the keys that they read.
 
 use std::{
     sync::{
@@ -30,10 +30,13 @@ struct Faults {
     grant_delay: Mutex<Duration>,
     shutting_down: AtomicBool,
     watches_full: AtomicBool,
+    lagging: AtomicBool,
+    compacting: AtomicBool,
     refused: AtomicUsize,
     /// The number of writes until one loses its answer, that one included. 0 if none does.
     writes_until_loss: AtomicUsize,
     keys_read: AtomicUsize,
+    calls: Mutex<Vec<&'static str>>,
 }
 
 /// A node with injected faults.
@@ -61,6 +64,27 @@ impl Faulty {
     /// Makes the node refuse new watches.
     pub fn set_watches_full(&self, full: bool) {
         self.faults.watches_full.store(full, Ordering::SeqCst);
+    }
+
+    /// Makes reads that need no quorum find nothing, as on a member that is far behind.
+    pub fn set_lagging(&self, lagging: bool) {
+        self.faults.lagging.store(lagging, Ordering::SeqCst);
+    }
+
+    /// Makes the node compact the first revision of each new watch.
+    pub fn set_compacting(&self, compacting: bool) {
+        self.faults.compacting.store(compacting, Ordering::SeqCst);
+    }
+
+    /// Returns the names of the calls since this method was last used.
+    pub fn take_calls(&self) -> Vec<&'static str> {
+        std::mem::take(&mut self.faults.calls.lock().expect("no panic"))
+    }
+
+    /// Records a call, and returns the node that serves it.
+    fn serve(&self, call: &'static str) -> &Node {
+        self.faults.calls.lock().expect("no panic").push(call);
+        &self.node
     }
 
     /// Makes the `nth` grant, put or transaction from now report an unknown outcome, although it is applied.
@@ -100,16 +124,21 @@ impl KvApi for Faulty {
         level: Consistency,
         how: CallOptions,
     ) -> Result<RangeAnswer, Error> {
+        let node = self.serve("range");
         if self.refuses(&self.faults.shutting_down) {
             return Err(Error::ShuttingDown);
         }
-        let answer = self.node.range_with(range, level, how).await?;
+        let is_stale = self.faults.lagging.load(Ordering::SeqCst) && !level.level.is_linearizable();
+        let mut answer = node.range_with(range, level, how).await?;
+        if is_stale {
+            answer.result.kvs.clear();
+        }
         self.faults.keys_read.fetch_add(answer.result.kvs.len(), Ordering::SeqCst);
         Ok(answer)
     }
 
     async fn put_with(&self, put: Put, how: CallOptions) -> Result<WriteAnswer<Option<KeyValue>>, Error> {
-        self.deliver(self.node.put_with(put, how).await)
+        self.deliver(self.serve("put").put_with(put, how).await)
     }
 
     async fn delete_with(
@@ -117,32 +146,32 @@ impl KvApi for Faulty {
         delete: Delete,
         how: CallOptions,
     ) -> Result<WriteAnswer<DeleteResult>, Error> {
-        self.node.delete_with(delete, how).await
+        self.serve("delete").delete_with(delete, how).await
     }
 
     async fn txn_with(&self, txn: Txn, how: CallOptions) -> Result<WriteAnswer<TxnResult>, Error> {
-        self.deliver(self.node.txn_with(txn, how).await)
+        self.deliver(self.serve("txn").txn_with(txn, how).await)
     }
 
     async fn compact(&self, revision: Revision, how: CallOptions) -> Result<WriteAnswer<()>, Error> {
-        self.node.compact(revision, how).await
+        self.serve("compact").compact(revision, how).await
     }
 }
 
 impl LeaseApi for Faulty {
     async fn grant(&self, grant: Grant, how: CallOptions) -> Result<WriteAnswer<Granted>, Error> {
-        let granted = self.node.grant(grant, how).await;
+        let granted = self.serve("grant").grant(grant, how).await;
         let delay = *self.faults.grant_delay.lock().expect("no panic");
         tokio::time::sleep(delay).await;
         self.deliver(granted)
     }
 
     async fn revoke(&self, lease: LeaseId, how: CallOptions) -> Result<WriteAnswer<Revoked>, Error> {
-        self.node.revoke(lease, how).await
+        self.serve("revoke").revoke(lease, how).await
     }
 
     async fn keep_alive(&self, lease: LeaseId, how: CallOptions) -> Result<KeptAlive, Error> {
-        self.node.keep_alive(lease, how).await
+        self.serve("keep_alive").keep_alive(lease, how).await
     }
 
     async fn time_to_live(
@@ -151,22 +180,27 @@ impl LeaseApi for Faulty {
         keys_after: Option<Bytes>,
         how: CallOptions,
     ) -> Result<LeaseInfo, Error> {
-        self.node.time_to_live(lease, keys_after, how).await
+        self.serve("time_to_live").time_to_live(lease, keys_after, how).await
     }
 
     async fn leases(&self, after: LeaseId, limit: u64, how: CallOptions) -> Result<LeaseList, Error> {
-        self.node.leases(after, limit, how).await
+        self.serve("leases").leases(after, limit, how).await
     }
 }
 
 impl WatchApi for Faulty {
     async fn watch_with(&self, watch: Watch) -> Result<WatchStream, Error> {
+        let node = self.serve("watch");
+        if self.faults.compacting.load(Ordering::SeqCst) {
+            node.put("churn", "").await?;
+            node.compact(node.put("churn", "").await?.header.revision, CallOptions::default()).await?;
+        }
         if self.refuses(&self.faults.watches_full) {
             let what = "limits.watches_max".to_owned();
             let full = Error::Overloaded { what, limit: 1, retry_after: RETRY_AFTER };
             return Err(full);
         }
-        self.node.watch_with(watch).await
+        node.watch_with(watch).await
     }
 }
 

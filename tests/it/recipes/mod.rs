@@ -9,4 +9,5 @@ mod guards;
 mod leading;
 mod locks;
 mod long_queues;
+mod losses;
 mod wrong_use;

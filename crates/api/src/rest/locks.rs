@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_client::pb::{convert, v1};
+use quorate_client::{
+    pb::{convert, v1},
+    recipes::lock::is_granted_entry,
+};
 use quorate_node::Renewal;
 use quorate_types::{
     Error, Header, KeyRange, KeyValue, Level, LockEntry, Range,
@@ -52,15 +55,13 @@ pub async fn renew(rpc: &Rpc, args: GrantArgs) -> Reply {
 pub async fn renew_after(rpc: &Rpc, grant: Grant, waited: Duration) -> Reply {
     let ttl =
         rpc.keep_alive(grant.lease, Renewal::CatchUp).await.map_err(|failure| grant.explain(failure))?.ttl;
-    // A live lease is no proof: the entry may have been deleted, or the lease granted again under the same id.
+    // A live lease is no proof: the entry may have left the queue, or the lease been granted again under the same id.
     // The member has just caught up with the leader, so a local read detects both cases.
     let entry = Range { keys_only: true, ..Range::new(KeyRange::key(grant.guard.owner_key.clone())) };
     let found = rpc.range(entry, Level::Eventual).await?;
-    match found.result.kvs.first() {
-        Some(entry) if entry.create_revision == grant.guard.fencing_token => {
-            granted(found.header, grant, waited + ttl)
-        }
-        _ => Err(grant.lost()),
+    match is_granted_entry(&grant.guard, found.result.kvs.first()) {
+        true => granted(found.header, grant, waited + ttl),
+        false => Err(grant.lost()),
     }
 }
 

@@ -95,7 +95,6 @@ impl<'a, A: Api, S: Future<Output = ()> + Send> Candidate<'a, A, S> {
             () = &mut self.stop => Some(Ok(None)),
             output = tenure.run(work) => output.map(|output| output.map(Some)),
         };
-        tenure.investigate().await;
         guard.end().await;
         let error = match outcome {
             None => tenure.lost_error(),

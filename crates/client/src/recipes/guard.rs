@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use quorate_types::{Acquire, CallOptions, Error, Guard, Held, LeaseId, LockMode, LockProgress, Revision};
 use tokio::time::{Instant, timeout};
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
     Loss, Tenure,
@@ -346,7 +346,7 @@ async fn granted<A: Api>(
 
 /// A lock that was granted. Dropping it releases the lock in the background.
 ///
-/// The lock is held until its lease expires or is revoked. The process can be paused at any moment, so even
+/// The lock is held until its lease ends or its key is deleted. The process can be paused at any moment, so even
 /// right after [`LockGuard::is_held`] returns true, the lock may be lost. Protect writes to the store with
 /// [`LockGuard::guard`], and other resources with the fencing token: see docs/locks.md.
 ///
@@ -364,6 +364,8 @@ async fn granted<A: Api>(
 /// ```
 #[must_use = "the lock is released when its guard is dropped: write `let _name =`, not `let _ =`"]
 pub struct LockGuard<A: Api> {
+    /// The task that notices when the holder's key is gone.
+    follower: AbortOnDropHandle<()>,
     lease: KeptLease<A>,
     held: Held,
 }
@@ -372,7 +374,8 @@ impl<A: Api> LockGuard<A> {
     async fn new(lease: KeptLease<A>, held: Held) -> Result<LockGuard<A>, Error> {
         lease.share().owner_key.get_or_init(|| held.owner_key.clone());
         lease.hold().await?;
-        Ok(LockGuard { lease, held })
+        let follower = AbortOnDropHandle::new(tokio::spawn(lease.share().follow_entry(held.guard())));
+        Ok(LockGuard { follower, lease, held })
     }
 
     /// The fencing token. Later holders of the lock have larger ones.
@@ -424,9 +427,12 @@ impl<A: Api> LockGuard<A> {
         self.lease.remaining()
     }
 
-    /// A token that is cancelled when the lock is lost, released or dropped. If the lock is lost,
+    /// A token that is cancelled when the lock is lost, released or dropped. If the lease cannot be renewed,
     /// cancellation happens before another client can acquire the lock, unless this process or its machine is
     /// paused.
+    ///
+    /// If another client deletes the key or revokes the lease, the next holder may start first. The guard watches its
+    /// key from the first renewal on, and after 2 s at the latest.
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -442,8 +448,7 @@ impl<A: Api> LockGuard<A> {
         self.lease.lost()
     }
 
-    /// Why the lock is lost, or `None` if it is held. A guard follows only its lease, so it does not notice that
-    /// someone has deleted its key.
+    /// Why the lock is lost, or `None` if it is held.
     pub fn loss(&self) -> Option<Loss> {
         self.lease.loss()
     }
@@ -467,18 +472,30 @@ impl<A: Api> LockGuard<A> {
     /// in the background.
     pub async fn release(mut self) -> Result<(), Error> {
         let options = CallOptions { guards: vec![self.guard()], ..CallOptions::default() };
+        let is_key_gone = self.loss() == Some(Loss::KeyDeleted);
+        self.follower.abort();
         self.lease.begin_release();
         let released = self.lease.api().revoke(self.lease(), options).await;
         if let Ok(_) | Err(Error::LockLost { .. }) = &released {
             self.lease.disarm();
         }
-        released.map(drop)
+        match released {
+            // The store accepts the guard of a key that has moved to another lease.
+            Ok(_) if is_key_gone => Err(self.tenure().lost_error()),
+            released => released.map(drop),
+        }
     }
 
     /// Sets the time between two keep-alives, for a holder that must stop well before its lease expires.
     #[doc(hidden)]
     pub fn renew_every(&self, period: Duration) {
         self.lease.share().period.send_replace(period);
+    }
+
+    /// Follows the holder's key from now on, for a holder that must notice even an early deletion at once.
+    #[doc(hidden)]
+    pub fn follow_key_now(&self) {
+        self.lease.share().follow_now.notify_one();
     }
 
     /// Returns a view of this grant for other tasks.

@@ -18,15 +18,15 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_types::{CallOptions, Error, Grant, Granted, LeaseId, LockKey, error::printable};
+use quorate_types::{CallOptions, Error, Grant, Granted, Guard, LeaseId, LockKey, error::printable};
 use tokio::{
     runtime::Handle,
-    sync::watch,
+    sync::{Notify, watch},
     time::{Instant, sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use super::Loss;
+use super::{Loss, own_key::entry_gone};
 use crate::{api::Api, env::Moment};
 
 /// The safety margin for clock drift is the time to live divided by this number (5%).
@@ -43,6 +43,9 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// The keep-alives per time to live. An outage can begin just before one, so more of them outlast longer outages.
 const RENEWALS_PER_TTL: u32 = 3;
 const RENEWALS_PER_TTL_WHILE_HELD: u32 = 5;
+
+/// A holder follows its key from its first keep-alive on, and after this time at the latest.
+const FOLLOW_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// How long the exact cause of a loss is worth waiting for.
 const INVESTIGATION_TIME_MAX: Duration = Duration::from_millis(250);
@@ -85,10 +88,13 @@ pub(super) struct SharedLease<A: Api> {
     pub ttl: Duration,
     /// The holder's key, if this is the lease of a lock.
     pub owner_key: OnceLock<Bytes>,
+    /// Ends the delay of [`SharedLease::follow_entry`].
+    pub follow_now: Notify,
     trust: Mutex<Trust>,
     /// The time between two keep-alives.
     pub period: watch::Sender<Duration>,
-    /// Cancelled when the deadline passes while the lease is held, or when the lease expires or is revoked.
+    /// Cancelled when the deadline passes while the lease is held, when the lease expires or is revoked, or when the
+    /// holder's key is gone.
     pub lost: CancellationToken,
     /// Cancelled when the cluster reports that the lease no longer exists.
     ended: CancellationToken,
@@ -153,6 +159,7 @@ impl<A: Api> KeptLease<A> {
             id,
             ttl,
             owner_key: OnceLock::new(),
+            follow_now: Notify::new(),
             trust: Mutex::new(Trust {
                 deadline: sent + trusted_time(ttl),
                 held: false,
@@ -323,7 +330,7 @@ impl<A: Api> SharedLease<A> {
     }
 
     /// Marks the lease as lost. The first cause counts.
-    pub fn lose(&self, loss: Loss) {
+    fn lose(&self, loss: Loss) {
         let mut trust = self.trust.lock();
         let is_news = trust.loss.is_none() && !trust.is_releasing && !self.lost.is_cancelled();
         if is_news {
@@ -342,13 +349,17 @@ impl<A: Api> SharedLease<A> {
         self.remaining().is_zero().then(|| self.trust.lock().loss.clone()).flatten()
     }
 
-    /// Asks the cluster whether a deleted key went with its lease.
-    pub async fn investigate(&self) {
-        if self.loss() == Some(Loss::KeyDeleted)
-            && matches!(self.keep_alive(INVESTIGATION_TIME_MAX).await, Err(Error::LeaseNotFound(_)))
-        {
-            self.trust.lock().loss = Some(Loss::LeaseEnded);
-        }
+    /// Marks the lease as lost once the entry of `guard` is gone. A short lock ends before this sends any request.
+    pub async fn follow_entry(self: Arc<Self>, guard: Guard) {
+        let follow = async {
+            let delay = (self.ttl / RENEWALS_PER_TTL_WHILE_HELD).min(FOLLOW_DELAY_MAX);
+            let _ = timeout(delay, self.follow_now.notified()).await;
+            entry_gone(&self.api, &guard, self.ttl).await;
+            // If the key went with its lease, this records that as the cause.
+            let _ = timeout(INVESTIGATION_TIME_MAX, self.keep_alive(INVESTIGATION_TIME_MAX)).await;
+            self.lose(Loss::KeyDeleted);
+        };
+        self.lost.run_until_cancelled(follow).await;
     }
 
     /// Sends one keep-alive and extends the deadline. A lease that is lost stays lost.

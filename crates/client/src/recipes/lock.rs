@@ -20,7 +20,7 @@ use super::{
 #[doc(hidden)]
 pub use super::{
     entry::{CleanUp, EntryClaim},
-    tenure::entry_deleted,
+    own_key::{entry_gone, is_granted_entry},
 };
 use crate::api::Api;
 

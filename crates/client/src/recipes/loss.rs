@@ -22,7 +22,7 @@ pub enum Loss {
     NotRenewed(Option<Error>),
     /// The cluster no longer has the lease.
     LeaseEnded,
-    /// The holder's key was deleted.
+    /// The holder's key was deleted, or was moved to another lease.
     KeyDeleted,
 }
 

@@ -7,6 +7,7 @@
 //! - `arrival`: the first write of a lock that has a lease of its own.
 //! - [`once`]: a job that runs once per period.
 //! - `keeper`: leases that are kept alive in the background. `loss`: why one has ended.
+//! - `own_key`: how every holder learns that its key is gone.
 //! - `registration`: a key that exists while its process runs.
 //! - `guard`: the high-level API ([`Recipes`]).
 //! - `candidate` and `tenure`: the loop that stays in an election, and what it passes to the leader's work.
@@ -28,6 +29,7 @@ mod keeper;
 pub mod lock;
 mod loss;
 pub mod once;
+mod own_key;
 mod queue;
 mod registration;
 mod tenure;

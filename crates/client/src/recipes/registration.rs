@@ -3,17 +3,17 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use quorate_types::{CallOptions, Compare, Error, Guard, KeyRange, Op, OpResult, Put, Range, Txn};
+use quorate_types::{CallOptions, Compare, Error, KeyRange, KeyValue, Op, OpResult, Put, Range, Txn};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{KeptLease, backoff::Backoff, keeper::SharedLease, tenure::entry_deleted};
+use super::{KeptLease, backoff::Backoff, keeper::SharedLease, own_key::follow};
 use crate::api::Api;
 
 /// How often the key is read, in case its watch is stuck.
 const READ_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The key's lease, while the key is known to exist.
+/// The key's lease, while the key is known to be on it.
 type Current<A> = Arc<Mutex<Option<Arc<SharedLease<A>>>>>;
 
 /// Keeps a key in the store. Dropping it deletes the key in the background.
@@ -37,15 +37,17 @@ impl<A: Api> Registration<A> {
         let (current, stop) = (Current::default(), CancellationToken::new());
         let lease = KeptLease::grant(api, ttl, CallOptions::default()).await?;
         let mut keeper = Keeper { put, lease, current: current.clone() };
-        let (entry, stopped) = (keeper.put(&[]).await?, stop.clone());
+        keeper.put(&[]).await?;
+        let stopped = stop.clone();
         let task = tokio::spawn(async move {
-            stopped.run_until_cancelled(keeper.keep(entry)).await;
+            stopped.run_until_cancelled(keeper.keep()).await;
             keeper.lease.end().await;
         });
         Ok(Registration { current, stop: stop.drop_guard(), task })
     }
 
-    /// Whether the key exists, as far as this process can tell. False during an outage that outlasts the time to live.
+    /// Whether the key exists, as far as this process can tell. False during an outage that outlasts the time to live,
+    /// and while another client's put has replaced the key.
     pub fn is_registered(&self) -> bool {
         self.current.lock().as_ref().is_some_and(|lease| !lease.remaining().is_zero())
     }
@@ -70,8 +72,8 @@ struct Keeper<A: Api> {
 }
 
 impl<A: Api> Keeper<A> {
-    /// Puts the key if `compares` hold. Returns the key with the revision that created it.
-    async fn put(&mut self, compares: &[Compare]) -> Result<Guard, Error> {
+    /// Puts the key if `compares` hold, and records whether the key is now this process's own.
+    async fn put(&mut self, compares: &[Compare]) -> Result<(), Error> {
         let (api, get) =
             (self.lease.api().clone(), Op::Range(Range::new(KeyRange::key(self.put.key.clone()))));
         let put = |lease| {
@@ -94,31 +96,31 @@ impl<A: Api> Keeper<A> {
         };
         let kv = found.ok_or_else(|| Error::Protocol("the answer lacks the registered key".into()))?;
         *self.current.lock() = (kv.lease == self.lease.id()).then(|| self.lease.share());
-        Ok(Guard { owner_key: kv.key.clone(), fencing_token: kv.create_revision })
+        Ok(())
     }
 
     /// Runs until it is dropped. A key that another process has overwritten is left alone while it exists.
-    async fn keep(&mut self, mut entry: Guard) {
+    async fn keep(&mut self) {
         loop {
-            let is_own = self.current.lock().is_some();
+            let (is_own, lease) = (self.current.lock().is_some(), self.lease.id());
+            let has_same_owner =
+                |found: Option<&KeyValue>| found.is_some_and(|kv| (kv.lease == lease) == is_own);
             tokio::select! {
                 () = self.lease.ended(), if is_own => {}
-                () = entry_deleted(self.lease.api(), &entry, READ_INTERVAL) => {}
+                () = follow(self.lease.api(), &self.put.key, READ_INTERVAL, has_same_owner) => {}
             }
-            *self.current.lock() = None;
-            tracing::warn!(key = ?self.put.key, "a registered key is gone: putting it again");
-            entry = self.put_again().await;
+            if self.current.lock().take().is_some() {
+                tracing::warn!(key = ?self.put.key, "a registered key is gone or overwritten: putting it again once it is missing");
+            }
+            self.put_again().await;
         }
     }
 
     /// Even a refusal can pass, for example when an operator restores a permission.
-    async fn put_again(&mut self) -> Guard {
+    async fn put_again(&mut self) {
         let (mut backoff, mut logged) = (Backoff::default(), None);
         loop {
-            let error = match self.put(&[Compare::missing(self.put.key.clone())]).await {
-                Ok(entry) => return entry,
-                Err(error) => error,
-            };
+            let Err(error) = self.put(&[Compare::missing(self.put.key.clone())]).await else { return };
             if logged.replace(error.reason()) != Some(error.reason()) {
                 tracing::warn!(key = ?self.put.key, %error, "cannot register a key: trying again");
             }

@@ -2,7 +2,7 @@
 
 use std::{
     fmt,
-    future::{Future, pending, poll_fn},
+    future::{Future, poll_fn},
     pin::pin,
     sync::Arc,
     task::Poll,
@@ -10,17 +10,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::TryStreamExt;
-use quorate_types::{
-    CallOptions, Consistency, Error, Guard, KeyRange, LeaseId, Range, Revision, Watch, WatchUpdate,
-};
-use tokio::time::{Instant, sleep_until, timeout_at};
+use quorate_types::{CallOptions, Error, Guard, LeaseId, Revision};
 
 use super::{Loss, election, keeper::SharedLease};
 use crate::api::Api;
-
-/// The pause after the watch on the entry has failed.
-const REWATCH_PAUSE: Duration = Duration::from_secs(1);
 
 /// One period of leadership, from the election to the loss or the resignation.
 /// [`Recipes::lead`](super::Recipes::lead) passes it to the leader's work.
@@ -55,12 +48,6 @@ impl<A: Api> Tenure<A> {
     /// Why the tenure was lost. `None` while it lasts, and after a resignation.
     pub fn loss(&self) -> Option<Loss> {
         self.lease.loss()
-    }
-
-    /// Makes [`Tenure::loss`] more exact, which can take a round trip.
-    #[doc(hidden)]
-    pub async fn investigate(&self) {
-        self.lease.investigate().await;
     }
 
     /// The error of work that was dropped because the tenure has ended.
@@ -102,12 +89,13 @@ impl<A: Api> Tenure<A> {
         election::proclaim(&self.lease.api, self.guard(), value.into(), options).await.map(drop)
     }
 
-    /// Runs `work` until the tenure ends, and then drops it and returns `None`.
+    /// Runs `work` until the tenure ends, and then drops it and returns `None`. The holder's key is followed from now on.
     ///
     /// The clock is read before each poll of `work`. A cancellation token alone would not do: when a paused
     /// process resumes, `work` may wake up before the task that cancels the token.
     #[doc(hidden)]
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        self.lease.follow_now.notify_one();
         let mut work = pin!(work);
         let checked = poll_fn(|cx| match self.is_held() {
             true => work.as_mut().poll(cx).map(Some),
@@ -116,48 +104,9 @@ impl<A: Api> Tenure<A> {
         tokio::select! {
             biased;
             () = self.lease.lost.cancelled() => None,
-            () = entry_deleted(self.store(), &self.guard, self.lease.ttl) => {
-                self.lease.lose(Loss::KeyDeleted);
-                None
-            }
             output = checked => output,
         }
     }
-}
-
-/// Resolves when a holder's entry is gone. If an operator deletes it, the lease stays alive, so the
-/// keep-alives would never report the loss.
-///
-/// A watch on a partitioned member stays silent, so the entry is also read once per time to live. Errors
-/// are ignored, because the lease's deadline covers an outage.
-pub async fn entry_deleted<A: Api>(api: &A, guard: &Guard, ttl: Duration) {
-    loop {
-        let next_read = Instant::now() + ttl;
-        match timeout_at(next_read, watch_entry(api, guard)).await {
-            Ok(Ok(())) => return,
-            Ok(Err(error)) if error == Error::user_deleted() => return,
-            // The watch must resume soon, for example once a new password has arrived.
-            Ok(Err(_)) => sleep_until(next_read.min(Instant::now() + REWATCH_PAUSE)).await,
-            Err(_) => {}
-        }
-    }
-}
-
-async fn watch_entry<A: Api>(api: &A, guard: &Guard) -> Result<(), Error> {
-    let key = KeyRange::key(guard.owner_key.clone());
-    let range = Range { keys_only: true, ..Range::new(key.clone()) };
-    let answer = api.range_with(range, Consistency::default(), CallOptions::default()).await?;
-    if !answer.result.kvs.iter().any(|entry| entry.create_revision == guard.fencing_token) {
-        return Ok(());
-    }
-    let deletions = Watch { start_revision: answer.header.revision + 1, no_put: true, ..Watch::new(key) };
-    let mut updates = api.watch_with(deletions).await?;
-    while let Some(update) = updates.try_next().await? {
-        if matches!(update, WatchUpdate::Events { events, .. } if !events.is_empty()) {
-            return Ok(());
-        }
-    }
-    pending().await
 }
 
 impl<A: Api> From<&Tenure<A>> for Guard {

@@ -1,7 +1,7 @@
 //! Holds a lock until the command exits or, without a command, until a signal arrives. With `--http`, acquires
 //! the lock again each time it is lost.
 
-use std::{future::pending, io, process::ExitCode, time::Duration};
+use std::{io, process::ExitCode, time::Duration};
 
 use quorate_client::{
     Client,
@@ -180,20 +180,10 @@ impl<'a> Holder<'a, '_> {
     /// Runs the command under the lock, and then releases the lock, even if the command has failed.
     async fn hold(&mut self, guard: LockGuard<Client>) -> Result<End, Failure> {
         guard.renew_every(guard.ttl() / RENEWALS_PER_TTL);
-        let held = async {
-            match self.args.command.is_empty() {
-                true => self.hold_until_signal(&guard).await,
-                false => self.run_if_due(&guard).await,
-            }
-        };
-        // This marks the lock as lost as soon as its entry is gone.
-        let watched = async {
-            guard.tenure().run(pending::<()>()).await;
-            pending().await
-        };
-        let exit = tokio::select! {
-            exit = held => exit,
-            never = watched => never,
+        guard.follow_key_now();
+        let exit = match self.args.command.is_empty() {
+            true => self.hold_until_signal(&guard).await,
+            false => self.run_if_due(&guard).await,
         };
         self.took_ctrl_c = matches!(exit, Ok(Exit::CtrlC));
         let Guard { owner_key, fencing_token: token } = guard.guard();

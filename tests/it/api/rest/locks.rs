@@ -97,6 +97,18 @@ async fn a_lock_that_has_expired_or_was_deleted_or_released_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_lock_whose_key_has_moved_to_another_lease_is_not_renewed() {
+    needs::require!(tool("curl"));
+    let (_cluster, curl) = member().await;
+    let moved = hold(&curl);
+    let put = format!("PUT /v1/kv/{}", moved["owner_key"].as_str().unwrap());
+    curl.send(&put, json!({ "value": "", "ttl_ms": LONG_MS })).ok();
+    let rival = hold(&curl);
+    curl.send("POST /v1/renew", grant(&moved)).fails(409, "lock_lost");
+    curl.send("POST /v1/renew", grant(&rival)).ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_wait_can_outlast_the_time_to_live() {
     needs::require!(tool("curl"));
     let (_cluster, curl) = member().await;

@@ -2,7 +2,7 @@
 
 use std::{convert::identity, ffi::OsString, future::pending, path::Path, time::Duration};
 
-use quorate_client::{Client, ClientBuilder, Credentials, TlsFiles, recipes::lock::entry_deleted};
+use quorate_client::{Client, ClientBuilder, Credentials, TlsFiles, recipes::lock::entry_gone};
 use quorate_types::{Error, Guard, Revision};
 use serde::{Deserialize, Serialize};
 
@@ -48,7 +48,7 @@ impl Lookout {
     pub async fn lock_broken(&self, ttl: Duration) {
         let Ok(client) = self.client() else { return pending().await };
         let guard = Guard { owner_key: self.owner_key.clone().into(), fencing_token: self.fencing_token };
-        entry_deleted(&client, &guard, ttl).await;
+        entry_gone(&client, &guard, ttl).await;
     }
 
     fn credentials(&self) -> Option<Credentials> {

@@ -1,0 +1,75 @@
+//! Tells a holder that its key is gone. If an operator deletes the key, the lease stays alive, so keep-alives would never
+//! report that.
+//!
+//! Only two things count as evidence: a linearizable read, and the changes after that read. So a member that lags, a
+//! failover or a compaction cannot cause a false alarm. Errors are ignored, because the lease's deadline covers an outage.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+use quorate_types::{
+    CallOptions, Error, Guard, KeyRange, KeyValue, Level, LockKey, Range, Watch, WatchUpdate,
+};
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::api::Api;
+
+/// The pause after the read or the watch has failed.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Whether `found`, the pair under the guard's key, is still the entry that was granted. A key that was deleted and put
+/// again is another entry. A key that has moved to another lease has left the queue.
+pub fn is_granted_entry(guard: &Guard, found: Option<&KeyValue>) -> bool {
+    found.is_some_and(|kv| kv.create_revision == guard.fencing_token && LockKey::of_entry(kv).is_some())
+}
+
+/// Resolves when a holder's entry is gone from the queue of its lock.
+pub async fn entry_gone<A: Api>(api: &A, guard: &Guard, ttl: Duration) {
+    follow(api, &guard.owner_key, ttl, |found| is_granted_entry(guard, found)).await;
+}
+
+/// Follows `key` for as long as `is_expected` accepts it. The function gets `None` if the key does not exist, and
+/// must not depend on the value.
+///
+/// A watch on a partitioned member stays silent, so the key is also read once per `read_interval`.
+pub(super) async fn follow<A: Api>(
+    api: &A,
+    key: &Bytes,
+    read_interval: Duration,
+    is_expected: impl Fn(Option<&KeyValue>) -> bool + Sync,
+) {
+    loop {
+        let next_read = Instant::now() + read_interval;
+        match timeout_at(next_read, has_changed(api, key, &is_expected)).await {
+            Ok(Ok(true)) => return,
+            Ok(Err(error)) if error == Error::user_deleted() => return,
+            // The watch must resume soon, for example once a new password has arrived.
+            _ => sleep_until(next_read.min(Instant::now() + RETRY_PAUSE)).await,
+        }
+    }
+}
+
+/// Reads the key, and then watches it. Returns false if the watch ends first.
+async fn has_changed<A: Api>(
+    api: &A,
+    key: &Bytes,
+    is_expected: impl Fn(Option<&KeyValue>) -> bool,
+) -> Result<bool, Error> {
+    let key = KeyRange::key(key.clone());
+    let range = Range { keys_only: true, ..Range::new(key.clone()) };
+    let answer = api.range_with(range, Level::Linearizable.into(), CallOptions::default()).await?;
+    if !is_expected(answer.result.kvs.first()) {
+        return Ok(true);
+    }
+    let watch = Watch { start_revision: answer.header.revision + 1, ..Watch::new(key) };
+    let mut updates = api.watch_with(watch).await?;
+    while let Some(update) = updates.try_next().await? {
+        if let WatchUpdate::Events { events, .. } = update
+            && !events.iter().all(|event| is_expected((!event.deleted).then_some(&event.kv)))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
