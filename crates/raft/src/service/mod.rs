@@ -559,7 +559,10 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     }
 
     async fn locate(&self, request: Request<pb::LocateRequest>) -> Answer<pb::LocateReply> {
-        let (context, _) = self.admit(&request)?;
+        // A starting member asks the peers of its last applied membership, which may have left long ago. So this call
+        // must not make a new member at such an address believe that it has lost its data.
+        let caller = Envelope::open(request.metadata()).map_err(Status::invalid_argument)?;
+        let (context, _) = self.admit_caller(caller)?;
         context.locate(request.get_ref().member_id).await.map(Response::new).map_err(refuse)
     }
 
