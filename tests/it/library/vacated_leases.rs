@@ -18,12 +18,16 @@ async fn vacate(node: &Node, key: String) -> Result<LeaseId, Error> {
 /// Waits until the leader has ended the leases that are vacant by now.
 async fn await_early_ends(node: &Node) -> Result<(), Error> {
     for _ in 0..2 {
-        let lease = vacate(node, "last".to_owned()).await?;
-        eventually("the lease ends", SOON, async || {
-            match node.time_to_live(lease, None, CallOptions::default()).await {
-                Err(Error::LeaseNotFound(_)) => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
+        // A new leader notices a vacated lease only once it tracks the deadlines, which this call waits for.
+        node.put("last", "").ttl(NEVER).await?;
+        let lease = node.get("last").await?.kv.expect("the key").lease;
+        let remaining = async || node.time_to_live(lease, None, CallOptions::default()).await;
+        eventually("the leader knows the lease", SOON, async || remaining().await.map_err(|e| e.to_string()))
+            .await;
+        node.delete("last").await?;
+        eventually("the lease ends", SOON, async || match remaining().await {
+            Err(Error::LeaseNotFound(_)) => Ok(()),
+            other => Err(format!("{other:?}")),
         })
         .await;
     }
