@@ -13,9 +13,10 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{Inner, admission::Origin, call::Call, divergence::Divergence, leases::deadlines::Deadlines};
+use super::{call::Call, divergence::Divergence, leases::deadlines::Deadlines};
 
 /// Publishes the changes made by applied entries. It runs on the apply path, so it must be fast.
+#[derive(Clone)]
 pub struct Publisher {
     pub env: Env,
     pub deadlines: Arc<Deadlines>,
@@ -93,45 +94,6 @@ impl ApplyProgress {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(Error::ShuttingDown),
             Err(_) => Err(Error::WaitTimeout { have: self.progress.borrow().revision, want: revision }),
-        }
-    }
-}
-
-impl Inner {
-    /// Whether this member may answer from its own state without asking the leader.
-    ///
-    /// The state must be at least as new as anything that the member served before it restarted (hazard H9
-    /// in docs/adr/0002-openraft.md). This holds once the log has been replayed or a quorum has
-    /// confirmed a position. The second condition is needed because part of the old log may never commit.
-    pub fn is_recovered(&self) -> bool {
-        let has_replayed = || self.applied.is_recovered() || Mutant::CommittedPositionForgotten.is_on();
-        self.lifecycle.is_ready() || (has_replayed() && !self.awaits_first_catch_up())
-    }
-
-    /// Whether this member is new and has not yet applied a position that a quorum confirmed. Until then, it
-    /// lacks keys that clients may have read from the member that it replaces.
-    pub fn awaits_first_catch_up(&self) -> bool {
-        self.applied.is_new
-            && !self.lifecycle.is_ready()
-            && self.staleness(&self.state.view()).is_none()
-            && !Mutant::ReadBeforeCatchUp.is_on()
-    }
-
-    /// Fails unless this member has caught up once, or [does so in time](Inner::await_first_catch_up).
-    pub async fn require_first_catch_up(&self, call: &Call) -> Result<(), Error> {
-        self.await_first_catch_up(call).await;
-        match self.awaits_first_catch_up() {
-            true => Err(Error::NotReady("it is new, and has not caught up with its cluster yet".to_owned())),
-            false => Ok(()),
-        }
-    }
-
-    /// Holds a call of the embedding program back until this member has caught up once, or the deadline
-    /// has passed. Other clients are not held back, because they can ask another member.
-    pub async fn await_first_catch_up(&self, call: &Call) {
-        if call.origin == Origin::Program && self.awaits_first_catch_up() {
-            let mut readiness = self.lifecycle.readiness();
-            let _ = timeout_at(call.deadline, readiness.wait_for(|ready| *ready)).await;
         }
     }
 }

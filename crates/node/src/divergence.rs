@@ -16,17 +16,23 @@ use std::{
 use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_client::env::blocking;
+use quorate_raft::peer_clients::PeerClients;
 use quorate_raft::{
     members::MemberStatus,
     space::{VoterSets, is_quorum},
     wire::{CompareRequest, Fingerprint},
 };
+use quorate_store::state::StateReader;
 use quorate_store::state::{SliceHash, View};
 use quorate_telemetry::{error, warn};
 use quorate_types::{Error, NodeId};
 use tokio::time::{Instant, sleep};
 
-use super::{Inner, Node};
+use super::Node;
+use crate::applied::ApplyProgress;
+use crate::base::Base;
+use crate::data_dir::bootstrap::Bootstrap;
+use crate::leader::Leadership;
 
 /// Why a member has stopped, and refuses to start.
 pub const DIVERGED: &str =
@@ -46,6 +52,17 @@ const POSITIONS_MAX: usize = 1024;
 
 /// The fields of a fingerprint. Each is compared on its own, because any of them can be unknown.
 const FIELDS: [fn(&Fingerprint) -> Option<u64>; 3] = [|of| of.revision, |of| of.keys, |of| of.slice_hash];
+
+/// Compares this member's state with those of the voters.
+pub struct Comparison {
+    pub base: Arc<Base>,
+    pub leadership: Arc<Leadership>,
+    pub state: StateReader,
+    pub applied: Arc<ApplyProgress>,
+    pub peer_clients: Arc<PeerClients>,
+    pub bootstrap: Arc<Bootstrap>,
+    pub divergence: Arc<Divergence>,
+}
 
 #[derive(Default)]
 pub struct Divergence {
@@ -90,19 +107,19 @@ impl Divergence {
 impl Node {
     /// How many members have shown other data than this one since it started, and have not been removed.
     pub fn diverged_members(&self) -> usize {
-        let differing = self.inner.divergence.differing.lock();
+        let differing = self.inner.comparison.divergence.differing.lock();
         differing.iter().filter(|id| self.inner.members.status(**id) != MemberStatus::Removed).count()
     }
 }
 
 /// Compares this member's state with that of the voters. Returns only if the member must stop.
-pub async fn compare_states(node: Arc<Inner>) -> &'static str {
+pub async fn compare_states(comparison: Arc<Comparison>) -> &'static str {
     let (mut after, mut pause, mut turn) = (None, PAUSE_MIN, 0);
     // The log index at which this pass over the slices began, as long as all voters have confirmed each of them.
     let mut unanimous_since = None;
     loop {
         sleep(pause).await;
-        let (view, mut others) = (node.state.view(), node.other_voters());
+        let (view, mut others) = (comparison.state.view(), comparison.other_voters());
         let Some(applied) = view.applied.filter(|_| !others.is_empty()) else { continue };
         let mut request = CompareRequest {
             index: applied.index,
@@ -111,15 +128,15 @@ pub async fn compare_states(node: Arc<Inner>) -> &'static str {
             fingerprint: None,
         };
         let began = Instant::now();
-        let slice = node.hash_slice(&request).await;
+        let slice = comparison.hash_slice(&request).await;
         pause = (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
         let own = fingerprint(Some(view), slice.as_ref());
         request.fingerprint = Some(own);
         turn = (turn + 1) % others.len();
         others.rotate_left(turn);
-        let answers = node.collect_fingerprints(&others, &request).await;
-        if is_outvoted(&own, &answers, &node.voters()) {
-            if let Err(error) = node.bootstrap.record_diverged() {
+        let answers = comparison.collect_fingerprints(&others, &request).await;
+        if is_outvoted(&own, &answers, &comparison.leadership.voters()) {
+            if let Err(error) = comparison.bootstrap.record_diverged() {
                 warn!(%error, "cannot record that this member must not start again");
             }
             return DIVERGED;
@@ -129,15 +146,18 @@ pub async fn compare_states(node: Arc<Inner>) -> &'static str {
         let Some(slice) = slice.filter(|_| confirmations > 0) else { continue };
         let pass_began = if after.is_none() { Some(applied.index) } else { unanimous_since };
         (after, unanimous_since) = (slice.next, pass_began.filter(|_| confirmations == others.len()));
-        if let Some(since) = unanimous_since.filter(|_| after.is_none() && node.has_copied_state())
-            && let Err(error) = node.record(move |identity| identity.record_confirmed(since)).await
+        if let Some(since) = unanimous_since.filter(|_| after.is_none() && comparison.has_copied_state())
+            && let Err(error) = comparison
+                .bootstrap
+                .record(&comparison.base.lifecycle, move |identity| identity.record_confirmed(since))
+                .await
         {
             warn!(%error, "cannot record that the other members have confirmed this member's data");
         }
     }
 }
 
-impl Inner {
+impl Comparison {
     /// Returns this member's fingerprint for the position and the slice that the member `from` has hashed. A copied state
     /// gives no fingerprint that would contradict that member's.
     pub async fn answer_comparison(
@@ -145,7 +165,7 @@ impl Inner {
         from: NodeId,
         request: CompareRequest,
     ) -> Result<Fingerprint, Error> {
-        self.applied.wait_for(request.index, &self.begin_internal(TIMEOUT)).await?;
+        self.applied.wait_for(request.index, &self.base.begin_internal(TIMEOUT)).await?;
         let position = self.divergence.position_at(request.index);
         let own = fingerprint(position, self.hash_slice(&request).await.as_ref());
         let differs = self.divergence.check(from, &request, &own);
@@ -157,7 +177,7 @@ impl Inner {
     }
 
     fn other_voters(&self) -> Vec<NodeId> {
-        self.membership().voter_ids().filter(|id| *id != self.config.id).collect()
+        self.leadership.membership().voter_ids().filter(|id| *id != self.base.config.id).collect()
     }
 
     /// Asks the first of `voters`, and the others too unless that one agrees. A copied state needs all answers.
@@ -183,7 +203,7 @@ impl Inner {
     }
 
     async fn fingerprint_of(&self, member: NodeId, request: &CompareRequest) -> Option<Fingerprint> {
-        let peer = self.peer_clients.to(member, self.peer_addrs().get(&member)?).ok()?;
+        let peer = self.peer_clients.to(member, self.leadership.peer_addrs().get(&member)?).ok()?;
         tokio::time::timeout(TIMEOUT, peer.compare_state(request.clone())).await.ok()?.ok()
     }
 
@@ -193,7 +213,7 @@ impl Inner {
         let revision = Some(request.revision).filter(|revision| *revision != 0)?;
         let (state, after) = (self.state.clone(), request.after.clone());
         let hashed = blocking(move || state.hash_slice(revision, after.as_ref())).await.ok()?;
-        hashed.map_err(|error| self.unreadable(error)).ok()
+        hashed.map_err(|error| self.base.unreadable(error)).ok()
     }
 }
 

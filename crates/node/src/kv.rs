@@ -11,12 +11,13 @@ use quorate_types::{
 };
 
 use super::{
-    Inner, Node,
+    Node,
     admission::{Permit, ReadQueue},
     call::Call,
     txn::{only_delete, only_put},
     write::result_of,
 };
+use crate::read::Reads;
 
 impl KvApi for Node {
     async fn range_with(
@@ -30,11 +31,11 @@ impl KvApi for Node {
         state::validate_range(&range, self.limits())?;
         self.authorize(Need::Read(&range.keys), call.deadline).await?;
         let permit = node.admission.read(&call)?;
-        let proof = node.prove_level(consistency, &call).await?;
+        let proof = node.reads.prove_level(consistency, &call).await?;
         let at_revision = range.revision != 0;
-        let (result, view) = node.read_range(&range, &permit, &call).await?;
+        let (result, view) = node.reads.read_range(&range, &permit, &call).await?;
         self.check(Need::Read(&range.keys))?;
-        let evidence = node.evidence(proof, &view, at_revision, &call);
+        let evidence = node.reads.evidence(proof, &view, at_revision, &call);
         Ok(RangeAnswer { header: node.header(call.request_id, &view), result, evidence })
     }
 
@@ -67,7 +68,7 @@ impl KvApi for Node {
     }
 }
 
-impl Inner {
+impl Reads {
     /// Reads a range from the local state. Returns the pairs and the state's position at the same instant.
     async fn read_range(
         &self,
@@ -77,10 +78,13 @@ impl Inner {
     ) -> Result<(RangeResult, View), Error> {
         call.check_time("the read to start")?;
         if self.state.is_cheap(range) {
-            return self.state.range(range, &self.config.limits).map_err(|error| self.unreadable(error));
+            return self
+                .state
+                .range(range, &self.base.config.limits)
+                .map_err(|error| self.base.unreadable(error));
         }
         let queue = if range.keys.single().is_some() { ReadQueue::Point } else { ReadQueue::Large };
-        let (range, limits) = (range.clone(), self.config.limits.clone());
+        let (range, limits) = (range.clone(), self.base.config.limits.clone());
         // Boxed so that it does not inflate the future of every read.
         Box::pin(self.read_slowly(queue, permit.clone(), call, move |state, is_cancelled| {
             state.cancellable_range(&range, &limits, is_cancelled)
@@ -101,6 +105,6 @@ impl Inner {
         let caller = Arc::downgrade(&waiting);
         let read = move || read(&state, &|| caller.strong_count() == 0);
         let reading = self.admission.start_read(queue, permit, call.deadline, read).await?;
-        call.within("the data to be read", reading).await??.map_err(|error| self.unreadable(error))
+        call.within("the data to be read", reading).await??.map_err(|error| self.base.unreadable(error))
     }
 }

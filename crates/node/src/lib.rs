@@ -62,6 +62,7 @@ mod admission;
 mod applied;
 mod auth;
 mod backup;
+mod base;
 mod call;
 mod data_dir;
 mod divergence;
@@ -82,7 +83,6 @@ mod read;
 mod shutdown;
 mod start;
 mod status;
-mod ticks;
 mod txn;
 mod watches;
 mod write;
@@ -99,18 +99,9 @@ use quorate_client::{
     env::Env,
 };
 use quorate_config::Config;
-use quorate_raft::{
-    log_store::LogStore,
-    members::Members,
-    peer_clients::PeerClients,
-    read_lease::ReadLeases,
-    snapshots::SnapshotStore,
-    space::{DiskSpace, FollowerSpace},
-    state_machine::Applier,
-    types::Raft,
-};
-use quorate_store::state::{Caller, ReadError, StateReader, View};
-use quorate_telemetry::{error, measures::Measures, stages::Stages, trace::Tracer};
+use quorate_raft::members::Members;
+use quorate_store::state::{Caller, StateReader, View};
+use quorate_telemetry::error;
 use quorate_transport::{Acceptor, Connections};
 use quorate_types::{
     CallOptions, ClusterId, Error, Grant, Header, Limits, NodeId, Txn, TxnResult, WriteAnswer,
@@ -135,17 +126,9 @@ pub use self::status::{StateHash, Status};
 pub use self::txn::{only_delete, only_put, only_range};
 pub use self::watches::{RevisionLimit, WatchOutputs};
 use self::{
-    admission::Admission,
-    applied::ApplyProgress,
-    backup::Backups,
-    call::Call,
-    data_dir::{bootstrap::Bootstrap, identity::DataDir},
-    leader::contact::LeaderContact,
-    leases::deadlines::Deadlines,
-    lifecycle::Lifecycle,
-    lock_calls::LockCalls,
-    login::Logins,
-    read::index::ReadIndex,
+    admission::Admission, backup::Backups, base::Base, call::Call, data_dir::bootstrap::Bootstrap,
+    divergence::Comparison, health::Monitor, leader::Leadership, leases::Leases, lock_calls::LockCalls,
+    login::Logins, maintenance::Room, members::MembershipChanges, read::Reads, write::Writes,
 };
 pub use quorate_raft::format::LOG_FORMAT;
 pub use quorate_raft::health::{Sickness, SicknessCause};
@@ -164,52 +147,30 @@ pub struct Node {
     audited: Option<Arc<AuditedCall>>,
 }
 
-/// The components of a member. The methods that use a component are in that component's file.
+/// The parts of a member, which `start::parts` puts together. Each has only the handles that it needs. A [`Node`]
+/// combines them to serve a request.
 struct Inner {
-    config: Config,
-    env: Env,
-    cluster_id: ClusterId,
-    dir: Arc<DataDir>,
+    base: Arc<Base>,
+    leadership: Arc<Leadership>,
+    room: Arc<Room>,
+    writes: Arc<Writes>,
+    reads: Arc<Reads>,
+    leases: Arc<Leases>,
+    lock_calls: Arc<LockCalls>,
+    changes: Arc<MembershipChanges>,
+    monitor: Arc<Monitor>,
+    comparison: Arc<Comparison>,
+    admission: Arc<Admission>,
+    watches: Hub,
+    logins: Logins,
+    backups: Backups,
+    state: StateReader,
+    members: Arc<Members>,
     bootstrap: Arc<Bootstrap>,
-    raft: Raft<Applier>,
-    log: LogStore,
-    snapshots: Arc<SnapshotStore>,
-    peer_clients: Arc<PeerClients>,
+    audit_log: Option<Arc<AuditLog>>,
     /// Accepts the TLS connections of peers, if they use TLS.
     peer_tls: Option<Arc<Acceptor>>,
     peer_connections: Arc<Connections>,
-    members: Arc<Members>,
-    state: StateReader,
-    applied: ApplyProgress,
-    divergence: Arc<divergence::Divergence>,
-    read_index: ReadIndex,
-    read_leases: Arc<ReadLeases>,
-    admission: Admission,
-    logins: Logins,
-    audit_log: Option<Arc<AuditLog>>,
-    /// Client lease deadlines, tracked while this member is the leader.
-    deadlines: Arc<Deadlines>,
-    lock_calls: LockCalls,
-    watches: Hub,
-    backups: Backups,
-    /// This member's free disk space.
-    space: Arc<DiskSpace>,
-    /// The followers' free disk space, tracked while this member is the leader.
-    followers: Arc<FollowerSpace>,
-    defragmenter: maintenance::disk::reclaim::Defragmenter,
-    history: maintenance::pressure::Pressure,
-    renewal_pace: leases::pace::Pace,
-    first_tick: tokio::time::Instant,
-    health: Arc<quorate_raft::health::Health>,
-    vitals: health::Vitals,
-    restraint: leader::campaign::Restraint,
-    /// The queue of writes that wait for an answer from a distant quorum.
-    quorum_waiters: tokio::sync::Mutex<()>,
-    lifecycle: Lifecycle,
-    contact: LeaderContact,
-    stages: Arc<Stages>,
-    measures: Measures,
-    tracer: Tracer,
 }
 
 /// A handle that does not keep a stopped member's files open.
@@ -236,7 +197,7 @@ impl Node {
 
     /// Returns a token that is cancelled once a shutdown has drained the requests.
     pub fn stopping(&self) -> CancellationToken {
-        self.inner.lifecycle.stopping()
+        self.inner.base.lifecycle.stopping()
     }
 
     /// Returns a handle for the requests of one client, which get its permissions and its fair share.
@@ -258,27 +219,27 @@ impl Node {
         Call {
             caller: self.caller.clone(),
             can_move: self.can_move,
-            ..self.inner.begin(options, self.origin)
+            ..self.inner.base.begin(options, self.origin)
         }
     }
 
     /// This member's id.
     pub fn id(&self) -> NodeId {
-        self.inner.config.id
+        self.inner.base.config.id
     }
 
     pub fn cluster_id(&self) -> ClusterId {
-        self.inner.cluster_id
+        self.inner.base.cluster_id
     }
 
     /// The limits on requests.
     pub fn limits(&self) -> &Limits {
-        &self.inner.config.limits
+        &self.inner.base.config.limits
     }
 
     /// The configuration that this member was started with.
     pub fn config(&self) -> &Config {
-        &self.inner.config
+        &self.inner.base.config
     }
 
     /// Returns a response header with this member's current term, revision and applied index.
@@ -288,7 +249,7 @@ impl Node {
 
     /// Subscribes to this member's readiness.
     pub fn readiness(&self) -> watch::Receiver<bool> {
-        self.inner.lifecycle.readiness()
+        self.inner.base.lifecycle.readiness()
     }
 
     /// Whether this member was removed from its cluster.
@@ -298,7 +259,7 @@ impl Node {
 
     /// Resolves with the reason if this member fails.
     pub fn failed(&self) -> impl Future<Output = String> + Send + 'static {
-        let (dir, failure) = (self.inner.dir.clone(), self.inner.lifecycle.failure());
+        let (dir, failure) = (self.inner.bootstrap.dir.clone(), self.inner.base.lifecycle.failure());
         async move { dir.explain(failure.await) }
     }
 }
@@ -308,11 +269,11 @@ quorate_client::request_methods!(Node);
 
 impl Api for Node {
     fn env(&self) -> &Env {
-        &self.inner.env
+        &self.inner.base.env
     }
 
     fn lock_permits_max(&self) -> u32 {
-        self.inner.config.limits.lock_permits_max
+        self.inner.base.config.limits.lock_permits_max
     }
 
     fn fails_over(&self) -> bool {
@@ -320,17 +281,17 @@ impl Api for Node {
     }
 
     fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
-        timeout.unwrap_or(self.inner.config.default_timeout).min(self.inner.config.timeout_max)
+        timeout.unwrap_or(self.inner.base.config.default_timeout).min(self.inner.base.config.timeout_max)
     }
 
     fn confirm_ready(&self) -> bool {
-        self.inner.lifecycle.is_ready()
+        self.inner.base.lifecycle.is_ready()
     }
 
     async fn leased_txn(&self, grant: Grant, txn: Txn) -> Result<WriteAnswer<TxnResult>, Error> {
         let (grant, txn) =
             (self.grant(grant, CallOptions::default()), self.txn_with(txn, CallOptions::default()));
-        if self.inner.leads() {
+        if self.inner.leadership.leads() {
             return tokio::join!(biased; grant, txn).1;
         }
         // Two writes that are forwarded at once can reach the leader in either order.
@@ -340,32 +301,15 @@ impl Api for Node {
 }
 
 impl Inner {
-    fn begin(&self, options: CallOptions, origin: Origin) -> Call {
-        Call::begin(options, origin, &self.config, &self.env)
-    }
-
-    /// Begins an internal call.
-    fn begin_internal(&self, timeout: Duration) -> Call {
-        self.begin(CallOptions { timeout: Some(timeout), ..CallOptions::default() }, Origin::Program)
-    }
-
     fn header(&self, request_id: String, view: &View) -> Header {
         Header {
-            cluster_id: self.cluster_id,
-            member_id: self.config.id,
-            term: self.term(),
+            cluster_id: self.base.cluster_id,
+            member_id: self.base.config.id,
+            term: self.leadership.term(),
             revision: view.revision,
             applied_index: view.applied.map_or(0, |at| at.index),
             request_id,
         }
-    }
-
-    /// Converts a read error. If the state is damaged, the member fails.
-    fn unreadable(&self, error: ReadError) -> Error {
-        if let ReadError::Broken(corruption) = &error {
-            self.lifecycle.fail(&corruption.to_string());
-        }
-        error.into()
     }
 
     /// Permanently stops serving after a failure, and shuts down Raft on this member, so that the other
@@ -373,9 +317,9 @@ impl Inner {
     fn stop_serving(&self, reason: &str) {
         self.watches.close(Error::Stopped(reason.to_owned()));
         self.admission.close();
-        let raft = self.raft.clone();
+        let raft = self.leadership.raft.clone();
         // This runs in its own task, because the caller may be a task that Raft waits for.
-        self.lifecycle.spawn_last("raft shutdown", async move {
+        self.base.lifecycle.spawn_last("raft shutdown", async move {
             if let Err(error) = raft.shutdown().await {
                 error!(%error, "raft did not shut down cleanly");
             }

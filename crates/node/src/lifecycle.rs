@@ -88,12 +88,6 @@ impl Lifecycle {
         }
     }
 
-    /// Runs a task until the member stops. If the task exits earlier, the member fails, and the task's
-    /// output is the reason.
-    pub fn spawn(&self, name: &'static str, task: impl Future<Output: Display> + Send + 'static) {
-        self.spawn_until_stop(name, task.map(|reason| Some(reason.to_string())).boxed());
-    }
-
     /// Runs a task that may finish before the member stops.
     pub fn spawn_finite(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_until_stop(name, task.map(|()| None).boxed());
@@ -145,11 +139,50 @@ impl Lifecycle {
     }
 }
 
+/// Background tasks that have not started yet.
+#[derive(Default)]
+pub struct Tasks(Vec<Box<dyn FnOnce(&Lifecycle) + Send>>);
+
+impl Tasks {
+    /// Adds a task that runs until the member stops. If the task exits earlier, the member fails, and the task's
+    /// output is the reason.
+    pub fn add(&mut self, name: &'static str, task: impl Future<Output: Display> + Send + 'static) {
+        let task = task.map(|reason| Some(reason.to_string())).boxed();
+        self.0.push(Box::new(move |lifecycle| lifecycle.spawn_until_stop(name, task)));
+    }
+
+    /// Adds a task for [`Lifecycle::spawn_finite`].
+    pub fn add_finite(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.0.push(Box::new(move |lifecycle| lifecycle.spawn_finite(name, task)));
+    }
+
+    /// Adds a task for [`Lifecycle::spawn_last`].
+    pub fn add_last(
+        &mut self,
+        name: &'static str,
+        task: impl Future<Output = Option<String>> + Send + 'static,
+    ) {
+        self.0.push(Box::new(move |lifecycle| lifecycle.spawn_last(name, task)));
+    }
+
+    pub fn start(self, lifecycle: &Lifecycle) {
+        self.0.into_iter().for_each(|start| start(lifecycle));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
+
+    impl Lifecycle {
+        pub fn spawn(&self, name: &'static str, task: impl Future<Output: Display> + Send + 'static) {
+            let mut tasks = Tasks::default();
+            tasks.add(name, task);
+            tasks.start(self);
+        }
+    }
 
     #[tokio::test]
     async fn a_task_that_panics_or_exits_fails_the_member() {

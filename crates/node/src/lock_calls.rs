@@ -18,6 +18,9 @@ use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use quorate_client::recipes::lock::EntryClaim;
 use quorate_raft::format::CLAIMS_FORMAT;
+use quorate_raft::state_machine::Applier;
+use quorate_raft::types::Raft;
+use quorate_store::state::StateReader;
 use quorate_store::state::{Claim, Claimant, LockCall, Operation, Outcome};
 use quorate_telemetry::debug;
 use quorate_types::{CallOptions, Error, NodeId, Txn, TxnResult, WriteAnswer};
@@ -26,7 +29,10 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use super::{Inner, Node, members::has_answered, write::result_of};
+use super::{Node, members::has_answered, write::result_of};
+use crate::base::Base;
+use crate::leader::Leadership;
+use crate::write::Writes;
 
 /// How often to look for claims that no call needs, and to repeat a failed withdrawal.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -47,15 +53,25 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a shutdown waits for its withdrawals.
 const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
 
-#[derive(Default)]
+/// Withdraws the claims that no call needs.
 pub struct LockCalls {
+    pub base: Arc<Base>,
+    pub leadership: Arc<Leadership>,
+    pub writes: Arc<Writes>,
+    pub raft: Raft<Applier>,
+    pub state: StateReader,
+    pub known: KnownCalls,
+}
+
+#[derive(Default)]
+pub struct KnownCalls {
     /// The numbers of the calls that are running.
     running: Mutex<BTreeSet<u64>>,
     failed: Mutex<Vec<LockCall>>,
     has_failed: Notify,
 }
 
-impl LockCalls {
+impl KnownCalls {
     fn add_failed(&self, calls: &[LockCall]) {
         let mut failed = self.failed.lock();
         let room = FAILED_MAX - failed.len();
@@ -78,8 +94,9 @@ impl Node {
         if self.inner.members.log_format() < CLAIMS_FORMAT {
             return None;
         }
-        let claimant = Claimant { member: self.id(), number: self.inner.env.random(), is_granted: false };
-        self.inner.lock_calls.running.lock().insert(claimant.number);
+        let claimant =
+            Claimant { member: self.id(), number: self.inner.base.env.random(), is_granted: false };
+        self.inner.lock_calls.known.running.lock().insert(claimant.number);
         Some(Box::new(RunningCall { node: self.clone(), call: LockCall { key, claimant }, has_claim: false }))
     }
 }
@@ -139,14 +156,14 @@ impl EntryClaim for RunningCall {
 
     fn withdraw(mut self: Box<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            self.has_claim = self.node.inner.withdraw(vec![self.call.clone()]).await.is_err();
+            self.has_claim = self.node.inner.lock_calls.withdraw(vec![self.call.clone()]).await.is_err();
         })
     }
 }
 
 impl Drop for RunningCall {
     fn drop(&mut self) {
-        let calls = &self.node.inner.lock_calls;
+        let calls = &self.node.inner.lock_calls.known;
         calls.running.lock().remove(&self.call.claimant.number);
         if self.has_claim {
             calls.add_failed(std::slice::from_ref(&self.call));
@@ -156,27 +173,27 @@ impl Drop for RunningCall {
 }
 
 /// Withdraws the claims that no call needs. Runs until the member stops.
-pub async fn withdraw_unneeded(node: Arc<Inner>) -> Infallible {
+pub async fn withdraw_unneeded(lock_calls: Arc<LockCalls>) -> Infallible {
     let (mut led_term, mut led_since, mut searched) = (None, Instant::now(), Instant::now());
     loop {
-        let _ = timeout(POLL_INTERVAL, node.lock_calls.has_failed.notified()).await;
-        let term = node.leading_term();
+        let _ = timeout(POLL_INTERVAL, lock_calls.known.has_failed.notified()).await;
+        let term = lock_calls.leadership.leading_term();
         if term != led_term {
             (led_term, led_since) = (term, Instant::now());
         }
-        let mut failed = mem::take(&mut *node.lock_calls.failed.lock());
+        let mut failed = mem::take(&mut *lock_calls.known.failed.lock());
         // Searching the state takes longer, so a stream of failed calls does not trigger it each time.
         if searched.elapsed() >= POLL_INTERVAL {
             searched = Instant::now();
-            failed.extend(node.orphaned_calls(term.map(|_| led_since.elapsed())));
+            failed.extend(lock_calls.orphaned_calls(term.map(|_| led_since.elapsed())));
         }
         for (index, calls) in failed.chunks(WITHDRAWALS_MAX).enumerate() {
-            if let Err(error) = node.withdraw(calls.to_vec()).await {
+            if let Err(error) = lock_calls.withdraw(calls.to_vec()).await {
                 debug!(%error, "cannot take failed calls out of the queues of their locks");
                 // The waiting calls are found again in the state.
                 let rest = failed.split_off(index * WITHDRAWALS_MAX);
                 let granted: Vec<_> = rest.into_iter().filter(|call| call.claimant.is_granted).collect();
-                node.lock_calls.add_failed(&granted);
+                lock_calls.known.add_failed(&granted);
                 sleep(POLL_INTERVAL).await;
                 break;
             }
@@ -184,13 +201,13 @@ pub async fn withdraw_unneeded(node: Arc<Inner>) -> Infallible {
     }
 }
 
-impl Inner {
+impl LockCalls {
     /// Withdraws the claims of all calls on this member that have not succeeded. Call this when the member admits
     /// no more writes. If it fails, the leader withdraws them later.
     pub async fn withdraw_all_calls(&self, until: Instant) {
         let mut calls = self.state.waiting_calls();
-        calls.retain(|call| call.claimant.member == self.config.id);
-        calls.append(&mut self.lock_calls.failed.lock());
+        calls.retain(|call| call.claimant.member == self.base.config.id);
+        calls.append(&mut self.known.failed.lock());
         let withdrawals = calls.chunks(WITHDRAWALS_MAX).map(|calls| self.withdraw(calls.to_vec()));
         let _ = timeout_at(until.min(Instant::now() + SHUTDOWN_WAIT), join_all(withdrawals)).await;
     }
@@ -199,21 +216,21 @@ impl Inner {
     /// also returns those of silent members.
     fn orphaned_calls(&self, led_for: Option<Duration>) -> Vec<LockCall> {
         let mut calls = self.state.waiting_calls();
-        let silence_max = self.answer_timeout() * SILENT_TIMEOUTS;
+        let silence_max = self.leadership.answer_timeout() * SILENT_TIMEOUTS;
         let is_silent = |member: NodeId| {
             led_for.is_some_and(|led_for| led_for >= silence_max)
                 && !has_answered(&self.raft.metrics().borrow_watched(), member, silence_max)
         };
-        calls.retain(|LockCall { claimant, .. }| match claimant.member == self.config.id {
-            true => !self.lock_calls.running.lock().contains(&claimant.number),
+        calls.retain(|LockCall { claimant, .. }| match claimant.member == self.base.config.id {
+            true => !self.known.running.lock().contains(&claimant.number),
             false => is_silent(claimant.member),
         });
         calls
     }
 
     async fn withdraw(&self, calls: Vec<LockCall>) -> Result<(), Error> {
-        let call = self.begin_internal(TIMEOUT);
-        match self.propose(call.command(Operation::Withdraw(calls)), &call).await?.outcome {
+        let call = self.base.begin_internal(TIMEOUT);
+        match self.writes.propose(call.command(Operation::Withdraw(calls)), &call).await?.outcome {
             Outcome::Refused(refusal) => Err(refusal.into()),
             _ => Ok(()),
         }

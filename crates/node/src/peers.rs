@@ -37,8 +37,8 @@ impl NodeHandler {
     /// cancels it when the client's deadline passes.
     fn begin(&self, origin: Origin, options: CallOptions) -> Result<(Arc<Inner>, Call), Error> {
         let node = self.node()?;
-        let timeout = options.timeout.or(Some(node.config.timeout_max));
-        let call = node.begin(CallOptions { timeout, ..options }, origin);
+        let timeout = options.timeout.or(Some(node.base.config.timeout_max));
+        let call = node.base.begin(CallOptions { timeout, ..options }, origin);
         Ok((node, call))
     }
 }
@@ -46,12 +46,13 @@ impl NodeHandler {
 impl LeaderHandler for NodeHandler {
     fn expect_successor(&self) {
         if let Ok(node) = self.node() {
-            node.postpone_campaign(node.handover_time());
+            node.leadership.postpone_campaign(node.leadership.handover_time());
         }
     }
 
     async fn expect_snapshot(&self, index: u64) -> Result<(), Error> {
-        self.node()?.record(move |identity| identity.record_copied(index)).await
+        let node = self.node()?;
+        node.bootstrap.record(&node.base.lifecycle, move |identity| identity.record_copied(index)).await
     }
 
     fn has_forgotten(&self, acknowledged: RaftLogId) -> Error {
@@ -59,16 +60,16 @@ impl LeaderHandler for NodeHandler {
             Ok(node) => node,
             Err(error) => return error,
         };
-        let (entry, last) = (log_id(acknowledged), node.log.last());
-        if node.has_complete_log() {
-            return Error::Invalid(format!("member {} never acknowledged {entry}", node.config.id));
+        let (entry, last) = (log_id(acknowledged), node.leadership.log.last());
+        if node.leadership.has_complete_log() {
+            return Error::Invalid(format!("member {} never acknowledged {entry}", node.base.config.id));
         }
         let why = format!("the leader reports that it had reached {entry}, but {}", end_of_log(last));
         if let Err(error) = node.bootstrap.record_lost_entry(Some(entry)) {
             warn!(%error, "cannot record that the log has lost entries");
         }
         let error = RecoverError::LostEntries { why, entry: Some(entry) };
-        node.lifecycle.fail(&error.to_string());
+        node.base.lifecycle.fail(&error.to_string());
         Error::Stopped("it has lost entries that it had acknowledged".to_owned())
     }
 
@@ -81,15 +82,15 @@ impl LeaderHandler for NodeHandler {
         let origin = Origin::Peer { member: from, client: request.client };
         let (node, call) = self.begin(origin, options)?;
         debug!(request_id = %call.request_id, "received a forwarded write");
-        node.propose_forwarded(request.command, call).await
+        node.writes.propose_forwarded(request.command, call).await
     }
 
     async fn compare_state(&self, from: NodeId, request: CompareRequest) -> Result<Fingerprint, Error> {
-        self.node()?.answer_comparison(from, request).await
+        self.node()?.comparison.answer_comparison(from, request).await
     }
 
     async fn join(&self, request: JoinRequest) -> Result<JoinReply, Error> {
-        self.node()?.join_member(request).await
+        self.node()?.changes.join_member(request).await
     }
 
     async fn change_members(
@@ -100,7 +101,8 @@ impl LeaderHandler for NodeHandler {
         options: CallOptions,
     ) -> Result<ChangeMembersResponse, Error> {
         let (node, call) = self.begin(Origin::Peer { member: from, client: 0 }, options)?;
-        node.change_members_here(&member_change(request.change)?, request.force, &Call { caller, ..call })
+        node.changes
+            .change_members_here(&member_change(request.change)?, request.force, &Call { caller, ..call })
             .await
     }
 
@@ -113,7 +115,7 @@ impl LeaderHandler for NodeHandler {
     ) -> Result<LeaseTime, Error> {
         let (node, call) = self.begin(Origin::Peer { member: from, client: 0 }, options)?;
         debug!(request_id = %call.request_id, ?request, "received a lease request");
-        node.check_is_leader()?;
-        node.lease_time_here(request, &Call { caller, ..call }).await
+        node.leadership.check_is_leader()?;
+        node.leases.lease_time_here(request, &Call { caller, ..call }).await
     }
 }

@@ -21,14 +21,14 @@ const AUDIT_FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
 impl Node {
     /// Hands leadership over, completes running requests, syncs the disk, and stops.
     pub async fn shutdown(&self) -> Result<(), Error> {
-        let (node, timeout) = (&self.inner, self.inner.config.shutdown_timeout);
+        let (node, timeout) = (&self.inner, self.inner.base.config.shutdown_timeout);
         let deadline = Instant::now() + timeout;
         let drained_by = deadline - timeout / RESERVED_FRACTION;
         let stopped_by = deadline - timeout / RESERVED_FRACTION / 2;
-        node.lifecycle.set_unready();
-        node.snapshots.pacing().speed_up();
+        node.base.lifecycle.set_unready();
+        node.room.snapshots.pacing().speed_up();
         node.watches.close(Error::ShuttingDown);
-        if let Err(error) = node.hand_over(None, drained_by).await {
+        if let Err(error) = node.leadership.hand_over(None, drained_by).await {
             info!(%error, "leadership was not handed over");
         }
         node.admission.close();
@@ -38,19 +38,19 @@ impl Node {
         if !node.admission.is_idle() {
             warn!("some requests are still running: their callers will not learn the outcome");
         }
-        node.withdraw_all_calls(drained_by).await;
+        node.lock_calls.withdraw_all_calls(drained_by).await;
         node.flush_audit_log(drained_by).await;
-        node.outlast_grant(drained_by).await;
-        node.lifecycle.stop();
+        node.reads.outlast_grant(drained_by).await;
+        node.base.lifecycle.stop();
         let stopped = node.stop_raft(stopped_by).await;
-        node.snapshots.pacing().cancel();
+        node.room.snapshots.pacing().cancel();
         stopped?;
-        let _ = timeout_at(stopped_by, node.lifecycle.stopped()).await;
+        let _ = timeout_at(stopped_by, node.base.lifecycle.stopped()).await;
         let synced = timeout_at(deadline, node.sync()).await;
         synced
             .map_err(|_| Error::Stopped("the disk was not synced within shutdown_timeout".to_owned()))??;
         // A cancelled snapshot keeps the state's files open until its next write fails.
-        while node.snapshots.is_writing() && Instant::now() < deadline {
+        while node.room.snapshots.is_writing() && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;
         }
         info!("member has stopped");
@@ -60,10 +60,10 @@ impl Node {
     /// Refuses all further requests at once, without a handover or a sync. For a member whose runtime is about to
     /// end.
     pub fn abandon(&self) {
-        self.inner.lifecycle.set_unready();
+        self.inner.base.lifecycle.set_unready();
         self.inner.watches.close(Error::ShuttingDown);
         self.inner.admission.close();
-        self.inner.lifecycle.stop();
+        self.inner.base.lifecycle.stop();
     }
 }
 
@@ -79,7 +79,7 @@ impl Inner {
     /// Stops Raft, giving up at the deadline. openraft's shutdown runs in its own task: if its future were
     /// dropped halfway, all running calls to openraft would panic.
     async fn stop_raft(&self, deadline: Instant) -> Result<(), Error> {
-        let raft = self.raft.clone();
+        let raft = self.leadership.raft.clone();
         let stopping = tokio::spawn(async move { raft.shutdown().await.map_err(|error| error.to_string()) });
         match timeout_at(deadline, stopping).await {
             Ok(stopped) => stopped.map_err(|panic| panic.to_string()).flatten().map_err(Error::Stopped),
@@ -93,7 +93,7 @@ impl Inner {
     /// Flushes the state, and syncs and closes the log. A failed flush is harmless, because the
     /// state can be rebuilt from the log.
     async fn sync(&self) -> Result<(), Error> {
-        let (log, state) = (self.log.clone(), self.state.clone());
+        let (log, state) = (self.leadership.log.clone(), self.state.clone());
         let synced = blocking(move || {
             if let Err(error) = state.flush() {
                 warn!(%error, "cannot flush the state");

@@ -1,26 +1,23 @@
 //! The status that a member reports about itself and its cluster.
 
-use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
+use std::{sync::atomic::Ordering, time::Duration};
 
 use openraft::{RaftMetrics, async_runtime::WatchReceiver};
 use quorate_client::pb::v1::{
     Member,
     status_response::{Lag, Stage},
 };
-use quorate_raft::{
-    health::Sickness,
-    types::{Joined, Peer, TypeConfig},
-};
+use quorate_raft::{health::Sickness, types::TypeConfig};
 use quorate_store::{
     log,
     state::{Need, RevisionHash},
 };
 use quorate_telemetry::stages::Stages;
 use quorate_transport::Acceptor;
-use quorate_types::{CallOptions, Error, Header, MemberRole, NodeId, Revision, input::Address};
+use quorate_types::{CallOptions, Error, Header, MemberRole, NodeId, Revision};
 
 use super::{
-    Inner, Node, ScheduledBackups, TimeoutAdvice,
+    Node, ScheduledBackups, TimeoutAdvice,
     admission::{Load, ReadQueue},
     call::cooperate,
 };
@@ -130,19 +127,20 @@ impl Node {
     /// Like [`Node::status`], for callers that are not async.
     pub fn status_now(&self) -> Status {
         let node = &self.inner;
-        let metrics = node.raft.metrics().borrow_watched().clone();
+        let metrics = node.leadership.raft.metrics().borrow_watched().clone();
         let view = node.state.view();
         // A snapshot from the leader may be ahead of the last commit that it has announced.
         let committed =
             metrics.cluster_committed.map_or(0, |at| at.index()).max(view.applied.map_or(0, |at| at.index));
         let first = metrics.purged.map_or(0, |at| at.index() + 1);
-        let sickness = node.health.sickness();
-        let is_in_contact = node.leads() || !self.lacks_leader();
+        let sickness = node.leadership.health.sickness();
+        let is_in_contact = node.leadership.leads() || !self.lacks_leader();
         Status {
             header: node.header(String::new(), &view),
-            role: node.role(),
-            leader_id: node.leader_id(),
+            role: node.leadership.role(),
+            leader_id: node.leadership.leader_id(),
             commit_index: node
+                .base
                 .measures
                 .highest_commit_index
                 .fetch_max(committed, Ordering::Relaxed)
@@ -152,23 +150,23 @@ impl Node {
             snapshot_index: metrics.snapshot.map_or(0, |at| at.index()),
             compact_revision: view.compact_revision,
             keys: view.keys,
-            log_bytes: node.log.size(),
+            log_bytes: node.leadership.log.size(),
             state_bytes: node.state.size(),
-            free_disk_bytes: node.space.free_bytes(),
+            free_disk_bytes: node.room.space.free_bytes(),
             log_format: node.members.log_format(),
             leases: node.state.lease_count(),
             watches: node.watches.count(),
             watch_bytes: node.watches.buffered_bytes() as u64,
             session_bytes: node.state.session_bytes(),
-            low_space: node.low_space(),
+            low_space: node.room.low_space(),
             ready: self.has_recovered_and_a_quorum() && is_in_contact && sickness.is_none(),
             sickness,
-            timeout_advice: *node.vitals.timeout_advice.lock(),
-            uptime: node.env.now().since(node.contact.started),
-            leader_contact_age: node.leader_contact_age(),
+            timeout_advice: *node.monitor.vitals.timeout_advice.lock(),
+            uptime: node.base.env.now().since(node.leadership.contact.started),
+            leader_contact_age: node.leadership.leader_contact_age(),
             lag: lag(&metrics),
-            log_store: node.config.log_store,
-            stages: node.stages.times(),
+            log_store: node.base.config.log_store,
+            stages: node.base.stages.times(),
             backups: node.backups.scheduled(),
         }
     }
@@ -176,7 +174,7 @@ impl Node {
     /// Whether the member has recovered and, if it is the leader, still reaches a quorum.
     pub fn has_recovered_and_a_quorum(&self) -> bool {
         let node = &self.inner;
-        node.lifecycle.is_ready() && !node.is_cut_off_for(node.answer_timeout())
+        node.base.lifecycle.is_ready() && !node.leadership.is_cut_off_for(node.leadership.answer_timeout())
     }
 
     /// Returns the estimated memory use of the key index, in bytes.
@@ -196,12 +194,12 @@ impl Node {
 
     /// The latencies of each stage of processing.
     pub fn latencies(&self) -> &Stages {
-        &self.inner.stages
+        &self.inner.base.stages
     }
 
     /// The members of the cluster, as seen by this member.
     pub fn members(&self) -> Vec<Member> {
-        self.inner.list_members()
+        self.inner.leadership.list_members()
     }
 
     /// Returns the members for a client. A new member may know none yet, and a client that takes its endpoints
@@ -219,14 +217,14 @@ impl Node {
 
     /// Whether the voters are changing, as far as this member knows.
     pub fn is_in_joint_consensus(&self) -> bool {
-        self.inner.voters().len() > 1
+        self.inner.leadership.voters().len() > 1
     }
 
     /// Hashes all data that is visible at a revision.
     pub async fn state_hash(&self, revision: Revision) -> Result<StateHash, Error> {
         let node = &self.inner;
         let call = self.enter(CallOptions::default()).await?;
-        node.require_first_catch_up(&call).await?;
+        node.reads.require_first_catch_up(&call).await?;
         self.check(Need::Root)?;
         let permit = node.admission.read(&call)?;
         let state = node.state.clone();
@@ -238,28 +236,9 @@ impl Node {
         let hashing = node.admission.start_read(ReadQueue::Large, permit, call.deadline, hash).await?;
         let (hashed, (leases_hash, view)) = hashing.await?;
         self.check(Need::Root)?;
-        let RevisionHash { hash, revision, keys } = hashed.map_err(|e| node.unreadable(e))?;
+        let RevisionHash { hash, revision, keys } = hashed.map_err(|e| node.base.unreadable(e))?;
         let header = node.header(String::new(), &view);
         Ok(StateHash { header, hash, revision, keys, leases_hash })
-    }
-}
-
-impl Inner {
-    pub fn list_members(&self) -> Vec<Member> {
-        let metrics = self.raft.server_metrics().borrow_watched().clone();
-        let membership = metrics.membership_config.membership();
-        let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
-        let member = |(id, peer): (&NodeId, &Peer)| Member {
-            id: *id,
-            peer_addr: Address::tidy(&peer.peer_addr),
-            client_addr: Address::tidy(&peer.client_addr),
-            voter: voters.contains(id),
-            is_leader: self.leader_in(&metrics) == Some(*id),
-            is_replica: peer.is_replica,
-            replaces: peer.replaces,
-            is_expected: peer.joined == Joined::Expected,
-        };
-        membership.nodes().map(member).collect()
     }
 }
 

@@ -62,10 +62,10 @@ impl Node {
         let plan = Arc::new(plan_of(&command.op)?);
         self.authorize(Need::Answer(&plan), call.deadline).await?;
         let permit = node.admission.read(&call)?;
-        let proof = node.prove_level(consistency, &call).await?;
+        let proof = node.reads.prove_level(consistency, &call).await?;
         if matches!(call.origin, Origin::EtcdClient(_)) {
             // etcd limits the wait for the leader, but not the read. The client's own deadline cancels it.
-            call.deadline = Instant::now() + node.config.timeout_max;
+            call.deadline = Instant::now() + node.base.config.timeout_max;
         }
         let (hold, view) = node.state.hold_history();
         let is_at_revision = plan.names_revision();
@@ -76,10 +76,10 @@ impl Node {
         let evaluate =
             move |state: &_, is_cancelled: &dyn Fn() -> bool| evaluated.evaluate(state, &view, is_cancelled);
         let results = match node.state.has_slow_reads() || node.state.is_expensive(&command.op) {
-            true => node.read_slowly(queue, permit, &call, evaluate).await?,
-            false => evaluate(&node.state, &|| false).map_err(|error| node.unreadable(error))?,
+            true => node.reads.read_slowly(queue, permit, &call, evaluate).await?,
+            false => evaluate(&node.state, &|| false).map_err(|error| node.base.unreadable(error))?,
         };
-        let evidence = node.evidence(proof, &view, is_at_revision, &call);
+        let evidence = node.reads.evidence(proof, &view, is_at_revision, &call);
         let header = node.header(call.request_id.clone(), &view);
         let (log_index, log_term) = view.applied.map_or((0, 0), |at| (at.index, at.term));
         let result = Fetched::new(
@@ -133,17 +133,18 @@ impl Node {
     ) -> Result<Fetched, Error> {
         let node = &self.inner;
         let is_patient = matches!(self.origin, Origin::EtcdClient(_));
-        let call = reader.call_with(if is_patient { node.config.timeout_max } else { reader.call.left() });
+        let call =
+            reader.call_with(if is_patient { node.base.config.timeout_max } else { reader.call.left() });
         let plan = reader.plan.clone();
         let complete = move |state: &_, is_cancelled: &dyn Fn() -> bool| {
             plan.complete(state, result, revision, is_cancelled)
         };
         let results = async {
-            node.applied.wait_for(index, &call).await?;
+            node.reads.applied.wait_for(index, &call).await?;
             // The answer may be a stored one, and the request with the same seq need not be the same.
             self.check(Need::Answer(&reader.plan))?;
             let permit = node.admission.next_read(&call).await?;
-            node.read_slowly(ReadQueue::Large, permit, &call, complete).await
+            node.reads.read_slowly(ReadQueue::Large, permit, &call, complete).await
         };
         let results = results.await.map_err(|error| reader.failed(error))?;
         Ok(Fetched::new(results, reader))

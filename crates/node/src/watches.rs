@@ -53,11 +53,11 @@ impl WatchApi for Node {
     async fn watch_with(&self, mut watch: Watch) -> Result<WatchStream, Error> {
         cooperate().await;
         let call = self.begin(CallOptions::default());
-        self.inner.await_first_catch_up(&call).await;
+        self.inner.reads.await_first_catch_up(&call).await;
         self.authorize(Need::Read(&watch.keys), call.deadline).await?;
         watch.progress_interval.take_if(|interval| interval.is_zero());
         if watch.start_revision == 0 {
-            let acknowledged = self.inner.applied.acknowledged.load(Relaxed);
+            let acknowledged = self.inner.reads.applied.acknowledged.load(Relaxed);
             watch.start_revision = acknowledged.max(self.inner.state.view().revision) + 1;
         }
         let bytes = if watch.prev_kv { PREV_KV_REVISION_BYTES_MAX } else { usize::MAX };
@@ -149,8 +149,8 @@ impl Node {
         whole_bytes_max: Option<usize>,
     ) -> Result<(WatchOutputs, ProgressRequest), Error> {
         let node = &self.inner;
-        state::validate_range(&Range::new(watch.keys.clone()), &node.config.limits)?;
-        if !node.is_recovered() {
+        state::validate_range(&Range::new(watch.keys.clone()), &node.base.config.limits)?;
+        if !node.reads.is_recovered() {
             return Err(Error::NotReady("it has not applied its log yet".to_owned()));
         }
         self.check(Need::Read(&watch.keys))?;
@@ -164,7 +164,7 @@ impl Node {
         let outputs = stream::try_unfold((watcher, node.clone()), move |(mut watcher, node)| async move {
             let output = watcher.next().await.inspect_err(|error| {
                 if let Error::Stopped(reason) = error {
-                    node.lifecycle.fail(reason);
+                    node.base.lifecycle.fail(reason);
                 }
             })?;
             Ok(Some((output, (watcher, node))))
@@ -186,30 +186,34 @@ impl Node {
     /// Returns whether this member has gone several election timeouts without confirmation from a
     /// quorum.
     pub fn is_out_of_touch(&self) -> bool {
-        self.inner.staleness(&self.inner.state.view()).is_none_or(|age| age > self.unconfirmed_time_max())
-            || self.inner.sickness_to_avoid().is_some()
+        self.inner
+            .reads
+            .staleness(&self.inner.state.view())
+            .is_none_or(|age| age > self.unconfirmed_time_max())
+            || self.inner.leadership.sickness_to_avoid().is_some()
     }
 
     /// Returns whether no leader with a quorum has answered this member for several election timeouts. Unlike
     /// [`Node::is_out_of_touch`], it is false for a member that is merely slow to apply its log, or is starting.
     pub fn lacks_leader(&self) -> bool {
         let node = &self.inner;
-        let confirmed = node.read_index.staleness.newest().unwrap_or(node.contact.started);
+        let confirmed = node.reads.read_index.staleness.newest().unwrap_or(node.leadership.contact.started);
         let is_unconfirmed =
-            node.env.now().since(confirmed) > self.unconfirmed_time_max().max(LEADERLESS_TIME_MIN);
+            node.base.env.now().since(confirmed) > self.unconfirmed_time_max().max(LEADERLESS_TIME_MIN);
         // A member that is stuck can follow no leader.
-        node.is_recovered() && is_unconfirmed
-            || node.sickness_to_avoid().is_some_and(|sickness| sickness.is_stuck)
+        node.reads.is_recovered() && is_unconfirmed
+            || node.leadership.sickness_to_avoid().is_some_and(|sickness| sickness.is_stuck)
     }
 
     fn unconfirmed_time_max(&self) -> Duration {
-        self.inner.answer_timeout().max(self.inner.config.staleness_interval) * OUT_OF_TOUCH_ELECTIONS
+        self.inner.leadership.answer_timeout().max(self.inner.base.config.staleness_interval)
+            * OUT_OF_TOUCH_ELECTIONS
     }
 
     /// Completes when this member is [out of touch](Node::is_out_of_touch).
     pub async fn wait_until_out_of_touch(&self) {
         loop {
-            sleep(self.inner.config.election_timeout_max).await;
+            sleep(self.inner.base.config.election_timeout_max).await;
             if self.is_out_of_touch() {
                 return;
             }

@@ -4,6 +4,7 @@
 use std::{
     mem,
     sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -13,12 +14,20 @@ use openraft::{
 };
 use quorate_audit::Line;
 use quorate_client::env::blocking;
+use quorate_raft::health::Health;
+use quorate_raft::members::Members;
+use quorate_raft::peer_clients::PeerClients;
+use quorate_raft::space::DiskSpace;
+use quorate_raft::space::FollowerSpace;
+use quorate_raft::state_machine::Applier;
+use quorate_raft::types::Raft;
 use quorate_raft::{
     codec::{caller_bytes, log_id},
     space::{InFlight, Purpose},
     types::{Peer, Proposal, Responder, Response, Retained, TypeConfig},
     wire::ProposeRequest,
 };
+use quorate_store::state::StateReader;
 use quorate_store::state::{self, Applied, Command, Forecast, Need, Operation, Outcome};
 use quorate_telemetry::{
     debug,
@@ -26,12 +35,19 @@ use quorate_telemetry::{
     trace::{self, Kind},
 };
 use quorate_types::{CallOptions, Error, Header, Limit, NodeId, WriteAnswer, WriteEvidence, mutant::Mutant};
+use quorate_types::{LeaseId, Revision};
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep},
 };
 
-use super::{Inner, Node, Origin, admission::Permit, call::Call, leader::Leader};
+use super::{Node, Origin, admission::Permit, call::Call, leader::Leader};
+use crate::admission::Admission;
+use crate::base::Base;
+use crate::leader::Leadership;
+use crate::leases::deadlines::Deadlines;
+use crate::leases::{PENDING_POLL, unapplied::Tracked};
+use crate::maintenance::Room;
 
 /// The tombstones of a delete need no free space up to this size, so that a full disk can be cleaned up. They
 /// fit into the reserve.
@@ -43,8 +59,27 @@ const UNCOUNTED_END_BYTES: usize = 2 << 20;
 /// A forwarded write up to this size takes a leader no time, unless it is expensive.
 const SMALL_WRITE_BYTES: usize = 16 << 10;
 
+/// The timeout for committing a compaction that the member has decided on by itself.
+const COMPACTION_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Raft's answer to a proposal.
 type Written = Result<ClientWriteResponse<TypeConfig>, ClientWriteError<TypeConfig>>;
+
+/// Proposes commands, here or at the leader.
+pub struct Writes {
+    pub base: Arc<Base>,
+    pub leadership: Arc<Leadership>,
+    pub room: Arc<Room>,
+    pub raft: Raft<Applier>,
+    pub state: StateReader,
+    pub members: Arc<Members>,
+    pub health: Arc<Health>,
+    pub followers: Arc<FollowerSpace>,
+    pub space: Arc<DiskSpace>,
+    pub peer_clients: Arc<PeerClients>,
+    pub admission: Arc<Admission>,
+    pub deadlines: Arc<Deadlines>,
+}
 
 /// Why an attempt to propose failed.
 pub enum Attempt {
@@ -94,22 +129,24 @@ impl Node {
             Box::pin(self.foresee_effect(line, &command, &call)).await?;
         }
         let began = Instant::now();
-        let pending = node.measures.begin_proposal();
-        let proposed = node.propose(command, &call).await;
+        let pending = node.base.measures.begin_proposal();
+        let proposed = node.writes.propose(command, &call).await;
         pending.end(&proposed);
         if let Some(mut line) = line {
             line.applied(&proposed);
         }
         let Applied { outcome, revision, log_index, log_term, deduplicated } = proposed?;
-        node.applied.acknowledged.fetch_max(revision, Relaxed);
+        node.reads.applied.acknowledged.fetch_max(revision, Relaxed);
         if matches!(call.origin, Origin::EtcdClient(_))
-            && !node.applied.has(log_index)
-            && !node.health.is_sick()
+            && !node.reads.applied.has(log_index)
+            && !node.leadership.health.is_sick()
         {
             // The write is committed, so it is acknowledged even if this wait times out.
-            let _ = Box::pin(node.health.unless_stuck(node.applied.wait_for(log_index, &call))).await;
+            let _ =
+                Box::pin(node.leadership.health.unless_stuck(node.reads.applied.wait_for(log_index, &call)))
+                    .await;
         }
-        node.stages.record(Stage::Write, began.elapsed());
+        node.base.stages.record(Stage::Write, began.elapsed());
         if let Outcome::Refused(refusal) = outcome {
             return Err(refusal.into());
         }
@@ -137,7 +174,7 @@ impl Node {
             return Ok(());
         }
         line.set_may_change(false);
-        let caught_up = self.inner.catch_up_with_leader(call).await;
+        let caught_up = self.inner.reads.catch_up_with_leader(call).await;
         match caught_up {
             Ok(()) => line.set_may_change(may_change()),
             Err(_) => line.ended(&caught_up),
@@ -146,15 +183,15 @@ impl Node {
     }
 }
 
-impl Inner {
+impl Writes {
     /// Proposes a command at the leader, wherever it is. Waits for a new leader if there is none.
     pub async fn propose(&self, command: Command, call: &Call) -> Result<Applied, Error> {
         let proposal = Proposal::new(command)?;
         self.check_size(&proposal)?;
-        let mut search = self.search_leader(call);
+        let mut search = self.leadership.search_leader(call);
         loop {
             call.check_time("the write to be proposed")?;
-            let attempt = match self.leader() {
+            let attempt = match self.leadership.leader() {
                 Leader::Me => self.propose_here(proposal.clone(), call).await,
                 // Boxed so that forwarding does not inflate the future of writes on the leader.
                 Leader::Other(id, peer) => Box::pin(self.forward(id, &peer, &proposal, call)).await,
@@ -172,7 +209,7 @@ impl Inner {
     /// end repeats it. Those ends do not count, or a long key could be put but not deleted. Nor does the caller,
     /// which the client has not sent.
     fn check_size(&self, proposal: &Proposal) -> Result<(), Error> {
-        let (bytes, bytes_max) = (proposal.size(), self.config.limits.request_bytes_max);
+        let (bytes, bytes_max) = (proposal.size(), self.base.config.limits.request_bytes_max);
         if bytes <= bytes_max {
             return Ok(());
         }
@@ -214,13 +251,13 @@ impl Inner {
         let revoked = if let Operation::Revoke(lease) = proposal.command().op { Some(lease) } else { None };
         debug!(request_id = %call.request_id, "proposing");
         let began = Instant::now();
-        let span = self.tracer.child("propose");
+        let span = self.base.tracer.child("propose");
         let proposal = proposal.traced(span.context());
         let (responder, result) = Responder::new(held, space);
         self.submit(proposal, responder, call).await?;
         match self.await_result(result, call).await?.data {
             Response::Applied(applied) => {
-                self.stages.record(Stage::Propose, began.elapsed());
+                self.base.stages.record(Stage::Propose, began.elapsed());
                 if let Some(lease) = revoked {
                     let ended = call.outcome("the lease's keys to be deleted", self.lease_ended(lease));
                     Box::pin(ended).await.map_err(Attempt::Final)?;
@@ -252,8 +289,8 @@ impl Inner {
         responder: Responder<Written>,
         call: &Call,
     ) -> Result<(), Attempt> {
-        if self.is_far_from_quorum() {
-            Box::pin(self.await_recent_quorum(call)).await;
+        if self.leadership.is_far_from_quorum() {
+            Box::pin(self.leadership.await_recent_quorum(call)).await;
         }
         let sent =
             call.within("Raft to accept the write", self.raft.client_write_ff(proposal, Some(responder)));
@@ -267,17 +304,18 @@ impl Inner {
         call: &Call,
     ) -> Result<ClientWriteResponse<TypeConfig>, Attempt> {
         let written = call.outcome("the write to be committed", self.health.unless_stuck(result)).await;
-        let written = written.map_err(Attempt::Final)?.ok_or_else(|| unknown(self.sick_error()))?;
+        let written =
+            written.map_err(Attempt::Final)?.ok_or_else(|| unknown(self.leadership.sick_error()))?;
         written.map_err(|_| unknown("Raft has stopped"))?.map_err(refused)
     }
 
     /// Proposes a command on behalf of a follower if this member is the leader. Never forwards it again.
     pub async fn propose_forwarded(&self, encoded: Bytes, mut call: Call) -> Result<Applied, Error> {
         let proposal = Proposal::forwarded(&encoded)?;
-        state::validate_command(proposal.command(), &self.config.limits)?;
+        state::validate_command(proposal.command(), &self.base.config.limits)?;
         call.caller = proposal.command().caller.clone();
         call.permit = Some(self.admission.write(&call)?);
-        self.check_is_leader()?;
+        self.leadership.check_is_leader()?;
         call.check_time("the write to be proposed")?;
         Ok(self.propose_here(proposal, &call).await?)
     }
@@ -294,7 +332,7 @@ impl Inner {
         let mut client = client.map_err(|why| Attempt::NotAppended(Error::Protocol(why)))?;
         debug!(request_id = %call.request_id, leader = id, "forwarding to the leader");
         let request = ProposeRequest { command: proposal.encoded(), client: call.origin.client() };
-        let mut span = self.tracer.child("forward");
+        let mut span = self.base.tracer.child("forward");
         span.set_kind(Kind::Client);
         span.set("quorate.leader", id);
         let sent = trace::within(span.context(), client.propose(request, &call.request_id, call.left()));
@@ -302,9 +340,9 @@ impl Inner {
             proposal.size() <= SMALL_WRITE_BYTES && !self.state.is_expensive(&proposal.command().op);
         // A leader that hands over still answers the writes that it has. One that is paused or cut off does not.
         let abandoned = async {
-            sleep(self.answer_timeout() * 2).await;
-            self.not_led_by(id).await;
-            sleep(self.config.heartbeat).await;
+            sleep(self.leadership.answer_timeout() * 2).await;
+            self.leadership.not_led_by(id).await;
+            sleep(self.base.config.heartbeat).await;
         };
         let reply = tokio::select! {
             biased;
@@ -327,7 +365,7 @@ impl Inner {
             // Apply has the last word. A refusal from here would reveal how many keys the ranges have.
             return Ok(0);
         }
-        let may_refuse = command.session.is_none() && self.has_applied_earlier_terms();
+        let may_refuse = command.session.is_none() && self.leadership.has_applied_earlier_terms();
         let (state, proposal, rules) =
             (self.state.clone(), proposal.clone(), self.members.rules().unwrap_or_default());
         let checking = blocking(move || {
@@ -340,28 +378,47 @@ impl Inner {
         }
     }
 
-    /// Whether this leader has applied everything that its predecessors have committed.
-    pub fn has_applied_earlier_terms(&self) -> bool {
-        self.state.view().applied.is_some_and(|at| at.term == self.term())
-    }
-
     /// Reserves disk space for a command. Fails if an older member cannot read the command, if it adds keys
     /// to a full index, or if this leader or a quorum lacks the space.
     fn accept(&self, proposal: &Proposal, tombstone_bytes: usize) -> Result<InFlight, Error> {
         let op = &proposal.command().op;
         self.members.check_format(op)?;
         if op.puts_keys() {
-            self.check_index()?;
+            self.room.check_index()?;
         }
         let purpose = Purpose::of(proposal, || self.state.view());
-        self.followers.check(purpose, || self.voters())?;
+        self.followers.check(purpose, || self.leadership.voters())?;
         // Entries that are still in flight may change the values that this command copies, so assume that
         // each value has the maximum size.
-        let copied_bytes = op.copied_values().saturating_mul(self.config.limits.value_bytes_max);
+        let copied_bytes = op.copied_values().saturating_mul(self.base.config.limits.value_bytes_max);
         let bytes = proposal.size()
             + copied_bytes.min(state::BYTES_COPIED_MAX as usize)
             + tombstone_bytes.saturating_sub(UNCOUNTED_TOMBSTONE_BYTES);
-        self.space.accept(purpose, bytes).map_err(|shortage| shortage.on(self.config.id))
+        self.space.accept(purpose, bytes).map_err(|shortage| shortage.on(self.base.config.id))
+    }
+
+    /// Waits while a lease is ending. Whichever member leads deletes its keys in steps.
+    pub async fn lease_ended(&self, lease: LeaseId) {
+        while self.state.is_ending(lease) && !Mutant::RevocationAnsweredEarly.is_on() {
+            sleep(PENDING_POLL).await;
+        }
+    }
+
+    /// Holds a proposal back while it races with an expiry. Its puts then find their leases either gone, or safe.
+    pub async fn await_expiries(&self, proposal: &Tracked, call: &Call) -> Result<(), Error> {
+        while self.deadlines.races_with_expiry(proposal) {
+            call.within("the log to expire the lease", sleep(PENDING_POLL)).await?;
+        }
+        Ok(())
+    }
+
+    /// Compacts the history up to `revision`, if this member is the leader.
+    pub async fn propose_compaction(&self, revision: Revision) -> Result<(), Error> {
+        let call = self.base.begin_internal(COMPACTION_TIMEOUT);
+        match self.propose_internal(call.command(Operation::Compact(revision)), &call).await?.outcome {
+            Outcome::Refused(refusal) => Err(refusal.into()),
+            _ => Ok(()),
+        }
     }
 }
 

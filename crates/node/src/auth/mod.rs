@@ -17,11 +17,11 @@ use std::sync::Arc;
 
 use quorate_raft::format::ROTATION_FORMAT;
 use quorate_store::state::{Auth, AuthUpdate, Caller, Need, Operation, Outcome, UserRecord};
-use quorate_types::{CallOptions, Error, Header, Level, Refusal, WriteAnswer};
+use quorate_types::{CallOptions, Error, Header, Refusal, WriteAnswer};
 use tokio::time::Instant;
 
 pub use self::token::{Expiry, TokenInUse, Tokens};
-use super::{Inner, Node, call::Call};
+use super::{Node, call::Call};
 
 impl Node {
     /// The sender of the requests that are made through this handle.
@@ -41,7 +41,7 @@ impl Node {
     /// Reads the users and roles linearizably. It does not check who asks.
     pub async fn read_auth(&self, options: CallOptions) -> Result<(Header, Arc<Auth>), Error> {
         let call = self.enter(options).await?;
-        self.inner.catch_up_with_leader(&call).await?;
+        self.inner.reads.catch_up_with_leader(&call).await?;
         Ok((self.header(&call.request_id), self.auth()))
     }
 
@@ -88,26 +88,9 @@ impl Node {
         let call = Call { deadline, ..self.begin(CallOptions::default()) };
         let caught_up = match self.lacks_leader() {
             true => Err(Error::NoLeader),
-            false => self.inner.catch_up_with_leader(&call).await,
+            false => self.inner.reads.catch_up_with_leader(&call).await,
         };
         let is_anonymous = refusal.refusal() == Some(Refusal::NoCredentials);
         caught_up.map_err(|error| if is_anonymous { refusal } else { error })
-    }
-}
-
-impl Inner {
-    /// Waits until this member has applied everything that was committed when the call began.
-    pub async fn catch_up_with_leader(&self, call: &Call) -> Result<(), Error> {
-        let _permit = self.admission.read(call)?;
-        self.prove_level(Level::Linearizable.into(), call).await.map(drop)
-    }
-
-    /// Checks on the leader that a call comes from root. The member that has forwarded it may be so far behind
-    /// that it knows of no users, and so may a leader that was just elected.
-    pub async fn require_root(&self, call: &Call) -> Result<(), Error> {
-        if call.caller != Caller::Trusted && !self.has_applied_earlier_terms() {
-            self.catch_up_with_leader(call).await?;
-        }
-        Ok(self.state.check(&call.caller, Need::Root)?)
     }
 }

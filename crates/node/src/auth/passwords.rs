@@ -25,7 +25,7 @@ impl Passwords<'_> {
 
     /// `present` is the caller's proof that it knows the password that it replaces.
     pub async fn set(&self, user: String, new: Secret, present: Option<Secret>) -> Result<AuthUpdate, Error> {
-        self.node.inner.catch_up_with_leader(self.call).await?;
+        self.node.inner.reads.catch_up_with_leader(self.call).await?;
         match (self.node.check(Need::Root), self.node.caller()) {
             (Err(_), Caller::User(identity)) if identity.name == user => {
                 self.node.check(Need::Identity)?;
@@ -41,7 +41,7 @@ impl Passwords<'_> {
 
     /// Returns the update after which `user` exists and has `password`, or `None` if that is the case already.
     pub async fn declare(&self, user: String, password: Option<Secret>) -> Result<Option<AuthUpdate>, Error> {
-        self.node.inner.catch_up_with_leader(self.call).await?;
+        self.node.inner.reads.catch_up_with_leader(self.call).await?;
         self.node.check(Need::Root)?;
         let auth = self.node.auth();
         let Some(record) = auth.user(&user) else { return self.add_user(user, password).await.map(Some) };
@@ -61,7 +61,7 @@ impl Passwords<'_> {
     }
 
     pub async fn enable(&self) -> Result<AuthUpdate, Error> {
-        self.node.inner.catch_up_with_leader(self.call).await?;
+        self.node.inner.reads.catch_up_with_leader(self.call).await?;
         let auth = self.node.auth();
         // The state machine has its own errors for a missing user or role.
         if !auth.is_enabled() && auth.user(ROOT).is_some_and(|root| root.roles.contains(ROOT)) {
@@ -72,7 +72,7 @@ impl Passwords<'_> {
 
     /// Fails if `user` is the last administrator who can log in. The state machine protects the user `root` itself.
     pub async fn check_dispensable(&self, user: &str) -> Result<(), Error> {
-        self.node.inner.catch_up_with_leader(self.call).await?;
+        self.node.inner.reads.catch_up_with_leader(self.call).await?;
         let is_at_risk = user != ROOT && self.node.is_auth_enabled() && self.node.check(Need::Root).is_ok();
         if is_at_risk { self.check_root_can_log_in(Some(user)) } else { Ok(()) }
     }

@@ -113,20 +113,20 @@ impl Node {
         let call = self.enter(options).await?;
         let part_timeout = call.left();
         let _permit = node.admission.read(&call)?;
-        let proof = node.prove_level(consistency, &call).await?;
+        let proof = node.reads.prove_level(consistency, &call).await?;
         self.check(Need::Root)?;
         let view = node.state.view();
-        let evidence = node.evidence(proof, &view, false, &call);
+        let evidence = node.reads.evidence(proof, &view, false, &call);
         let header = node.header(call.request_id.clone(), &view);
         // A new member has nothing to snapshot, and Raft would treat the attempt as a failed disk.
         let applied =
             view.applied.ok_or_else(|| Error::NotReady("it has not received any data yet".into()))?;
         let inner = node.clone();
-        let snapshot = async move { inner.open_snapshot(applied.index).await }.boxed();
+        let snapshot = async move { inner.room.open_snapshot(applied.index).await }.boxed();
         let source = SnapshotState::Pending(snapshot);
         let last_write = (view.revision, Instant::now());
         let backup = Backup { node: self.clone(), call, part_timeout, source, last_write, _turn: turn };
-        let parts = read_ahead(stream::try_unfold(backup, Backup::next), node.lifecycle.stopping());
+        let parts = read_ahead(stream::try_unfold(backup, Backup::next), node.base.lifecycle.stopping());
         Ok(BackupAnswer { header, evidence, parts })
     }
 }
@@ -226,7 +226,7 @@ impl Backup {
 /// Returns the first part of the backup of a snapshot, and the source of the others. The part reaches past the
 /// snapshot's header.
 async fn begin(node: &Node, mut file: File) -> Result<(Bytes, SnapshotState), Error> {
-    let cluster_id = node.inner.cluster_id;
+    let cluster_id = node.inner.base.cluster_id;
     let begin = move || {
         let mut part = backup::begin(cluster_id, &mut file)?;
         (&file).take(PART_BYTES - part.len() as u64).read_to_end(&mut part)?;

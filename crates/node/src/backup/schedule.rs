@@ -81,8 +81,8 @@ impl From<Error> for BackupError {
 /// of an upload that is merely dropped.
 pub async fn run(node: Arc<Inner>, directory: Location) {
     let node = Node::trusted(node);
-    let mut files = Files::new(directory, node.inner.cluster_id);
-    let stop = node.inner.lifecycle.stopping();
+    let mut files = Files::new(directory, node.inner.base.cluster_id);
+    let stop = node.inner.base.lifecycle.stopping();
     while let Some(slot) = stop.run_until_cancelled(node.next_turn()).await {
         let attempt = AssertUnwindSafe(node.back_up_if_due(&mut files, &slot)).catch_unwind().await;
         let result = attempt.unwrap_or_else(|panic| Err(BackupError::Panicked(panic_text(&*panic).into())));
@@ -95,8 +95,8 @@ pub async fn run(node: Arc<Inner>, directory: Location) {
 impl Node {
     /// Waits for this member's turn in the next slot, and returns that slot.
     async fn next_turn(&self) -> TimeSlot {
-        let now = self.inner.since_1970();
-        let slot = TimeSlot::after(now, self.inner.config.backup_every);
+        let now = self.inner.base.env.clock().since_1970();
+        let slot = TimeSlot::after(now, self.inner.base.config.backup_every);
         sleep(slot.start.saturating_sub(now) + self.delay(slot.length)).await;
         slot
     }
@@ -107,7 +107,7 @@ impl Node {
         let mut members = self.members();
         members.sort_by_key(|member| (member.is_leader, member.voter, member.id));
         let count = members.len().max(1) as u32;
-        let position = members.iter().position(|member| member.id == self.inner.config.id);
+        let position = members.iter().position(|member| member.id == self.inner.base.config.id);
         let position = position.unwrap_or(members.len()) as u32;
         let has_failed = self.inner.backups.scheduled.lock().error.is_some();
         let step = STEP_MAX.min(slot / (2 * count + 1));
@@ -119,12 +119,12 @@ impl Node {
         if self.unless_stopped(files.has_backup(slot)).await?? {
             return Ok(Attempt::NotDue);
         }
-        if !self.unless_stopped(files.reserve(slot, self.inner.config.id)).await? {
+        if !self.unless_stopped(files.reserve(slot, self.inner.base.config.id)).await? {
             return Ok(Attempt::Reserved);
         }
         let saved = self.back_up(files).await?;
         // While the members' data differs, an older backup may be the only right one.
-        let keep = if self.diverged_members() > 0 { usize::MAX } else { self.inner.config.backup_keep };
+        let keep = if self.diverged_members() > 0 { usize::MAX } else { self.inner.base.config.backup_keep };
         self.unless_stopped(files.add(saved, slot, keep)).await?;
         Ok(Attempt::Made)
     }
@@ -132,17 +132,17 @@ impl Node {
     async fn back_up(&self, files: &Files) -> Result<BackupId, BackupError> {
         let starting = self.start_backup(Consistency::default(), CallOptions::default(), None);
         let (revision, parts) = read_revision(self.unless_stopped(starting).await??.parts).await?;
-        let id = BackupId { revision, date: self.inner.since_1970().as_secs() };
+        let id = BackupId { revision, date: self.inner.base.env.clock().since_1970().as_secs() };
         let file = files.backup(id);
         let sink = self.unless_stopped(Sink::create(&file)).await??;
-        let stop = self.inner.lifecycle.stopping().cancelled_owned().map(|()| "the shutdown".to_owned());
+        let stop = self.inner.base.lifecycle.stopping().cancelled_owned().map(|()| "the shutdown".to_owned());
         save(parts, sink, backup::verify, stop).await?;
         info!(%file, revision, "saved a backup");
         Ok(id)
     }
 
     async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Result<T, Error> {
-        self.inner.lifecycle.stopping().run_until_cancelled(work).await.ok_or(Error::ShuttingDown)
+        self.inner.base.lifecycle.stopping().run_until_cancelled(work).await.ok_or(Error::ShuttingDown)
     }
 
     fn record(&self, result: Result<Attempt, BackupError>) {
@@ -153,7 +153,7 @@ impl Node {
             Ok(Attempt::Made) => {
                 scheduled.error = None;
                 scheduled.completed += 1;
-                scheduled.completed_at_ms = Some(self.inner.since_1970().as_millis() as u64);
+                scheduled.completed_at_ms = Some(self.inner.base.env.clock().since_1970().as_millis() as u64);
             }
             Err(error) => {
                 warn!(%error, "a periodic backup failed and will be retried");
@@ -161,12 +161,6 @@ impl Node {
                 scheduled.error = Some(error.to_string());
             }
         }
-    }
-}
-
-impl Inner {
-    fn since_1970(&self) -> Duration {
-        self.env.clock().since_1970()
     }
 }
 

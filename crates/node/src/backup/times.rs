@@ -10,7 +10,7 @@ use quorate_telemetry::debug;
 use quorate_types::{Error, FIRST_REVISION};
 use tokio::time::sleep;
 
-use crate::Inner;
+use crate::write::Writes;
 
 /// The minimum interval between records. A point-in-time restore can miss writes made up to one interval
 /// before the requested time.
@@ -20,13 +20,13 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Records the time periodically while this member is the leader. Runs until the member stops.
-pub async fn record_periodically(node: Arc<Inner>) -> Infallible {
+pub async fn record_periodically(writes: Arc<Writes>) -> Infallible {
     loop {
         sleep(INTERVAL).await;
-        let recorded = node.state.times().last().map_or(FIRST_REVISION, |last| last.revision);
-        if node.leads()
-            && node.state.view().revision > recorded
-            && let Err(error) = node.propose_time().await
+        let recorded = writes.state.times().last().map_or(FIRST_REVISION, |last| last.revision);
+        if writes.leadership.leads()
+            && writes.state.view().revision > recorded
+            && let Err(error) = writes.propose_time().await
         {
             // The next record covers the same writes.
             debug!(%error, "the time was not recorded");
@@ -34,10 +34,10 @@ pub async fn record_periodically(node: Arc<Inner>) -> Infallible {
     }
 }
 
-impl Inner {
+impl Writes {
     async fn propose_time(&self) -> Result<(), Error> {
-        let call = self.begin_internal(TIMEOUT);
-        let unix_ms = self.env.clock().since_1970().as_millis() as u64;
+        let call = self.base.begin_internal(TIMEOUT);
+        let unix_ms = self.base.env.clock().since_1970().as_millis() as u64;
         self.propose_internal(call.command(Operation::Time { unix_ms }), &call).await?;
         Ok(())
     }

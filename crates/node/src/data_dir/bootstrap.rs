@@ -19,8 +19,9 @@ use std::{
     time::Duration,
 };
 
+use futures::FutureExt;
 use parking_lot::Mutex;
-use quorate_client::env::{Env, random};
+use quorate_client::env::{Env, blocking, random};
 use quorate_config::{Config, MemberAddr};
 use quorate_raft::{
     envelope::Envelope, format::LOG_FORMAT, peer_clients::PeerClients, service::BootstrapHandler,
@@ -35,6 +36,7 @@ use super::{
     join::at,
     wiped::Strangers,
 };
+use crate::lifecycle::Lifecycle;
 
 /// The delay between attempts to reach the other members.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -46,8 +48,8 @@ const ATTEMPTS_PER_REPORT: u32 = 25;
 /// Holds a member's identity and runs its side of the bootstrap protocol. The identity is empty until the
 /// member belongs to a cluster.
 pub struct Bootstrap {
-    pub(super) config: Config,
-    dir: Arc<DataDir>,
+    pub config: Config,
+    pub dir: Arc<DataDir>,
     identity: Mutex<Option<Identity>>,
     /// Held while a change of the identity is written. Readers do not wait for the disk.
     updating: Mutex<()>,
@@ -176,6 +178,17 @@ impl Bootstrap {
     pub fn clear_former_promises(&self) -> Result<(), Error> {
         let promise_ms = self.config.promise().as_millis() as u64;
         self.update(|own| own.promise_ms = promise_ms).map(drop)
+    }
+
+    /// Changes the identity on a blocking thread, so that heartbeats go on. A shutdown waits for the change.
+    pub async fn record(
+        self: &Arc<Self>,
+        lifecycle: &Lifecycle,
+        change: impl FnOnce(&Bootstrap) -> Result<(), Error> + Send + 'static,
+    ) -> Result<(), Error> {
+        let (bootstrap, (done, result)) = (self.clone(), tokio::sync::oneshot::channel());
+        lifecycle.spawn_last("identity", blocking(move || done.send(change(&bootstrap))).map(|_| None));
+        result.await.unwrap_or(Err(Error::ShuttingDown))
     }
 
     /// Changes the identity, first on disk and then in memory.

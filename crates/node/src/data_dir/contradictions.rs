@@ -13,19 +13,31 @@ use std::{
 use futures::future::join_all;
 use quorate_client::env::Env;
 use quorate_config::{Config, discover};
+use quorate_raft::members::Members;
 use quorate_raft::{log_store::LogStore, peer_clients::PeerClients, types::StoredMembership};
 use quorate_telemetry::warn;
 use quorate_types::{ClusterId, Error, NodeId, mutant::Mutant};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{bootstrap::identify, identity::Identity};
-use crate::Inner;
+use crate::base::Base;
+use crate::data_dir::bootstrap::Bootstrap;
+use crate::leader::Leadership;
 
 /// A member calls its peers after this many heartbeat intervals without a leader, and then at that interval.
 const CALL_HEARTBEATS: u32 = 2;
 
 const REMEDY: &str = "To join the other cluster, start with an empty data directory. To keep this data, correct \
                       the setting (docs/runbook.md, \"Data of another cluster\")";
+
+/// Stops a running member once the calls of its peers show that its data belongs to another cluster.
+pub struct ClusterGuard {
+    pub base: Arc<Base>,
+    pub leadership: Arc<Leadership>,
+    pub members: Arc<Members>,
+    pub peer_clients: Arc<PeerClients>,
+    pub bootstrap: Arc<Bootstrap>,
+}
 
 /// What a member's data says about its cluster.
 pub struct Stored {
@@ -155,20 +167,20 @@ async fn clusters_at(entry: &Listed, config: &Config, env: &Env) -> Vec<ClusterI
 /// A founder that has lost its data learns from these calls that its cluster exists (`wiped`). The answers
 /// also show if another cluster has taken the place of this one, for example after a restore. The member then
 /// stops, unless it has been ready since it started: in that case the other cluster is the intruder.
-pub async fn call_peers(node: Arc<Inner>) -> Infallible {
-    let (interval, mut was_ready) = (node.config.heartbeat * CALL_HEARTBEATS, false);
+pub async fn call_peers(guard: Arc<ClusterGuard>) -> Infallible {
+    let (interval, mut was_ready) = (guard.base.config.heartbeat * CALL_HEARTBEATS, false);
     loop {
-        let (next_round, tick) = (Instant::now() + interval, node.next_tick(interval));
-        was_ready |= node.lifecycle.is_ready();
-        if node.leader_contact_age().is_none_or(|age| age > interval) {
-            let clusters = node.clusters_of_peers(next_round).await;
-            if let Some(successor) = node.replacing_cluster(&clusters).filter(|_| !was_ready) {
-                node.lifecycle.fail(&format!(
+        let (next_round, tick) = (Instant::now() + interval, guard.base.next_tick(interval));
+        was_ready |= guard.base.lifecycle.is_ready();
+        if guard.leadership.leader_contact_age().is_none_or(|age| age > interval) {
+            let clusters = guard.clusters_of_peers(next_round).await;
+            if let Some(successor) = guard.replacing_cluster(&clusters).filter(|_| !was_ready) {
+                guard.base.lifecycle.fail(&format!(
                     "data directory {} belongs to cluster {}, but most of its voters now belong to cluster \
                      {successor}. To join that cluster, start with an empty data directory (docs/runbook.md, \
                      \"Data of another cluster\")",
-                    node.dir.path().display(),
-                    node.cluster_id
+                    guard.bootstrap.dir.path().display(),
+                    guard.base.cluster_id
                 ));
             }
         }
@@ -176,10 +188,10 @@ pub async fn call_peers(node: Arc<Inner>) -> Infallible {
     }
 }
 
-impl Inner {
+impl ClusterGuard {
     /// Returns the cluster of each peer that answers by `deadline` and has started Raft.
     async fn clusters_of_peers(&self, deadline: Instant) -> BTreeMap<NodeId, ClusterId> {
-        let others = self.peer_addrs().into_iter().filter(|(id, _)| *id != self.config.id);
+        let others = self.leadership.peer_addrs().into_iter().filter(|(id, _)| *id != self.base.config.id);
         let answers = others.map(|(id, addr)| async move {
             let member = timeout_at(deadline, identify(&self.peer_clients, id, &addr)).await.ok()??;
             member.initialized.then_some((id, member.cluster_id))
@@ -189,10 +201,10 @@ impl Inner {
 
     /// Returns the other cluster to which a majority of this cluster's voters belongs, if there is one.
     fn replacing_cluster(&self, clusters: &BTreeMap<NodeId, ClusterId>) -> Option<ClusterId> {
-        let voters: Vec<_> = self.membership().voter_ids().map(|id| clusters.get(&id)).collect();
+        let voters: Vec<_> = self.leadership.membership().voter_ids().map(|id| clusters.get(&id)).collect();
         let has_majority = |other: &&ClusterId| {
             voters.iter().filter(|cluster| **cluster == Some(*other)).count() * 2 > voters.len()
         };
-        clusters.values().filter(|other| **other != self.cluster_id).find(has_majority).copied()
+        clusters.values().filter(|other| **other != self.base.cluster_id).find(has_majority).copied()
     }
 }

@@ -26,4 +26,5 @@ mod permissions;
 pub mod restore_backup;
 pub mod settings;
 pub mod stores;
+pub mod upkeep;
 pub mod wiped;

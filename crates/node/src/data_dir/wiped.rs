@@ -21,8 +21,8 @@ use quorate_types::{ClusterId, Error, NodeId, mutant::Mutant};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
 
+use super::contradictions::ClusterGuard;
 use super::identity::{DataDir, FORMER_CLUSTER};
-use crate::Inner;
 
 /// How many heartbeat intervals a founder listens. A member without a leader calls at least every fourth.
 const LISTEN_HEARTBEATS: u32 = 7;
@@ -145,15 +145,16 @@ async fn listen(calls: &watch::Sender<Option<Envelope>>, heartbeat: Duration) ->
 /// Permanently stops a member that founded a cluster alone, once another cluster calls it. The id does not
 /// matter, because that cluster may have replaced the founder at the same address. A cluster keeps calling a member that it
 /// misses, so one stray call does not count.
-pub async fn stop_when_called(node: Arc<Inner>) {
-    if !node.bootstrap.identity().is_some_and(|own| own.founded_alone) {
+pub async fn stop_when_called(guard: Arc<ClusterGuard>) {
+    if !guard.bootstrap.identity().is_some_and(|own| own.founded_alone) {
         return;
     }
-    let strangers = &node.bootstrap.strangers;
+    let strangers = &guard.bootstrap.strangers;
     let mut calls = strangers.repeated.subscribe();
     let repeated = calls.wait_for(Option::is_some).await.ok().and_then(|last| *last);
-    let has_grown = node.members.highest_id() > node.config.id || node.membership().nodes().count() > 1;
+    let has_grown = guard.members.highest_id() > guard.base.config.id
+        || guard.leadership.membership().nodes().count() > 1;
     if let Some(call) = repeated.filter(|_| !has_grown) {
-        node.lifecycle.fail(&strangers.record(node.cluster_id, call));
+        guard.base.lifecycle.fail(&strangers.record(guard.base.cluster_id, call));
     }
 }

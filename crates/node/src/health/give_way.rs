@@ -6,39 +6,44 @@ use quorate_telemetry::warn;
 use quorate_types::mutant::Mutant;
 use tokio::time::Instant;
 
-use crate::Inner;
+use super::Monitor;
 
 /// How long a slow leader waits after its first hand-over. Each further one doubles the pause, in case it is the
 /// work of leading that makes members slow. A sickness that outlasts its hand-over disproves that, and ends the pause.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_mins(5);
 
-pub async fn give_way_when_sick(node: Arc<Inner>) -> Infallible {
-    let (mut changes, mut pauses) = (node.health.changes(), Pauses::default());
+pub async fn give_way_when_sick(monitor: Arc<Monitor>) -> Infallible {
+    let (mut changes, mut pauses) = (monitor.health.changes(), Pauses::default());
     loop {
         if changes.wait_for(Option::is_some).await.is_err() || Mutant::SickLeaderStays.is_on() {
             return pending().await;
         }
-        if !node.leads() {
+        if !monitor.leadership.leads() {
             // A member recovers within `slow_for` once the cause has gone.
-            pauses.end_if_older_than(node.health.patience.slow_for * 2);
+            pauses.end_if_older_than(monitor.health.patience.slow_for * 2);
         }
         // A leader that is stuck serves nobody, so it does not wait.
-        let sickness = node.health.sickness().filter(|sickness| sickness.is_stuck || pauses.is_over());
+        let sickness = monitor.health.sickness().filter(|sickness| sickness.is_stuck || pauses.is_over());
         // A transfer cannot be undone.
-        let is_better = |id| node.can_win(id) && node.health.would_lead_better(id);
+        let is_better = |id| monitor.leadership.can_win(id) && monitor.health.would_lead_better(id);
         if let Some(why) = sickness
-            && let Ok(successor) = node.successor_among(is_better)
+            && let Ok(successor) = monitor.leadership.successor_among(is_better)
         {
             warn!(%why, successor, "this leader is sick, and gives way");
             // A starved leader sees every follower as behind. If the successor really is, the others elect another.
-            if node.transfer_to(successor, Instant::now() + node.handover_timeout()).await.is_err() {
+            if monitor
+                .leadership
+                .transfer_to(successor, Instant::now() + monitor.leadership.handover_timeout())
+                .await
+                .is_err()
+            {
                 // Raft has stopped, and so does the member.
                 return pending().await;
             }
             pauses.begin();
         }
-        node.tick(node.health.patience.interval()).await;
+        monitor.base.tick(monitor.health.patience.interval()).await;
     }
 }
 

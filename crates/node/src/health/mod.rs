@@ -18,7 +18,10 @@ use std::{
 
 use parking_lot::Mutex;
 use quorate_client::env::is_simulated;
+use quorate_raft::health::Health;
 use quorate_raft::health::{Delays, Diagnosis, Sickness, Stopwatch};
+use quorate_raft::log_store::LogStore;
+use quorate_raft::peer_clients::PeerClients;
 use quorate_telemetry::{info, warn};
 use quorate_types::Error;
 use tokio::{
@@ -27,7 +30,9 @@ use tokio::{
 };
 
 pub use self::{give_way::give_way_when_sick, reachability::probe_peers};
-use super::{Inner, Node, Origin, TimeoutAdvice, call::Call};
+use super::{Node, TimeoutAdvice};
+use crate::base::Base;
+use crate::leader::Leadership;
 
 /// A timer that is late counts as starved only beyond this multiple of the CPU time that the process has used
 /// meanwhile. A leader that is merely busy would be just as busy on another machine.
@@ -38,6 +43,16 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// `/livez` fails once a part has been stuck for this long.
 const FATAL_AFTER: Duration = Duration::from_secs(20);
+
+/// Examines this member and its peers.
+pub struct Monitor {
+    pub base: Arc<Base>,
+    pub leadership: Arc<Leadership>,
+    pub log: LogStore,
+    pub health: Arc<Health>,
+    pub peer_clients: Arc<PeerClients>,
+    pub vitals: Vitals,
+}
 
 /// What the examination needs besides the log.
 pub struct Vitals {
@@ -57,12 +72,12 @@ impl Vitals {
 impl Node {
     /// Makes this member's timers seem late. The simulator cannot starve a host of processor time.
     pub fn simulate_starvation(&self, lateness: Duration) {
-        self.inner.vitals.simulated_lateness_us.store(lateness.as_micros() as u64, Relaxed);
+        self.inner.monitor.vitals.simulated_lateness_us.store(lateness.as_micros() as u64, Relaxed);
     }
 
     /// Subscribes to this member falling sick and recovering.
     pub fn sickness_changes(&self) -> watch::Receiver<Option<Sickness>> {
-        self.inner.health.changes()
+        self.inner.leadership.health.changes()
     }
 
     /// Returns a handle for a caller that cannot move to another member, such as one that waits in a lock's queue. A
@@ -73,44 +88,53 @@ impl Node {
 
     /// Awaits a client's long wait, such as one for a lock. Fails once this member is stuck and another one leads.
     pub async fn unless_stuck<T>(&self, wait: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        self.inner.health.unless_stuck(wait).await.unwrap_or_else(|| Err(self.inner.sick_error()))
+        self.inner
+            .leadership
+            .health
+            .unless_stuck(wait)
+            .await
+            .unwrap_or_else(|| Err(self.inner.leadership.sick_error()))
     }
 
     /// Returns the member's sickness, if it has been stuck for so long that a restart may help.
     pub fn lasting_hang(&self) -> Option<Sickness> {
-        self.inner.health.sickness().filter(|sickness| sickness.is_stuck && sickness.delay >= FATAL_AFTER)
+        self.inner
+            .leadership
+            .health
+            .sickness()
+            .filter(|sickness| sickness.is_stuck && sickness.delay >= FATAL_AFTER)
     }
 }
 
 /// Measures this member's delays, and publishes whether it is sick.
-pub async fn examine(node: Arc<Inner>) -> Infallible {
-    let (health, interval) = (&node.health, node.health.patience.interval());
+pub async fn examine(monitor: Arc<Monitor>) -> Infallible {
+    let (health, interval) = (&monitor.health, monitor.health.patience.interval());
     let mut diagnosis = Diagnosis::new(health.patience);
     let (mut examined, mut used) = (Instant::now(), processor_time());
     loop {
-        let due = node.next_tick(interval);
+        let due = monitor.base.next_tick(interval);
         sleep_until(due).await;
         let (passed, worked) = (examined.elapsed(), processor_time().saturating_sub(used));
         (examined, used) = (examined + passed, used + worked);
-        let delays = node.delays(due.elapsed().saturating_sub(worked * BUSY_FACTOR));
-        let led = if node.leads() { node.voters() } else { Vec::new() };
-        health.hearing.examine(node.config.id, &led, &health.patience);
+        let delays = monitor.delays(due.elapsed().saturating_sub(worked * BUSY_FACTOR));
+        let led = if monitor.leadership.leads() { monitor.leadership.voters() } else { Vec::new() };
+        health.hearing.examine(monitor.base.config.id, &led, &health.patience);
         if !led.is_empty() {
-            health.compare(node.config.id, &led);
+            health.compare(monitor.base.config.id, &led);
         }
         let sickness = diagnosis.update(delays, health.majority_delay(), passed);
         // A member that is done with a large command keeps reporting it, for the sake of those that are not.
-        if health.record_own(delays.longest().max(node.vitals.applying.recent_peak()), sickness) {
+        if health.record_own(delays.longest().max(monitor.vitals.applying.recent_peak()), sickness) {
             match sickness {
                 Some(why) => warn!(%why, "this member is sick (docs/runbook.md#sick-member)"),
                 None => info!("this member is healthy again"),
             }
         }
-        node.update_campaigning();
-        if sickness.is_some_and(|sickness| sickness.is_stuck) && !node.leads() {
+        monitor.leadership.update_campaigning();
+        if sickness.is_some_and(|sickness| sickness.is_stuck) && !monitor.leadership.leads() {
             health.give_up();
         }
-        node.probe_slow_disk();
+        monitor.probe_slow_disk();
     }
 }
 
@@ -118,7 +142,7 @@ fn processor_time() -> Duration {
     if is_simulated() { Duration::ZERO } else { quorate_platform::own_cpu_time() }
 }
 
-impl Inner {
+impl Monitor {
     fn delays(&self, lateness: Duration) -> Delays {
         let syncs = self.log.syncs();
         Delays {
@@ -135,26 +159,8 @@ impl Inner {
         let is_due =
             syncs.last().is_some_and(|last| last.delay >= delay_min && last.at.elapsed() >= PROBE_INTERVAL);
         // During an election, the probe would delay a vote.
-        if is_due && syncs.running().is_none() && self.leader_id().is_some() {
+        if is_due && syncs.running().is_none() && self.leadership.leader_id().is_some() {
             self.log.probe();
         }
-    }
-
-    /// Returns the member's sickness, if its clients are better off elsewhere.
-    pub fn sickness_to_avoid(&self) -> Option<Sickness> {
-        self.health.sickness().filter(|_| !self.leads())
-    }
-
-    /// Refuses a read that would wait for this member's state, if the caller is better off with an error.
-    pub fn check_is_fit_to_read(&self, call: &Call) -> Result<(), Error> {
-        match self.sickness_to_avoid() {
-            Some(_) if call.origin == Origin::Program => Ok(()),
-            Some(sickness) if call.can_move || sickness.is_stuck => Err(self.sick_error()),
-            _ => Ok(()),
-        }
-    }
-
-    pub fn sick_error(&self) -> Error {
-        Error::NotReady(self.health.sickness().map_or("it is sick".to_owned(), |why| why.to_string()))
     }
 }

@@ -8,7 +8,8 @@ use quorate_telemetry::{info, warn};
 use quorate_types::{Error, NodeId};
 use tokio::time::{Instant, sleep};
 
-use crate::{Inner, TimeoutAdvice};
+use super::Monitor;
+use crate::TimeoutAdvice;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -19,22 +20,26 @@ const FAILURES_UNTIL_LOST: u32 = 2;
 const ROUNDS_UNTIL_ADVICE: u32 = 3;
 
 /// Probes the voters until the member stops. There can be many read replicas, so only the leader probes those.
-pub async fn probe_peers(node: Arc<Inner>) -> Infallible {
+pub async fn probe_peers(monitor: Arc<Monitor>) -> Infallible {
     let (mut contacts, mut quorum) = (BTreeMap::<NodeId, Contact>::new(), Contact::default());
-    let timeout = INTERVAL.max(node.config.election_timeout_max) * 3;
+    let timeout = INTERVAL.max(monitor.base.config.election_timeout_max) * 3;
     let mut contrary_rounds = 0;
     loop {
         sleep(INTERVAL).await;
-        let (mut peers, voters) = (node.peer_addrs(), node.voters());
+        let (mut peers, voters) = (monitor.leadership.peer_addrs(), monitor.leadership.voters());
         peers.retain(|id, _| {
-            *id != node.config.id && (node.leads() || voters.iter().any(|set| set.contains(id)))
+            *id != monitor.base.config.id
+                && (monitor.leadership.leads() || voters.iter().any(|set| set.contains(id)))
         });
         contacts.retain(|id, _| peers.contains_key(id));
-        let answers = join_all(peers.iter().map(|(id, addr)| node.probe(*id, addr, timeout))).await;
+        let answers = join_all(peers.iter().map(|(id, addr)| monitor.probe(*id, addr, timeout))).await;
         let round_trips =
             peers.keys().zip(&answers).filter_map(|(id, answer)| Some((*id, *answer.as_ref().ok()?)));
-        node.health.distances.record(node.config.id, &voters, round_trips.collect());
-        node.review_timeouts(voters.iter().any(|set| set.contains(&node.config.id)), &mut contrary_rounds);
+        monitor.health.distances.record(monitor.base.config.id, &voters, round_trips.collect());
+        monitor.review_timeouts(
+            voters.iter().any(|set| set.contains(&monitor.base.config.id)),
+            &mut contrary_rounds,
+        );
         for ((member, addr), answer) in peers.iter().zip(answers) {
             if contacts.entry(*member).or_default().record(answer.is_ok()) {
                 match answer {
@@ -53,18 +58,18 @@ pub async fn probe_peers(node: Arc<Inner>) -> Infallible {
                 false => warn!("this member cannot reach a quorum (docs/runbook.md#lost-quorum)"),
             }
         }
-        node.give_way_if_too_far().await;
+        monitor.leadership.give_way_if_too_far().await;
     }
 }
 
-impl Inner {
+impl Monitor {
     /// Times a call that the other member answers at once. A heartbeat would not do: it waits for Raft's task.
     async fn probe(&self, member: NodeId, addr: &str, timeout: Duration) -> Result<Duration, Error> {
         let mut peer = self.peer_clients.to(member, addr).map_err(Error::Protocol)?;
-        let call = self.begin_internal(timeout);
+        let call = self.base.begin_internal(timeout);
         // The first call may have to connect, and either may wait for a busy processor. The faster one counts.
         let began = Instant::now();
-        if call.within("its answer", peer.identify()).await??.cluster_id != self.cluster_id {
+        if call.within("its answer", peer.identify()).await??.cluster_id != self.base.cluster_id {
             return Err(Error::WrongCluster("the process at its address is not in this cluster".to_owned()));
         }
         let first = began.elapsed();
@@ -76,7 +81,8 @@ impl Inner {
 
     /// Gives or withdraws the advice on timeouts, once enough rounds of probes in a row have called for that.
     fn review_timeouts(&self, is_voter: bool, contrary_rounds: &mut u32) {
-        let advice = TimeoutAdvice::new(&self.config, self.health.distances.to_quorum()).filter(|_| is_voter);
+        let advice =
+            TimeoutAdvice::new(&self.base.config, self.health.distances.to_quorum()).filter(|_| is_voter);
         let mut given = self.vitals.timeout_advice.lock();
         if advice.is_some() != given.is_some() {
             *contrary_rounds += 1;

@@ -4,13 +4,15 @@
 //! long links, each election would then be cut short by the next. So after each vote, a member pauses for as long as the
 //! rest of that election should take. Among fast members, the pause ends long before openraft's timer.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use quorate_client::env::random;
-use tokio::time::Instant;
+use quorate_telemetry::warn;
+use tokio::time::{Instant, sleep};
 
-use crate::Inner;
+use super::Leadership;
+use crate::data_dir::bootstrap::Bootstrap;
 
 /// A longer sync was a stall, which says nothing about the next one.
 const SYNC_MAX: Duration = Duration::from_secs(1);
@@ -34,12 +36,18 @@ struct Reasons {
     jitter: (f64, u64),
 }
 
-impl Inner {
-    pub fn end_vote_guard(&self) {
-        self.restraint.0.lock().is_past_vote_guard = true;
-        self.update_campaigning();
+/// Lets this member campaign once the promises that it made before the restart have expired (hazard H2 in ADR 0002).
+pub async fn end_vote_guard(leadership: Arc<Leadership>, bootstrap: Arc<Bootstrap>, guard: Duration) {
+    sleep(guard).await;
+    leadership.restraint.0.lock().is_past_vote_guard = true;
+    leadership.update_campaigning();
+    if let Err(error) = bootstrap.record(&leadership.base.lifecycle, Bootstrap::clear_former_promises).await {
+        // This is harmless: the next start merely waits longer than necessary before voting.
+        warn!(%error, "cannot record that the promises of earlier runs have expired");
     }
+}
 
+impl Leadership {
     /// Leaves the next election to others for this long.
     pub fn postpone_campaign(&self, time: Duration) {
         self.restraint.0.lock().postponed = Some((Instant::now() + time, self.log.term()));
@@ -66,7 +74,7 @@ impl Inner {
     /// Whether the election in which this member has last voted may still succeed.
     fn awaits_election(&self, term: u64, jitter: f64) -> bool {
         let elections = term.saturating_sub(self.state.view().applied.map_or(0, |at| at.term));
-        let backoff = self.config.election_timeout_max
+        let backoff = self.base.config.election_timeout_max
             * elections.saturating_sub(QUICK_ELECTIONS).min(BACKOFF_MAX) as u32;
         let round_trip = self.health.distances.to_quorum().min(self.round_trip());
         // A voter and the winner each have a vote to sync, which may wait for a sync that is in progress.

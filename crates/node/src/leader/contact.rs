@@ -8,7 +8,7 @@ use std::{
 use openraft::async_runtime::{Instant as _, WatchReceiver};
 use quorate_client::env::Moment;
 
-use crate::Inner;
+use super::Leadership;
 
 /// The time of the last message from a leader.
 pub struct LeaderContact {
@@ -34,7 +34,7 @@ impl LeaderContact {
     }
 }
 
-impl Inner {
+impl Leadership {
     /// Whether the log is known to have all entries that this member acknowledged before it
     /// started.
     ///
@@ -44,7 +44,7 @@ impl Inner {
     /// committed entry.
     pub fn has_complete_log(&self) -> bool {
         let since_start = self.contact.last().map(|at| at.since(self.contact.started));
-        since_start.is_some_and(|time| time >= self.config.election_timeout_max) || self.leads()
+        since_start.is_some_and(|time| time >= self.base.config.election_timeout_max) || self.leads()
     }
 
     /// Time since this member heard from its leader. On the leader, this is the time since a quorum
@@ -53,7 +53,7 @@ impl Inner {
         if self.leads() {
             return self.quorum_contact_age();
         }
-        self.contact.last().map(|at| self.env.now().since(at))
+        self.contact.last().map(|at| self.base.env.now().since(at))
     }
 
     /// Time since a quorum acknowledged a message from this leader. Zero if it is the only voter, because

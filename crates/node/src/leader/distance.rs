@@ -10,7 +10,8 @@ use quorate_telemetry::warn;
 use quorate_types::NodeId;
 use tokio::time::{Instant, timeout};
 
-use crate::{Inner, call::Call};
+use super::Leadership;
+use crate::call::Call;
 
 /// How often a write that waits for a quorum's answer asks for a new heartbeat.
 const HEARTBEAT_REFRESH: Duration = Duration::from_millis(10);
@@ -91,15 +92,15 @@ fn round_trip_max(config: &Config) -> Duration {
     config.promise().saturating_sub(HEARTBEAT_REFRESH + SUBMISSION_TIME * 2)
 }
 
-impl Inner {
+impl Leadership {
     /// Whether a follower can be elected without this leader, and could then accept writes.
     pub fn can_win(&self, follower: NodeId) -> bool {
-        self.health.can_win(follower, round_trip_max(&self.config))
+        self.health.can_win(follower, round_trip_max(&self.base.config))
     }
 
     /// Hands over if this leader is too distant to accept writes. Its late heartbeats would prevent an election.
     pub async fn give_way_if_too_far(&self) {
-        let (round_trip, limit) = (self.health.distances.to_quorum(), round_trip_max(&self.config));
+        let (round_trip, limit) = (self.health.distances.to_quorum(), round_trip_max(&self.base.config));
         if round_trip >= limit
             && self.is_cut_off_for(limit)
             && let Ok(successor) = self.successor_among(|id| self.can_win(id))
@@ -112,22 +113,22 @@ impl Inner {
 
     /// The round trip to the farthest member, up to the longest one with which a leader can work.
     pub fn round_trip(&self) -> Duration {
-        self.health.distances.to_farthest().min(self.config.election_timeout_max)
+        self.health.distances.to_farthest().min(self.base.config.election_timeout_max)
     }
 
     /// After this long without an answer, a member counts as silent.
     pub fn answer_timeout(&self) -> Duration {
-        self.config.election_timeout_max + self.round_trip() * 2
+        self.base.config.election_timeout_max + self.round_trip() * 2
     }
 
     /// Whether the quorum is so distant that Raft refuses writes between its answers (hazard H15 in ADR 0002).
     pub fn is_far_from_quorum(&self) -> bool {
-        answer_age_max(&self.config, self.health.distances.to_quorum()) >= self.config.promise()
+        answer_age_max(&self.base.config, self.health.distances.to_quorum()) >= self.base.config.promise()
     }
 
     /// Waits until the quorum's last answer is recent enough for Raft to accept a write. Returns false if that is overdue.
     pub async fn await_recent_quorum(&self, call: &Call) -> bool {
-        let age_max = self.config.promise() - SUBMISSION_TIME;
+        let age_max = self.base.config.promise() - SUBMISSION_TIME;
         let is_recent =
             |now: &RaftMetrics<TypeConfig>| now.last_quorum_acked.is_some_and(|at| at.elapsed() < age_max);
         let waiting = async {

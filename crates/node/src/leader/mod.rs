@@ -3,28 +3,67 @@
 pub mod campaign;
 pub mod contact;
 pub mod distance;
+mod sickness;
 pub mod transfer;
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::{future::pending, time::Duration};
 
+use openraft::RaftMetrics;
 use openraft::{
     ServerState, async_runtime::WatchReceiver, metrics::RaftServerMetrics,
     type_config::alias::WatchReceiverOf,
 };
+use quorate_client::pb::v1::Member;
+use quorate_raft::health::Health;
+use quorate_raft::log_store::LogStore;
+use quorate_raft::members::Members;
+use quorate_raft::peer_clients::PeerClients;
+use quorate_raft::read_lease::ReadLeases;
+use quorate_raft::space::FollowerSpace;
+use quorate_raft::state_machine::Applier;
+use quorate_raft::types::Raft;
+use quorate_raft::types::{Joined, Membership};
 use quorate_raft::{
     peer_clients::PeerClient,
     space::VoterSets,
     types::{Peer, TypeConfig},
 };
-use quorate_telemetry::debug;
+use quorate_store::state::StateReader;
+use quorate_telemetry::{debug, info};
 use quorate_types::{Error, MemberRole, NodeId, error::LeaderHint, input::Address};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Inner, call::Call};
+use super::call::Call;
+use crate::base::Base;
+use crate::members::has_answered;
 
 /// A lower bound on how long a call keeps looking for a leader, if its deadline allows. Elections involve
 /// disk syncs, so they can be slow even with a short election timeout.
 const LEADER_WAIT_MIN: Duration = Duration::from_secs(3);
+
+/// A member has caught up if it is at most this many log entries behind. The leader can send that many in a
+/// fraction of a second.
+const LAG_MAX: u64 = 1000;
+
+/// Knows who leads, decides when this member may campaign, and hands leadership over.
+pub struct Leadership {
+    pub base: Arc<Base>,
+    pub raft: Raft<Applier>,
+    pub log: LogStore,
+    pub state: StateReader,
+    pub members: Arc<Members>,
+    pub health: Arc<Health>,
+    pub followers: Arc<FollowerSpace>,
+    pub peer_clients: Arc<PeerClients>,
+    pub read_leases: Arc<ReadLeases>,
+    pub contact: contact::LeaderContact,
+    pub restraint: campaign::Restraint,
+    /// The queue of writes that wait for an answer from a distant quorum.
+    pub quorum_waiters: tokio::sync::Mutex<()>,
+}
 
 /// The leader, as this member sees it.
 pub enum Leader {
@@ -74,19 +113,40 @@ impl LeadershipChanges {
     }
 }
 
-impl crate::Node {
-    pub fn is_leader(&self) -> bool {
-        matches!(self.inner.leader(), Leader::Me)
+/// Logs and counts the changes of the leader. Returns the reason when Raft stops, as it does if its storage fails.
+pub async fn follow_raft(leadership: Arc<Leadership>) -> String {
+    let (mut metrics, mut known) = (leadership.raft.server_metrics(), None);
+    loop {
+        let leader = leadership.leader_id();
+        if leader != known {
+            known = leader;
+            leadership.base.measures.leader_changes.fetch_add(leader.is_some().into(), Relaxed);
+            let (term, leader) = (leadership.term(), leader.map_or("none".to_owned(), |id| id.to_string()));
+            info!(leader, term, "the leader has changed");
+        }
+        let has_stopped = metrics.borrow_watched().state == ServerState::Shutdown;
+        if has_stopped || metrics.changed().await.is_err() {
+            // Raft publishes the reason just after its state.
+            let _ = leadership.raft.wait(None).metrics(|now| now.running_state.is_err(), "the reason").await;
+            let running = leadership.raft.metrics().borrow_watched().running_state.clone();
+            return running.map_or_else(|fatal| fatal.to_string(), |()| "it stopped".to_owned());
+        }
     }
 }
 
-impl Inner {
+impl crate::Node {
+    pub fn is_leader(&self) -> bool {
+        matches!(self.inner.leadership.leader(), Leader::Me)
+    }
+}
+
+impl Leadership {
     pub fn leader(&self) -> Leader {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         match self.leader_in(&metrics) {
-            Some(id) if id == self.config.id && metrics.state == ServerState::Leader => Leader::Me,
-            Some(id) if id == self.config.id => Leader::Unknown,
+            Some(id) if id == self.base.config.id && metrics.state == ServerState::Leader => Leader::Me,
+            Some(id) if id == self.base.config.id => Leader::Unknown,
             Some(id) => {
                 let peer = metrics.membership_config.membership().get_node(&id).cloned();
                 peer.map_or(Leader::Unknown, |peer| Leader::Other(id, peer))
@@ -113,9 +173,10 @@ impl Inner {
     pub fn leader_hint(&self) -> Option<LeaderHint> {
         match self.leader() {
             Leader::Other(id, peer) => Some(LeaderHint { id, client_addr: Address::tidy(&peer.client_addr) }),
-            Leader::Me => {
-                Some(LeaderHint { id: self.config.id, client_addr: self.config.advertised().client })
-            }
+            Leader::Me => Some(LeaderHint {
+                id: self.base.config.id,
+                client_addr: self.base.config.advertised().client,
+            }),
             Leader::Unknown => None,
         }
     }
@@ -156,11 +217,11 @@ impl Inner {
     }
 
     /// Subscribes to future leadership changes.
-    pub fn leadership_changes(&self) -> LeadershipChanges {
+    pub fn changes(&self) -> LeadershipChanges {
         let mut metrics = self.raft.server_metrics();
         // A new receiver from openraft reports the current value as a change, so mark that value as seen.
         let _ = metrics.borrow_and_update();
-        LeadershipChanges { metrics, interval: self.config.heartbeat }
+        LeadershipChanges { metrics, interval: self.base.config.heartbeat }
     }
 
     /// Waits for a response from `leader`. Gives up as soon as the leader changes, because the old
@@ -178,11 +239,11 @@ impl Inner {
 
     /// Waits until the member `id` is no longer the leader.
     pub async fn not_led_by(&self, id: NodeId) {
-        let mut changes = self.leadership_changes();
+        let mut changes = self.changes();
         while self.leader_id() == Some(id) {
             match self.health.is_sick() {
                 // Raft may not announce the change.
-                true => changes.next(Instant::now() + self.config.heartbeat).await,
+                true => changes.next(Instant::now() + self.base.config.heartbeat).await,
                 false => changes.changed().await,
             }
         }
@@ -228,6 +289,55 @@ impl Inner {
     pub fn search_leader<'a>(&self, call: &'a Call) -> LeaderSearch<'a> {
         let elections = (self.answer_timeout() * 3).max(LEADER_WAIT_MIN);
         let give_up = call.deadline.min(Instant::now() + elections);
-        LeaderSearch { changes: self.leadership_changes(), give_up, request_id: &call.request_id }
+        LeaderSearch { changes: self.changes(), give_up, request_id: &call.request_id }
+    }
+
+    /// Returns the address that this member uses for each member of the last membership in the log.
+    pub fn peer_addrs(&self) -> BTreeMap<NodeId, String> {
+        let newest = |id, logged: &String| self.members.peer_addr(id).unwrap_or_else(|| logged.clone());
+        self.membership().nodes().map(|(id, peer)| (*id, newest(*id, &peer.peer_addr))).collect()
+    }
+
+    /// Returns the last membership in the log, which may not be applied yet.
+    pub fn membership(&self) -> Membership {
+        let metrics = self.raft.server_metrics();
+        metrics.borrow_watched().membership_config.membership().clone()
+    }
+
+    /// Returns whether a member has answered this leader within `silence_max` and is at most [`LAG_MAX`] log
+    /// entries behind.
+    pub fn is_caught_up(&self, metrics: &RaftMetrics<TypeConfig>, id: NodeId, silence_max: Duration) -> bool {
+        if id == self.base.config.id {
+            return true;
+        }
+        let matched = metrics.replication.as_ref().and_then(|matched| matched.get(&id).cloned().flatten());
+        let lag = matched.map(|at| metrics.last_log_index.unwrap_or(0).saturating_sub(at.index()));
+        has_answered(metrics, id, silence_max) && lag.is_some_and(|lag| lag <= LAG_MAX)
+    }
+
+    pub fn leading_term(&self) -> Option<u64> {
+        self.leads().then(|| self.term())
+    }
+
+    /// Whether this leader has applied everything that its predecessors have committed.
+    pub fn has_applied_earlier_terms(&self) -> bool {
+        self.state.view().applied.is_some_and(|at| at.term == self.term())
+    }
+
+    pub fn list_members(&self) -> Vec<Member> {
+        let metrics = self.raft.server_metrics().borrow_watched().clone();
+        let membership = metrics.membership_config.membership();
+        let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
+        let member = |(id, peer): (&NodeId, &Peer)| Member {
+            id: *id,
+            peer_addr: Address::tidy(&peer.peer_addr),
+            client_addr: Address::tidy(&peer.client_addr),
+            voter: voters.contains(id),
+            is_leader: self.leader_in(&metrics) == Some(*id),
+            is_replica: peer.is_replica,
+            replaces: peer.replaces,
+            is_expected: peer.joined == Joined::Expected,
+        };
+        membership.nodes().map(member).collect()
     }
 }

@@ -11,8 +11,9 @@ use quorate_types::{Error, NodeId};
 use tokio::time::{Instant, timeout_at};
 
 use super::Leader;
+use super::Leadership;
 use crate::{
-    Inner, Node,
+    Node,
     call::cooperate,
     members::{has_answered, lagging_error},
 };
@@ -25,21 +26,21 @@ impl Node {
     /// Starts an election, as if a quorum had granted a pre-vote. For the simulator's scenarios.
     pub async fn campaign_without_pre_vote(&self) {
         // A member that has stopped does not campaign.
-        let _ = self.inner.raft.trigger().elect(false).await;
+        let _ = self.inner.leadership.raft.trigger().elect(false).await;
     }
 
     /// Hands leadership to a reachable voter, and returns the id of the new leader.
     pub async fn transfer_leadership(&self) -> Result<NodeId, Error> {
         cooperate().await;
-        let call = self.inner.begin_internal(self.inner.handover_timeout());
-        self.inner.hand_over_to(0, &call).await.map(|handed| handed.id)
+        let call = self.inner.base.begin_internal(self.inner.leadership.handover_timeout());
+        self.inner.changes.hand_over_to(0, &call).await.map(|handed| handed.id)
     }
 }
 
-impl Inner {
+impl Leadership {
     /// How long to wait for a new leader.
     pub fn handover_timeout(&self) -> Duration {
-        self.config.election_timeout_max.max(HANDOVER_MIN) + self.handover_time()
+        self.base.config.election_timeout_max.max(HANDOVER_MIN) + self.handover_time()
     }
 
     /// How long a handover should take, with the measured round trips and syncs.
@@ -55,7 +56,7 @@ impl Inner {
         self.transfer_to(self.successor(to)?, deadline).await
     }
 
-    /// Like [`Inner::hand_over`], for a successor that has been chosen already.
+    /// Like [`Leadership::hand_over`], for a successor that has been chosen already.
     pub async fn transfer_to(&self, successor: NodeId, deadline: Instant) -> Result<(), Error> {
         info!(successor, "handing over leadership");
         // The transfer itself also waits for the grants, but gives up before that of a dead member has ended.
@@ -64,7 +65,7 @@ impl Inner {
         let handed = self.raft.trigger().transfer_leader(successor).await;
         handed.map_err(|error| Error::Stopped(error.to_string()))?;
         let until = deadline.min(Instant::now() + self.handover_timeout());
-        let mut changes = self.leadership_changes();
+        let mut changes = self.changes();
         while Instant::now() < until && !matches!(self.leader(), Leader::Other(..)) {
             changes.next(until).await;
         }

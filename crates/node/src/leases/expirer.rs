@@ -13,7 +13,8 @@ use quorate_telemetry::{debug, info};
 use quorate_types::{Error, mutant::Mutant};
 use tokio::time::sleep;
 
-use crate::{Inner, write::Attempt};
+use super::Leases;
+use crate::write::Attempt;
 
 /// How often to check for expired leases and for a leader change.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -34,46 +35,42 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Tracks lease deadlines and expires overdue leases while this member is the leader. Runs until
 /// the member stops.
-pub async fn run(node: Arc<Inner>) -> Infallible {
-    let mut changes = node.leadership_changes();
+pub async fn run(leases: Arc<Leases>) -> Infallible {
+    let mut changes = leases.leadership.changes();
     loop {
-        if let Some(term) = node.leading_term()
-            && node.start_deadlines(term).await
+        if let Some(term) = leases.leadership.leading_term()
+            && leases.start_deadlines(term).await
         {
             // An expiry waits until it is applied, which must not hold up the renewals of idle leases.
-            tokio::join!(biased; node.record_progress(term), node.expire_due(term));
-            let table = node.deadlines.stop();
+            tokio::join!(biased; leases.record_progress(term), leases.expire_due(term));
+            let table = leases.deadlines.stop();
             drop(blocking(move || drop(table)));
             continue;
         }
-        changes.next(node.next_tick(POLL_INTERVAL)).await;
+        changes.next(leases.base.next_tick(POLL_INTERVAL)).await;
     }
 }
 
 /// Keeps the clock of leases running, except while this member leads and cannot renew them.
-pub async fn count_time(node: Arc<Inner>) -> Infallible {
+pub async fn count_time(leases: Arc<Leases>) -> Infallible {
     loop {
-        let unserved_for = node.unserved_for().filter(|_| !Mutant::OutageCounted.is_on());
-        node.deadlines.clock.tick(node.env.now(), unserved_for);
-        node.tick(POLL_INTERVAL).await;
+        let unserved_for = leases.unserved_for().filter(|_| !Mutant::OutageCounted.is_on());
+        leases.deadlines.clock.tick(leases.base.env.now(), unserved_for);
+        leases.base.tick(POLL_INTERVAL).await;
     }
 }
 
-impl Inner {
-    pub(crate) fn leading_term(&self) -> Option<u64> {
-        self.leads().then(|| self.term())
-    }
-
+impl Leases {
     /// The reading of the clock on which leases run out.
     pub(super) fn lease_now(&self) -> Moment {
-        self.deadlines.clock.read(self.env.now())
+        self.deadlines.clock.read(self.base.env.now())
     }
 
     /// If this member leads but refuses renewals, returns how long it may have failed to notice.
     fn unserved_for(&self) -> Option<Duration> {
-        let (term, silence_max) = (self.leading_term()?, self.answer_timeout() * 2);
+        let (term, silence_max) = (self.leadership.leading_term()?, self.leadership.answer_timeout() * 2);
         match self.deadlines.term() == Some(term) {
-            true => self.is_cut_off_for(silence_max).then_some(silence_max),
+            true => self.leadership.is_cut_off_for(silence_max).then_some(silence_max),
             false => Some(Duration::ZERO),
         }
     }
@@ -81,8 +78,8 @@ impl Inner {
     /// Starts tracking deadlines once this member has applied everything that was committed before its term.
     /// All renewals by earlier leaders precede this moment. Returns whether it has started.
     async fn start_deadlines(&self, term: u64) -> bool {
-        let Ok(confirmed) = self.confirm_by_quorum().await else { return false };
-        let call = self.begin_internal(TIMEOUT);
+        let Ok(confirmed) = self.reads.confirm_by_quorum().await else { return false };
+        let call = self.base.begin_internal(TIMEOUT);
         if self.applied.wait_for(confirmed.index, &call).await.is_err() || confirmed.term != term {
             return false;
         }
@@ -95,8 +92,8 @@ impl Inner {
 
     /// Records the progress of leases in the log, for as long as this member is the leader in `term`.
     async fn record_progress(&self, term: u64) {
-        let mut changes = self.leadership_changes();
-        while self.leading_term() == Some(term) {
+        let mut changes = self.leadership.changes();
+        while self.leadership.leading_term() == Some(term) {
             if let Some(progress) = self.take_progress() {
                 self.commit_progress(&progress).await;
                 sleep(PROPOSAL_DELAY).await;
@@ -105,7 +102,7 @@ impl Inner {
             tokio::select! {
                 biased;
                 () = self.deadlines.resumption_requested() => {}
-                () = changes.next(self.next_tick(POLL_INTERVAL)) => {}
+                () = changes.next(self.base.next_tick(POLL_INTERVAL)) => {}
             }
         }
     }
@@ -116,7 +113,7 @@ impl Inner {
         }
         // A mark makes the next renewal need a log entry. That entry is never refused, so marks stop early.
         let has_space = self.space.check(Purpose::Keep).is_ok()
-            && self.followers.check(Purpose::Keep, || self.voters()).is_ok();
+            && self.followers.check(Purpose::Keep, || self.leadership.voters()).is_ok();
         let may_mark = has_space || Mutant::RenewalNeedsSpace.is_on();
         // Read the index first: the deadlines then include every lease that was granted up to it.
         let applied_index = self.applied.progress.borrow().applied?.index;
@@ -126,10 +123,10 @@ impl Inner {
     /// Proposes the progress until it is committed or this member is no longer the leader in its term. No other
     /// progress is proposed in the meantime, so a lease is never resumed before it is marked as idle.
     async fn commit_progress(&self, progress: &LeaseProgress) {
-        while self.leading_term() == Some(progress.term) {
-            let call = self.begin_internal(TIMEOUT);
+        while self.leadership.leading_term() == Some(progress.term) {
+            let call = self.base.begin_internal(TIMEOUT);
             let command = call.command(Operation::LeaseProgress(progress.clone()));
-            match self.while_leading(self.commit_internal(command, &call)).await {
+            match self.while_leading(self.writes.commit_internal(command, &call)).await {
                 Ok(term) if term == progress.term => return self.deadlines.resume(&progress.resumed),
                 Ok(_) => {}
                 Err(attempt) => debug!(error = %Error::from(attempt), "cannot record the progress of leases"),
@@ -140,11 +137,11 @@ impl Inner {
 
     /// Expires the leases that are due, for as long as this member is the leader in `term`.
     async fn expire_due(&self, term: u64) {
-        let mut changes = self.leadership_changes();
-        while self.leading_term() == Some(term) {
+        let mut changes = self.leadership.changes();
+        while self.leadership.leading_term() == Some(term) {
             let expired = self.take_expired();
             if expired.is_empty() {
-                changes.next(self.next_tick(POLL_INTERVAL)).await;
+                changes.next(self.base.next_tick(POLL_INTERVAL)).await;
             } else {
                 self.expire_leases(expired, term).await;
                 sleep(PROPOSAL_DELAY).await;
@@ -169,7 +166,7 @@ impl Inner {
     /// known, the leases cannot be renewed and the proposal is retried. A retry that fails says nothing about it.
     async fn expire_leases(&self, leases: Vec<ExpiredLease>, term: u64) {
         let mut may_be_in_log = false;
-        while self.leading_term() == Some(term) {
+        while self.leadership.leading_term() == Some(term) {
             match self.propose_expiry(leases.clone(), term).await {
                 Ok(applied) => return debug!(outcome = ?applied.outcome, term, "leases expired"),
                 Err(Attempt::NotAppended(error)) if !may_be_in_log => {
@@ -192,11 +189,11 @@ impl Inner {
     /// Proposes the expiry of `leases` once.
     async fn propose_expiry(&self, leases: Vec<ExpiredLease>, term: u64) -> Result<Applied, Attempt> {
         let expire = Operation::Expire(Expire { leases, term });
-        let call = self.begin_internal(TIMEOUT);
+        let call = self.base.begin_internal(TIMEOUT);
         if Mutant::ExpiredByOldLeader.is_on() {
-            return self.propose(call.command(expire), &call).await.map_err(Attempt::Final);
+            return self.writes.propose(call.command(expire), &call).await.map_err(Attempt::Final);
         }
-        self.while_leading(self.propose_internal(call.command(expire), &call)).await
+        self.while_leading(self.writes.propose_internal(call.command(expire), &call)).await
     }
 
     /// Awaits a proposal. Returns early, with an unknown outcome, if another member becomes the leader.
@@ -207,7 +204,7 @@ impl Inner {
         tokio::select! {
             biased;
             done = proposing => done,
-            () = self.not_led_by(self.config.id) => Err(Attempt::Final(Error::NoLeader)),
+            () = self.leadership.not_led_by(self.base.config.id) => Err(Attempt::Final(Error::NoLeader)),
         }
     }
 }

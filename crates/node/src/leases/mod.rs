@@ -7,14 +7,19 @@ mod ids;
 pub mod pace;
 pub mod unapplied;
 
+use std::sync::Arc;
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use quorate_client::api::LeaseApi;
+use quorate_raft::members::Members;
+use quorate_raft::space::DiskSpace;
+use quorate_raft::space::FollowerSpace;
 use quorate_raft::{
     peer_clients::{LeaseTime, PeerClient},
     wire::LeaseRequest,
 };
+use quorate_store::state::StateReader;
 use quorate_store::state::{
     Denial, GrantLease, LeaseKeys, LeaseRecord, Need, Operation, Outcome, OwnersPage, View,
 };
@@ -26,12 +31,17 @@ use quorate_types::{
 use tokio::{task::yield_now, time::sleep};
 
 pub(super) use self::ids::Requester;
-use self::unapplied::Tracked;
 use super::{
-    Inner, Node,
+    Node,
     call::{Call, cooperate},
     write::result_of,
 };
+use crate::applied::ApplyProgress;
+use crate::base::Base;
+use crate::leader::Leadership;
+use crate::leases::deadlines::Deadlines;
+use crate::read::Reads;
+use crate::write::Writes;
 
 /// The maximum number of leases returned by one call to [`LeaseApi::leases`].
 const LIST_MAX: u64 = 10_000;
@@ -40,7 +50,22 @@ const LIST_MAX: u64 = 10_000;
 const CHECKED_AT_ONCE: usize = 256;
 
 /// How often a call rechecks a lease while it waits for log entries that change the lease.
-const PENDING_POLL: Duration = Duration::from_millis(10);
+pub const PENDING_POLL: Duration = Duration::from_millis(10);
+
+/// Renews and expires the leases of clients.
+pub struct Leases {
+    pub base: Arc<Base>,
+    pub leadership: Arc<Leadership>,
+    pub reads: Arc<Reads>,
+    pub writes: Arc<Writes>,
+    pub state: StateReader,
+    pub members: Arc<Members>,
+    pub applied: Arc<ApplyProgress>,
+    pub followers: Arc<FollowerSpace>,
+    pub space: Arc<DiskSpace>,
+    pub deadlines: Arc<Deadlines>,
+    pub renewal_pace: pace::Pace,
+}
 
 /// What a renewal waits for after the leader has extended the lease.
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -75,10 +100,10 @@ impl LeaseApi for Node {
         let node = &self.inner;
         let call = self.enter(options).await?;
         let _permit = node.admission.read(&call)?;
-        node.check_is_fit_to_read(&call)?;
+        node.leadership.check_is_fit_to_read(&call)?;
         let LeaseTime { read_index, remaining } =
-            node.lease_time(LeaseRequest { lease, renew: false }, &call).await?;
-        node.applied.wait_for(read_index.index, &call).await?;
+            node.leases.lease_time(LeaseRequest { lease, renew: false }, &call).await?;
+        node.reads.applied.wait_for(read_index.index, &call).await?;
         let record = node.state.lease(lease).ok_or(Error::LeaseNotFound(lease))?;
         let key_count = self.visible_key_count(lease);
         let page = keys_after.map(|after| self.keys_of_lease(lease, &after)).transpose()?.unwrap_or_default();
@@ -98,7 +123,7 @@ impl LeaseApi for Node {
         let node = &self.inner;
         let call = self.enter(options).await?;
         let _permit = node.admission.read(&call)?;
-        node.prove_level(Level::Linearizable.into(), &call).await?;
+        node.reads.prove_level(Level::Linearizable.into(), &call).await?;
         let limit = if limit == 0 { LIST_MAX } else { limit.min(LIST_MAX) } as usize;
         let (mut records, view) = self.visible_leases(after, limit + 1).await?;
         let more = records.len() > limit;
@@ -124,16 +149,16 @@ impl Node {
     ) -> Result<KeptAlive, Error> {
         let node = &self.inner;
         let call = Call { can_move: false, ..self.enter(options).await? };
-        node.gather_renewals(self.origin).await;
+        node.leases.gather_renewals(self.origin).await;
         let permit = node.admission.keep_alive(&call)?;
         let LeaseTime { read_index, remaining } =
-            node.lease_time(LeaseRequest { lease, renew: true }, &call).await?;
+            node.leases.lease_time(LeaseRequest { lease, renew: true }, &call).await?;
         // Renewals that wait for a slow disk must not use up the permits of those that do not.
         drop(permit);
-        if renewal == Renewal::CatchUp && !node.applied.has(read_index.index) {
+        if renewal == Renewal::CatchUp && !node.reads.applied.has(read_index.index) {
             let _permit = node.admission.read(&call)?;
-            node.check_is_fit_to_read(&call)?;
-            self.unless_stuck(node.applied.wait_for(read_index.index, &call)).await?;
+            node.leadership.check_is_fit_to_read(&call)?;
+            self.unless_stuck(node.reads.applied.wait_for(read_index.index, &call)).await?;
         }
         let header = node.header(call.request_id, &node.state.view());
         Ok(KeptAlive { header: Header { term: read_index.term, ..header }, id: lease, ttl: remaining })
@@ -155,7 +180,7 @@ impl Node {
         }
         let log_format = self.inner.members.log_format();
         requester.check_id(grant.id, log_format)?;
-        let limits = &self.inner.config.limits;
+        let limits = &self.inner.base.config.limits;
         // A member of the first release ignores the lowest id, and would generate another id than the others.
         let generated_id_min = if log_format == 1 { 0 } else { requester.generated_id_min() };
         let auth = self.auth();
@@ -235,15 +260,17 @@ impl Node {
     }
 }
 
-impl Inner {
+impl Leases {
     /// Asks the leader for a lease's remaining time, renewing the lease if requested.
     async fn lease_time(&self, request: LeaseRequest, call: &Call) -> Result<LeaseTime, Error> {
         let there = |leader, mut client: PeerClient| async move {
             debug!(request_id = %call.request_id, leader, ?request, "asking the leader about a lease");
             let asked = client.lease(request, &call.caller, &call.request_id);
-            self.await_leader(leader, call.within("the leader's answer about the lease", asked)).await
+            self.leadership
+                .await_leader(leader, call.within("the leader's answer about the lease", asked))
+                .await
         };
-        self.call_leader(call, || self.lease_time_here(request, call), there).await
+        self.leadership.call_leader(call, || self.lease_time_here(request, call), there).await
     }
 
     /// Handles a lease request on the leader. A quorum confirms leadership after the call begins, so any
@@ -251,7 +278,7 @@ impl Inner {
     /// its full TTL, and therefore cannot cut a renewal short.
     pub async fn lease_time_here(&self, request: LeaseRequest, call: &Call) -> Result<LeaseTime, Error> {
         let LeaseRequest { lease, renew } = request;
-        let confirming = self.read_index.by_quorum.join(&call.request_id);
+        let confirming = self.reads.read_index.by_quorum.join(&call.request_id);
         let confirmed = call.within("a quorum to confirm the leader", confirming).await??;
         let remaining = match renew {
             true => self.renew_here(lease, confirmed, call).await?,
@@ -265,7 +292,7 @@ impl Inner {
         self.applied.wait_for(confirmed.index, call).await?;
         self.state.check(&call.caller, Need::Identity)?;
         // Clients take a missing lease to mean that its keys are gone.
-        call.within("the lease's keys to be deleted", self.lease_ended(lease)).await?;
+        call.within("the lease's keys to be deleted", self.writes.lease_ended(lease)).await?;
         self.deadlines.remaining(lease, confirmed.term, self.lease_now())
     }
 
@@ -289,21 +316,6 @@ impl Inner {
             }
             call.within("the log to renew or expire the lease", sleep(PENDING_POLL)).await?;
             renewed = self.deadlines.renew(lease, confirmed.term, now);
-        }
-    }
-
-    /// Holds a proposal back while it races with an expiry. Its puts then find their leases either gone, or safe.
-    pub(crate) async fn await_expiries(&self, proposal: &Tracked, call: &Call) -> Result<(), Error> {
-        while self.deadlines.races_with_expiry(proposal) {
-            call.within("the log to expire the lease", sleep(PENDING_POLL)).await?;
-        }
-        Ok(())
-    }
-
-    /// Waits while a lease is ending. Whichever member leads deletes its keys in steps.
-    pub async fn lease_ended(&self, lease: LeaseId) {
-        while self.state.is_ending(lease) && !Mutant::RevocationAnsweredEarly.is_on() {
-            sleep(PENDING_POLL).await;
         }
     }
 }

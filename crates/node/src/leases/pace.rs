@@ -5,7 +5,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::{Inner, Origin};
+use super::Leases;
+use crate::Origin;
 
 /// The longest delay of a renewal.
 const WINDOW: Duration = Duration::from_millis(25);
@@ -17,16 +18,16 @@ const LEASES_MIN: usize = 256;
 #[derive(Default)]
 pub struct Pace(Mutex<Option<(Origin, Instant)>>);
 
-impl Inner {
+impl Leases {
     /// Waits until the end of the window, if another connection has just sent a renewal. A client that renews its
     /// leases one after the other is not slowed down.
     pub(super) async fn gather_renewals(&self, origin: Origin) {
-        let end = self.next_tick(WINDOW);
+        let end = self.base.next_tick(WINDOW);
         let last = self.renewal_pace.0.lock().replace((origin, end));
         if last.is_some_and(|(other, at)| other != origin && at + WINDOW >= end)
             && self.state.lease_count() >= LEASES_MIN
         {
-            self.tick(WINDOW).await;
+            self.base.tick(WINDOW).await;
         }
     }
 }

@@ -8,12 +8,12 @@
 use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
 
 use quorate_client::env::Moment;
-use quorate_store::state::{Operation, Outcome};
 use quorate_telemetry::{info, warn};
-use quorate_types::{Error, Revision};
+use quorate_types::Revision;
 use tokio::time::sleep;
 
-use crate::Inner;
+use crate::maintenance::Room;
+use crate::write::Writes;
 
 /// The number of compactions per `history_kept`. Compactions should be rare, because each one scans the whole
 /// state. As a result, history is kept up to a quarter longer than configured.
@@ -22,35 +22,22 @@ const COMPACTIONS: u32 = 4;
 /// Maximum number of records. It is reached only if the clock stops.
 const RECORDS_MAX: usize = 2 * COMPACTIONS as usize;
 
-/// The timeout for committing a compaction.
-const TIMEOUT: Duration = Duration::from_secs(5);
-
 /// Compacts periodically while this member is the leader. Runs until the member stops.
-pub async fn compact_periodically(node: Arc<Inner>) -> Infallible {
-    let kept = node.config.history_kept;
+pub async fn compact_periodically(room: Arc<Room>, writes: Arc<Writes>) -> Infallible {
+    let kept = room.base.config.history_kept;
     let mut records = Records::new(kept);
     loop {
-        let view = node.state.view();
-        if let Some(revision) = records.add(node.env.now(), view.revision)
+        let view = room.state.view();
+        if let Some(revision) = records.add(room.base.env.now(), view.revision)
             && revision > view.compact_revision
-            && node.leads()
+            && room.leadership.leads()
         {
-            match node.propose_compaction(revision).await {
+            match writes.propose_compaction(revision).await {
                 Ok(()) => info!(revision, ?kept, "compacted the history"),
                 Err(error) => warn!(%error, revision, "the history was not compacted"),
             }
         }
         sleep(kept / COMPACTIONS).await;
-    }
-}
-
-impl Inner {
-    pub(super) async fn propose_compaction(&self, revision: Revision) -> Result<(), Error> {
-        let call = self.begin_internal(TIMEOUT);
-        match self.propose_internal(call.command(Operation::Compact(revision)), &call).await?.outcome {
-            Outcome::Refused(refusal) => Err(refusal.into()),
-            _ => Ok(()),
-        }
     }
 }
 

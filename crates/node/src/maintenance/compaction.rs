@@ -10,7 +10,7 @@ use quorate_raft::space::Purpose;
 use quorate_store::state::{Compactor, Step};
 use tokio::time::{Instant, sleep};
 
-use crate::Inner;
+use crate::maintenance::Room;
 
 /// How often to check whether there is enough space to compact.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,18 +33,18 @@ const HOLD_MAX: Duration = Duration::from_secs(60);
 
 /// Incrementally removes data made obsolete by compaction. Pauses while the disk is
 /// full, because the engine rewrites the remaining data before it frees any space.
-pub async fn compact(node: Arc<Inner>, compactor: Compactor) -> String {
+pub async fn compact(room: Arc<Room>, compactor: Compactor) -> String {
     let (mut bytes, mut held_since) = (COMPACTION_BYTES, None);
     loop {
-        if node.space.check(Purpose::Reclaim).is_err() {
+        if room.space.check(Purpose::Reclaim).is_err() {
             sleep(SPACE_CHECK_INTERVAL).await;
             continue;
         }
-        let wanted = node.state.view().compact_revision;
+        let wanted = room.state.view().compact_revision;
         if compactor.is_known_idle() {
-            node.history.removed_upto.store(wanted, Relaxed);
+            room.history.removed_upto.store(wanted, Relaxed);
             held_since = None;
-            node.tick(IDLE_INTERVAL).await;
+            room.base.tick(IDLE_INTERVAL).await;
             continue;
         }
         let (stepping, started) = (compactor.clone(), Instant::now());
@@ -59,13 +59,13 @@ pub async fn compact(node: Arc<Inner>, compactor: Compactor) -> String {
                 held_since = None;
             }
             // A backup takes its snapshot slowly.
-            Step::Paused if node.is_short_of_room() => node.snapshots.pacing().speed_up(),
+            Step::Paused if room.is_short_of_room() => room.snapshots.pacing().speed_up(),
             _ => {}
         }
         let proportional = started.elapsed() * COMPACTION_PAUSE_FACTOR;
         let pause;
         (bytes, pause) = match step {
-            Step::More if node.is_short_of_room() => (COMPACTION_BYTES_LAGGING, COMPACTION_PAUSE_MIN),
+            Step::More if room.is_short_of_room() => (COMPACTION_BYTES_LAGGING, COMPACTION_PAUSE_MIN),
             Step::More => (COMPACTION_BYTES, proportional.clamp(COMPACTION_PAUSE_MIN, COMPACTION_INTERVAL)),
             Step::Lagging => (COMPACTION_BYTES_LAGGING, COMPACTION_PAUSE_MIN),
             Step::Idle => (COMPACTION_BYTES, COMPACTION_PAUSE_MIN),

@@ -4,7 +4,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use quorate_client::env::blocking;
 
-use crate::Inner;
+use crate::maintenance::Room;
 
 /// How often to sync the commit index.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
@@ -25,10 +25,10 @@ const FLUSH_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// lets it replay its log without contacting a quorum, unless writes were still in flight when it stopped.
 ///
 /// An idle member has nothing to write, so the sync only detects whether the log has already failed.
-pub async fn sync_log(node: Arc<Inner>) -> io::Error {
+pub async fn sync_log(room: Arc<Room>) -> io::Error {
     loop {
-        node.tick(SYNC_INTERVAL).await;
-        if let Err(error) = node.log.barrier().await {
+        room.base.tick(SYNC_INTERVAL).await;
+        if let Err(error) = room.log.barrier().await {
             return error;
         }
     }
@@ -36,20 +36,20 @@ pub async fn sync_log(node: Arc<Inner>) -> io::Error {
 
 /// Flushes the engine's buffers to the operating system, outside the apply path. This bounds the
 /// memory that they use, and the part of the log that is replayed after a crash.
-pub async fn flush_state(node: Arc<Inner>) -> String {
-    let applied = || node.state.view().applied.map_or(0, |at| at.index);
-    let (mut flushed_to, mut flushed_at) = (applied(), node.env.now());
+pub async fn flush_state(room: Arc<Room>) -> String {
+    let applied = || room.state.view().applied.map_or(0, |at| at.index);
+    let (mut flushed_to, mut flushed_at) = (applied(), room.base.env.now());
     loop {
-        node.tick(FLUSH_CHECK_INTERVAL).await;
+        room.base.tick(FLUSH_CHECK_INTERVAL).await;
         let unflushed = applied().saturating_sub(flushed_to);
-        let is_due = unflushed >= FLUSH_ENTRIES || node.env.now().since(flushed_at) >= FLUSH_INTERVAL;
+        let is_due = unflushed >= FLUSH_ENTRIES || room.base.env.now().since(flushed_at) >= FLUSH_INTERVAL;
         if unflushed == 0 || !is_due {
             continue;
         }
-        (flushed_to, flushed_at) = (applied(), node.env.now());
-        let state = node.state.clone();
+        (flushed_to, flushed_at) = (applied(), room.base.env.now());
+        let state = room.state.clone();
         match blocking(move || state.flush()).await {
-            Ok(Ok(())) => node.measures.state_flushes.record_time(node.env.now().since(flushed_at)),
+            Ok(Ok(())) => room.base.measures.state_flushes.record_time(room.base.env.now().since(flushed_at)),
             Ok(Err(error)) => return error.to_string(),
             Err(panic) => return panic.to_string(),
         }

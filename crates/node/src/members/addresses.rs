@@ -4,10 +4,11 @@ use quorate_config::Port;
 use quorate_raft::peer_clients::PeerClients;
 use quorate_types::{Error, MemberChange, NewMember, NodeId, input::Address, mutant::Mutant};
 
+use super::MembershipChanges;
 use super::Plan;
-use crate::{Inner, data_dir::bootstrap::identify};
+use crate::data_dir::bootstrap::identify;
 
-impl Inner {
+impl MembershipChanges {
     /// Checks the addresses in a change, and rewrites them as `host:port`.
     pub(super) fn with_plain_addresses(&self, mut change: MemberChange) -> Result<MemberChange, Error> {
         if let MemberChange::Add(NewMember { peer_addr, client_addr, .. })
@@ -16,7 +17,7 @@ impl Inner {
             for (text, port) in [(peer_addr, Port::Peer), (client_addr, Port::Client)] {
                 if !text.is_empty() {
                     let address = Address::parse(text).map_err(Error::Invalid)?;
-                    self.config.check_scheme(&address, port).map_err(Error::Invalid)?;
+                    self.base.config.check_scheme(&address, port).map_err(Error::Invalid)?;
                     *text = address.to_string();
                 }
             }
@@ -28,13 +29,14 @@ impl Inner {
     /// A stopped member may be moved before it starts at its new address.
     pub(super) async fn check_new_address(&self, plan: &Plan, addr: &str) -> Result<(), Error> {
         let id = plan.id;
-        let Some(former) = self.membership().get_node(&id).map(|peer| peer.peer_addr.clone()) else {
+        let Some(former) = self.leadership.membership().get_node(&id).map(|peer| peer.peer_addr.clone())
+        else {
             return Ok(());
         };
         if former == addr || Mutant::WrongAddressAccepted.is_on() || self.answers_at(id, addr).await? {
             return Ok(());
         }
-        if id == self.config.id || self.answers_at(id, &former).await == Ok(true) {
+        if id == self.base.config.id || self.answers_at(id, &former).await == Ok(true) {
             return Err(Error::ChangeRefused(format!(
                 "member {id} is running at {former}, and does not answer at {addr}. Restart it with the new \
                  address, which it then announces, or use --force and risk an outage"
@@ -45,8 +47,8 @@ impl Inner {
 
     /// Whether the membership lists this member with other addresses than it advertises.
     pub(super) fn is_listed_wrongly(&self) -> bool {
-        let (membership, own) = (self.membership(), self.config.advertised());
-        let listed = membership.get_node(&self.config.id);
+        let (membership, own) = (self.leadership.membership(), self.base.config.advertised());
+        let listed = membership.get_node(&self.base.config.id);
         listed.is_some_and(|listed| listed.peer_addr != own.peer || listed.client_addr != own.client)
     }
 
@@ -54,13 +56,13 @@ impl Inner {
     async fn answers_at(&self, id: NodeId, addr: &str) -> Result<bool, Error> {
         // The existing peer clients would dial the old address. These name no cluster, because a member of
         // another cluster could conclude from the call that it has lost its data.
-        let peers = PeerClients::new(0, 0, self.env.net(), self.config.peer_dial.clone());
+        let peers = PeerClients::new(0, 0, self.base.env.net(), self.base.config.peer_dial.clone());
         match identify(&peers, id, addr).await.map(|member| member.cluster_id) {
             None | Some(0) => Ok(false),
-            Some(cluster_id) if cluster_id == self.cluster_id => Ok(true),
+            Some(cluster_id) if cluster_id == self.base.cluster_id => Ok(true),
             Some(other) => Err(Error::ChangeRefused(format!(
                 "{addr} is the address of a member of cluster {other}, but this is cluster {}",
-                self.cluster_id
+                self.base.cluster_id
             ))),
         }
     }

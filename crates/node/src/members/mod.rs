@@ -27,27 +27,36 @@ use openraft::{
     errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError},
     raft::{ClientWriteResponse, Precondition},
 };
+use quorate_audit::AuditLog;
 use quorate_audit::AuditedCall;
 use quorate_client::pb::v1::{ChangeMembersRequest, ChangeMembersResponse as ChangedMembers};
+use quorate_raft::members::Members;
+use quorate_raft::peer_clients::PeerClients;
+use quorate_raft::space::DiskSpace;
+use quorate_raft::space::FollowerSpace;
+use quorate_raft::state_machine::Applier;
+use quorate_raft::types::Raft;
 use quorate_raft::{
     format::LOG_FORMAT,
     membership_steps::{Step, steps},
     peer_clients::PeerClient,
     space::Purpose,
-    types::{Membership, RaftLogId, StoredMembership, TypeConfig},
+    types::{RaftLogId, StoredMembership, TypeConfig},
     wire::{JoinReply, JoinRequest},
 };
+use quorate_store::state::StateReader;
 use quorate_telemetry::info;
 use quorate_types::{CallOptions, Error, MemberChange, NewMember, NodeId, input::Address};
 use tokio::time::{Instant, sleep};
 
 use self::plan::{Current, Plan, check_syntax};
 pub use self::upkeep::{announce, complete_changes, stop_when_removed};
-use super::{Inner, Node, call::Call, data_dir::bootstrap::identify, leader::Leader, write};
-
-/// A member has caught up if it is at most this many log entries behind. The leader can send that many in a
-/// fraction of a second.
-const LAG_MAX: u64 = 1000;
+use super::{Node, call::Call, data_dir::bootstrap::identify, leader::Leader, write};
+use crate::applied::ApplyProgress;
+use crate::base::Base;
+use crate::data_dir::bootstrap::Bootstrap;
+use crate::leader::Leadership;
+use crate::read::Reads;
 
 /// The first log format whose members understand membership changes.
 const MEMBERSHIP_FORMAT: u32 = 2;
@@ -58,6 +67,22 @@ const HEARTBEAT_POLL: Duration = Duration::from_millis(10);
 /// The timeout for committing the entry that adds a new member.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Changes the membership, and keeps this member's own entry in it right.
+pub struct MembershipChanges {
+    pub base: Arc<Base>,
+    pub leadership: Arc<Leadership>,
+    pub reads: Arc<Reads>,
+    pub raft: Raft<Applier>,
+    pub state: StateReader,
+    pub members: Arc<Members>,
+    pub applied: Arc<ApplyProgress>,
+    pub followers: Arc<FollowerSpace>,
+    pub space: Arc<DiskSpace>,
+    pub peer_clients: Arc<PeerClients>,
+    pub bootstrap: Arc<Bootstrap>,
+    pub audit_log: Option<Arc<AuditLog>>,
+}
+
 impl Node {
     /// Changes the cluster's membership or leader.
     pub async fn change_members(
@@ -67,30 +92,32 @@ impl Node {
         options: CallOptions,
     ) -> Result<ChangedMembers, Error> {
         let (node, call) = (&self.inner, &self.enter(options).await?);
-        let change = node.with_plain_addresses(change)?;
-        if change == MemberChange::Upgrade && !node.leads() {
+        let change = node.changes.with_plain_addresses(change)?;
+        if change == MemberChange::Upgrade && !node.leadership.leads() {
             // A leader of an older version would report success, because it knows of no newer format.
-            node.check_versions(true).await?;
+            node.changes.check_versions(true).await?;
         }
         let request = ChangeMembersRequest { change: Some(change.clone().into()), force };
         let there = |_, mut client: PeerClient| {
             let request = request.clone();
             async move { client.change_members(request, &call.caller, &call.request_id, call.left()).await }
         };
-        let here = || node.change_members_here(&change, force, call);
+        let here = || node.changes.change_members_here(&change, force, call);
         let audit =
             |audited| AuditedCall::member_change(audited, &change, self.caller.name(), &call.request_id);
         let mut line = self.audited.as_ref().map(audit);
         // Wait for the answer even if the leader changes, because only the answer shows whether the change
         // took effect.
-        let changed =
-            call.outcome("the membership change", node.call_leader(call, here, there)).await.flatten();
+        let changed = call
+            .outcome("the membership change", node.leadership.call_leader(call, here, there))
+            .await
+            .flatten();
         line.iter_mut().for_each(|line| line.ended(&changed));
         changed
     }
 }
 
-impl Inner {
+impl MembershipChanges {
     /// Performs a membership change. Fails unless this member is the leader. If the change would demote or
     /// remove this member, it hands over leadership first, and the next leader makes the change.
     pub async fn change_members_here(
@@ -99,8 +126,8 @@ impl Inner {
         force: bool,
         call: &Call,
     ) -> Result<ChangedMembers, Error> {
-        self.check_is_leader()?;
-        self.require_root(call).await?;
+        self.leadership.check_is_leader()?;
+        self.reads.require_root(call).await?;
         let _changing = self.members.begin_change().ok_or_else(in_progress)?;
         let plan = self.current(|current| current.plan(change))?;
         if let MemberChange::Lead(to) = change {
@@ -110,16 +137,16 @@ impl Inner {
             self.check_space(purpose(change))?;
         }
         self.check_versions(*change == MemberChange::Upgrade).await?;
-        let voters: BTreeSet<_> = self.membership().voter_ids().collect();
+        let voters: BTreeSet<_> = self.leadership.membership().voter_ids().collect();
         if !force && plan.voters != voters {
             self.check_votes(&plan, *change == MemberChange::Promote(plan.id)).await?;
         }
         if !force && let MemberChange::Update { peer_addr, .. } = change {
             self.check_new_address(&plan, peer_addr).await?;
         }
-        if !plan.voters.contains(&self.config.id) && voters.len() > 1 {
-            self.hand_over(None, call.deadline).await?;
-            return Err(self.not_leader());
+        if !plan.voters.contains(&self.base.config.id) && voters.len() > 1 {
+            self.leadership.hand_over(None, call.deadline).await?;
+            return Err(self.leadership.not_leader());
         }
         info!(?change, force, "changing the membership");
         self.execute_plan(plan, call).await
@@ -127,17 +154,17 @@ impl Inner {
 
     /// Hands leadership to the voter `to`, or to the best successor if `to` is 0.
     pub async fn hand_over_to(&self, to: NodeId, call: &Call) -> Result<ChangedMembers, Error> {
-        if to == self.config.id {
+        if to == self.base.config.id {
             // A partitioned leader may have been replaced without knowing it.
-            self.catch_up_with_leader(call).await?;
+            self.reads.catch_up_with_leader(call).await?;
         } else {
-            self.hand_over(Some(to).filter(|id| *id != 0), call.deadline).await?;
+            self.leadership.hand_over(Some(to).filter(|id| *id != 0), call.deadline).await?;
         }
-        match self.leader() {
+        match self.leadership.leader() {
             Leader::Other(id, _) if to == 0 || to == id => Ok(self.changed(id)),
-            Leader::Me if to == self.config.id => Ok(self.changed(to)),
+            Leader::Me if to == self.base.config.id => Ok(self.changed(to)),
             // A third member was elected. The transfer can be retried there.
-            Leader::Other(..) => Err(self.not_leader()),
+            Leader::Other(..) => Err(self.leadership.not_leader()),
             Leader::Me | Leader::Unknown => Err(Error::NoLeader),
         }
     }
@@ -148,16 +175,17 @@ impl Inner {
         let JoinRequest { peer_addr, client_addr, is_replica, replaces, key, format, member_id } = request;
         // A member of an earlier release sends its addresses as they were typed.
         let (peer_addr, client_addr) = (Address::tidy(&peer_addr), Address::tidy(&client_addr));
-        let known = self.members.peer_addr(member_id).or_else(|| self.peer_addrs().remove(&member_id));
+        let known =
+            self.members.peer_addr(member_id).or_else(|| self.leadership.peer_addrs().remove(&member_id));
         if let Some(known) = known.filter(|known| *known != peer_addr) {
             check_syntax(&peer_addr, &client_addr)?;
             self.follow_move(member_id, &known, &peer_addr).await?;
         }
         let redirect = |leader_addr| {
-            let peer_addrs = if member_id == 0 { BTreeMap::new() } else { self.peer_addrs() };
+            let peer_addrs = if member_id == 0 { BTreeMap::new() } else { self.leadership.peer_addrs() };
             Ok(JoinReply { leader_addr, peer_addrs, ..JoinReply::default() })
         };
-        match self.leader() {
+        match self.leadership.leader() {
             Leader::Me => {}
             Leader::Other(_, peer) => return redirect(peer.peer_addr),
             Leader::Unknown => return redirect(String::new()),
@@ -175,20 +203,14 @@ impl Inner {
                 self.check_versions(false).await?;
             }
             info!(id, change = ?plan.change, "a member is joining or announcing its addresses");
-            let call = self.begin_internal(JOIN_TIMEOUT);
+            let call = self.base.begin_internal(JOIN_TIMEOUT);
             let audit = |log| AuditedCall::join(log, id, &member, member_id == 0, &call.request_id);
             let mut line = self.audit_log.as_ref().map(audit);
             let changed = self.execute_plan(plan, &call).await;
             line.iter_mut().for_each(|line| line.ended(&changed));
             changed?;
         }
-        Ok(JoinReply { cluster_id: self.cluster_id, member_id: id, ..JoinReply::default() })
-    }
-
-    /// Returns the address that this member uses for each member of the last membership in the log.
-    pub fn peer_addrs(&self) -> BTreeMap<NodeId, String> {
-        let newest = |id, logged: &String| self.members.peer_addr(id).unwrap_or_else(|| logged.clone());
-        self.membership().nodes().map(|(id, peer)| (*id, newest(*id, &peer.peer_addr))).collect()
+        Ok(JoinReply { cluster_id: self.base.cluster_id, member_id: id, ..JoinReply::default() })
     }
 
     /// Returns the last membership in the log. Fails if that membership has not been applied yet, because the
@@ -210,16 +232,10 @@ impl Inner {
         }
         // A leader that has committed its own removal remains the leader briefly. Another membership change
         // during that time would trip an assertion in openraft.
-        if membership.get_node(&self.config.id).is_none() {
+        if membership.get_node(&self.base.config.id).is_none() {
             return Err(Error::NoLeader);
         }
         plan(Current { membership, log_id, highest_id: self.members.highest_id() })
-    }
-
-    /// Returns the last membership in the log, which may not be applied yet.
-    pub fn membership(&self) -> Membership {
-        let metrics = self.raft.server_metrics();
-        metrics.borrow_watched().membership_config.membership().clone()
     }
 
     /// Submits the planned change to Raft and waits until it is committed.
@@ -254,31 +270,31 @@ impl Inner {
                 // A distant quorum's next answer is on its way.
                 Err(RaftError::APIError(ClientWriteError::ForwardToLeader(refusal)))
                     if refusal.reason == ForwardReason::LeaseExpired
-                        && self.await_recent_quorum(call).await => {}
+                        && self.leadership.await_recent_quorum(call).await => {}
                 appended => return appended,
             }
         }
     }
 
     fn changed(&self, id: NodeId) -> ChangedMembers {
-        ChangedMembers { header: None, id, members: self.list_members() }
+        ChangedMembers { header: None, id, members: self.leadership.list_members() }
     }
 
     /// Checks that this leader and a quorum have disk space for a membership entry.
     fn check_space(&self, purpose: Purpose) -> Result<(), Error> {
-        self.followers.check(purpose, || self.voters())?;
-        self.space.check(purpose).map_err(|shortage| shortage.on(self.config.id))
+        self.followers.check(purpose, || self.leadership.voters())?;
+        self.space.check(purpose).map_err(|shortage| shortage.on(self.base.config.id))
     }
 
     /// Checks that no member runs a version too old to understand the change. Only an upgrade needs the
     /// newest log format and an answer from every member. It must remain possible to remove an unreachable one.
     async fn check_versions(&self, is_upgrade: bool) -> Result<(), Error> {
-        let membership = self.membership();
+        let membership = self.leadership.membership();
         let needed = if is_upgrade { LOG_FORMAT } else { MEMBERSHIP_FORMAT };
         if !is_upgrade && membership.nodes().all(|(_, peer)| peer.format >= needed) {
             return Ok(());
         }
-        let others = membership.nodes().filter(|(id, _)| **id != self.config.id);
+        let others = membership.nodes().filter(|(id, _)| **id != self.base.config.id);
         let outdated = others.map(|(id, peer)| async move {
             let member = identify(&self.peer_clients, *id, &peer.peer_addr).await;
             member.map_or(is_upgrade, |member| member.format < needed).then_some(*id)
@@ -300,12 +316,12 @@ impl Inner {
     async fn check_votes(&self, plan: &Plan, promotes: bool) -> Result<(), Error> {
         let began = Instant::now();
         let mut lagging = plan.voters.clone();
-        while !lagging.is_empty() && began.elapsed() < self.answer_timeout() {
+        while !lagging.is_empty() && began.elapsed() < self.leadership.answer_timeout() {
             // This fails only if Raft has stopped.
             let _ = self.raft.trigger().heartbeat().await;
             sleep(HEARTBEAT_POLL).await;
             let metrics = self.raft.metrics().borrow_watched().clone();
-            lagging.retain(|id| !self.is_caught_up(&metrics, *id, began.elapsed()));
+            lagging.retain(|id| !self.leadership.is_caught_up(&metrics, *id, began.elapsed()));
         }
         if promotes && lagging.contains(&plan.id) {
             return Err(lagging_error(plan.id));
@@ -319,17 +335,6 @@ impl Inner {
             listed(&plan.voters),
             listed(&lagging)
         )))
-    }
-
-    /// Returns whether a member has answered this leader within `silence_max` and is at most [`LAG_MAX`] log
-    /// entries behind.
-    pub fn is_caught_up(&self, metrics: &RaftMetrics<TypeConfig>, id: NodeId, silence_max: Duration) -> bool {
-        if id == self.config.id {
-            return true;
-        }
-        let matched = metrics.replication.as_ref().and_then(|matched| matched.get(&id).cloned().flatten());
-        let lag = matched.map(|at| metrics.last_log_index.unwrap_or(0).saturating_sub(at.index()));
-        has_answered(metrics, id, silence_max) && lag.is_some_and(|lag| lag <= LAG_MAX)
     }
 }
 

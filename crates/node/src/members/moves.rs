@@ -12,8 +12,8 @@ use quorate_raft::{peer_clients::PeerClients, service::copy_error, space::is_quo
 use quorate_types::{Error, NodeId, mutant::Mutant};
 use tokio::time::timeout;
 
+use super::MembershipChanges;
 use crate::{
-    Inner,
     data_dir::bootstrap::{REQUEST_TIMEOUT, identify},
     data_dir::copies::locate,
     leader::Leader,
@@ -30,18 +30,18 @@ enum Presence {
     Silent,
 }
 
-impl Inner {
+impl MembershipChanges {
     /// Uses `new` instead of `old` as the peer address of member `id`, if that is safe.
     pub(super) async fn follow_move(&self, id: NodeId, old: &str, new: &str) -> Result<(), Error> {
         if self.other_leader().is_some_and(|leader| leader != id) {
             return Ok(());
         }
-        if id != self.config.id {
+        if id != self.base.config.id {
             let Presence::Running(process) = self.presence(id, new).await else {
                 return Err(Error::ChangeRefused(format!("member {id} is unreachable at {new}")));
             };
             self.members.note_claimed(id, new.to_owned());
-            let is_configured = self.config.members.get(&id).is_some_and(|addr| addr.peer == new);
+            let is_configured = self.base.config.members.get(&id).is_some_and(|addr| addr.peer == new);
             match self.presence(id, old).await {
                 Presence::Running(other) if other != process => return Err(copy_error(id, old)),
                 Presence::Silent if !is_configured && !Mutant::MoveUnchecked.is_on() => {
@@ -57,14 +57,14 @@ impl Inner {
     /// Forgets the moves that the log does not have, once another member leads. That leader may have refused them.
     pub(super) fn leave_moves_to_leader(&self) {
         if let Some(leader) = self.other_leader() {
-            self.members.forget_announced_except([leader, self.config.id]);
+            self.members.forget_announced_except([leader, self.base.config.id]);
         }
     }
 
     /// Returns the leader, if this member follows one and is in contact with it.
     fn other_leader(&self) -> Option<NodeId> {
-        let Leader::Other(id, _) = self.leader() else { return None };
-        self.leader_contact_age().filter(|age| *age < self.answer_timeout()).map(|_| id)
+        let Leader::Other(id, _) = self.leadership.leader() else { return None };
+        self.leadership.leader_contact_age().filter(|age| *age < self.leadership.answer_timeout()).map(|_| id)
     }
 
     /// Fails if another member reaches the original of member `id`, or if the original could form a quorum with the
@@ -76,9 +76,14 @@ impl Inner {
         old: &str,
         new: &str,
     ) -> Result<(), Error> {
-        let (me, mut others) = (self.config.id, self.peer_addrs());
+        let (me, mut others) = (self.base.config.id, self.leadership.peer_addrs());
         others.retain(|other, _| ![id, me].contains(other));
-        let peers = &PeerClients::new(me, self.cluster_id, self.env.net(), self.config.peer_dial.clone());
+        let peers = &PeerClients::new(
+            me,
+            self.base.cluster_id,
+            self.base.env.net(),
+            self.base.config.peer_dial.clone(),
+        );
         let answers = others.into_iter().map(|(other, addr)| async move {
             match self.find(other, addr).await {
                 (Presence::Running(_), addr) => match locate(peers, other, &addr, id).await {
@@ -89,7 +94,7 @@ impl Inner {
             }
         });
         let silent: BTreeSet<_> = try_join_all(answers).await?.into_iter().flatten().chain([id]).collect();
-        match is_quorum(&self.voters(), |voter| silent.contains(voter)) {
+        match is_quorum(&self.leadership.voters(), |voter| silent.contains(voter)) {
             false => Ok(()),
             true => Err(Error::ChangeRefused(format!(
                 "member {id} may still run at {old}, with a majority that member {me} cannot reach. If it has \
@@ -111,16 +116,16 @@ impl Inner {
     }
 
     async fn presence(&self, id: NodeId, addr: &str) -> Presence {
-        let addr = self.config.peer_dial.get(&id).map_or(addr, String::as_str);
+        let addr = self.base.config.peer_dial.get(&id).map_or(addr, String::as_str);
         // The call names no cluster, because a member of another cluster could conclude that it has lost its data.
-        let peers = PeerClients::new(0, 0, self.env.net(), [].into());
+        let peers = PeerClients::new(0, 0, self.base.env.net(), [].into());
         let is_refused = async {
-            let Ok(dialer) = Dialer::new(self.env.net(), addr) else { return false };
+            let Ok(dialer) = Dialer::new(self.base.env.net(), addr) else { return false };
             let dialled = timeout(REQUEST_TIMEOUT, dialer.connect()).await;
             matches!(dialled, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
         };
         match tokio::join!(identify(&peers, 0, addr), is_refused) {
-            (Some(found), _) if (found.cluster_id, found.member_id) == (self.cluster_id, id) => {
+            (Some(found), _) if (found.cluster_id, found.member_id) == (self.base.cluster_id, id) => {
                 Presence::Running(found.process)
             }
             (Some(_), _) | (None, true) => Presence::Absent,

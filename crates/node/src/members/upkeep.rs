@@ -12,12 +12,9 @@ use quorate_telemetry::{debug, info, warn};
 use quorate_types::{Error, MemberChange, NodeId, mutant::Mutant};
 use tokio::time::{sleep, timeout_at};
 
+use super::MembershipChanges;
 use super::{Plan, in_progress, warnings::Warnings};
-use crate::{
-    Inner,
-    auth::upkeep::replace_discarded_key,
-    data_dir::join::{ask, follow_redirect},
-};
+use crate::data_dir::join::{ask, follow_redirect};
 
 /// How often the leader looks for a change to complete.
 const COMPLETION_INTERVAL: Duration = Duration::from_millis(250);
@@ -36,37 +33,37 @@ const ATTEMPTS_PER_REPORT: u32 = 20;
 
 /// Completes changes that a previous leader started, and promotes new members. Does nothing while another
 /// member is the leader, except that every member warns about what needs an operator.
-pub async fn complete_changes(node: Arc<Inner>) -> Infallible {
+pub async fn complete_changes(changes: Arc<MembershipChanges>) -> Infallible {
     let mut warnings = Warnings::default();
     loop {
-        warnings.update(&node);
-        node.leave_moves_to_leader();
-        let committed = node.state.view().applied.map(|at| at.index);
+        warnings.update(&changes);
+        changes.leave_moves_to_leader();
+        let committed = changes.state.view().applied.map(|at| at.index);
         sleep(COMPLETION_INTERVAL).await;
-        if node.leads()
-            && let Err(error) = node.complete_next(committed).await.and(replace_discarded_key(&node).await)
+        if changes.leadership.leads()
+            && let Err(error) = changes.complete_next(committed).await
         {
             debug!(%error, "cannot complete a membership change yet");
         }
     }
 }
 
-impl Inner {
+impl MembershipChanges {
     /// Takes the next step that is due, if there is one.
     ///
     /// A learner is promoted only if it has the entry `committed`, which was committed a moment ago. On a slow
     /// link, even a few missing entries can take minutes, and writes might have to wait for the new voter.
     async fn complete_next(&self, committed: Option<u64>) -> Result<(), Error> {
         let stored = self.applied_membership()?;
-        let (membership, call) = (stored.membership(), self.begin_internal(STEP_TIMEOUT));
+        let (membership, call) = (stored.membership(), self.base.begin_internal(STEP_TIMEOUT));
         if membership.get_joint_config().len() > 1 {
             let _changing = self.members.begin_change().ok_or_else(in_progress)?;
             return self.execute_plan(completion(&stored), &call).await.map(drop);
         }
         // A member that is elected during its own demotion completes the demotion, and openraft lets it remain
         // the leader. As a learner it cannot serve lease reads, so it hands over.
-        if membership.non_write_voter_ids().any(|id| id == self.config.id) {
-            return self.hand_over(None, call.deadline).await;
+        if membership.non_write_voter_ids().any(|id| id == self.base.config.id) {
+            return self.leadership.hand_over(None, call.deadline).await;
         }
         let metrics = self.raft.metrics().borrow_watched().clone();
         let is_promotable = |id: &NodeId| {
@@ -74,7 +71,7 @@ impl Inner {
             let matched = metrics.replication.as_ref().and_then(|matched| *matched.get(id)?);
             !is_replica
                 && matched.map(|at| at.index()) >= committed
-                && self.is_caught_up(&metrics, *id, self.answer_timeout())
+                && self.leadership.is_caught_up(&metrics, *id, self.leadership.answer_timeout())
         };
         let mut refused = Ok(());
         for id in membership.non_write_voter_ids().filter(is_promotable) {
@@ -108,29 +105,30 @@ fn completion(stored: &StoredMembership) -> Plan {
 /// the leader is, so it sends the announcement to all of its peers. Their replies also reveal whether this
 /// member has been removed. Raft does not notify a removed member, so the announcement is repeated whenever
 /// contact is lost. It is also repeated whenever the membership has other addresses for this member.
-pub async fn announce(node: Arc<Inner>) -> Infallible {
+pub async fn announce(changes: Arc<MembershipChanges>) -> Infallible {
     loop {
-        announce_until_accepted(&node).await;
-        let accepted = node.env.now();
+        announce_until_accepted(&changes).await;
+        let accepted = changes.base.env.now();
         let is_silent = || {
-            let is_stale = node.staleness(&node.state.view()).is_none_or(|age| age >= SILENCE_MAX);
-            is_stale && node.env.now().since(accepted) >= SILENCE_MAX
+            let is_stale =
+                changes.reads.staleness(&changes.state.view()).is_none_or(|age| age >= SILENCE_MAX);
+            is_stale && changes.base.env.now().since(accepted) >= SILENCE_MAX
         };
         sleep(ANNOUNCE_INTERVAL).await;
-        while !is_silent() && (!node.is_listed_wrongly() || Mutant::WrongAddressAccepted.is_on()) {
-            node.tick(ANNOUNCE_INTERVAL).await;
+        while !is_silent() && (!changes.is_listed_wrongly() || Mutant::WrongAddressAccepted.is_on()) {
+            changes.base.tick(ANNOUNCE_INTERVAL).await;
         }
-        node.stop_if_copy().await;
+        changes.stop_if_copy().await;
     }
 }
 
-async fn announce_until_accepted(node: &Inner) {
-    let (member_id, own) = (node.config.id, node.config.advertised());
+async fn announce_until_accepted(changes: &MembershipChanges) {
+    let (member_id, own) = (changes.base.config.id, changes.base.config.advertised());
     let request =
         JoinRequest { peer_addr: own.peer, client_addr: own.client, member_id, ..JoinRequest::default() };
     let hints = Mutex::default();
     for attempt in 1.. {
-        match node.announce_once(&request, &hints).await {
+        match changes.announce_once(&request, &hints).await {
             Ok(()) => return,
             Err(error) if attempt % ATTEMPTS_PER_REPORT == 0 => {
                 warn!(%error, "the cluster has not confirmed this member's addresses yet");
@@ -138,9 +136,13 @@ async fn announce_until_accepted(node: &Inner) {
             Err(error) => debug!(%error, "the announcement was not accepted"),
         }
         // If all members have moved, only the configuration has their addresses.
-        let listed = node.membership();
-        for (id, configured) in
-            node.config.members.iter().filter(|(id, _)| !node.config.peer_dial.contains_key(id))
+        let listed = changes.leadership.membership();
+        for (id, configured) in changes
+            .base
+            .config
+            .members
+            .iter()
+            .filter(|(id, _)| !changes.base.config.peer_dial.contains_key(id))
         {
             if *id != member_id && listed.get_node(id).is_some_and(|peer| peer.peer_addr != configured.peer) {
                 hints.lock().insert(configured.peer.clone());
@@ -148,23 +150,23 @@ async fn announce_until_accepted(node: &Inner) {
         }
         // Also try the join addresses: this member may know no peers yet, or all of them may have been
         // replaced.
-        match discover(&node.config.join).await {
+        match discover(&changes.base.config.join).await {
             Ok(addresses) => hints.lock().extend(addresses),
             Err(error) => debug!(%error, "cannot look up the join addresses"),
         }
         sleep(ANNOUNCE_INTERVAL).await;
-        node.stop_if_copy().await;
+        changes.stop_if_copy().await;
     }
 }
 
-impl Inner {
+impl MembershipChanges {
     /// Stops this process if the peers have another one as this member. A copy that starts during a partition learns
     /// that only later.
     async fn stop_if_copy(&self) {
-        let mut others = self.peer_addrs();
-        others.remove(&self.config.id);
+        let mut others = self.leadership.peer_addrs();
+        others.remove(&self.base.config.id);
         if let Err(error) = self.bootstrap.ask_peers(&self.peer_clients, others).await {
-            self.lifecycle.fail(&error.to_string());
+            self.base.lifecycle.fail(&error.to_string());
         }
     }
 
@@ -177,12 +179,12 @@ impl Inner {
         request: &JoinRequest,
         hints: &Mutex<BTreeSet<String>>,
     ) -> Result<(), Error> {
-        if self.leads() {
+        if self.leadership.leads() {
             let reply = self.join_member(request.clone()).await?;
             return follow_redirect(&self.peer_clients, reply, request).await.map(drop);
         }
         let mut others: Vec<_> =
-            self.peer_addrs().into_iter().filter(|(id, _)| *id != self.config.id).collect();
+            self.leadership.peer_addrs().into_iter().filter(|(id, _)| *id != self.base.config.id).collect();
         for hint in hints.lock().iter().filter(|hint| **hint != request.peer_addr) {
             if others.iter().all(|(_, address)| address != hint) {
                 others.push((0, hint.clone()));
@@ -192,7 +194,7 @@ impl Inner {
             let reply = ask(&self.peer_clients, *id, address, request).await?;
             // Hints are dialled without an id, so `peer_dial` must be applied here.
             for (id, address) in &reply.peer_addrs {
-                hints.lock().insert(self.config.peer_dial.get(id).unwrap_or(address).clone());
+                hints.lock().insert(self.base.config.peer_dial.get(id).unwrap_or(address).clone());
             }
             follow_redirect(&self.peer_clients, reply, request).await
         });
@@ -209,13 +211,15 @@ impl Inner {
 
 /// Permanently stops this member once it has been removed from the cluster. The member learns of its
 /// removal from a peer or by applying the change itself.
-pub async fn stop_when_removed(node: Arc<Inner>) {
-    let mut removal = node.peer_clients.removal();
-    while !*removal.borrow_and_update() && node.members.status(node.config.id) != MemberStatus::Removed {
-        let _ = timeout_at(node.next_tick(COMPLETION_INTERVAL), removal.changed()).await;
+pub async fn stop_when_removed(changes: Arc<MembershipChanges>) {
+    let mut removal = changes.peer_clients.removal();
+    while !*removal.borrow_and_update()
+        && changes.members.status(changes.base.config.id) != MemberStatus::Removed
+    {
+        let _ = timeout_at(changes.base.next_tick(COMPLETION_INTERVAL), removal.changed()).await;
     }
-    if let Err(error) = node.bootstrap.record_removed() {
+    if let Err(error) = changes.bootstrap.record_removed() {
         warn!(%error, "cannot record that this member was removed");
     }
-    node.lifecycle.fail(&Error::Removed(node.config.id).to_string());
+    changes.base.lifecycle.fail(&Error::Removed(changes.base.config.id).to_string());
 }

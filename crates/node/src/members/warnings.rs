@@ -8,8 +8,8 @@ use quorate_telemetry::warn;
 use quorate_types::NodeId;
 use tokio::time::Instant;
 
+use super::MembershipChanges;
 use super::has_answered;
-use crate::Inner;
 
 /// How long a problem lasts before it is logged. A member that starts or joins needs less.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -34,8 +34,8 @@ enum Problem {
 pub struct Warnings(BTreeMap<Problem, Instant>);
 
 impl Warnings {
-    pub fn update(&mut self, node: &Inner) {
-        let (problems, now) = (problems(node), Instant::now());
+    pub fn update(&mut self, changes: &MembershipChanges) {
+        let (problems, now) = (problems(changes), Instant::now());
         self.0.retain(|problem, _| problems.contains(problem));
         for problem in problems {
             let patience = if problem == Problem::TwoVoters { Duration::ZERO } else { PATIENCE };
@@ -49,21 +49,22 @@ impl Warnings {
     }
 }
 
-fn problems(node: &Inner) -> Vec<Problem> {
-    let metrics = node.raft.metrics().borrow_watched().clone();
+fn problems(changes: &MembershipChanges) -> Vec<Problem> {
+    let metrics = changes.raft.metrics().borrow_watched().clone();
     let membership = metrics.membership_config.membership();
     let mut problems = Vec::new();
-    if node.leads() {
+    if changes.leadership.leads() {
         let learners =
             membership.non_write_voter_ids().filter_map(|id| Some((id, membership.get_node(&id)?)));
-        let started = learners.filter(|(id, peer)| peer.joined != Joined::Expected && *id != node.config.id);
+        let started =
+            learners.filter(|(id, peer)| peer.joined != Joined::Expected && *id != changes.base.config.id);
         let silent = started.filter(|(id, _)| !has_answered(&metrics, *id, PATIENCE));
         problems.extend(silent.map(|(id, peer)| Problem::Unreachable(id, peer.peer_addr.clone())));
     } else if membership.nodes().next().is_none()
-        && !node.config.join.is_empty()
-        && node.leader_id().is_none()
+        && !changes.base.config.join.is_empty()
+        && changes.leadership.leader_id().is_none()
     {
-        problems.push(Problem::NotCalled(node.config.advertised().peer));
+        problems.push(Problem::NotCalled(changes.base.config.advertised().peer));
     }
     let is_growing =
         membership.non_write_voter_ids().any(|id| membership.get_node(&id).is_some_and(|it| !it.is_replica));

@@ -1,21 +1,21 @@
 //! Proves the consistency level of a read: what each level waits for, and the evidence that it leaves.
 
+use std::mem::discriminant;
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
+use quorate_store::state::{Caller, Need};
 use quorate_store::state::{Operation, View};
 use quorate_telemetry::stages::Stage;
 use quorate_types::{Consistency, Error, Evidence, Level, Mechanism, MemberRole, Route, Waited};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::index::Proof;
-use crate::{
-    Inner,
-    call::{Call, check_consistency},
-};
+use crate::call::{Call, check_consistency};
+use crate::read::Reads;
 
-impl Inner {
+impl Reads {
     /// Obtains the proof that this consistency level requires, and waits until this member has applied the
-    /// entries that the level requires. Returns partial evidence, which [`Inner::evidence`] completes after
+    /// entries that the level requires. Returns partial evidence, which [`Reads::evidence`] completes after
     /// the read.
     ///
     /// The futures for the less common levels are boxed, so that they do not inflate the future of
@@ -26,7 +26,7 @@ impl Inner {
         let level = consistency.level;
         let local_index = self.local_read_index(level);
         if local_index.is_none() && !matches!(level, Level::Eventual | Level::LeaderLocal) {
-            self.check_is_fit_to_read(call)?;
+            self.leadership.check_is_fit_to_read(call)?;
         }
         let (level_served, mechanism, read_index) = match level {
             _ if local_index.is_some() => (Level::Lease, Mechanism::LeaderLease, local_index),
@@ -37,7 +37,7 @@ impl Inner {
             Level::Log => {
                 // The read must see everything before this marker.
                 let marker = call.command(Operation::Marker);
-                let index = Box::pin(self.propose(marker, call)).await?.log_index;
+                let index = Box::pin(self.writes.propose(marker, call)).await?.log_index;
                 (level, Mechanism::LogEntry, Some(index))
             }
             Level::Lease | Level::LeaseOrIndex => {
@@ -58,7 +58,7 @@ impl Inner {
                     Box::pin(self.await_recovery(call)).await?;
                 }
                 match level {
-                    Level::LeaderLocal => self.check_is_leader()?,
+                    Level::LeaderLocal => self.leadership.check_is_leader()?,
                     Level::Session { min_revision } => {
                         self.applied.wait_for_revision(min_revision, call).await?;
                     }
@@ -67,7 +67,7 @@ impl Inner {
                 (level, Mechanism::Local, None)
             }
         };
-        let role = self.role();
+        let role = self.leadership.role();
         let waited = match level {
             // These levels never wait, and reading the clock would double their cost.
             Level::Eventual | Level::LeaderLocal => Waited::default(),
@@ -78,7 +78,7 @@ impl Inner {
             level_asked: level,
             level_served,
             mechanism,
-            served_by: self.config.id,
+            served_by: self.base.config.id,
             role,
             leader_id: None,
             read_index,
@@ -96,10 +96,10 @@ impl Inner {
         read_index: Option<u64>,
         call: &Call,
     ) -> Result<Waited, Error> {
-        let proved = self.env.now();
+        let proved = self.base.env.now();
         let mut waited = Waited { quorum: proved.since(call.began), ..Waited::default() };
         if mechanism == Mechanism::ReadIndex {
-            self.stages.record(Stage::Round, waited.quorum);
+            self.base.stages.record(Stage::Round, waited.quorum);
         }
         if mechanism == Mechanism::LeaderLease {
             // No wait at all is the evidence of a read from the member's own lease.
@@ -108,10 +108,10 @@ impl Inner {
         if let Some(index) = read_index {
             if !self.applied.has(index) {
                 let applied = Box::pin(self.health.unless_stuck(self.applied.wait_for(index, call))).await;
-                applied.ok_or_else(|| self.sick_error())??;
-                waited.apply = self.env.now().since(proved);
+                applied.ok_or_else(|| self.leadership.sick_error())??;
+                waited.apply = self.base.env.now().since(proved);
             }
-            self.stages.record(Stage::CatchUp, waited.apply);
+            self.base.stages.record(Stage::CatchUp, waited.apply);
         }
         Ok(waited)
     }
@@ -122,10 +122,11 @@ impl Inner {
         self.record_read(&proof, call);
         let staleness_bound = match proof.read_index {
             _ if at_revision => None,
-            Some(_) => Some(self.env.now().since(call.began)),
+            Some(_) => Some(self.base.env.now().since(call.began)),
             None => self.staleness(view),
         };
-        let (leader_id, leader_contact_age) = (self.leader_id(), self.leader_contact_age());
+        let (leader_id, leader_contact_age) =
+            (self.leadership.leader_id(), self.leadership.leader_contact_age());
         Evidence { leader_id, staleness_bound, leader_contact_age, ..proof }
     }
 
@@ -135,7 +136,7 @@ impl Inner {
         if self.staleness(&self.state.view()).is_some_and(|age| age <= max_age) {
             return Ok(());
         }
-        let until = Instant::now() + self.config.staleness_interval.max(max_age).min(call.left());
+        let until = Instant::now() + self.base.config.staleness_interval.max(max_age).min(call.left());
         let refresh = async {
             let index = self.wait_for_read_index(Proof::Quorum, call).await?;
             self.applied.wait_for(index, call).await
@@ -150,43 +151,63 @@ impl Inner {
 
     /// The maximum age of the state at `view`. `None` if it cannot be proved.
     pub fn staleness(&self, view: &View) -> Option<Duration> {
-        self.read_index.staleness.staleness(self.env.now(), view.applied?.index)
+        self.read_index.staleness.staleness(self.base.env.now(), view.applied?.index)
     }
 
     fn check_route(&self, route: Route) -> Result<(), Error> {
-        let role = self.role();
+        let role = self.leadership.role();
         let served = match route {
             Route::Any | Route::Nearest => true,
             Route::Leader => role == MemberRole::Leader,
             Route::Follower => role != MemberRole::Leader,
-            Route::Member(id) => id == self.config.id,
+            Route::Member(id) => id == self.base.config.id,
         };
         if served {
             return Ok(());
         }
         Err(Error::WrongRoute {
             asked: route.to_string(),
-            member: self.config.id,
+            member: self.base.config.id,
             role: role.name().to_owned(),
-            leader: self.leader_hint(),
+            leader: self.leadership.leader_hint(),
         })
     }
 
-    /// Rejects a local read unless this member [has recovered](Inner::is_recovered) in time.
-    async fn await_recovery(&self, call: &Call) -> Result<(), Error> {
-        self.require_first_catch_up(call).await?;
-        match self.is_recovered() {
-            true => Ok(()),
-            false => Err(Error::NotReady("it is applying its log after a restart".to_owned())),
+    /// Waits until this member has applied everything that was committed when the call began.
+    pub async fn catch_up_with_leader(&self, call: &Call) -> Result<(), Error> {
+        let _permit = self.admission.read(call)?;
+        self.prove_level(Level::Linearizable.into(), call).await.map(drop)
+    }
+
+    /// Checks on the leader that a call comes from root. The member that has forwarded it may be so far behind
+    /// that it knows of no users, and so may a leader that was just elected.
+    pub async fn require_root(&self, call: &Call) -> Result<(), Error> {
+        if call.caller != Caller::Trusted && !self.leadership.has_applied_earlier_terms() {
+            self.catch_up_with_leader(call).await?;
         }
+        Ok(self.state.check(&call.caller, Need::Root)?)
+    }
+
+    /// Records a read that is about to be answered.
+    pub fn record_read(&self, proof: &Evidence, call: &Call) {
+        let took = self.base.env.now().since(call.began);
+        let is_asked = |level: &Level| discriminant(level) == discriminant(&proof.level_asked);
+        if let Some(level) = Level::ALL.iter().position(is_asked) {
+            self.base.measures.reads[level].record_time(took);
+        }
+        let mut span = self.base.tracer.child("read");
+        span.backdate(took);
+        span.set("quorate.level", proof.level_asked.name());
+        span.set("quorate.waited_quorum_us", proof.waited.quorum.as_micros() as u64);
+        span.set("quorate.waited_apply_us", proof.waited.apply.as_micros() as u64);
     }
 }
 
 /// Obtains a new staleness bound at each interval, and with it a new lease if this member leads.
-pub async fn renew_staleness_bound(node: Arc<Inner>) -> Infallible {
+pub async fn renew_staleness_bound(reads: Arc<Reads>) -> Infallible {
     loop {
         // After a failure, the old bound simply gets older.
-        node.renew_by_quorum().await;
-        let _ = timeout(node.config.staleness_interval, node.read_leases.renewal_wanted()).await;
+        reads.renew_by_quorum().await;
+        let _ = timeout(reads.base.config.staleness_interval, reads.read_leases.renewal_wanted()).await;
     }
 }

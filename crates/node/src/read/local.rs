@@ -13,7 +13,8 @@ use quorate_raft::{
 use quorate_types::{Level, LogId, NodeId, mutant::Mutant};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::{Inner, Node, leader::Leader};
+use crate::read::Reads;
+use crate::{Node, leader::Leader};
 
 /// The shortest pause between two requests for a grant that is about to end.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -21,11 +22,11 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 impl Node {
     /// Reports this member's decisions about leases to the simulator.
     pub fn observe_read_leases(&self, observer: Observer) {
-        self.inner.read_leases.observe(observer);
+        self.inner.leadership.read_leases.observe(observer);
     }
 }
 
-impl Inner {
+impl Reads {
     /// Returns the read index, if this member's own lease proves `level` and the index is applied already.
     ///
     /// A read that would have to wait asks the leader instead: the entry that it lacks may never be committed.
@@ -38,7 +39,7 @@ impl Inner {
     pub async fn renew_by_quorum(&self) {
         let request = self.read_leases.ask(LeaseOrigin::Quorum);
         if let Ok(confirmed) = self.read_index.by_quorum.join("").await
-            && self.leads()
+            && self.leadership.leads()
             && let Some(lease) = self.lease_after(confirmed).await
         {
             self.read_leases.hold(request, lease);
@@ -52,14 +53,14 @@ impl Inner {
         let current = self.raft.with_raft_state(|state| {
             (*state.vote_ref(), state.membership_state.effective().membership().get_joint_config().clone())
         });
-        let ((vote, voters), me) = (current.await.ok()?, self.config.id);
+        let ((vote, voters), me) = (current.await.ok()?, self.base.config.id);
         // As in `confirm_by_lease`, a leader that is losing its vote has no lease.
         let keeps_vote = voters.iter().all(|voters| voters.contains(&me));
         // The commits of a sole voter pass no gate, and joint consensus may end with a sole voter.
         let is_lendable = matches!(&voters[..], [only] if only.len() > 1 || Mutant::SoleVoterGrants.is_on());
         (vote == Vote::new_committed(confirmed.term, me) && keeps_vote).then(|| Lease {
             floor: Position { term: confirmed.term, index: confirmed.index },
-            duration: self.read_index.lease.duration(&self.config),
+            duration: self.read_index.lease.duration(&self.base.config),
             is_lendable,
         })
     }
@@ -71,11 +72,12 @@ impl Inner {
         let term = self.log.term_of_vote_for(leader)?;
         let mut client = self.peer_clients.to(leader, &peer.peer_addr).ok()?;
         let asked = async { Ok(client.borrow_lease(BorrowRequest { term }).await) };
-        let answer = timeout(self.config.election_timeout_max, self.await_leader(leader, asked)).await;
+        let answer =
+            timeout(self.base.config.election_timeout_max, self.leadership.await_leader(leader, asked)).await;
         let grant = answer.ok()?.ok().filter(|grant| grant.duration_us > 0)?;
         // The leader may still count acknowledgements from before this member restarted. All of them are in the log.
         let index = grant.floor.max(self.log.last().map_or(0, |last| last.index));
-        let duration = Duration::from_micros(grant.duration_us).min(self.config.election_timeout_max);
+        let duration = Duration::from_micros(grant.duration_us).min(self.base.config.election_timeout_max);
         self.read_leases
             .hold(request, Lease { floor: Position { term, index }, duration, is_lendable: false });
         Some(())
@@ -85,24 +87,25 @@ impl Inner {
     /// the member stopped acknowledging them earlier.
     pub async fn outlast_grant(&self, deadline: Instant) {
         if let Some(rest) = self.read_leases.borrowed_for() {
-            sleep_until(deadline.min(Instant::now() + rest + self.config.heartbeat)).await;
+            sleep_until(deadline.min(Instant::now() + rest + self.base.config.heartbeat)).await;
         }
     }
 }
 
 /// Keeps a lease on a member with local reads, from when it is ready until its shutdown begins.
-pub async fn keep_lease(node: Arc<Inner>) -> Infallible {
+pub async fn keep_lease(reads: Arc<Reads>) -> Infallible {
     loop {
-        match node.leader() {
-            _ if !node.lifecycle.is_ready() => {}
-            Leader::Me => node.read_leases.keep_fresh(),
+        match reads.leadership.leader() {
+            _ if !reads.base.lifecycle.is_ready() => {}
+            Leader::Me => reads.read_leases.keep_fresh(),
             // Writes would wait for this member.
-            Leader::Other(..) if node.health.is_sick() && !Mutant::SickMemberBorrows.is_on() => {}
-            Leader::Other(id, peer) => _ = node.borrow_from(id, &peer).await,
+            Leader::Other(..) if reads.health.is_sick() && !Mutant::SickMemberBorrows.is_on() => {}
+            Leader::Other(id, peer) => _ = reads.borrow_from(id, &peer).await,
             Leader::Unknown => {}
         }
         // The leader's timeouts, and so its lease, may be much shorter than this member's.
-        let in_time = node.read_leases.borrowed_for().map_or(Duration::MAX, |rest| (rest / 3).max(PAUSE_MIN));
-        sleep(node.config.heartbeat.min(in_time)).await;
+        let in_time =
+            reads.read_leases.borrowed_for().map_or(Duration::MAX, |rest| (rest / 3).max(PAUSE_MIN));
+        sleep(reads.base.config.heartbeat.min(in_time)).await;
     }
 }

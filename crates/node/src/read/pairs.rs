@@ -62,10 +62,10 @@ impl PairReader {
         convert: impl FnOnce(Vec<KeyValue>) -> T + Send + 'static,
     ) -> Result<T, Error> {
         let node = &self.node.inner;
-        let call = self.call_with(node.config.timeout_max);
+        let call = self.call_with(node.base.config.timeout_max);
         let permit = node.admission.next_read(&call).await?;
         let mut rest = listing.clone();
-        let page = node.read_slowly(ReadQueue::Large, permit, &call, move |state, _| {
+        let page = node.reads.read_slowly(ReadQueue::Large, permit, &call, move |state, _| {
             let pairs = rest.next_page(state, bytes)?;
             Ok((convert(pairs), rest))
         });

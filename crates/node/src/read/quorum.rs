@@ -5,16 +5,16 @@ use std::collections::BTreeSet;
 
 use quorate_types::{NodeId, mutant::Mutant};
 
-use crate::Inner;
+use crate::read::Reads;
 
-impl Inner {
+impl Reads {
     /// Whether this member and `other` form a quorum on their own.
     pub fn forms_quorum_with(&self, other: NodeId) -> bool {
         let voters = match Mutant::FoundersCounted.is_on() {
-            true => vec![self.config.members.keys().copied().collect()],
-            false => self.voters(),
+            true => vec![self.base.config.members.keys().copied().collect()],
+            false => self.leadership.voters(),
         };
-        two_are_a_quorum(&voters, [self.config.id, other])
+        two_are_a_quorum(&voters, [self.base.config.id, other])
     }
 }
 

@@ -31,12 +31,12 @@ impl Node {
         let call = self.enter(options).await?;
         let page_timeout = call.left();
         let permit = node.admission.read(&call)?;
-        state::validate_range(&Range::new(scan.keys.clone()), &node.config.limits)?;
+        state::validate_range(&Range::new(scan.keys.clone()), &node.base.config.limits)?;
         self.authorize(Need::Read(&scan.keys), call.deadline).await?;
-        let proof = node.prove_level(consistency, &call).await?;
-        let (hold, view) = node.state.hold(scan.revision).map_err(|error| node.unreadable(error))?;
+        let proof = node.reads.prove_level(consistency, &call).await?;
+        let (hold, view) = node.state.hold(scan.revision).map_err(|error| node.base.unreadable(error))?;
         let revision = if scan.revision == 0 { view.revision } else { scan.revision };
-        let evidence = node.evidence(proof, &view, scan.revision != 0, &call);
+        let evidence = node.reads.evidence(proof, &view, scan.revision != 0, &call);
         let header = Header { revision, ..node.header(call.request_id.clone(), &view) };
         let scan = Scan { revision, ..scan };
         let call = Call { deadline: Instant::now() + page_timeout, ..call };
@@ -91,7 +91,7 @@ impl Cursor {
         let reading = node.inner.admission.start_read(ReadQueue::Large, permit, call.deadline, read).await?;
         let (page, scan) = call.within("the next page of the scan", reading).await??;
         node.check(Need::Read(&scan.keys))?;
-        let Page { kvs, next, .. } = page.map_err(|error| node.inner.unreadable(error))?;
+        let Page { kvs, next, .. } = page.map_err(|error| node.inner.base.unreadable(error))?;
         let rest = next.map(|after| Cursor { node, call, page_timeout, scan, hold, after: Some(after) });
         Ok((kvs, rest))
     }

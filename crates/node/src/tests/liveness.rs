@@ -4,7 +4,7 @@ use openraft::ChangeMembers;
 use quorate_types::MemberChange;
 
 use super::*;
-use crate::data_dir::join::join_if_needed;
+use crate::data_dir::{identity::DataDir, join::join_if_needed};
 
 fn free_addr() -> String {
     ports::free_addr().expect("a port")
@@ -17,18 +17,14 @@ fn joining(cluster: &Cluster, name: &str, peer: &Node) -> Config {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_steps_down_if_its_successor_cannot_reach_it() {
-    let (_listener, silent) = silent_peer().await;
+async fn a_leader_campaigns_again_if_its_successor_does_not_take_over() {
     let cluster = Cluster::start(3, |_| ()).await;
     let (leader, others) = cluster.roles().await;
-    let term = leader.inner.term();
-    for other in &others {
-        for node in &cluster.nodes {
-            other.inner.members.use_announced(node.id(), silent.peer_addr.clone());
-        }
-    }
-    leader.transfer_leadership().await.expect_err("the successor cannot collect any votes");
-    let is_reelected = || leader.inner.leads() && leader.inner.term() > term;
+    let term = leader.inner.leadership.term();
+    others[1].inner.leadership.postpone_campaign(SOON);
+    stop_silently(&others[0]).await;
+    leader.inner.leadership.transfer_to(others[0].id(), tokio::time::Instant::now() + SOON).await.unwrap();
+    let is_reelected = || leader.inner.leadership.leads() && leader.inner.leadership.term() > term;
     eventually("the old leader wins an election", || is_reelected().then_some(())).await;
     fill(&leader, 1).await;
 }
@@ -42,12 +38,12 @@ async fn a_leader_that_completed_its_own_demotion_hands_over() {
         ChangeMembers::SetNodes([(leader.id(), peer)].into()),
         ChangeMembers::RemoveVoters([leader.id()].into()),
     ]);
-    for step in quorate_raft::membership_steps::steps(&leader.inner.membership(), demotion, true)
+    for step in quorate_raft::membership_steps::steps(&leader.inner.leadership.membership(), demotion, true)
         .expect("a valid change")
     {
-        leader.inner.raft.change_membership(step, true).await.expect("a demotion");
+        leader.inner.leadership.raft.change_membership(step, true).await.expect("a demotion");
     }
-    eventually("a voter is the leader", || others.iter().find(|node| node.inner.leads())).await;
+    eventually("a voter is the leader", || others.iter().find(|node| node.inner.leadership.leads())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -73,14 +69,14 @@ async fn a_moved_member_whose_peers_were_all_replaced_uses_its_join_addresses() 
     let successor = start_when_unlocked(Arc::new(Disks), joining(&cluster, "successor", founder)).await;
     let removing = async {
         // The removal is refused until the successor has been promoted.
-        while successor.inner.voters() != [[successor.id()].into()] {
+        while successor.inner.leadership.voters() != [[successor.id()].into()] {
             let _ = successor.change_members(MemberChange::Remove(founder.id()), false, within(SOON)).await;
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
     tokio::time::timeout(SOON, removing).await.expect("the founder is removed");
-    founder.inner.lifecycle.stop();
+    founder.inner.base.lifecycle.stop();
 
     let moved = start_when_unlocked(Arc::new(Disks), replica(&successor)).await;
-    assert_eq!(moved.inner.leader_id(), Some(successor.id()));
+    assert_eq!(moved.inner.leadership.leader_id(), Some(successor.id()));
 }

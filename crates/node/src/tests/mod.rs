@@ -118,7 +118,8 @@ impl Cluster {
 
     /// The leader, and the other members.
     async fn roles(&self) -> (Node, Vec<Node>) {
-        let leader = eventually("a leader", || self.nodes.iter().find(|node| node.inner.leads()).cloned());
+        let leader =
+            eventually("a leader", || self.nodes.iter().find(|node| node.inner.leadership.leads()).cloned());
         let leader = leader.await;
         let others = self.nodes.iter().filter(|node| node.id() != leader.id()).cloned().collect();
         (leader, others)
@@ -162,8 +163,8 @@ async fn eventually<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
 
 /// Stops a member without a handover.
 async fn stop_silently(node: &Node) {
-    node.inner.raft.shutdown().await.expect("raft stops");
-    node.inner.lifecycle.stop();
+    node.inner.leadership.raft.shutdown().await.expect("raft stops");
+    node.inner.base.lifecycle.stop();
 }
 
 fn put(key: &'static str) -> Put {
@@ -256,13 +257,14 @@ async fn a_request_to_a_silent_leader_ends_when_the_leader_changes() {
     // The reader still receives the leader's heartbeats, but no answer to its own request.
     reader.inner.members.use_announced(leader.id(), silent.peer_addr.clone());
     let mut stream = ReadIndexStream::default();
-    let mut asking = Box::pin(reader.inner.ask_leader(leader.id(), silent, Proof::Quorum, "", &mut stream));
+    let mut asking =
+        Box::pin(reader.inner.reads.ask_leader(leader.id(), silent, Proof::Quorum, "", &mut stream));
     let early = tokio::time::timeout(Duration::from_millis(300), &mut asking).await;
     early.expect_err("control: there is no answer");
 
-    leader.inner.raft.trigger().transfer_leader(successor.id()).await.expect("Raft is running");
+    leader.inner.leadership.raft.trigger().transfer_leader(successor.id()).await.expect("Raft is running");
     let known = eventually("the reader knows the new leader", || {
-        reader.inner.leader_id().filter(|id| *id == successor.id())
+        reader.inner.leadership.leader_id().filter(|id| *id == successor.id())
     });
     known.await;
     let ended = tokio::time::timeout(SOON, asking).await;
@@ -276,7 +278,7 @@ async fn a_request_to_a_silent_leader_times_out() {
     let (leader, others) = cluster.roles().await;
     let mut stream = ReadIndexStream::default();
     others[0].inner.members.use_announced(leader.id(), silent.peer_addr.clone());
-    let asked = others[0].inner.ask_leader(leader.id(), silent, Proof::Quorum, "", &mut stream).await;
+    let asked = others[0].inner.reads.ask_leader(leader.id(), silent, Proof::Quorum, "", &mut stream).await;
     assert_eq!(asked, Err(Error::NoLeader), "the caller must look for another leader");
     drop(cluster.dir);
 }
@@ -285,13 +287,14 @@ async fn a_request_to_a_silent_leader_times_out() {
 async fn a_leader_that_fails_gives_up_leadership() {
     let cluster = Cluster::start(3, short_timeouts).await;
     let (leader, others) = cluster.roles().await;
-    leader.inner.lifecycle.fail("a test");
+    leader.inner.base.lifecycle.fail("a test");
     assert_eq!(leader.failed().await, "a test");
     let refused = leader.put_with(put("k"), within(SOON)).await;
     refused.expect_err("a failed member rejects requests");
 
-    let elected =
-        eventually("another leader", || others.iter().find(|node| node.inner.leads()).map(Node::id));
+    let elected = eventually("another leader", || {
+        others.iter().find(|node| node.inner.leadership.leads()).map(Node::id)
+    });
     assert_ne!(elected.await, leader.id());
     for node in &others {
         node.put_with(put("k"), within(SOON)).await.expect("the other members accept writes");
@@ -478,8 +481,12 @@ async fn a_write_waits_for_a_turn_only_if_it_reads_an_uncached_value() {
 
     let swap = |key| Put { prev_kv: true, ..put(key) };
     let short = node.begin(within(SHORT));
-    let slow =
-        node.inner.propose_internal(Operation::Put(swap("k")).into(), &short).await.map_err(Error::from);
+    let slow = node
+        .inner
+        .writes
+        .propose_internal(Operation::Put(swap("k")).into(), &short)
+        .await
+        .map_err(Error::from);
     assert!(format!("{slow:?}").contains("other slow writes"), "{slow:?}");
     node.put_with(swap("new"), within(SOON)).await.expect("the key does not exist");
     node.put_with(swap("new"), within(SOON)).await.expect("the value is cached");
@@ -537,7 +544,7 @@ async fn bytes_written_before_a_restart_count_toward_the_next_snapshot() {
     assert_eq!(snapshot_index(&cluster.nodes[0]).await, 0, "40 KiB is below the threshold");
     fill(&cluster.nodes[0], 40).await;
     let node = &cluster.nodes[0];
-    let taken = || node.inner.snapshots.newest().expect("a directory");
+    let taken = || node.inner.room.snapshots.newest().expect("a directory");
     eventually("a snapshot after 80 KiB of writes", taken).await;
 }
 
@@ -559,8 +566,10 @@ async fn a_snapshot_waits_for_disk_space_and_warns_once() {
 
     cluster.disks[&1].set_free(FreeSpace::UNLIMITED);
     let node = &cluster.nodes[0];
-    eventually("control: a snapshot, once there is space", || node.inner.snapshots.newest().ok().flatten())
-        .await;
+    eventually("control: a snapshot, once there is space", || {
+        node.inner.room.snapshots.newest().ok().flatten()
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -576,9 +585,9 @@ async fn a_lease_is_no_longer_than_the_shortest_promise() {
     let (first, _) = cluster.roles().await;
     let (leader, others) = (&cluster.nodes[0], &cluster.nodes[1..]);
     if first.id() != leader.id() {
-        first.inner.raft.trigger().transfer_leader(leader.id()).await.expect("Raft is running");
+        first.inner.leadership.raft.trigger().transfer_leader(leader.id()).await.expect("Raft is running");
     }
-    eventually("member 1 is the leader", || leader.inner.leads().then_some(())).await;
+    eventually("member 1 is the leader", || leader.inner.leadership.leads().then_some(())).await;
     let by_lease = || leader.range_with(get("k"), Consistency::from(Level::Lease), within(SOON));
     let served = by_lease().await.expect("control: the lease holds while the followers respond");
     assert_eq!(served.evidence.level_served, Level::Lease);
@@ -588,7 +597,7 @@ async fn a_lease_is_no_longer_than_the_shortest_promise() {
     }
     tokio::time::sleep(others[0].config().promise()).await;
     // By now, the others could have elected a new leader.
-    assert!(leader.inner.leads(), "control: it still believes that it is the leader");
+    assert!(leader.inner.leadership.leads(), "control: it still believes that it is the leader");
     let refused = by_lease().await.map(|answer| answer.evidence);
     assert!(matches!(refused, Err(Error::LeaseExpired)), "{refused:?}");
     drop(cluster.dir);
@@ -615,7 +624,7 @@ async fn a_request_that_completes_a_quorum_needs_no_heartbeats() {
     for stopped in &others {
         stop_silently(stopped).await;
     }
-    let (node, term, follower) = (&leader.inner, leader.inner.term(), others[0].id());
+    let (node, term, follower) = (&leader.inner, leader.inner.leadership.term(), others[0].id());
     let handler = NodeHandler(Arc::downgrade(node));
     let ask = async |from, voted_term, wait| {
         let request = ReadIndexRequest { voted_term, ..ReadIndexRequest::default() };

@@ -60,7 +60,7 @@ impl Node {
             true => Error::NotReady("the key for tokens has just been discarded".to_owned()),
             false => Refusal::AuthDisabled.into(),
         })?;
-        let expires_ms = unix_ms(&self.inner.env).saturating_add(self.token_ttl_ms());
+        let expires_ms = unix_ms(&self.inner.base.env).saturating_add(self.token_ttl_ms());
         let token =
             Claims { revision: present.revision(), expires_ms, password_version, user: user.into(), expiry }
                 .sign(key);
@@ -74,7 +74,7 @@ impl Node {
     }
 
     pub(super) fn random_signing_key(&self) -> SigningKey {
-        let random = |_| if is_simulated() { self.inner.env.random() as u8 } else { rand::random() };
+        let random = |_| if is_simulated() { self.inner.base.env.random() as u8 } else { rand::random() };
         SigningKey(std::array::from_fn(random))
     }
 
@@ -94,7 +94,7 @@ impl Node {
                 true => Error::NotReady(format!("it could not create the key for tokens: {error}")),
                 false => error,
             })?;
-        self.inner.applied.wait_for(answer.write.log_index, &call).await
+        self.inner.reads.applied.wait_for(answer.write.log_index, &call).await
     }
 
     /// Returns who a token stands for, as far as this member knows. The call must keep the second value until it ends.
@@ -102,14 +102,14 @@ impl Node {
         let (node, auth, ttl_ms) = (&self.inner, self.auth(), self.token_ttl_ms());
         let outlives_key = node.members.log_format() >= ROTATION_FORMAT;
         let conditions =
-            Conditions { key: auth.signing_key(), now_ms: unix_ms(&node.env), ttl_ms, outlives_key };
+            Conditions { key: auth.signing_key(), now_ms: unix_ms(&node.base.env), ttl_ms, outlives_key };
         let Some(known) = node.logins.tokens.verify(token, conditions).filter(|_| auth.is_enabled()) else {
             return (Caller::BadToken, None);
         };
         let caller = known.caller.clone();
         let in_use = (known.expiry == Expiry::Sliding).then(|| {
             known.begin_call();
-            TokenInUse { known, env: node.env.clone(), ttl_ms }
+            TokenInUse { known, env: node.base.env.clone(), ttl_ms }
         });
         (caller, in_use)
     }

@@ -27,7 +27,7 @@ use quorate_types::{Error, NodeId};
 use tokio::time::{Instant, sleep};
 
 use self::handover::HandoverSchedule;
-use crate::Inner;
+use crate::maintenance::Room;
 
 /// How often to check the free space, and whether a snapshot is due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,48 +47,54 @@ const ROOMY_FACTOR: u64 = 4;
 /// An upper bound on the size of changes not yet written to the engine's files.
 const BUFFERED_BYTES_MAX: u64 = 8 << 20;
 
-impl Inner {
+impl Room {
     /// Returns the error for writes that add data if disk space is low, either on this member or, if it is
     /// the leader, on too many followers.
     pub fn low_space(&self) -> Option<Error> {
-        let own = self.space.check(Purpose::Add).map_err(|shortage| shortage.on(self.config.id));
-        own.and_then(
-            |()| if self.leads() { self.followers.check(Purpose::Add, || self.voters()) } else { Ok(()) },
-        )
+        let own = self.space.check(Purpose::Add).map_err(|shortage| shortage.on(self.base.config.id));
+        own.and_then(|()| {
+            if self.leadership.leads() {
+                self.followers.check(Purpose::Add, || self.leadership.voters())
+            } else {
+                Ok(())
+            }
+        })
         .err()
     }
 }
 
 /// Monitors free disk space and logs when it runs low or recovers. While space is tight, this task purges
 /// the log, and tries to transfer leadership to a member with more space.
-pub async fn watch(node: Arc<Inner>) -> Infallible {
+pub async fn watch(room: Arc<Room>) -> Infallible {
     let mut was_low = false;
     let mut schedule = HandoverSchedule::default();
     loop {
-        if let Err(error) = node.space.measure() {
+        if let Err(error) = room.space.measure() {
             error!(%error, "cannot read the disk's free space");
         }
-        let low = node.space.measured_shortage();
+        let low = room.space.measured_shortage();
         match low {
             Some(shortage) if !was_low => {
-                let why = shortage.on(node.config.id);
+                let why = shortage.on(room.base.config.id);
                 warn!(%why, "while it is the leader, this member will refuse writes that add data");
             }
-            None if was_low => info!(free = node.space.free_bytes(), "disk space is no longer low"),
+            None if was_low => info!(free = room.space.free_bytes(), "disk space is no longer low"),
             _ => {}
         }
         was_low = low.is_some();
-        if node.is_log_in_the_way() {
-            node.snapshots.pacing().speed_up();
-            node.purge_log().await;
+        if room.is_log_in_the_way() {
+            room.snapshots.pacing().speed_up();
+            room.purge_log().await;
         }
-        schedule.record(node.space.is_tight(), was_low);
+        schedule.record(room.space.is_tight(), was_low);
         if schedule.is_due()
-            && let Some(successor) = node.successor_with_space()
+            && let Some(successor) = room.successor_with_space()
         {
             schedule.record_attempt();
-            if let Err(error) =
-                node.hand_over(Some(successor), Instant::now() + node.handover_timeout()).await
+            if let Err(error) = room
+                .leadership
+                .hand_over(Some(successor), Instant::now() + room.leadership.handover_timeout())
+                .await
             {
                 info!(%error, "cannot hand leadership to a member with more disk space");
             }
@@ -97,7 +103,7 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
     }
 }
 
-impl Inner {
+impl Room {
     /// The size of the newest snapshot, or 0 if there is none.
     pub(super) fn snapshot_bytes(&self) -> u64 {
         self.snapshots.newest().ok().flatten().map_or(0, |file| file.size())
@@ -107,13 +113,16 @@ impl Inner {
     fn successor_with_space(&self) -> Option<NodeId> {
         let own = self.space.headroom();
         let successor = self
+            .leadership
             .successor(None)
             .ok()
             .filter(|id| self.followers.headroom(*id) > own && !self.health.is_known_sick(*id))?;
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let is_caught_up = self.is_caught_up(&metrics, successor, self.answer_timeout());
+        let is_caught_up =
+            self.leadership.is_caught_up(&metrics, successor, self.leadership.answer_timeout());
         let has_space = self.space.check(Purpose::Follow).is_ok();
-        (is_caught_up && self.followers.can_follow_successor(&self.voters(), has_space)).then_some(successor)
+        (is_caught_up && self.followers.can_follow_successor(&self.leadership.voters(), has_space))
+            .then_some(successor)
     }
 
     /// The last index that the newest snapshot covers, and the last one that was purged from the log.
@@ -134,7 +143,7 @@ impl Inner {
     }
 }
 
-impl Inner {
+impl Room {
     /// Opens a snapshot that covers the log up to `index`. Takes one if necessary.
     ///
     /// # Errors
@@ -150,7 +159,7 @@ impl Inner {
         let _throttle = self.snapshots.pacing().throttle(index);
         // Do not throttle the snapshot if space is low or the member is not ready. If space runs low or a
         // shutdown begins later on, the disk monitor or the shutdown lifts the throttle.
-        if self.space.is_tight() || !self.lifecycle.is_ready() {
+        if self.space.is_tight() || !self.base.lifecycle.is_ready() {
             self.snapshots.pacing().speed_up();
         }
         let mut checked = None;
@@ -162,7 +171,7 @@ impl Inner {
                 let size = snapshot_size(u64::MAX, 0, self.state.size());
                 let measured = self.space.measure();
                 measured.map_err(|error| Error::NotReady(format!("it cannot check disk space: {error}")))?;
-                self.space.check_snapshot(size).map_err(|shortage| shortage.on(self.config.id))?;
+                self.space.check_snapshot(size).map_err(|shortage| shortage.on(self.base.config.id))?;
                 checked = Some(newest);
             }
             // Raft ignores the trigger while another snapshot is in progress. That snapshot may not reach
@@ -182,23 +191,23 @@ impl Inner {
 /// space is low, snapshots are taken earlier.
 ///
 /// A snapshot that might not fit on the disk is postponed, because a full disk would stop this member.
-pub async fn take_snapshots(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> String {
-    check_newest_snapshot(node.snapshots.clone()).await;
-    let (mut is_waiting, mut compacted_before) = (false, node.state.view().compact_revision);
+pub async fn take_snapshots(room: Arc<Room>, applied_bytes: Arc<AtomicU64>) -> String {
+    check_newest_snapshot(room.snapshots.clone()).await;
+    let (mut is_waiting, mut compacted_before) = (false, room.state.view().compact_revision);
     loop {
         sleep(CHECK_INTERVAL).await;
         let log_bytes = applied_bytes.load(Ordering::Relaxed);
-        let last_size = node.snapshot_bytes();
-        let must_replace = node.snapshots.needs_replacement() && node.state.view().applied.is_some();
+        let last_size = room.snapshot_bytes();
+        let must_replace = room.snapshots.needs_replacement() && room.state.view().applied.is_some();
         // Without a compaction, a new snapshot is as large as the old one and the log together, and frees nothing.
-        let compacted = node.state.view().compact_revision;
+        let compacted = room.state.view().compact_revision;
         let can_wait =
-            compacted == compacted_before && node.space.free_bytes() / ROOMY_FACTOR > GROWTH_BYTES_MAX;
+            compacted == compacted_before && room.space.free_bytes() / ROOMY_FACTOR > GROWTH_BYTES_MAX;
         let patient = (last_size * GROWTH_FACTOR).min(GROWTH_BYTES_MAX);
-        let due = node.config.snapshot_log_bytes.max(last_size).max(if can_wait { patient } else { 0 });
-        let due = if node.space.is_tight() {
+        let due = room.base.config.snapshot_log_bytes.max(last_size).max(if can_wait { patient } else { 0 });
+        let due = if room.space.is_tight() {
             due.min(LOW_LOG_BYTES)
-        } else if compacted != compacted_before && node.is_log_in_the_way() {
+        } else if compacted != compacted_before && room.is_log_in_the_way() {
             due.min(LOW_LOG_BYTES.max(last_size))
         } else {
             due
@@ -207,14 +216,14 @@ pub async fn take_snapshots(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> 
             continue;
         }
         // Raft ignores the trigger while it is taking a snapshot. That one now holds up the purge of the log.
-        if node.snapshots.is_writing() {
-            node.snapshots.pacing().speed_up();
+        if room.snapshots.is_writing() {
+            room.snapshots.pacing().speed_up();
             continue;
         }
-        let size = snapshot_size(last_size, log_bytes, node.state.size());
-        if let Err(shortage) = node.space.check_snapshot(size) {
+        let size = snapshot_size(last_size, log_bytes, room.state.size());
+        if let Err(shortage) = room.space.check_snapshot(size) {
             if !is_waiting {
-                let why = shortage.on(node.config.id);
+                let why = shortage.on(room.base.config.id);
                 warn!(%why, log_bytes, "no space for a snapshot: the log will grow until space is freed");
             }
             is_waiting = true;
@@ -222,7 +231,7 @@ pub async fn take_snapshots(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> 
         }
         info!(log_bytes, last_size, "taking a snapshot");
         (is_waiting, compacted_before) = (false, compacted);
-        if let Err(fatal) = node.raft.trigger().snapshot().await {
+        if let Err(fatal) = room.raft.trigger().snapshot().await {
             return fatal.to_string();
         }
     }

@@ -12,11 +12,11 @@ use quorate_client::env::blocking;
 use tokio::time::sleep;
 
 use super::CHECK_INTERVAL;
-use crate::Inner;
+use crate::data_dir::identity::DataDir;
 
 /// Returns the reason once the data directory, or one of the folders that the member writes to, is gone.
-pub async fn watch_directory(node: Arc<Inner>) -> String {
-    let folders = [node.dir.path().to_owned(), node.dir.join("log"), node.dir.join("state")];
+pub async fn watch_directory(dir: Arc<DataDir>) -> String {
+    let folders = [dir.path().to_owned(), dir.join("log"), dir.join("state")];
     // An embedding program may change its working directory.
     let folders = folders.into_iter().filter_map(|path| std::path::absolute(path).ok());
     let known: Arc<[(PathBuf, Inode)]> =

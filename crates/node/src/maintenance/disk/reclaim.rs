@@ -16,7 +16,8 @@ use tokio::{
 };
 
 use super::{SNAPSHOT_POLL_INTERVAL, with_margin};
-use crate::{Inner, Node};
+use crate::Node;
+use crate::maintenance::Room;
 
 /// How often to check whether files are mostly waste.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -64,7 +65,7 @@ impl Node {
         self.check(Need::Root)?;
         let (request, done) = oneshot::channel();
         let asked = async {
-            self.inner.defragmenter.0.send(request).await.map_err(|_| Error::ShuttingDown)?;
+            self.inner.room.defragmenter.0.send(request).await.map_err(|_| Error::ShuttingDown)?;
             done.await.map_err(|_| Error::ShuttingDown)?
         };
         call.within("the defragmentation, which continues", asked).await?
@@ -72,7 +73,7 @@ impl Node {
 }
 
 pub async fn reclaim_space(
-    node: Arc<Inner>,
+    room: Arc<Room>,
     compactor: Compactor,
     Requests(mut requests): Requests,
 ) -> Infallible {
@@ -81,22 +82,22 @@ pub async fn reclaim_space(
     loop {
         let mut waiting = Vec::new();
         if timeout(pause, requests.recv_many(&mut waiting, REQUESTS_MAX)).await.is_ok() {
-            let done = node.defragment(&compactor).await;
+            let done = room.defragment(&compactor).await;
             waiting.into_iter().for_each(|request| _ = request.send(done.clone()));
             continue;
         }
         // Only a finished compaction makes the data smaller.
-        let (began, compacted) = (Instant::now(), node.state.view().compact_revision);
+        let (began, compacted) = (Instant::now(), room.state.view().compact_revision);
         let is_smaller = checked_at_revision != Some(compacted) && has_finished(&compactor, compacted).await;
-        if is_smaller || node.space.is_tight() {
-            match node.reclaim_if_sparse(&mut last_rewrite).await {
+        if is_smaller || room.space.is_tight() {
+            match room.reclaim_if_sparse(&mut last_rewrite).await {
                 Ok(()) if is_smaller => checked_at_revision = Some(compacted),
                 Ok(()) => {}
                 Err(why) => warn!(%why, "cannot rewrite files to free disk space"),
             }
         }
-        pause = match node.is_short_of_disk()
-            && checked_at_revision != Some(node.state.view().compact_revision)
+        pause = match room.is_short_of_disk()
+            && checked_at_revision != Some(room.state.view().compact_revision)
         {
             true => super::CHECK_INTERVAL.max(began.elapsed()),
             false => CHECK_INTERVAL.max(began.elapsed() * PAUSE_FACTOR),
@@ -134,7 +135,7 @@ struct Measured {
     size: u64,
 }
 
-impl Inner {
+impl Room {
     async fn defragment(&self, compactor: &Compactor) -> Result<(), Error> {
         info!("defragmenting on request");
         self.finish_compaction(compactor).await?;
@@ -166,7 +167,7 @@ impl Inner {
         let log_min = if is_tight {
             state_min
         } else {
-            state_min.max(self.config.snapshot_log_bytes.saturating_mul(2))
+            state_min.max(self.base.config.snapshot_log_bytes.saturating_mul(2))
         };
         let (log_files, state_files) = (self.snapshot_bytes() + self.log.size(), self.state.size());
         if log_files < log_min && state_files < state_min {
@@ -182,7 +183,7 @@ impl Inner {
         }
         // As in `space_guard`, the reserve is available only on a tight disk.
         self.space.measure().map_err(failed)?;
-        let reserve = if self.space.is_tight() { 0 } else { self.config.free_bytes_min };
+        let reserve = if self.space.is_tight() { 0 } else { self.base.config.free_bytes_min };
         let free = self.space.free_bytes().saturating_sub(reserve);
         let may_help = last.is_none_or(|last| last.is_outdated(size, state_files, free));
         if is_sparse(state_files, state_min) && may_help && fits(size * REWRITTEN_SIZE_FACTOR) {
@@ -208,7 +209,7 @@ impl Inner {
 
     fn require_space(&self, bytes: u64) -> Result<(), Error> {
         self.space.measure().map_err(failed)?;
-        self.space.check_snapshot(bytes).map_err(|shortage| shortage.on(self.config.id))
+        self.space.check_snapshot(bytes).map_err(|shortage| shortage.on(self.base.config.id))
     }
 
     /// Replaces the log and the old snapshot with a new snapshot.
@@ -241,7 +242,7 @@ impl Inner {
     /// Returns a check that ends a copy before it makes this member refuse writes. If the member refuses them already,
     /// the copy is the way out, and may use what a snapshot may.
     fn space_guard(&self) -> impl Fn() -> io::Result<()> + use<> {
-        let (space, id) = (self.space.clone(), self.config.id);
+        let (space, id) = (self.space.clone(), self.base.config.id);
         let purpose = if space.is_tight() { Purpose::Follow } else { Purpose::Add };
         move || {
             space.measure()?;

@@ -3,9 +3,9 @@
 //!
 //! A linearizable read at a follower takes this path to openraft:
 //!
-//! 1. `Node::range_with` and [`Inner::prove_level`] (`level`) call [`Inner::wait_for_read_index`], which
+//! 1. `Node::range_with` and [`Reads::prove_level`] (`level`) call [`Reads::wait_for_read_index`], which
 //!    joins the next batch of reads ([`Batcher::join`]).
-//! 2. [`Inner::confirm_batches`] takes the batch. [`Inner::ask_leader`] sends one request for all
+//! 2. [`Reads::confirm_batches`] takes the batch. [`Reads::ask_leader`] sends one request for all
 //!    of its reads, over a stream that stays open (`PeerClient::read_index` in
 //!    `raft/peer_clients`).
 //! 3. On the leader, `PeerService::read_index` (`raft/service`) calls
@@ -13,7 +13,7 @@
 //!    three, the request itself proves that a quorum still follows the leader, so the handler only asks
 //!    openraft for the index (`get_read_log_id`).
 //!
-//! The leader needs a round of heartbeats ([`Inner::confirm_by_quorum`]) if the cluster is larger, if the
+//! The leader needs a round of heartbeats ([`Reads::confirm_by_quorum`]) if the cluster is larger, if the
 //! read arrived at the leader itself, or if openraft cannot answer at once.
 //!
 //! `Node::get` is a wrapper that builds a request and enters this path at step 1 (see `requests` in the
@@ -39,7 +39,8 @@ use tokio::{
 };
 
 use super::{leader_lease::LeaderLease, staleness::StalenessBounds};
-use crate::{Inner, call::Call, leader::Leader, peers::NodeHandler};
+use crate::read::Reads;
+use crate::{call::Call, leader::Leader, peers::NodeHandler};
 
 /// How a member proves that it is still the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,7 +131,7 @@ fn answer(batch: Vec<WaitingRead>, confirmed: &Result<LogId, Error>) {
     }
 }
 
-impl Inner {
+impl Reads {
     /// Waits for a read index that the leader confirms after this call. Waits for a new leader if
     /// there is none.
     pub async fn wait_for_read_index(&self, proof: Proof, call: &Call) -> Result<u64, Error> {
@@ -138,7 +139,7 @@ impl Inner {
             Proof::Quorum => (&self.read_index.by_quorum, "a quorum to confirm the leader"),
             Proof::Lease => (&self.read_index.by_lease, "the leader's lease"),
         };
-        let mut search = self.search_leader(call);
+        let mut search = self.leadership.search_leader(call);
         loop {
             match call.within(what, batcher.join(&call.request_id)).await? {
                 Err(error @ (Error::NotLeader { .. } | Error::NoLeader)) => match search.retry(error).await {
@@ -158,8 +159,8 @@ impl Inner {
         // One stream for each member that has been the leader.
         let mut streams = BTreeMap::<NodeId, ReadIndexStream>::new();
         while let Some(batch) = reads.next_batch().await {
-            let requested = self.env.now();
-            let confirmed = match (self.leader(), proof) {
+            let requested = self.base.env.now();
+            let confirmed = match (self.leadership.leader(), proof) {
                 (Leader::Me, Proof::Quorum) => self.confirm_by_quorum().await,
                 (Leader::Me, Proof::Lease) => self.confirm_by_lease().await,
                 (Leader::Other(id, peer), _) => {
@@ -194,9 +195,9 @@ impl Inner {
             voted_term: self.log.term_of_vote_for(leader).unwrap_or(0),
             request_id: request_id.to_owned(),
         };
-        let call = self.begin_internal(self.answer_timeout() * 2);
+        let call = self.base.begin_internal(self.leadership.answer_timeout() * 2);
         let asked = call.within("the leader's read index", client.read_index(stream, request));
-        match self.await_leader(leader, asked).await {
+        match self.leadership.await_leader(leader, asked).await {
             // The peer is unreachable, starting or stopping, so treat it as no longer being the leader.
             Err(
                 Error::Connection { .. }
@@ -213,16 +214,17 @@ impl Inner {
     /// Confirms leadership with a round of heartbeats to a quorum.
     pub async fn confirm_by_quorum(&self) -> Result<LogId, Error> {
         // Without this, every read on a partitioned leader would wait until its deadline.
-        if self.is_cut_off_for(self.answer_timeout() * 2) {
+        if self.leadership.is_cut_off_for(self.leadership.answer_timeout() * 2) {
             return Err(Error::NoQuorum);
         }
-        let round = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(self.answer_timeout());
+        let round =
+            LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(self.leadership.answer_timeout());
         self.ask_raft(round, Error::NoQuorum).await
     }
 
     /// Confirms leadership from the lease, without sending any messages.
     pub async fn confirm_by_lease(&self) -> Result<LogId, Error> {
-        let lease = self.read_index.lease.duration(&self.config);
+        let lease = self.read_index.lease.duration(&self.base.config);
         if lease.is_zero() {
             return Err(Error::LeaseExpired);
         }
@@ -230,12 +232,12 @@ impl Inner {
         let id = self.ask_raft(within_lease, Error::LeaseExpired).await?;
         // A leader that is being demoted or removed must not use its lease. If only one voter remains, that
         // voter elects itself immediately, without waiting for the lease to expire.
-        let keeps_vote = self.voters().iter().all(|voters| voters.contains(&self.config.id));
+        let keeps_vote = self.leadership.voters().iter().all(|voters| voters.contains(&self.base.config.id));
         // Check the duration again. While openraft was answering, it may have counted an acknowledgement that
         // carried a shorter promise, which shortens the lease.
         let still_valid = keeps_vote
-            && self.read_index.lease.duration(&self.config) >= lease
-            && self.read_index.lease.is_trusted(self.env.clock());
+            && self.read_index.lease.duration(&self.base.config) >= lease
+            && self.read_index.lease.is_trusted(self.base.env.clock());
         if still_valid { Ok(id) } else { Err(Error::LeaseExpired) }
     }
 
@@ -243,7 +245,9 @@ impl Inner {
         match self.health.unless_stuck(self.raft.get_read_log_id(option)).await.ok_or(Error::NoLeader)? {
             Ok((read, _)) => Ok(log_id(*read.log_id())),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Err(unproved),
-            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => Err(self.not_leader()),
+            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => {
+                Err(self.leadership.not_leader())
+            }
             Err(RaftError::Fatal(fatal)) => Err(Error::Stopped(fatal.to_string())),
         }
     }
@@ -256,25 +260,25 @@ impl ReadIndexHandler for NodeHandler {
         if !request_id.is_empty() {
             debug!(%request_id, by_lease, from, "received a read index request");
         }
-        node.check_is_leader()?;
+        node.leadership.check_is_leader()?;
         if by_lease {
-            return node.confirm_by_lease().await;
+            return node.reads.confirm_by_lease().await;
         }
         // When `from` sent the request, its latest vote was for this member, in `voted_term`. If the two
         // members form a quorum, no newer leader could have been elected by then, because a new leader needs
         // a vote from one of them. The request therefore proves as much as a round of heartbeats,
         // provided that this member is still the leader in the same term. Only Raft's own task can verify
         // that and supply the commit index.
-        if voted_term != 0 && node.forms_quorum_with(from) {
+        if voted_term != 0 && node.reads.forms_quorum_with(from) {
             // openraft answers without waiting if it has heard from a quorum within the lease period, which
             // is almost always the case.
             let at_once = LinearizerOption::new(None, false).with_wait_timeout(Duration::ZERO);
-            match node.ask_raft(at_once, Error::NoQuorum).await {
+            match node.reads.ask_raft(at_once, Error::NoQuorum).await {
                 Ok(read_index) if read_index.term == voted_term => return Ok(read_index),
                 _ => {}
             }
         }
-        node.read_index.by_quorum.join(&request_id).await
+        node.reads.read_index.by_quorum.join(&request_id).await
     }
 }
 

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use quorate_types::{LogId, mutant::Mutant};
 
-use super::{Batcher, Inner, JoinedReads, answer, request_id_of};
+use super::{Batcher, JoinedReads, answer, request_id_of};
+use crate::read::Reads;
 
 const BUGS: [Mutant; 5] = [
     Mutant::FirstCommitUnawaited,
@@ -17,36 +18,36 @@ const BUGS: [Mutant; 5] = [
     Mutant::StalenessFromReceipt,
 ];
 
-/// Returns `reads`, or the output of a faulty relay if one of its bugs is switched on.
-pub fn inject(node: &Arc<Inner>, reads: JoinedReads) -> JoinedReads {
+/// Returns `joined`, or the output of a faulty relay if one of its bugs is switched on.
+pub fn inject(reads: &Arc<Reads>, joined: JoinedReads) -> JoinedReads {
     if !BUGS.iter().any(|bug| bug.is_on()) {
-        return reads;
+        return joined;
     }
     let (correct, relayed) = Batcher::new(1);
-    let lifecycle = &node.lifecycle;
-    lifecycle.spawn_finite("known bug", relay(node.clone(), reads, correct));
+    let lifecycle = &reads.base.lifecycle;
+    lifecycle.spawn_finite("known bug", relay(reads.clone(), joined, correct));
     relayed
 }
 
-async fn relay(node: Arc<Inner>, mut reads: JoinedReads, correct: Batcher) {
-    let applied = || node.state.view().applied.unwrap_or(LogId { term: 0, index: 0 });
-    while let Some(mut batch) = reads.next_batch().await {
-        let is_unconfirmed = match node.leads() {
+async fn relay(reads: Arc<Reads>, mut joined: JoinedReads, correct: Batcher) {
+    let applied = || reads.state.view().applied.unwrap_or(LogId { term: 0, index: 0 });
+    while let Some(mut batch) = joined.next_batch().await {
+        let is_unconfirmed = match reads.leadership.leads() {
             true => Mutant::ReadWithoutRound.is_on(),
             false => Mutant::StaleFollower.is_on() && !request_id_of(&batch).is_empty(),
         };
         let mut confirmed =
             if is_unconfirmed { Ok(applied()) } else { correct.join(request_id_of(&batch)).await };
         if let Ok(id) = &mut confirmed {
-            if Mutant::FirstCommitUnawaited.is_on() && node.leads() {
+            if Mutant::FirstCommitUnawaited.is_on() && reads.leadership.leads() {
                 id.index = applied().index;
             }
             if Mutant::StalenessFromReceipt.is_on() {
-                node.read_index.staleness.add(node.env.now(), id.index);
+                reads.read_index.staleness.add(reads.base.env.now(), id.index);
             }
         }
         if Mutant::RoundShared.is_on() {
-            reads.take_into(&mut batch);
+            joined.take_into(&mut batch);
         }
         answer(batch, &confirmed);
     }

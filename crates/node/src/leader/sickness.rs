@@ -1,0 +1,27 @@
+//! What a sick member does with its callers while another member leads.
+
+use quorate_raft::health::Sickness;
+use quorate_types::Error;
+
+use super::Leadership;
+use crate::{Origin, call::Call};
+
+impl Leadership {
+    /// Returns the member's sickness, if its clients are better off elsewhere.
+    pub fn sickness_to_avoid(&self) -> Option<Sickness> {
+        self.health.sickness().filter(|_| !self.leads())
+    }
+
+    /// Refuses a read that would wait for this member's state, if the caller is better off with an error.
+    pub fn check_is_fit_to_read(&self, call: &Call) -> Result<(), Error> {
+        match self.sickness_to_avoid() {
+            Some(_) if call.origin == Origin::Program => Ok(()),
+            Some(sickness) if call.can_move || sickness.is_stuck => Err(self.sick_error()),
+            _ => Ok(()),
+        }
+    }
+
+    pub fn sick_error(&self) -> Error {
+        Error::NotReady(self.health.sickness().map_or("it is sick".to_owned(), |why| why.to_string()))
+    }
+}

@@ -1,0 +1,77 @@
+//! Keeps a member from answering local reads before its state is as new as it was before the start.
+
+use std::sync::Arc;
+
+use quorate_telemetry::{info, warn};
+use quorate_types::{Error, LogId, mutant::Mutant};
+use tokio::time::{sleep, timeout_at};
+
+use crate::read::Reads;
+use crate::{Origin, call::Call, data_dir::bootstrap::Bootstrap};
+
+impl Reads {
+    /// Whether this member may answer from its own state without asking the leader.
+    ///
+    /// The state must be at least as new as anything that the member served before it restarted (hazard H9
+    /// in docs/adr/0002-openraft.md). This holds once the log has been replayed or a quorum has
+    /// confirmed a position. The second condition is needed because part of the old log may never commit.
+    pub fn is_recovered(&self) -> bool {
+        let has_replayed = || self.applied.is_recovered() || Mutant::CommittedPositionForgotten.is_on();
+        self.base.lifecycle.is_ready() || (has_replayed() && !self.awaits_first_catch_up())
+    }
+
+    /// Whether this member is new and has not yet applied a position that a quorum confirmed. Until then, it
+    /// lacks keys that clients may have read from the member that it replaces.
+    pub fn awaits_first_catch_up(&self) -> bool {
+        self.applied.is_new
+            && !self.base.lifecycle.is_ready()
+            && self.staleness(&self.state.view()).is_none()
+            && !Mutant::ReadBeforeCatchUp.is_on()
+    }
+
+    /// Fails unless this member has caught up once, or [does so in time](Reads::await_first_catch_up).
+    pub async fn require_first_catch_up(&self, call: &Call) -> Result<(), Error> {
+        self.await_first_catch_up(call).await;
+        match self.awaits_first_catch_up() {
+            true => Err(Error::NotReady("it is new, and has not caught up with its cluster yet".to_owned())),
+            false => Ok(()),
+        }
+    }
+
+    /// Holds a call of the embedding program back until this member has caught up once, or the deadline
+    /// has passed. Other clients are not held back, because they can ask another member.
+    pub async fn await_first_catch_up(&self, call: &Call) {
+        if call.origin == Origin::Program && self.awaits_first_catch_up() {
+            let mut readiness = self.base.lifecycle.readiness();
+            let _ = timeout_at(call.deadline, readiness.wait_for(|ready| *ready)).await;
+        }
+    }
+
+    /// Rejects a local read unless this member [has recovered](Reads::is_recovered) in time.
+    pub async fn await_recovery(&self, call: &Call) -> Result<(), Error> {
+        self.require_first_catch_up(call).await?;
+        match self.is_recovered() {
+            true => Ok(()),
+            false => Err(Error::NotReady("it is applying its log after a restart".to_owned())),
+        }
+    }
+}
+
+/// Declares this member ready once it has applied a position that a quorum confirmed.
+pub async fn become_ready(reads: Arc<Reads>, bootstrap: Arc<Bootstrap>) {
+    loop {
+        if let Ok(LogId { index, .. }) = reads.read_index.by_quorum.join("").await {
+            if reads.applied.reaches(index).await {
+                if let Err(error) = bootstrap.record(&reads.base.lifecycle, Bootstrap::record_caught_up).await
+                {
+                    // This is harmless: after the next start, local reads wait for a quorum again.
+                    warn!(%error, "cannot record that this member has caught up");
+                }
+                reads.base.lifecycle.set_ready();
+                info!(index, "member is ready");
+            }
+            return;
+        }
+        sleep(reads.base.config.heartbeat).await;
+    }
+}

@@ -1,0 +1,343 @@
+//! Starts a member: identity, bootstrap, recovery and Raft. `handles` opens what Raft and the member share, and `parts`
+//! lists the member's parts with their background tasks.
+
+mod handles;
+mod parts;
+
+use std::{
+    collections::BTreeMap,
+    io,
+    os::unix::fs::FileTypeExt,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use futures::{FutureExt, future::BoxFuture};
+use openraft::errors::{InitializeError, RaftError};
+use quorate_audit::AuditLog;
+use quorate_client::env::{Env, blocking, is_simulated};
+use quorate_config::{Config, blame_setting, explain_listening};
+use quorate_raft::{
+    format::LOG_FORMAT,
+    log_store::LogStore,
+    members::Members,
+    network::Network,
+    runtime::reporting_panics,
+    service::{self, PeerContext, PeerService, Refusals},
+    settings::settings,
+    snapshots::SnapshotStore,
+    state_machine::Applier,
+    tls,
+    types::{Peer, Raft, StoredMembership},
+};
+use quorate_telemetry::{
+    info,
+    measures::Measures,
+    trace::{self, TracedMember, Tracer},
+    warn,
+};
+use quorate_transport::{Acceptor, Connections};
+use quorate_types::{ClusterId, Error, NodeId, mutant::Mutant};
+use tokio::time::Instant;
+
+use self::handles::Handles;
+use super::{
+    Node,
+    base::Base,
+    data_dir::{
+        bootstrap::{Bootstrap, is_founder},
+        contradictions::Stored,
+        crash_recovery::{RecoverError, RecoveredState, recover, refuse_first_release_peers},
+        identity::{DataDir, NO_SPACE},
+        join,
+        settings::admit,
+        stores::{Disks, Stores},
+    },
+    lifecycle::Lifecycle,
+    listeners::{self, peer_listener, warn_about_plaintext},
+    peers::NodeHandler,
+};
+
+impl Node {
+    /// Starts a member: recovers its data directory, listens for peers and joins the cluster.
+    pub async fn start(config: Config) -> Result<Node, Error> {
+        warn_about_plaintext(&config.clone().with_plain_addresses());
+        Node::start_on(Arc::new(Disks), Env::real(), config).await
+    }
+
+    /// Starts a member with injected storage, clock, network and source of random numbers. Its
+    /// identity and snapshots are always files in the data directory.
+    pub fn start_on(
+        stores: Arc<dyn Stores>,
+        env: Env,
+        config: Config,
+    ) -> BoxFuture<'static, Result<Node, Error>> {
+        // Without the box, every crate that starts a member would compile Raft and the peer service again.
+        Box::pin(Node::open_and_start(stores, env, config))
+    }
+
+    async fn open_and_start(stores: Arc<dyn Stores>, env: Env, config: Config) -> Result<Node, Error> {
+        let config = admit(config)?;
+        let (env, tls) = tls::secure(env, &config).map_err(blame_setting)?;
+        let dir = Arc::new(DataDir::open(&config, stores.clone())?);
+        let config = join::join_if_needed(config, &dir, &env).await?;
+        let audit_log = open_audit_log(&config)?;
+        let bootstrap = Arc::new(Bootstrap::open(&config, dir.clone())?);
+        let lifecycle = Lifecycle::default();
+        let context = Arc::new(OnceLock::new());
+        let addr = peer_listener(&config);
+        let listening = listeners::listen_for_peers(&config, &env).await;
+        let listening = listening
+            .map_err(|e| explain_listening(e, "listen_peer"))
+            .map_err(|e| Error::Invalid(format!("cannot listen for peers on {addr}: {e}")))?;
+        if !is_simulated() {
+            lifecycle.spawn_finite("listen addresses", listeners::warn_if_unreachable(config.clone()));
+        }
+        let service = PeerService {
+            me: config.id,
+            cluster_id: bootstrap.cluster_id(),
+            env: env.clone(),
+            bootstrap: bootstrap.clone(),
+            context: context.clone(),
+            refusals: Refusals::default(),
+            tls: tls.clone(),
+            stop: lifecycle.stopping(),
+        };
+        let peer_connections = Connections::new(&service::LIMITS);
+        let serving = service.serve(peer_connections.clone(), listening.incoming);
+        lifecycle.spawn_last("peer listener", serving.map(|()| Some("it stopped".to_owned())));
+        let starting = Starting {
+            stores,
+            env,
+            config,
+            dir,
+            bootstrap,
+            audit_log,
+            peer_tls: tls,
+            peer_connections,
+            lifecycle: lifecycle.clone(),
+        };
+        let node = starting.start_raft(&context).await;
+        if node.is_err() {
+            lifecycle.stop();
+        }
+        node
+    }
+}
+
+/// A member that has not started Raft yet.
+struct Starting {
+    stores: Arc<dyn Stores>,
+    env: Env,
+    config: Config,
+    dir: Arc<DataDir>,
+    bootstrap: Arc<Bootstrap>,
+    audit_log: Option<Arc<AuditLog>>,
+    peer_tls: Option<Arc<Acceptor>>,
+    peer_connections: Arc<Connections>,
+    lifecycle: Lifecycle,
+}
+
+impl Starting {
+    async fn start_raft(self, context: &OnceLock<PeerContext<NodeHandler>>) -> Result<Node, Error> {
+        let format_min = if self.check_restored_members()? { LOG_FORMAT } else { 0 };
+        let cluster_id = tokio::select! {
+            joined = self.bootstrap.join_cluster(&self.env, format_min) => joined?,
+            reason = self.lifecycle.failure() => return Err(Error::Stopped(reason)),
+        };
+        refuse_first_release_peers(&self.config, &self.dir, &self.env).await?;
+        let recovered = self.recover().await?;
+        let has_voted = recovered.log.state().vote.is_some();
+        if has_voted {
+            // An earlier run may have stopped after its first vote but before recording that Raft had
+            // started.
+            self.bootstrap.record_initialized()?;
+        }
+        let (handles, applier) = Handles::open(self.base(cluster_id), &self.bootstrap, recovered)?;
+        self.bootstrap.refuse_copy(&self.env, &handles.members, &handles.peer_clients).await?;
+        // The promise must be on disk before Raft starts and sends it to a leader.
+        let promise = self.bootstrap.record_promise()?;
+        let raft = self.run_raft(has_voted, handles.network(), handles.log.clone(), applier).await?;
+        self.check_settings(&raft, &handles.members, &handles.log).await?;
+        let guard = self.vote_guard(has_voted, promise, &raft).await?;
+        let (inner, tasks) = parts::assemble(self, &handles, raft, guard);
+        context.get_or_init(|| handles.peer_context(&inner, guard));
+        initialize(&inner.bootstrap, &inner.leadership.raft).await?;
+        tasks.start(&inner.base.lifecycle);
+        info!(id = inner.base.config.id, cluster_id, "member started");
+        Ok(Node::trusted(inner))
+    }
+
+    fn base(&self, cluster_id: ClusterId) -> Arc<Base> {
+        Arc::new(Base {
+            config: self.config.clone(),
+            env: self.env.clone(),
+            cluster_id,
+            lifecycle: self.lifecycle.clone(),
+            stages: Arc::default(),
+            measures: Measures::default(),
+            tracer: self.start_tracing(cluster_id),
+            first_tick: Instant::now(),
+        })
+    }
+
+    /// Returns whether this member is about to found a cluster with restored data. Fails if the configured
+    /// members differ from those that the backup was restored for. Any extra members would appear to belong
+    /// to the cluster without taking part in it.
+    fn check_restored_members(&self) -> Result<bool, Error> {
+        if self.bootstrap.identity().is_none_or(|own| own.initialized) {
+            return Ok(false);
+        }
+        let unreadable = |error: io::Error| {
+            Error::Invalid(self.dir.explain(format!("cannot read the restored data: {error}")))
+        };
+        let newest = SnapshotStore::open(self.dir.join("snapshots")).and_then(|snapshots| snapshots.newest());
+        let Some(restored) = newest.map_err(unreadable)? else { return Ok(false) };
+        let restored = restored.read_meta().map_err(unreadable)?.last_membership;
+        let nodes = restored.membership().nodes().map(|(id, peer)| (*id, Peer { format: 0, ..peer.clone() }));
+        let (restored, configured) = (nodes.collect::<BTreeMap<_, _>>(), self.bootstrap.founding_members());
+        // In a single-member cluster, the member may have changed its addresses since the restore. It will
+        // announce the new ones.
+        let is_alone = restored.len() == 1 && restored.keys().eq(configured.keys());
+        if is_alone || restored == configured {
+            return Ok(true);
+        }
+        Err(Error::Invalid(format!(
+            "the data was recovered or restored for the members `{}`, but the configuration has `{}`: start with \
+             the former, and let further members join. Or restore the backup again with this configuration, into \
+             an empty data directory",
+            as_flags(&restored),
+            as_flags(&configured),
+        )))
+    }
+
+    /// Fails, and stops Raft, if the settings describe another cluster than the data does. Only Raft knows the
+    /// newest membership in the log.
+    async fn check_settings(
+        &self,
+        raft: &Raft<Applier>,
+        members: &Members,
+        log: &LogStore,
+    ) -> Result<(), Error> {
+        let newest =
+            raft.with_raft_state(|state| StoredMembership::clone(state.membership_state.effective()));
+        let membership = newest.await.map_err(|fatal| Error::Invalid(format!("raft: {fatal}")))?;
+        let Some(identity) = self.bootstrap.identity() else { return Ok(()) };
+        let stored = Stored::new(identity, &membership, members.highest_id(), log);
+        match stored.check(&self.config, &self.env).await {
+            Ok(confirmed) => self.bootstrap.record_history(stored.founders, confirmed),
+            Err(error) => {
+                // The refusal matters more than a failure to stop cleanly.
+                let _ = raft.shutdown().await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Starts to export spans, if a collector is configured. The member runs even if that fails.
+    fn start_tracing(&self, cluster_id: ClusterId) -> Tracer {
+        if self.config.otlp_endpoint.is_empty() || trace::is_disabled() {
+            return Tracer::default();
+        }
+        let (tracer, ended) = Tracer::new(self.config.otlp_sample_rate);
+        let source = TracedMember { cluster_id, member_id: self.config.id };
+        match ended.export(&self.config.otlp_endpoint, source, self.lifecycle.stopping()) {
+            Ok(exporting) => {
+                self.lifecycle.spawn_last("traces", exporting.map(|()| Some("it stopped".to_owned())));
+                tracer
+            }
+            Err(why) => {
+                warn!(why, "no traces are sent");
+                Tracer::default()
+            }
+        }
+    }
+
+    /// Returns the vote guard: how long this member must refrain from voting after a restart. The leader's
+    /// lease relies on followers promising not to vote for a while, and a restarted member has forgotten when
+    /// it last made that promise (hazard H2 in ADR 0002). `promise` is the longest promise that it may have
+    /// made. No guard is needed if the member has never voted or is the only voter.
+    async fn vote_guard(
+        &self,
+        has_voted: bool,
+        promise: Duration,
+        raft: &Raft<Applier>,
+    ) -> Result<Duration, Error> {
+        // Neither membership is conclusive on its own: the latest one may be rolled back, and the committed
+        // one known to this member may be out of date. If this member is the only voter in both, no other
+        // member can be the leader.
+        let own_id = self.config.id;
+        let is_alone = raft.with_raft_state(move |state| {
+            let (committed, last) = (state.membership_state.committed(), state.membership_state.effective());
+            [committed, last].iter().all(|members| members.membership().voter_ids().eq([own_id]))
+        });
+        let is_alone = is_alone.await.map_err(|fatal| Error::Invalid(format!("raft: {fatal}")))?;
+        let is_alone = is_alone || Mutant::FoundersCounted.is_on() && self.config.members.len() == 1;
+        match !has_voted || is_alone || Mutant::VoteUnguarded.is_on() {
+            true => Ok(Duration::ZERO),
+            false => Ok(self.config.vote_guard(promise)),
+        }
+    }
+
+    /// Starts openraft. A member that has voted does not campaign until the vote guard expires, because a
+    /// candidate votes for itself.
+    async fn run_raft(
+        &self,
+        has_voted: bool,
+        network: Network,
+        log: LogStore,
+        applier: Applier,
+    ) -> Result<Raft<Applier>, Error> {
+        let settings = openraft::Config { enable_elect: !has_voted, ..settings(&self.config)? };
+        let lifecycle = self.lifecycle.clone();
+        let on_panic = move |reason: &str| lifecycle.fail(&format!("raft panicked: {reason}"));
+        let raft = Raft::new(self.config.id, Arc::new(settings), network, log, applier);
+        reporting_panics(on_panic, raft).await.map_err(|fatal| Error::Invalid(format!("raft: {fatal}")))
+    }
+
+    async fn recover(&self) -> Result<RecoveredState, Error> {
+        let (stores, config, dir) = (self.stores.clone(), self.config.clone(), self.dir.clone());
+        let identity = self.bootstrap.identity();
+        let identity = identity.ok_or_else(|| Error::NotReady("it has no identity".to_owned()))?;
+        let recovering = blocking(move || recover(&*stores, &config, &dir, &identity));
+        let recovered =
+            recovering.await.map_err(|panic| Error::Invalid(format!("recovery failed: {panic}")))?;
+        match &recovered {
+            Ok(_) => self.bootstrap.record_lost_entry(None)?,
+            Err(RecoverError::LostEntries { entry: Some(entry), .. }) => {
+                self.bootstrap.record_lost_entry(Some(*entry))?
+            }
+            Err(_) => {}
+        }
+        recovered.map_err(|error| error.explain(&self.dir))
+    }
+}
+
+/// Initializes Raft if this member is the founder of a new cluster. The founder's first Raft messages
+/// initialize the other members.
+async fn initialize(bootstrap: &Bootstrap, raft: &Raft<Applier>) -> Result<(), Error> {
+    if bootstrap.identity().is_some_and(|identity| identity.initialized) || !is_founder(&bootstrap.config) {
+        return Ok(());
+    }
+    match raft.initialize(bootstrap.initial_members()).await {
+        Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => bootstrap.record_initialized(),
+        Err(error) => Err(Error::Invalid(bootstrap.dir.explain(format!("cannot initialize raft: {error}")))),
+    }
+}
+
+/// Opens the audit log. A failure is the setting's fault, unless it can pass: a disk gets space, and a named pipe
+/// a reader.
+fn open_audit_log(config: &Config) -> Result<Option<Arc<AuditLog>>, Error> {
+    AuditLog::configured(config).map_err(|error| {
+        let is_pipe = config.audit_log.metadata().is_ok_and(|file| file.file_type().is_fifo());
+        let is_full = NO_SPACE.iter().any(|text| error.to_string().contains(text));
+        if is_pipe || is_full { error } else { blame_setting(error) }
+    })
+}
+
+/// Lists members as they are written on the command line.
+fn as_flags(members: &BTreeMap<NodeId, Peer>) -> String {
+    let flag =
+        |(id, peer): (&NodeId, &Peer)| format!("--member {id}={},{}", peer.peer_addr, peer.client_addr);
+    members.iter().map(flag).collect::<Vec<_>>().join(" ")
+}
