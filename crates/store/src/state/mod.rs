@@ -103,6 +103,7 @@ pub use self::{
     compaction::{Compactor, Step},
     error::{Corruption, ReadError},
     format::codec::Malformed,
+    index::IndexUse,
     leases::{
         GENERATED_IDS, GENERATED_IDS_V1, LeaseRecord, LeaseTime, LeaseTimes,
         owners::{Holdings, OwnersPage},

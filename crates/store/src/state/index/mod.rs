@@ -28,6 +28,24 @@ use super::format::block::{RecordId, RecordMeta};
 /// The estimated overhead of a key in a tree, including unused room in the nodes and in its allocation.
 const ENTRY_BYTES: usize = 48;
 
+/// The memory of a key with a single change, apart from the key itself.
+const KEY_BYTES: usize = ENTRY_BYTES + size_of::<KeyHistory>();
+
+/// The memory of the index, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct IndexUse {
+    /// What the existing keys need.
+    pub live: u64,
+    /// What a compaction of all history would free.
+    pub history: u64,
+}
+
+impl IndexUse {
+    pub fn total(&self) -> u64 {
+        self.live + self.history
+    }
+}
+
 /// The slot of a history in the slab.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slot(pub u32);
@@ -153,6 +171,8 @@ pub(crate) struct Index {
     pub leased: LeasedKeys,
     /// The sum of [`Index::key_bytes`] over all keys.
     bytes: usize,
+    /// The part of `bytes` that would remain without any history.
+    live_bytes: usize,
     /// The revision of the newest change. It is above the head's while a large commit is under way.
     pub revision: Revision,
 }
@@ -176,6 +196,11 @@ impl Index {
         (self.bytes + self.leased.bytes) as u64
     }
 
+    pub fn memory(&self) -> IndexUse {
+        let live = (self.live_bytes + self.leased.bytes) as u64;
+        IndexUse { live, history: self.bytes().saturating_sub(live) }
+    }
+
     /// Estimates the memory of a key and its history.
     ///
     /// A key that was deleted at the compact revision counts as 0 bytes. Only a compaction to a later
@@ -185,7 +210,7 @@ impl Index {
         match self.histories.get(slot) {
             None => 0,
             Some(KeyHistory::One(change)) if change.unpack().tombstone => 0,
-            Some(history) => ENTRY_BYTES + key.len() + size_of::<KeyHistory>() + history.heap_bytes(),
+            Some(history) => KEY_BYTES + key.len() + history.heap_bytes(),
         }
     }
 
@@ -206,9 +231,11 @@ impl Index {
         };
         self.bytes += self.key_bytes(key, slot);
         if change.tombstone {
+            self.live_bytes -= replaced.map_or(0, |_| KEY_BYTES + key.len());
             let owned = self.keys.remove_entry(key).map_or_else(|| key.into(), |(owned, _)| owned);
             self.deleted.insert(owned, slot, change.main);
         } else if replaced.is_none() {
+            self.live_bytes += KEY_BYTES + key.len();
             let owned = known.and_then(|_| self.deleted.remove(key)).unwrap_or_else(|| key.into());
             self.keys.insert(owned, slot);
         }

@@ -17,6 +17,7 @@ use super::{
     history,
     range::{self, AnswerLimits},
 };
+use crate::state::index::IndexUse;
 use crate::state::{
     Auth, Caller, Corruption, Denial, Forecast, HistoryBounds, HistoryPage, HistoryPart, HistoryQuery, Hold,
     LockCall, Need, Operation, ReadError, Rules, View,
@@ -124,6 +125,11 @@ impl StateReader {
     /// each compacts at its own pace.
     pub fn index_bytes(&self) -> u64 {
         self.shared.core().published.read().index.bytes()
+    }
+
+    /// Returns how the index's memory divides between the keys and their history.
+    pub fn index_use(&self) -> IndexUse {
+        self.shared.core().published.read().index.memory()
     }
 
     /// Returns whether the log entry `index`, which this member has just applied, repeated an earlier compaction.
