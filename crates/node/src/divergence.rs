@@ -19,7 +19,7 @@ use quorate_client::env::blocking;
 use quorate_raft::peer_clients::PeerClients;
 use quorate_raft::{
     members::MemberStatus,
-    space::{VoterSets, is_quorum},
+    peers::{VoterSets, is_quorum},
     wire::{CompareRequest, Fingerprint},
 };
 use quorate_store::state::StateReader;

@@ -14,12 +14,9 @@ use std::{collections::BTreeSet, convert::Infallible, mem, sync::Arc, time::Dura
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
-use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use quorate_client::recipes::lock::EntryClaim;
 use quorate_raft::format::CLAIMS_FORMAT;
-use quorate_raft::state_machine::Applier;
-use quorate_raft::types::Raft;
 use quorate_store::state::StateReader;
 use quorate_store::state::{Claim, Claimant, LockCall, Operation, Outcome};
 use quorate_telemetry::debug;
@@ -29,16 +26,13 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use super::{Node, members::has_answered, write::result_of};
+use super::{Node, write::result_of};
 use crate::base::Base;
 use crate::leader::Leadership;
 use crate::write::Writes;
 
 /// How often to look for claims that no call needs, and to repeat a failed withdrawal.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-
-/// After this many election timeouts without an answer, the leader gives up a member's waiting calls.
-const SILENT_TIMEOUTS: u32 = 8;
 
 /// The maximum number of failed calls to remember while they cannot be withdrawn. Further ones are found in the
 /// state instead, unless they failed just as they were granted.
@@ -58,7 +52,6 @@ pub struct LockCalls {
     pub base: Arc<Base>,
     pub leadership: Arc<Leadership>,
     pub writes: Arc<Writes>,
-    pub raft: Raft<Applier>,
     pub state: StateReader,
     pub known: KnownCalls,
 }
@@ -216,10 +209,10 @@ impl LockCalls {
     /// also returns those of silent members.
     fn orphaned_calls(&self, led_for: Option<Duration>) -> Vec<LockCall> {
         let mut calls = self.state.waiting_calls();
-        let silence_max = self.leadership.answer_timeout() * SILENT_TIMEOUTS;
+        let silence_max = self.leadership.timeouts().member_gone();
         let is_silent = |member: NodeId| {
             led_for.is_some_and(|led_for| led_for >= silence_max)
-                && !has_answered(&self.raft.metrics().borrow_watched(), member, silence_max)
+                && !self.leadership.has_answered(member, silence_max)
         };
         calls.retain(|LockCall { claimant, .. }| match claimant.member == self.base.config.id {
             true => !self.known.running.lock().contains(&claimant.number),

@@ -174,7 +174,7 @@ impl Node {
     /// Whether the member has recovered and, if it is the leader, still reaches a quorum.
     pub fn has_recovered_and_a_quorum(&self) -> bool {
         let node = &self.inner;
-        node.base.lifecycle.is_ready() && !node.leadership.is_cut_off_for(node.leadership.answer_timeout())
+        node.base.lifecycle.is_ready() && !node.leadership.is_cut_off_for(node.leadership.timeouts().answer())
     }
 
     /// Returns the estimated memory use of the key index, in bytes.

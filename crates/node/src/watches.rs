@@ -21,10 +21,8 @@ use tokio::{
 
 use super::{Node, Origin, call::cooperate};
 
-/// A member counts as out of touch after this many election timeouts (or staleness intervals, if those are
-/// longer) without confirmation by a quorum. This leaves enough time for an election, even one that needs a
-/// second round.
-const OUT_OF_TOUCH_ELECTIONS: u32 = 4;
+/// A member is out of touch only once this many renewals of its staleness bound have failed.
+const MISSED_RENEWALS: u32 = 4;
 
 /// A member does not lack a leader sooner than this, however short its election timeout. etcd's clients expect no
 /// less patience than etcd has by default.
@@ -206,8 +204,8 @@ impl Node {
     }
 
     fn unconfirmed_time_max(&self) -> Duration {
-        self.inner.leadership.answer_timeout().max(self.inner.base.config.staleness_interval)
-            * OUT_OF_TOUCH_ELECTIONS
+        let renewals = self.inner.base.config.staleness_interval * MISSED_RENEWALS;
+        self.inner.leadership.timeouts().out_of_touch().max(renewals)
     }
 
     /// Completes when this member is [out of touch](Node::is_out_of_touch).

@@ -17,8 +17,8 @@ use quorate_client::env::blocking;
 use quorate_raft::health::Health;
 use quorate_raft::members::Members;
 use quorate_raft::peer_clients::PeerClients;
+use quorate_raft::peers::Peers;
 use quorate_raft::space::DiskSpace;
-use quorate_raft::space::FollowerSpace;
 use quorate_raft::state_machine::Applier;
 use quorate_raft::types::Raft;
 use quorate_raft::{
@@ -74,7 +74,7 @@ pub struct Writes {
     pub state: StateReader,
     pub members: Arc<Members>,
     pub health: Arc<Health>,
-    pub followers: Arc<FollowerSpace>,
+    pub peers: Arc<Peers>,
     pub space: Arc<DiskSpace>,
     pub peer_clients: Arc<PeerClients>,
     pub admission: Arc<Admission>,
@@ -340,7 +340,7 @@ impl Writes {
             proposal.size() <= SMALL_WRITE_BYTES && !self.state.is_expensive(&proposal.command().op);
         // A leader that hands over still answers the writes that it has. One that is paused or cut off does not.
         let abandoned = async {
-            sleep(self.leadership.answer_timeout() * 2).await;
+            sleep(self.leadership.timeouts().give_up()).await;
             self.leadership.not_led_by(id).await;
             sleep(self.base.config.heartbeat).await;
         };
@@ -387,7 +387,7 @@ impl Writes {
             self.room.check_index()?;
         }
         let purpose = Purpose::of(proposal, || self.state.view());
-        self.followers.check(purpose, || self.leadership.voters())?;
+        self.peers.check_space(purpose, || self.leadership.voters())?;
         // Entries that are still in flight may change the values that this command copies, so assume that
         // each value has the maximum size.
         let copied_bytes = op.copied_values().saturating_mul(self.base.config.limits.value_bytes_max);

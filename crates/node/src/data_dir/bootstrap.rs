@@ -423,6 +423,8 @@ impl BootstrapHandler for Bootstrap {
             initialized: identity.is_some_and(|own| own.initialized),
             process: self.process,
             format: LOG_FORMAT,
+            index_bytes_max: self.config.index_bytes_max,
+            ..IdentifyReply::default()
         }
     }
 

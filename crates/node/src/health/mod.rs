@@ -5,6 +5,7 @@
 //! also serves the callers that cannot move to another member.
 
 mod give_way;
+mod lateness;
 mod reachability;
 
 use std::{
@@ -22,6 +23,7 @@ use quorate_raft::health::Health;
 use quorate_raft::health::{Delays, Diagnosis, Sickness, Stopwatch};
 use quorate_raft::log_store::LogStore;
 use quorate_raft::peer_clients::PeerClients;
+use quorate_raft::{peers::Peers, space::DiskSpace};
 use quorate_telemetry::{info, warn};
 use quorate_types::Error;
 use tokio::{
@@ -29,7 +31,8 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-pub use self::{give_way::give_way_when_sick, reachability::probe_peers};
+use self::lateness::Lateness;
+pub use self::{give_way::give_way, reachability::probe_peers};
 use super::{Node, TimeoutAdvice};
 use crate::base::Base;
 use crate::leader::Leadership;
@@ -50,6 +53,8 @@ pub struct Monitor {
     pub leadership: Arc<Leadership>,
     pub log: LogStore,
     pub health: Arc<Health>,
+    pub peers: Arc<Peers>,
+    pub space: Arc<DiskSpace>,
     pub peer_clients: Arc<PeerClients>,
     pub vitals: Vitals,
 }
@@ -108,19 +113,21 @@ impl Node {
 
 /// Measures this member's delays, and publishes whether it is sick.
 pub async fn examine(monitor: Arc<Monitor>) -> Infallible {
-    let (health, interval) = (&monitor.health, monitor.health.patience.interval());
-    let mut diagnosis = Diagnosis::new(health.patience);
+    let (health, timeouts) = (&monitor.health, monitor.peers.timeouts());
+    let (mut diagnosis, mut lateness) = (Diagnosis::new(timeouts), Lateness::default());
     let (mut examined, mut used) = (Instant::now(), processor_time());
     loop {
-        let due = monitor.base.next_tick(interval);
+        let due = monitor.base.next_tick(timeouts.examination());
         sleep_until(due).await;
         let (passed, worked) = (examined.elapsed(), processor_time().saturating_sub(used));
         (examined, used) = (examined + passed, used + worked);
         let delays = monitor.delays(due.elapsed().saturating_sub(worked * BUSY_FACTOR));
+        let longest = lateness.add(due.elapsed().max(delays.processor), monitor.base.first_tick.elapsed());
+        health.record_lateness(if longest < timeouts.examination() { Duration::ZERO } else { longest });
         let led = if monitor.leadership.leads() { monitor.leadership.voters() } else { Vec::new() };
-        health.hearing.examine(monitor.base.config.id, &led, &health.patience);
+        monitor.peers.count_silence(&led);
         if !led.is_empty() {
-            health.compare(monitor.base.config.id, &led);
+            health.compare(monitor.base.config.id, &led, &monitor.peers);
         }
         let sickness = diagnosis.update(delays, health.majority_delay(), passed);
         // A member that is done with a large command keeps reporting it, for the sake of those that are not.
@@ -155,7 +162,7 @@ impl Monitor {
 
     /// Without this, one slow sync would count until the next write, however late that comes.
     fn probe_slow_disk(&self) {
-        let (syncs, delay_min) = (self.log.syncs(), self.health.patience.delay_min);
+        let (syncs, delay_min) = (self.log.syncs(), self.peers.timeouts().delay_min);
         let is_due =
             syncs.last().is_some_and(|last| last.delay >= delay_min && last.at.elapsed() >= PROBE_INTERVAL);
         // During an election, the probe would delay a vote.

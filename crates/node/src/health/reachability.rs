@@ -1,17 +1,19 @@
-//! Probes the other members. Measures their round trips, and logs one line when a member or the quorum is lost, and
-//! one when it returns.
+//! Probes the other members, and records the results in their rows. Logs one line when a member or the quorum is lost,
+//! and one when it returns.
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use futures::future::join_all;
+use quorate_raft::{
+    peers::{Observation, Probe, VoterSets, is_quorum},
+    timeouts::PROBE_INTERVAL,
+};
 use quorate_telemetry::{info, warn};
 use quorate_types::{Error, NodeId};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::Monitor;
 use crate::TimeoutAdvice;
-
-const INTERVAL: Duration = Duration::from_secs(1);
 
 /// A single failed probe may be due to a pause of this process, or to a quick restart of the other.
 const FAILURES_UNTIL_LOST: u32 = 2;
@@ -19,112 +21,123 @@ const FAILURES_UNTIL_LOST: u32 = 2;
 /// A few slow probes may be due to a burst of traffic.
 const ROUNDS_UNTIL_ADVICE: u32 = 3;
 
-/// Probes the voters until the member stops. There can be many read replicas, so only the leader probes those.
+/// How often a probe can wait for a processor on each member: when the call arrives or returns, and if it is preempted.
+const WAITS_PER_PROBE: u32 = 2;
+
+/// What the log has said so far.
+#[derive(Default)]
+struct Logged {
+    is_quorum_lost: bool,
+    is_smallest: bool,
+    /// The rounds of probes in a row that have contradicted the advice on timeouts.
+    contrary_rounds: u32,
+}
+
+/// Probes the peers until the member stops. A new peer is probed at once, because it may lower the cluster's limit.
 pub async fn probe_peers(monitor: Arc<Monitor>) -> Infallible {
-    let (mut contacts, mut quorum) = (BTreeMap::<NodeId, Contact>::new(), Contact::default());
-    let timeout = INTERVAL.max(monitor.base.config.election_timeout_max) * 3;
-    let mut contrary_rounds = 0;
+    let (mut logged, mut changes) = (Logged::default(), monitor.leadership.changes());
     loop {
-        sleep(INTERVAL).await;
-        let (mut peers, voters) = (monitor.leadership.peer_addrs(), monitor.leadership.voters());
-        peers.retain(|id, _| {
-            *id != monitor.base.config.id
-                && (monitor.leadership.leads() || voters.iter().any(|set| set.contains(id)))
-        });
-        contacts.retain(|id, _| peers.contains_key(id));
-        let answers = join_all(peers.iter().map(|(id, addr)| monitor.probe(*id, addr, timeout))).await;
-        let round_trips =
-            peers.keys().zip(&answers).filter_map(|(id, answer)| Some((*id, *answer.as_ref().ok()?)));
-        monitor.health.distances.record(monitor.base.config.id, &voters, round_trips.collect());
-        monitor.review_timeouts(
-            voters.iter().any(|set| set.contains(&monitor.base.config.id)),
-            &mut contrary_rounds,
-        );
-        for ((member, addr), answer) in peers.iter().zip(answers) {
-            if contacts.entry(*member).or_default().record(answer.is_ok()) {
-                match answer {
-                    Ok(_) => info!(member, addr, "a member is reachable again"),
-                    Err(error) => {
-                        warn!(member, addr, %error, "a member is unreachable (docs/runbook.md#member-down)")
-                    }
-                }
-            }
+        let (targets, voters) = (monitor.targets(), monitor.leadership.voters());
+        join_all(targets.iter().map(|(id, addr)| monitor.probe_and_record(*id, addr))).await;
+        monitor.peers.sum_up(voters.clone(), |id| monitor.targets().contains_key(id));
+        monitor.review_quorum(&voters, &mut logged);
+        monitor.review_limit(&targets, &mut logged);
+        monitor.review_timeouts(&voters, &mut logged);
+        let due = monitor.base.next_tick(PROBE_INTERVAL);
+        while Instant::now() < due && monitor.targets() == targets && monitor.leadership.voters() == voters {
+            let _ = tokio::time::timeout_at(due, changes.changed()).await;
         }
-        let is_reachable = |id: &&NodeId| contacts.get(id).is_none_or(|contact| contact.failures == 0);
-        let reaches_quorum = voters.iter().all(|set| set.iter().filter(is_reachable).count() * 2 > set.len());
-        if quorum.record(reaches_quorum) {
-            match reaches_quorum {
-                true => info!("this member reaches a quorum again"),
-                false => warn!("this member cannot reach a quorum (docs/runbook.md#lost-quorum)"),
-            }
-        }
-        monitor.leadership.give_way_if_too_far().await;
     }
 }
 
 impl Monitor {
+    /// Returns the peers to probe. There can be many read replicas, so only the leader probes those.
+    fn targets(&self) -> BTreeMap<NodeId, String> {
+        let (mut peers, voters, leads) =
+            (self.leadership.peer_addrs(), self.leadership.voters(), self.leadership.leads());
+        peers.retain(|id, _| {
+            *id != self.base.config.id && (leads || voters.iter().any(|set| set.contains(id)))
+        });
+        peers
+    }
+
+    async fn probe_and_record(&self, member: NodeId, addr: &str) {
+        let (probe, failed_before) = (self.probe(member, addr).await, self.peers.row(member).failed_probes);
+        self.peers.record(member, Observation::Probed(probe.as_ref().ok().copied()));
+        match probe {
+            Ok(_) if failed_before >= FAILURES_UNTIL_LOST => {
+                info!(member, addr, "a member is reachable again")
+            }
+            Err(error) if failed_before + 1 == FAILURES_UNTIL_LOST => {
+                warn!(member, addr, %error, "a member is unreachable (docs/runbook.md#member-down)");
+            }
+            _ => {}
+        }
+    }
+
     /// Times a call that the other member answers at once. A heartbeat would not do: it waits for Raft's task.
-    async fn probe(&self, member: NodeId, addr: &str, timeout: Duration) -> Result<Duration, Error> {
+    async fn probe(&self, member: NodeId, addr: &str) -> Result<Probe, Error> {
         let mut peer = self.peer_clients.to(member, addr).map_err(Error::Protocol)?;
-        let call = self.base.begin_internal(timeout);
+        let call = self.base.begin_internal(self.peers.timeouts().probe());
         // The first call may have to connect, and either may wait for a busy processor. The faster one counts.
         let began = Instant::now();
         if call.within("its answer", peer.identify()).await??.cluster_id != self.base.cluster_id {
             return Err(Error::WrongCluster("the process at its address is not in this cluster".to_owned()));
         }
         let first = began.elapsed();
-        call.within("its answer", peer.identify()).await??;
+        let reply = call.within("its answer", peer.identify()).await??;
         let round_trip = first.min(began.elapsed() - first);
         peer.link.channel.traffic.round_trips.record_time(round_trip);
-        Ok(round_trip)
+        let starvation =
+            (self.health.lateness() + Duration::from_micros(reply.lateness_us)) * WAITS_PER_PROBE;
+        Ok(Probe {
+            round_trip,
+            distance: round_trip.saturating_sub(starvation),
+            index_bytes_max: reply.index_bytes_max,
+            has_disk_room: reply.has_disk_room,
+        })
+    }
+
+    fn review_quorum(&self, voters: &VoterSets, logged: &mut Logged) {
+        let is_lost = !is_quorum(voters, |id| self.peers.row(*id).failed_probes < FAILURES_UNTIL_LOST);
+        match (std::mem::replace(&mut logged.is_quorum_lost, is_lost), is_lost) {
+            (true, false) => info!("this member reaches a quorum again"),
+            (false, true) => warn!("this member cannot reach a quorum (docs/runbook.md#lost-quorum)"),
+            _ => {}
+        }
+    }
+
+    /// Warns if this member has much less room for keys than another. Equal machines differ by a little.
+    fn review_limit(&self, targets: &BTreeMap<NodeId, String>, logged: &mut Logged) {
+        let limits = targets.keys().filter_map(|id| Some(self.peers.row(*id).last_probe?.index_bytes_max));
+        let (index_bytes_max, largest) = (self.base.config.index_bytes_max, limits.max().unwrap_or(0));
+        let is_smallest = index_bytes_max < largest - largest / 8;
+        if is_smallest && !logged.is_smallest {
+            warn!(
+                index_bytes_max,
+                largest,
+                "this member has less memory for keys than another. As a voter it limits the whole cluster, and as a \
+                 read replica it can run out of memory (docs/sizing.md#memory)"
+            );
+        }
+        logged.is_smallest = is_smallest;
     }
 
     /// Gives or withdraws the advice on timeouts, once enough rounds of probes in a row have called for that.
-    fn review_timeouts(&self, is_voter: bool, contrary_rounds: &mut u32) {
-        let advice =
-            TimeoutAdvice::new(&self.base.config, self.health.distances.to_quorum()).filter(|_| is_voter);
+    fn review_timeouts(&self, voters: &VoterSets, logged: &mut Logged) {
+        let is_voter = voters.iter().any(|set| set.contains(&self.base.config.id));
+        let advice = TimeoutAdvice::new(&self.base.config, self.peers.summary().distance_to_quorum)
+            .filter(|_| is_voter);
         let mut given = self.vitals.timeout_advice.lock();
         if advice.is_some() != given.is_some() {
-            *contrary_rounds += 1;
-            if *contrary_rounds < ROUNDS_UNTIL_ADVICE {
+            logged.contrary_rounds += 1;
+            if logged.contrary_rounds < ROUNDS_UNTIL_ADVICE {
                 return;
             }
             if let Some(advice) = advice {
                 warn!(%advice, "the timeouts are too short for this network");
             }
         }
-        (*given, *contrary_rounds) = (advice, 0);
-    }
-}
-
-/// The contact with one member, or with a quorum.
-#[derive(Default)]
-struct Contact {
-    /// The failed probes since the last success.
-    failures: u32,
-}
-
-impl Contact {
-    /// Records a probe. Returns whether the contact has just been lost, or has just returned.
-    fn record(&mut self, has_succeeded: bool) -> bool {
-        let was_lost = self.is_lost();
-        self.failures = if has_succeeded { 0 } else { self.failures.saturating_add(1) };
-        self.is_lost() != was_lost
-    }
-
-    fn is_lost(&self) -> bool {
-        self.failures >= FAILURES_UNTIL_LOST
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_outage_is_reported_twice_and_a_single_failure_never() {
-        let mut contact = Contact::default();
-        let report = |probe| if contact.record(probe == '+') { '!' } else { '.' };
-        assert_eq!("+-+-----++".chars().map(report).collect::<String>(), "....!...!.");
+        (*given, logged.contrary_rounds) = (advice, 0);
     }
 }

@@ -22,6 +22,11 @@ const QUICK_ELECTIONS: u64 = 3;
 /// With each further election, the pause grows by up to one election timeout, and at most by this many.
 const BACKOFF_MAX: u64 = 8;
 
+/// How often a heartbeat can wait for a processor, on its way from the leader's timer to the follower's Raft.
+const WAITS_PER_HEARTBEAT: u32 = 6;
+/// The longest time by which a starved machine delays the replacement of a dead leader.
+const STARVATION_MAX: Duration = Duration::from_secs(2);
+
 /// What keeps a member from campaigning.
 #[derive(Default)]
 pub struct Restraint(Mutex<Reasons>);
@@ -63,6 +68,7 @@ impl Leadership {
         let may_campaign = reasons.is_past_vote_guard
             && reasons.postponed.is_none_or(|(until, in_term)| in_term != term || Instant::now() >= until)
             && !self.health.is_sick()
+            && !self.may_be_starved()
             && !self.awaits_election(term, reasons.jitter.0);
         let switches = self.raft.runtime_config();
         // Setting the switch wakes Raft's task.
@@ -71,12 +77,20 @@ impl Leadership {
         }
     }
 
+    /// Whether a lack of processor time can explain the leader's silence. Members often share a machine, and the leader
+    /// then waits as long as this member does. An election would only add work.
+    fn may_be_starved(&self) -> bool {
+        let allowance = (self.health.lateness() * WAITS_PER_HEARTBEAT).min(STARVATION_MAX);
+        let is_explained = |age| age < self.base.config.election_timeout_max + allowance;
+        !allowance.is_zero() && !self.leads() && self.leader_contact_age().is_some_and(is_explained)
+    }
+
     /// Whether the election in which this member has last voted may still succeed.
     fn awaits_election(&self, term: u64, jitter: f64) -> bool {
         let elections = term.saturating_sub(self.state.view().applied.map_or(0, |at| at.term));
         let backoff = self.base.config.election_timeout_max
             * elections.saturating_sub(QUICK_ELECTIONS).min(BACKOFF_MAX) as u32;
-        let round_trip = self.health.distances.to_quorum().min(self.round_trip());
+        let round_trip = self.peers.summary().round_trip_to_quorum.min(self.timeouts().round_trip());
         // A voter and the winner each have a vote to sync, which may wait for a sync that is in progress.
         let pause =
             |sync: Duration| sync * 4 + round_trip + (sync + round_trip * 3 + backoff).mul_f64(jitter);

@@ -6,9 +6,7 @@ use std::{fmt, time::Duration};
 use openraft::{RaftMetrics, async_runtime::Instant as _};
 use quorate_config::Config;
 use quorate_raft::types::TypeConfig;
-use quorate_telemetry::warn;
-use quorate_types::NodeId;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::Leadership;
 use crate::call::Call;
@@ -88,42 +86,15 @@ fn answer_age_max(config: &Config, round_trip: Duration) -> Duration {
 }
 
 /// From this round trip on, a quorum's answers are too old for Raft to accept a write.
-fn round_trip_max(config: &Config) -> Duration {
+pub fn round_trip_max(config: &Config) -> Duration {
     config.promise().saturating_sub(HEARTBEAT_REFRESH + SUBMISSION_TIME * 2)
 }
 
 impl Leadership {
-    /// Whether a follower can be elected without this leader, and could then accept writes.
-    pub fn can_win(&self, follower: NodeId) -> bool {
-        self.health.can_win(follower, round_trip_max(&self.base.config))
-    }
-
-    /// Hands over if this leader is too distant to accept writes. Its late heartbeats would prevent an election.
-    pub async fn give_way_if_too_far(&self) {
-        let (round_trip, limit) = (self.health.distances.to_quorum(), round_trip_max(&self.base.config));
-        if round_trip >= limit
-            && self.is_cut_off_for(limit)
-            && let Ok(successor) = self.successor_among(|id| self.can_win(id))
-        {
-            warn!(?round_trip, successor, "this leader is too far from a majority, and gives way");
-            // This fails only if Raft has stopped.
-            let _ = self.transfer_to(successor, Instant::now() + self.handover_timeout()).await;
-        }
-    }
-
-    /// The round trip to the farthest member, up to the longest one with which a leader can work.
-    pub fn round_trip(&self) -> Duration {
-        self.health.distances.to_farthest().min(self.base.config.election_timeout_max)
-    }
-
-    /// After this long without an answer, a member counts as silent.
-    pub fn answer_timeout(&self) -> Duration {
-        self.base.config.election_timeout_max + self.round_trip() * 2
-    }
-
     /// Whether the quorum is so distant that Raft refuses writes between its answers (hazard H15 in ADR 0002).
     pub fn is_far_from_quorum(&self) -> bool {
-        answer_age_max(&self.base.config, self.health.distances.to_quorum()) >= self.base.config.promise()
+        answer_age_max(&self.base.config, self.peers.summary().round_trip_to_quorum)
+            >= self.base.config.promise()
     }
 
     /// Waits until the quorum's last answer is recent enough for Raft to accept a write. Returns false if that is overdue.
@@ -143,7 +114,7 @@ impl Leadership {
             true
         };
         // The rest of the time is left for Raft's refusal.
-        timeout(self.answer_timeout().min(call.left() / 2), waiting).await == Ok(true)
+        timeout(self.timeouts().answer().min(call.left() / 2), waiting).await == Ok(true)
     }
 }
 

@@ -21,14 +21,15 @@ use quorate_raft::health::Health;
 use quorate_raft::log_store::LogStore;
 use quorate_raft::members::Members;
 use quorate_raft::peer_clients::PeerClients;
+use quorate_raft::peers::Peers;
 use quorate_raft::read_lease::ReadLeases;
-use quorate_raft::space::FollowerSpace;
 use quorate_raft::state_machine::Applier;
+use quorate_raft::timeouts::Timeouts;
 use quorate_raft::types::Raft;
 use quorate_raft::types::{Joined, Membership};
 use quorate_raft::{
     peer_clients::PeerClient,
-    space::VoterSets,
+    peers::VoterSets,
     types::{Peer, TypeConfig},
 };
 use quorate_store::state::StateReader;
@@ -38,11 +39,6 @@ use tokio::time::{Instant, timeout_at};
 
 use super::call::Call;
 use crate::base::Base;
-use crate::members::has_answered;
-
-/// A lower bound on how long a call keeps looking for a leader, if its deadline allows. Elections involve
-/// disk syncs, so they can be slow even with a short election timeout.
-const LEADER_WAIT_MIN: Duration = Duration::from_secs(3);
 
 /// A member has caught up if it is at most this many log entries behind. The leader can send that many in a
 /// fraction of a second.
@@ -56,7 +52,7 @@ pub struct Leadership {
     pub state: StateReader,
     pub members: Arc<Members>,
     pub health: Arc<Health>,
-    pub followers: Arc<FollowerSpace>,
+    pub peers: Arc<Peers>,
     pub peer_clients: Arc<PeerClients>,
     pub read_leases: Arc<ReadLeases>,
     pub contact: contact::LeaderContact,
@@ -106,7 +102,7 @@ impl LeadershipChanges {
     }
 
     /// Waits for the next change. Never resolves once Raft has stopped.
-    async fn changed(&mut self) {
+    pub async fn changed(&mut self) {
         if self.metrics.changed().await.is_err() {
             pending::<()>().await;
         }
@@ -141,6 +137,15 @@ impl crate::Node {
 }
 
 impl Leadership {
+    pub fn timeouts(&self) -> Timeouts {
+        self.peers.timeouts()
+    }
+
+    /// Whether a member has answered this leader within `silence_max`.
+    pub fn has_answered(&self, id: NodeId, silence_max: Duration) -> bool {
+        self.peers.row(id).has_answered(silence_max)
+    }
+
     pub fn leader(&self) -> Leader {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -287,8 +292,7 @@ impl Leadership {
     /// Starts a search for a leader on behalf of `call`. It lasts for a few elections, if the
     /// call's deadline allows.
     pub fn search_leader<'a>(&self, call: &'a Call) -> LeaderSearch<'a> {
-        let elections = (self.answer_timeout() * 3).max(LEADER_WAIT_MIN);
-        let give_up = call.deadline.min(Instant::now() + elections);
+        let give_up = call.deadline.min(Instant::now() + self.timeouts().leader_search());
         LeaderSearch { changes: self.changes(), give_up, request_id: &call.request_id }
     }
 
@@ -312,7 +316,7 @@ impl Leadership {
         }
         let matched = metrics.replication.as_ref().and_then(|matched| matched.get(&id).cloned().flatten());
         let lag = matched.map(|at| metrics.last_log_index.unwrap_or(0).saturating_sub(at.index()));
-        has_answered(metrics, id, silence_max) && lag.is_some_and(|lag| lag <= LAG_MAX)
+        self.has_answered(id, silence_max) && lag.is_some_and(|lag| lag <= LAG_MAX)
     }
 
     pub fn leading_term(&self) -> Option<u64> {

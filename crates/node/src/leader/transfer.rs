@@ -6,17 +6,14 @@
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
+use quorate_raft::{space::Headroom, wire::HealthReport};
 use quorate_telemetry::{info, warn};
 use quorate_types::{Error, NodeId};
 use tokio::time::{Instant, timeout_at};
 
 use super::Leader;
 use super::Leadership;
-use crate::{
-    Node,
-    call::cooperate,
-    members::{has_answered, lagging_error},
-};
+use crate::{Node, call::cooperate, members::lagging_error};
 
 /// The minimum time to wait for a new leader during a handover. Even with a very short election timeout, an
 /// election needs time for disk syncs.
@@ -47,7 +44,7 @@ impl Leadership {
     pub fn handover_time(&self) -> Duration {
         // The successor syncs its log and two votes, and a voter syncs two votes.
         let syncs = self.health.majority_delay().unwrap_or_default().min(HANDOVER_MIN) * 5;
-        self.round_trip() * 3 + syncs
+        self.timeouts().round_trip() * 3 + syncs
     }
 
     /// Hands leadership to the voter `to`, or to the best successor, and waits until another member takes
@@ -75,43 +72,71 @@ impl Leadership {
         Ok(())
     }
 
-    /// Chooses the next leader: `to` if given, provided that it has caught up, or else the best voter.
+    /// Chooses the next leader: `to` if given, provided that it has caught up, or else the fittest voter.
     /// Fails if this member is not the leader.
-    pub fn successor(&self, to: Option<NodeId>) -> Result<NodeId, Error> {
-        let Some(to) = to else { return self.successor_among(|_| true) };
+    fn successor(&self, to: Option<NodeId>) -> Result<NodeId, Error> {
         self.check_is_leader()?;
-        let metrics = self.raft.metrics().borrow_watched().clone();
-        if metrics.membership_config.membership().voter_ids().all(|id| id != to) {
+        let (voters, candidates): (Vec<_>, _) = (self.membership().voter_ids().collect(), self.candidates());
+        let Some(to) = to else {
+            return match candidates.iter().max_by_key(|candidate| candidate.fitness()) {
+                Some(fittest) => Ok(fittest.id),
+                None if voters.len() < 2 => {
+                    Err(Error::Invalid("there is no other voter to take over".to_owned()))
+                }
+                None => Err(Error::NoQuorum),
+            };
+        };
+        if !voters.contains(&to) {
             return Err(Error::Invalid(format!("member {to} is not a voter and cannot be leader")));
         }
         // Raft refuses all requests until a new leader is elected, and a lagging candidate would lose the election.
-        if !self.is_caught_up(&metrics, to, self.answer_timeout()) {
-            return Err(lagging_error(to));
+        match candidates.iter().find(|candidate| candidate.id == to && candidate.is_caught_up) {
+            None => Err(lagging_error(to)),
+            Some(it) if it.is_sick() => {
+                Err(Error::ChangeRefused(format!("member {to} is sick: see `quorate status`")))
+            }
+            Some(_) => Ok(to),
         }
-        if self.health.is_known_sick(to) {
-            return Err(Error::ChangeRefused(format!("member {to} is sick: see `quorate status`")));
-        }
-        self.successor_among(|id| id == to)
     }
 
-    /// Chooses the best of the voters that qualify and have answered recently. They are ranked by whether they have
-    /// caught up, then by health, disk space and the length of their log.
-    pub fn successor_among(&self, qualifies: impl Fn(NodeId) -> bool) -> Result<NodeId, Error> {
-        self.check_is_leader()?;
-        let (metrics, silence_max) = (self.raft.metrics().borrow_watched().clone(), self.answer_timeout());
-        let voters: Vec<NodeId> = metrics.membership_config.membership().voter_ids().collect();
-        let is_eligible =
-            |id| id != metrics.id && voters.contains(&id) && has_answered(&metrics, id, silence_max);
-        let others =
-            metrics.replication.iter().flatten().filter(|(id, _)| is_eligible(**id) && qualifies(**id));
-        let is_caught_up = |id| self.is_caught_up(&metrics, id, silence_max);
-        let fitness = |id| (is_caught_up(id), !self.health.is_known_sick(id), self.followers.headroom(id));
-        match others.max_by_key(|(id, matched)| (fitness(**id), matched.as_ref().map(|at| at.index()))) {
-            Some((id, _)) => Ok(*id),
-            None if voters.len() < 2 => {
-                Err(Error::Invalid("there is no other voter to take over".to_owned()))
-            }
-            None => Err(Error::NoQuorum),
-        }
+    /// Returns the other voters that have recently answered this leader.
+    pub fn candidates(&self) -> Vec<Candidate> {
+        let (metrics, silence_max) = (self.raft.metrics().borrow_watched().clone(), self.timeouts().answer());
+        let voters = metrics.membership_config.membership().voter_ids();
+        let answering = voters.filter(|id| *id != metrics.id && self.has_answered(*id, silence_max));
+        let candidate = |id| Candidate {
+            id,
+            is_caught_up: self.is_caught_up(&metrics, id, silence_max),
+            health: self.peers.health(id),
+            headroom: self.peers.headroom(id),
+            distance: self.peers.row(id).probe().map_or(Duration::ZERO, |probe| probe.distance),
+            matched: metrics.replication.as_ref().and_then(|matched| Some((*matched.get(&id)?)?.index())),
+        };
+        answering.map(candidate).collect()
+    }
+}
+
+/// A voter that could take over.
+#[derive(Clone, Copy, Debug)]
+pub struct Candidate {
+    pub id: NodeId,
+    pub is_caught_up: bool,
+    /// `None` if its release reports none.
+    pub health: Option<HealthReport>,
+    pub headroom: Headroom,
+    /// Its distance from this leader.
+    pub distance: Duration,
+    /// The last log index that it is known to have.
+    pub matched: Option<u64>,
+}
+
+impl Candidate {
+    pub fn is_sick(&self) -> bool {
+        self.health.is_some_and(|report| report.is_sick)
+    }
+
+    /// Ranks candidates by whether they have caught up, then by health, disk space and the length of their log.
+    pub fn fitness(&self) -> impl Ord + use<> {
+        (self.is_caught_up, !self.is_sick(), self.headroom, self.matched)
     }
 }

@@ -68,7 +68,7 @@ impl Leases {
 
     /// If this member leads but refuses renewals, returns how long it may have failed to notice.
     fn unserved_for(&self) -> Option<Duration> {
-        let (term, silence_max) = (self.leadership.leading_term()?, self.leadership.answer_timeout() * 2);
+        let (term, silence_max) = (self.leadership.leading_term()?, self.leadership.timeouts().give_up());
         match self.deadlines.term() == Some(term) {
             true => self.leadership.is_cut_off_for(silence_max).then_some(silence_max),
             false => Some(Duration::ZERO),
@@ -113,7 +113,7 @@ impl Leases {
         }
         // A mark makes the next renewal need a log entry. That entry is never refused, so marks stop early.
         let has_space = self.space.check(Purpose::Keep).is_ok()
-            && self.followers.check(Purpose::Keep, || self.leadership.voters()).is_ok();
+            && self.peers.check_space(Purpose::Keep, || self.leadership.voters()).is_ok();
         let may_mark = has_space || Mutant::RenewalNeedsSpace.is_on();
         // Read the index first: the deadlines then include every lease that was granted up to it.
         let applied_index = self.applied.progress.borrow().applied?.index;

@@ -13,8 +13,8 @@ use std::{collections::BTreeMap, time::Duration};
 use bytes::Bytes;
 use quorate_client::api::LeaseApi;
 use quorate_raft::members::Members;
+use quorate_raft::peers::Peers;
 use quorate_raft::space::DiskSpace;
-use quorate_raft::space::FollowerSpace;
 use quorate_raft::{
     peer_clients::{LeaseTime, PeerClient},
     wire::LeaseRequest,
@@ -61,7 +61,7 @@ pub struct Leases {
     pub state: StateReader,
     pub members: Arc<Members>,
     pub applied: Arc<ApplyProgress>,
-    pub followers: Arc<FollowerSpace>,
+    pub peers: Arc<Peers>,
     pub space: Arc<DiskSpace>,
     pub deadlines: Arc<Deadlines>,
     pub renewal_pace: pace::Pace,

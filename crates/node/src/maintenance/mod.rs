@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 use quorate_raft::health::Health;
 use quorate_raft::log_store::LogStore;
+use quorate_raft::peers::Peers;
 use quorate_raft::snapshots::SnapshotStore;
 use quorate_raft::space::DiskSpace;
-use quorate_raft::space::FollowerSpace;
 use quorate_raft::state_machine::Applier;
 use quorate_raft::types::Raft;
 use quorate_store::state::StateReader;
@@ -33,7 +33,7 @@ pub struct Room {
     pub state: StateReader,
     pub snapshots: Arc<SnapshotStore>,
     pub health: Arc<Health>,
-    pub followers: Arc<FollowerSpace>,
+    pub peers: Arc<Peers>,
     pub space: Arc<DiskSpace>,
     pub defragmenter: Defragmenter,
     pub history: Pressure,

@@ -22,7 +22,6 @@ use std::{
 
 use futures::future::join_all;
 use openraft::{
-    RaftMetrics,
     async_runtime::{Instant as _, WatchReceiver},
     errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError},
     raft::{ClientWriteResponse, Precondition},
@@ -32,8 +31,8 @@ use quorate_audit::AuditedCall;
 use quorate_client::pb::v1::{ChangeMembersRequest, ChangeMembersResponse as ChangedMembers};
 use quorate_raft::members::Members;
 use quorate_raft::peer_clients::PeerClients;
+use quorate_raft::peers::Peers;
 use quorate_raft::space::DiskSpace;
-use quorate_raft::space::FollowerSpace;
 use quorate_raft::state_machine::Applier;
 use quorate_raft::types::Raft;
 use quorate_raft::{
@@ -76,7 +75,7 @@ pub struct MembershipChanges {
     pub state: StateReader,
     pub members: Arc<Members>,
     pub applied: Arc<ApplyProgress>,
-    pub followers: Arc<FollowerSpace>,
+    pub peers: Arc<Peers>,
     pub space: Arc<DiskSpace>,
     pub peer_clients: Arc<PeerClients>,
     pub bootstrap: Arc<Bootstrap>,
@@ -282,7 +281,7 @@ impl MembershipChanges {
 
     /// Checks that this leader and a quorum have disk space for a membership entry.
     fn check_space(&self, purpose: Purpose) -> Result<(), Error> {
-        self.followers.check(purpose, || self.leadership.voters())?;
+        self.peers.check_space(purpose, || self.leadership.voters())?;
         self.space.check(purpose).map_err(|shortage| shortage.on(self.base.config.id))
     }
 
@@ -316,7 +315,7 @@ impl MembershipChanges {
     async fn check_votes(&self, plan: &Plan, promotes: bool) -> Result<(), Error> {
         let began = Instant::now();
         let mut lagging = plan.voters.clone();
-        while !lagging.is_empty() && began.elapsed() < self.leadership.answer_timeout() {
+        while !lagging.is_empty() && began.elapsed() < self.leadership.timeouts().answer() {
             // This fails only if Raft has stopped.
             let _ = self.raft.trigger().heartbeat().await;
             sleep(HEARTBEAT_POLL).await;
@@ -325,6 +324,14 @@ impl MembershipChanges {
         }
         if promotes && lagging.contains(&plan.id) {
             return Err(lagging_error(plan.id));
+        }
+        let limit = self.peers.row(plan.id).last_probe.map_or(0, |probe| probe.index_bytes_max);
+        if promotes && (1..self.state.index_use().live).contains(&limit) {
+            return Err(Error::ChangeRefused(format!(
+                "the keys need more memory than member {}'s index_bytes_max of {limit} bytes, so the cluster would \
+                 refuse all puts if that member voted. Give it more memory",
+                plan.id
+            )));
         }
         if (plan.voters.len() - lagging.len()) * 2 > plan.voters.len() {
             return Ok(());
@@ -349,12 +356,6 @@ fn purpose(change: &MemberChange) -> Purpose {
         MemberChange::Add(_) => Purpose::Follow,
         MemberChange::Update { .. } | MemberChange::Demote(_) | MemberChange::Upgrade => Purpose::Keep,
     }
-}
-
-/// Whether a member has answered this leader within `silence_max`.
-pub fn has_answered(metrics: &RaftMetrics<TypeConfig>, id: NodeId, silence_max: Duration) -> bool {
-    let answered = metrics.heartbeat.as_ref().and_then(|answered| answered.get(&id).copied().flatten());
-    answered.is_some_and(|at| at.elapsed() < silence_max)
 }
 
 /// The error for a member that is unreachable or has not caught up.

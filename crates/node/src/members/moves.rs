@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, io::ErrorKind};
 
 use futures::future::try_join_all;
 use quorate_client::env::Dialer;
-use quorate_raft::{peer_clients::PeerClients, service::copy_error, space::is_quorum};
+use quorate_raft::{peer_clients::PeerClients, peers::is_quorum, service::copy_error};
 use quorate_types::{Error, NodeId, mutant::Mutant};
 use tokio::time::timeout;
 
@@ -64,7 +64,10 @@ impl MembershipChanges {
     /// Returns the leader, if this member follows one and is in contact with it.
     fn other_leader(&self) -> Option<NodeId> {
         let Leader::Other(id, _) = self.leadership.leader() else { return None };
-        self.leadership.leader_contact_age().filter(|age| *age < self.leadership.answer_timeout()).map(|_| id)
+        self.leadership
+            .leader_contact_age()
+            .filter(|age| *age < self.leadership.timeouts().answer())
+            .map(|_| id)
     }
 
     /// Fails if another member reaches the original of member `id`, or if the original could form a quorum with the

@@ -71,7 +71,7 @@ impl MembershipChanges {
             let matched = metrics.replication.as_ref().and_then(|matched| *matched.get(id)?);
             !is_replica
                 && matched.map(|at| at.index()) >= committed
-                && self.leadership.is_caught_up(&metrics, *id, self.leadership.answer_timeout())
+                && self.leadership.is_caught_up(&metrics, *id, self.leadership.timeouts().answer())
         };
         let mut refused = Ok(());
         for id in membership.non_write_voter_ids().filter(is_promotable) {

@@ -9,7 +9,6 @@ use quorate_types::NodeId;
 use tokio::time::Instant;
 
 use super::MembershipChanges;
-use super::has_answered;
 
 /// How long a problem lasts before it is logged. A member that starts or joins needs less.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -58,7 +57,7 @@ fn problems(changes: &MembershipChanges) -> Vec<Problem> {
             membership.non_write_voter_ids().filter_map(|id| Some((id, membership.get_node(&id)?)));
         let started =
             learners.filter(|(id, peer)| peer.joined != Joined::Expected && *id != changes.base.config.id);
-        let silent = started.filter(|(id, _)| !has_answered(&metrics, *id, PATIENCE));
+        let silent = started.filter(|(id, _)| !changes.leadership.has_answered(*id, PATIENCE));
         problems.extend(silent.map(|(id, peer)| Problem::Unreachable(id, peer.peer_addr.clone())));
     } else if membership.nodes().next().is_none()
         && !changes.base.config.join.is_empty()

@@ -15,11 +15,12 @@ use quorate_raft::{
     members::Members,
     network::Network,
     peer_clients::PeerClients,
+    peers::Peers,
     promises::Promises,
     read_lease::ReadLeases,
     service::PeerContext,
     snapshots::SnapshotStore,
-    space::{DiskSpace, FollowerSpace},
+    space::DiskSpace,
     state_machine::Applier,
 };
 use quorate_store::state::{Compactor, StateReader};
@@ -37,10 +38,6 @@ use crate::{
     peers::NodeHandler,
 };
 
-/// After this many election timeouts without an answer, the leader stops assuming that a follower has disk
-/// space.
-const SILENT_TIMEOUTS: u32 = 4;
-
 pub struct Handles {
     pub base: Arc<Base>,
     pub log: LogStore,
@@ -50,7 +47,7 @@ pub struct Handles {
     pub space: Arc<DiskSpace>,
     pub members: Arc<Members>,
     pub peer_clients: Arc<PeerClients>,
-    pub followers: Arc<FollowerSpace>,
+    pub peers: Arc<Peers>,
     pub health: Arc<Health>,
     pub promises: Arc<Promises>,
     pub read_leases: Arc<ReadLeases>,
@@ -118,7 +115,7 @@ impl Handles {
             space: Arc::new(space),
             members,
             peer_clients: Arc::new(peer_clients),
-            followers: Arc::new(FollowerSpace::new(config.id, config.election_timeout_max * SILENT_TIMEOUTS)),
+            peers: Arc::new(Peers::new(config)),
             health: Arc::new(Health::new(config)),
             promises: Arc::new(Promises::new(config.promise())),
             read_leases,
@@ -143,7 +140,7 @@ impl Handles {
             snapshots: self.snapshots.clone(),
             promises: self.promises.clone(),
             read_leases: self.read_leases.clone(),
-            followers: self.followers.clone(),
+            peers: self.peers.clone(),
             answer_timeout: self.base.config.election_timeout_max,
         }
     }
@@ -160,6 +157,7 @@ impl Handles {
             peer_clients: self.peer_clients.clone(),
             read_leases: self.read_leases.clone(),
             health: self.health.clone(),
+            peers: self.peers.clone(),
             promise: self.base.config.promise(),
             vote_guard_until: self.base.env.now() + vote_guard,
             leader_contact: Box::new(move || {

@@ -53,7 +53,7 @@ pub fn assemble(
         state: handles.state.clone(),
         members: handles.members.clone(),
         health: handles.health.clone(),
-        followers: handles.followers.clone(),
+        peers: handles.peers.clone(),
         peer_clients: handles.peer_clients.clone(),
         read_leases: handles.read_leases.clone(),
         contact: LeaderContact::new(base.env.now()),
@@ -75,7 +75,7 @@ pub fn assemble(
         state: handles.state.clone(),
         snapshots: handles.snapshots.clone(),
         health: handles.health.clone(),
-        followers: handles.followers.clone(),
+        peers: handles.peers.clone(),
         space: handles.space.clone(),
         defragmenter,
         history: Default::default(),
@@ -98,7 +98,7 @@ pub fn assemble(
         state: handles.state.clone(),
         members: handles.members.clone(),
         health: handles.health.clone(),
-        followers: handles.followers.clone(),
+        peers: handles.peers.clone(),
         space: handles.space.clone(),
         peer_clients: handles.peer_clients.clone(),
         admission: admission.clone(),
@@ -146,7 +146,7 @@ pub fn assemble(
         state: handles.state.clone(),
         members: handles.members.clone(),
         applied: handles.applied.clone(),
-        followers: handles.followers.clone(),
+        peers: handles.peers.clone(),
         space: handles.space.clone(),
         deadlines: handles.deadlines.clone(),
         renewal_pace: Default::default(),
@@ -158,7 +158,6 @@ pub fn assemble(
         base: base.clone(),
         leadership: leadership.clone(),
         writes: writes.clone(),
-        raft: raft.clone(),
         state: handles.state.clone(),
         known: Default::default(),
     });
@@ -172,7 +171,7 @@ pub fn assemble(
         state: handles.state.clone(),
         members: handles.members.clone(),
         applied: handles.applied.clone(),
-        followers: handles.followers.clone(),
+        peers: handles.peers.clone(),
         space: handles.space.clone(),
         peer_clients: handles.peer_clients.clone(),
         bootstrap: bootstrap.clone(),
@@ -188,11 +187,13 @@ pub fn assemble(
         log: handles.log.clone(),
         health: handles.health.clone(),
         peer_clients: handles.peer_clients.clone(),
+        peers: handles.peers.clone(),
+        space: handles.space.clone(),
         vitals: Vitals::new(handles.applying.clone()),
     });
     tasks.add("health", health::examine(monitor.clone()));
     tasks.add("peer probes", health::probe_peers(monitor.clone()));
-    tasks.add("sick leader", health::give_way_when_sick(monitor.clone()));
+    tasks.add("giving way", health::give_way(monitor.clone()));
 
     let comparison = Arc::new(Comparison {
         base: base.clone(),

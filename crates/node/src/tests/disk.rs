@@ -173,7 +173,7 @@ async fn a_leader_frees_its_space_while_a_follower_is_down() {
     let (leader, others) = cluster.roles().await;
     stop_silently(&others[0]).await;
     let is_needed =
-        || !leader.inner.room.followers.can_follow_successor(&leader.inner.leadership.voters(), false);
+        || !leader.inner.room.peers.can_follow_successor(&leader.inner.leadership.voters(), false);
     eventually("the others are no quorum without the leader", || is_needed().then_some(())).await;
     put_values(&leader, 20, 1 << 20).await;
     eventually("the state is large", || (leader.inner.state.size() > 20 << 20).then_some(())).await;
@@ -193,8 +193,7 @@ async fn equally_full(free: FreeSpace) -> (Cluster, Node) {
     let (leader, others) = cluster.roles().await;
     for follower in &others {
         cluster.disks[&follower.id()].set_free(free);
-        let is_known =
-            || (leader.inner.room.followers.headroom(follower.id()) < Headroom::Ample).then_some(());
+        let is_known = || (leader.inner.room.peers.headroom(follower.id()) < Headroom::Ample).then_some(());
         eventually("the follower reports its space", is_known).await;
     }
     cluster.disks[&leader.id()].set_free(free);

@@ -798,6 +798,15 @@ pub struct IdentifyReply {
     /// The newest log format that the member supports. Older versions do not set it.
     #[prost(uint32, tag = "5")]
     pub format: u32,
+    /// The member's own setting. 0 before 0.1.3.
+    #[prost(uint64, tag = "6")]
+    pub index_bytes_max: u64,
+    /// The longest recent wait of the member for a processor. That much of a round trip may not be distance.
+    #[prost(uint64, tag = "7")]
+    pub lateness_us: u64,
+    /// Whether the member's disk has room for its files to grow and to be rewritten. False before 0.1.3.
+    #[prost(bool, tag = "8")]
+    pub has_disk_room: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FoundRequest {

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_config::Config;
-
 use super::{SLOWER_BY, Sickness, SicknessCause};
+use crate::timeouts::Timeouts;
 
 /// How long each part of a member makes work wait at this moment.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,45 +24,8 @@ impl Delays {
     }
 }
 
-/// The thresholds. They grow with the configured timeouts, which say how much noise the operator expects.
-#[derive(Clone, Copy, Debug)]
-pub struct Patience {
-    /// A shorter delay never makes a member sick.
-    pub delay_min: Duration,
-    /// How long a member must be slower than the majority.
-    pub slow_for: Duration,
-    /// An operation is stuck after this long, if the majority has no such delay.
-    pub stuck_after: Duration,
-    /// A sync is stuck after this long, whatever the other members do.
-    pub hung_after: Duration,
-    /// How long the report of another member counts.
-    pub report_age_max: Duration,
-    /// How long a leader without a quorum is silent. A follower waits for up to four timeouts before it campaigns.
-    pub silent_for: Duration,
-}
-
-impl Patience {
-    pub fn new(config: &Config) -> Patience {
-        let default = Config::default();
-        let timeout = config.election_timeout_max.max(default.election_timeout_max);
-        Patience {
-            delay_min: config.heartbeat.max(default.heartbeat),
-            slow_for: timeout * 6,
-            stuck_after: timeout * 2,
-            hung_after: timeout * 15,
-            report_age_max: timeout * 2,
-            silent_for: timeout * 5,
-        }
-    }
-
-    /// The time between two examinations.
-    pub fn interval(&self) -> Duration {
-        self.delay_min / 2
-    }
-}
-
 pub struct Diagnosis {
-    patience: Patience,
+    timeouts: Timeouts,
     /// Grows while the member lags, and shrinks while it keeps up. At most `slow_for`.
     strain: Duration,
     sickness: Option<Sickness>,
@@ -72,8 +34,8 @@ pub struct Diagnosis {
 }
 
 impl Diagnosis {
-    pub fn new(patience: Patience) -> Diagnosis {
-        Diagnosis { patience, strain: Duration::ZERO, sickness: None, last_majority: None }
+    pub fn new(timeouts: Timeouts) -> Diagnosis {
+        Diagnosis { timeouts, strain: Duration::ZERO, sickness: None, last_majority: None }
     }
 
     /// Takes in the delays that were measured `passed` after the previous ones. `majority` is the delay that a
@@ -84,7 +46,7 @@ impl Diagnosis {
         majority: Option<Duration>,
         passed: Duration,
     ) -> Option<Sickness> {
-        let Patience { slow_for, stuck_after, .. } = self.patience;
+        let (slow_for, stuck_after) = (self.timeouts.slow_for(), self.timeouts.stuck_after());
         // One long pause of the process is not a lasting condition.
         let passed = passed.min(slow_for / 8);
         // Without a leader, the strain still grows, so a slow member that wins the election gives way soon. It does not
@@ -115,10 +77,10 @@ impl Diagnosis {
 
     /// Returns the longest delay that is far above the majority's.
     fn symptom(&self, delays: Delays, majority: Option<Duration>) -> Option<Sickness> {
-        let Patience { delay_min, stuck_after, hung_after, .. } = self.patience;
+        let (delay_min, stuck_after) = (self.timeouts.delay_min, self.timeouts.stuck_after());
         let sickness = |cause, delay, running| Sickness { cause, delay, is_stuck: running >= stuck_after };
         let disk = sickness(SicknessCause::Disk, delays.syncing.max(delays.synced), delays.syncing);
-        if delays.syncing >= hung_after {
+        if delays.syncing >= self.timeouts.hung_after() {
             return Some(disk);
         }
         let parts = [
@@ -135,6 +97,8 @@ impl Diagnosis {
 
 #[cfg(test)]
 mod tests {
+    use quorate_config::Config;
+
     use super::*;
 
     const fn ms(ms: u64) -> Duration {
@@ -144,7 +108,7 @@ mod tests {
     const STEP: Duration = ms(25);
 
     fn healthy() -> Diagnosis {
-        Diagnosis::new(Patience::new(&Config::default()))
+        Diagnosis::new(Timeouts::new(&Config::default()))
     }
 
     /// Returns when the member is found sick, if that happens within a minute.

@@ -6,13 +6,10 @@
 //! [`Diagnosis`] compares the two. `node/health` drives this, and acts on the result.
 
 mod diagnosis;
-mod distances;
-mod hearing;
 mod sickness;
 mod stopwatch;
 
 use std::{
-    collections::BTreeMap,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
@@ -26,21 +23,22 @@ use tokio::{
 };
 
 pub use self::{
-    diagnosis::{Delays, Diagnosis, Patience},
+    diagnosis::{Delays, Diagnosis},
     sickness::{Sickness, SicknessCause},
     stopwatch::Stopwatch,
 };
-use self::{distances::Distances, hearing::Hearing};
-use super::{space::VoterSets, wire::HealthReport};
+use super::{
+    peers::{Peers, VoterSets, longest_in_quorum},
+    timeouts::Timeouts,
+    wire::HealthReport,
+};
 
 /// A member lags if its delay is this many times that of the majority.
-const SLOWER_BY: u32 = 4;
+pub const SLOWER_BY: u32 = 4;
 
-/// What a member knows about its own health, and about that of the others.
+/// What a member knows about its own health.
 pub struct Health {
-    pub patience: Patience,
-    pub hearing: Hearing,
-    pub distances: Distances,
+    report_age_max: Duration,
     sickness: watch::Sender<Option<Sickness>>,
     /// Spares each request the lock of `sickness`.
     is_sick: AtomicBool,
@@ -54,16 +52,13 @@ struct Known {
     majority_delay: Option<(Duration, Instant)>,
     /// The term and the id of the newest leader that has sent an append.
     leader: (u64, NodeId),
-    /// Bounded by the members to which this one has sent entries.
-    followers: BTreeMap<NodeId, (HealthReport, Instant)>,
+    lateness: Duration,
 }
 
 impl Health {
     pub fn new(config: &Config) -> Health {
         Health {
-            patience: Patience::new(config),
-            hearing: Hearing::default(),
-            distances: Distances::default(),
+            report_age_max: Timeouts::new(config).report_age_max(),
             sickness: watch::Sender::new(None),
             is_sick: AtomicBool::new(false),
             gave_up: Notify::new(),
@@ -89,6 +84,19 @@ impl Health {
         self.known.lock().own_delay = delay;
         self.is_sick.store(sickness.is_some(), Relaxed);
         self.sickness.send_if_modified(|old| std::mem::replace(old, sickness).is_some() != sickness.is_some())
+    }
+
+    pub fn own_delay(&self) -> Duration {
+        self.known.lock().own_delay
+    }
+
+    /// The longest recent wait for a processor, or zero if that was negligible.
+    pub fn lateness(&self) -> Duration {
+        self.known.lock().lateness
+    }
+
+    pub fn record_lateness(&self, lateness: Duration) {
+        self.known.lock().lateness = lateness;
     }
 
     /// Ends the current waits of [`Health::unless_stuck`].
@@ -117,9 +125,9 @@ impl Health {
         }
     }
 
-    pub fn report(&self) -> HealthReport {
+    pub fn report(&self, peers: &Peers) -> HealthReport {
         let Known { own_delay, leader: (_, leader), .. } = *self.known.lock();
-        let round_trip = self.distances.to_quorum_without(leader);
+        let round_trip = peers.distance_to_quorum_without(leader);
         HealthReport {
             delay_us: own_delay.as_micros() as u64,
             is_sick: self.is_sick(),
@@ -130,7 +138,7 @@ impl Health {
     /// The delay that a majority of the voters stays within, unless that is unknown or out of date.
     pub fn majority_delay(&self) -> Option<Duration> {
         let (delay, at) = self.known.lock().majority_delay?;
-        (at.elapsed() <= self.patience.report_age_max).then_some(delay)
+        (at.elapsed() <= self.report_age_max).then_some(delay)
     }
 
     /// On a sick member, returns the leader of `term` or of a later one. Raft learns of a new leader only once it
@@ -143,79 +151,40 @@ impl Health {
 
 /// The leader's side.
 impl Health {
-    pub fn record_report(&self, member: NodeId, report: Option<HealthReport>) {
-        self.hearing.record(member);
-        if let Some(report) = report {
-            self.known.lock().followers.insert(member, (report, Instant::now()));
-        }
-    }
-
     /// Works out the majority's delay from the reports. A voter without a recent one counts as the slowest.
-    pub fn compare(&self, me: NodeId, voters: &VoterSets) {
-        let mut known = self.known.lock();
+    pub fn compare(&self, me: NodeId, voters: &VoterSets, peers: &Peers) {
         let delay_of = |id: &NodeId| match *id == me {
-            true => Some(known.own_delay),
-            false => self.recent(&known, *id).map(|report| Duration::from_micros(report.delay_us)),
+            true => Some(self.own_delay()),
+            false => peers.health(*id).map(|report| Duration::from_micros(report.delay_us)),
         };
-        known.majority_delay = longest_in_quorum(voters, delay_of).map(|delay| (delay, Instant::now()));
+        let majority = longest_in_quorum(voters, delay_of);
+        self.known.lock().majority_delay = majority.map(|delay| (delay, Instant::now()));
     }
-
-    /// Whether a follower has recently said that it is sick.
-    pub fn is_known_sick(&self, member: NodeId) -> bool {
-        self.recent(&self.known.lock(), member).is_some_and(|report| report.is_sick)
-    }
-
-    /// Whether a follower and a majority are much faster than this leader, and would commit writes sooner.
-    pub fn would_lead_better(&self, member: NodeId) -> bool {
-        let Some(majority) = self.majority_delay() else { return false };
-        let known = self.known.lock();
-        let Some(report) = self.recent(&known, member) else { return false };
-        let delay = majority.max(Duration::from_micros(report.delay_us));
-        let round_trip = Duration::from_micros(report.quorum_round_trip_us);
-        delay * SLOWER_BY <= known.own_delay
-            && delay + round_trip < known.own_delay + self.distances.to_quorum()
-    }
-
-    /// Whether a healthy follower reaches a majority without this leader, in less than `round_trip_max`.
-    pub fn can_win(&self, member: NodeId, round_trip_max: Duration) -> bool {
-        let report = self.recent(&self.known.lock(), member);
-        report.is_some_and(|report| {
-            !report.is_sick && Duration::from_micros(report.quorum_round_trip_us) < round_trip_max
-        })
-    }
-
-    fn recent(&self, known: &Known, member: NodeId) -> Option<HealthReport> {
-        let (report, at) = known.followers.get(&member)?;
-        (at.elapsed() <= self.patience.report_age_max).then_some(*report)
-    }
-}
-
-/// The shortest time that a majority of each voter set stays within. `None` if too few voters have a time.
-fn longest_in_quorum(voters: &VoterSets, time_of: impl Fn(&NodeId) -> Option<Duration>) -> Option<Duration> {
-    let of_majority = voters.iter().map(|voters| {
-        let mut times: Vec<_> = voters.iter().filter_map(&time_of).collect();
-        times.sort();
-        times.get(voters.len() / 2).copied()
-    });
-    of_majority.collect::<Option<Vec<_>>>()?.into_iter().max()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::peers::Observation;
 
     #[tokio::test(start_paused = true)]
     async fn the_majority_includes_the_leader_unless_enough_followers_are_faster() {
-        let health = Health::new(&Config::default());
+        let (health, peers) = (Health::new(&Config::default()), Peers::new(&Config::default()));
         let majority = |voters: &[&[NodeId]]| {
-            health.compare(1, &voters.iter().map(|set| set.iter().copied().collect()).collect());
+            health.compare(1, &voters.iter().map(|set| set.iter().copied().collect()).collect(), &peers);
             health.majority_delay().map(|delay| delay.as_micros())
         };
         health.record_own(Duration::from_micros(900), None);
         assert_eq!((majority(&[&[1]]), majority(&[&[1, 2, 3]])), (Some(900), None));
-        health.record_report(2, Some(HealthReport { delay_us: 5, ..HealthReport::default() }));
+        peers.record(
+            2,
+            Observation::Answered(Some(HealthReport { delay_us: 5, ..HealthReport::default() }), None),
+        );
         assert_eq!(majority(&[&[1, 2, 3]]), Some(900), "the third member is down");
-        health.record_report(3, Some(HealthReport { delay_us: 7, ..HealthReport::default() }));
+        peers.record(
+            3,
+            Observation::Answered(Some(HealthReport { delay_us: 7, ..HealthReport::default() }), None),
+        );
         assert_eq!((majority(&[&[1, 2, 3]]), majority(&[&[1, 2, 3], &[1, 2]])), (Some(7), Some(900)));
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!(majority(&[&[1, 2, 3]]), None, "the reports are too old");

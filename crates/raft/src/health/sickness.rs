@@ -43,6 +43,13 @@ impl SicknessCause {
     }
 }
 
+impl Sickness {
+    #[doc(hidden)]
+    pub fn new(cause: SicknessCause, delay: Duration, is_stuck: bool) -> Sickness {
+        Sickness { cause, delay, is_stuck }
+    }
+}
+
 impl fmt::Display for Sickness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = self.delay.as_millis();

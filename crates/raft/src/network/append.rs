@@ -13,6 +13,7 @@ use tonic::Status;
 use super::{PeerNetwork, SYNC_ALLOWANCE, garbled};
 use crate::{
     codec,
+    peers::Observation,
     read_lease::Position,
     types::{AppendEntriesRequest, AppendResult, RPCError},
     wire as pb,
@@ -103,7 +104,7 @@ impl PeerNetwork {
         }
     }
 
-    /// Waits for a reply for as long as the transfer makes progress. The reply has been the next one due `since`.
+    /// Waits for a reply for as long as the transfer makes progress. `since` is when all earlier replies had arrived.
     pub(super) async fn await_reply(
         &self,
         sent: Sent,
@@ -134,8 +135,9 @@ impl PeerNetwork {
         let Sent { at, term, prev, last, .. } = sent;
         self.record_promise(reply.promise_ms, at);
         self.takes_pipelines = reply.takes_pipelines;
-        self.network.followers.record(self.target, reply.low_space.map(Into::into));
-        self.network.health.record_report(self.target, reply.health);
+        self.network
+            .peers
+            .record(self.target, Observation::Answered(reply.health, reply.low_space.map(Into::into)));
         let result = codec::append_reply(reply, prev, last).map_err(garbled)?;
         if let Ok(Some(entry)) = result {
             self.network.peer_clients.record_acknowledged(self.target, term, entry);

@@ -27,11 +27,11 @@ use super::{
     codec::{self, CodecError},
     health::Health,
     peer_clients::{PeerClient, PeerClients},
+    peers::Peers,
     promises::Promises,
     read_lease::{Cause, ReadLeases},
     request_stream::RequestStream,
     snapshots::{SnapshotFile, SnapshotStore},
-    space::FollowerSpace,
     types::{
         AppendEntriesRequest, AppendResult, Peer, RPCError, RaftLogId, Snapshot, TransferLeaderRequest,
         TransferLeaderResponse, TypeConfig, Vote, VoteRequest, VoteResponse,
@@ -53,8 +53,7 @@ pub struct Network {
     pub promises: Arc<Promises>,
     /// This member's lease, and the grants for which commits, votes and transfers wait.
     pub read_leases: Arc<ReadLeases>,
-    /// The disk space reported by other members.
-    pub followers: Arc<FollowerSpace>,
+    pub peers: Arc<Peers>,
     pub health: Arc<Health>,
     /// How long a nearby member may take to answer a message that does not need its disk.
     pub answer_timeout: Duration,
@@ -95,7 +94,7 @@ impl PeerNetwork {
     }
 
     fn round_trip(&self) -> Duration {
-        self.network.health.distances.to(self.target)
+        self.network.peers.row(self.target).probe().map_or(Duration::ZERO, |probe| probe.round_trip)
     }
 
     /// How long this member may take to answer a message that does not need its disk.
@@ -105,7 +104,7 @@ impl PeerNetwork {
 
     /// Fails while this leader is silent. An append or a snapshot would keep its receiver from voting for another.
     fn check_may_speak(&self) -> Result<(), RPCError> {
-        match self.network.health.hearing.is_silent() {
+        match self.network.peers.is_silent() {
             true => Err(unreachable("this leader hears no quorum, and lets the others elect another")),
             false => Ok(()),
         }

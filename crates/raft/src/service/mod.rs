@@ -14,7 +14,7 @@ mod validate;
 use std::{
     collections::BTreeMap,
     future::Future,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -43,6 +43,7 @@ use super::{
     log_store::LogStore,
     members::{MemberStatus, Members},
     peer_clients::{LeaseTime, MESSAGE_BYTES_MAX, PeerClients},
+    peers::{Observation, Peers},
     read_lease::{Cause, Position, ReadLeases},
     request_stream::IN_FLIGHT_MAX,
     snapshots::SnapshotStore,
@@ -151,6 +152,7 @@ pub struct PeerContext<L> {
     pub peer_clients: Arc<PeerClients>,
     pub read_leases: Arc<ReadLeases>,
     pub health: Arc<Health>,
+    pub peers: Arc<Peers>,
     /// How long this member refuses to vote for another candidate after hearing from its leader.
     pub promise: Duration,
     /// Before this moment the member must not vote, because a promise that it made to a leader before
@@ -322,7 +324,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
         context
             .check_candidate(caller.from, &request)
             .map_err(|why| self.refusals.refuse(Some(caller), why))?;
-        context.health.hearing.record(caller.from);
+        context.peers.record(caller.from, Observation::Campaigned);
         // A successor campaigns in the term after its leader's. Its request frees nobody from a promise to another.
         let term = request.vote.leader_id.term;
         request.leadership_transfer_from =
@@ -370,7 +372,8 @@ async fn append<L: LeaderHandler>(
         context.read_leases.acknowledge(last);
         (context.leader_contact)();
     }
-    let (low_space, health) = (context.space.report().map(Into::into), Some(context.health.report()));
+    let (low_space, health) =
+        (context.space.report().map(Into::into), Some(context.health.report(&context.peers)));
     Ok(pb::AppendReply {
         promise_ms: context.promise_ms(),
         low_space,
@@ -571,7 +574,12 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
         if self.envelope(&request)?.to != 0 {
             self.addressed(&request)?;
         }
-        Ok(Response::new(self.bootstrap.identify()))
+        let mut reply = self.bootstrap.identify();
+        if let Some(context) = self.context.get() {
+            reply.lateness_us = context.health.lateness().as_micros() as u64;
+            reply.has_disk_room = context.space.has_room.load(Relaxed);
+        }
+        Ok(Response::new(reply))
     }
 
     async fn found(&self, request: Request<pb::FoundRequest>) -> Answer<pb::FoundReply> {

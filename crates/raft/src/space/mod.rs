@@ -5,29 +5,25 @@
 //! and compaction. See the table in `purpose`.
 //!
 //! - The **leader** refuses a command if there is no space for it on its own disk or on too many
-//!   followers (`followers`).
+//!   followers (`peers`).
 //! - A **follower** refuses an append for which it has no space. Raft retries it, so a follower
 //!   with a full disk falls behind and catches up later instead of failing.
 //!
 //! Inodes are tracked as well as bytes, because the log, the state and snapshots all create files.
 
-mod followers;
 mod purpose;
 
 use std::{
     fmt, io,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
 use quorate_types::{Error, NodeId};
 
-pub use self::{
-    followers::{FollowerSpace, VoterSets, is_quorum},
-    purpose::Purpose,
-};
+pub use self::purpose::Purpose;
 use super::wire as pb;
 
 /// The number of inodes to keep free. The state stores each large value in its own file, and writes
@@ -112,7 +108,7 @@ pub enum Headroom {
 
 impl Headroom {
     /// The headroom of a member that sent this [report](DiskSpace::report).
-    fn of(report: Option<Reserve>) -> Headroom {
+    pub(crate) fn of(report: Option<Reserve>) -> Headroom {
         report.map_or(Headroom::Ample, |reserve| Headroom::Tight(reserve.allows()))
     }
 }
@@ -159,6 +155,8 @@ pub struct DiskSpace {
     appending: Arc<AtomicU64>,
     /// The total size of the entries accepted since the last measurement.
     unmeasured: AtomicU64,
+    /// Whether the member's files have room to grow and to be rewritten, as the member has last judged it.
+    pub has_room: AtomicBool,
 }
 
 impl DiskSpace {
@@ -179,6 +177,7 @@ impl DiskSpace {
             proposed: Arc::default(),
             appending: Arc::default(),
             unmeasured: AtomicU64::new(0),
+            has_room: AtomicBool::new(true),
         }
     }
 

@@ -1,5 +1,3 @@
-use std::{sync::Arc, time::Duration};
-
 use quorate_store::state::{Command, Expire, GrantLease, Operation, View};
 use quorate_types::{
     Compare, CompareTarget, Delete, Guard, KeyRange, Op, Operator, Put, Range, SessionSeq, Txn,
@@ -154,68 +152,4 @@ fn a_snapshot_must_leave_an_eighth_of_the_reserve() {
     assert_eq!(disk.check_snapshot(67 << 20), Ok(()));
     let refused = Shortage { unit: Unit::Bytes, free: 80 << 20, needed: (68 << 20) + (100 << 20) / 8 };
     assert_eq!(disk.check_snapshot(68 << 20), Err(refused));
-}
-
-const SILENCE_MAX: Duration = Duration::from_secs(1);
-const LOW: Option<Reserve> = Some(Reserve { unit: Unit::Bytes, free: 60 << 20, reserve: 100 << 20 });
-
-fn voters() -> VoterSets {
-    vec![[1, 2, 3].into()]
-}
-
-fn three_members() -> Arc<FollowerSpace> {
-    Arc::new(FollowerSpace::new(1, SILENCE_MAX))
-}
-
-#[tokio::test(start_paused = true)]
-async fn writes_are_refused_only_if_both_followers_are_low_on_space() {
-    let followers = three_members();
-    followers.record(2, LOW);
-    assert_eq!(followers.check(Purpose::Add, voters), Ok(()), "member 3 may have space");
-    followers.record(3, LOW);
-    let refused = followers.check(Purpose::Add, voters).expect_err("no quorum has space");
-    assert!(matches!(refused, Error::NoSpace { member: 3, free: 62_914_560, .. }), "{refused:?}");
-    assert_eq!(followers.check(Purpose::Keep, voters), Ok(()), "they have enough for deletes");
-    followers.record(2, None);
-    assert_eq!(followers.check(Purpose::Add, voters), Ok(()));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_new_leader_needs_a_quorum_that_can_store_its_first_entry() {
-    let followers = three_members();
-    followers.record(2, None);
-    followers.record(3, LOW);
-    assert!(followers.can_follow_successor(&voters(), false), "member 3 may use its reserve");
-    followers.record(3, Some(Reserve { unit: Unit::Bytes, free: 0, reserve: 100 << 20 }));
-    assert!(!followers.can_follow_successor(&voters(), false), "only member 2 has space");
-    assert!(followers.can_follow_successor(&voters(), true));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_silent_follower_counts_as_having_no_space() {
-    let followers = three_members();
-    followers.record(3, None);
-    for _ in 0..3 {
-        followers.record(2, LOW);
-        tokio::time::advance(SILENCE_MAX / 2).await;
-    }
-    followers.record(2, LOW);
-    let refused =
-        followers.check(Purpose::Add, voters).expect_err("member 3 is silent, and member 2 has no space");
-    assert!(matches!(refused, Error::NoSpace { member: 2, .. }), "{refused:?}");
-    // This member is re-elected and hears from member 2 first.
-    tokio::time::advance(10 * SILENCE_MAX).await;
-    followers.record(2, LOW);
-    assert_eq!(followers.check(Purpose::Add, voters), Ok(()), "member 3 may answer soon");
-}
-
-#[tokio::test(start_paused = true)]
-async fn while_the_voters_change_a_majority_of_both_sets_needs_space() {
-    let followers = three_members();
-    for member in [4, 5] {
-        followers.record(member, LOW);
-    }
-    assert_eq!(followers.check(Purpose::Add, voters), Ok(()), "they are not voters");
-    let joint = || vec![[1, 2, 3].into(), [1, 4, 5].into()];
-    followers.check(Purpose::Add, joint).expect_err("the new voters have no space");
 }

@@ -130,7 +130,7 @@ async fn h4_an_isolated_member_does_not_raise_its_term() {
             snapshots,
             promises,
             read_leases,
-            followers,
+            peers: followers,
             health: super::fixture::health(&config),
             answer_timeout: SOON,
         }

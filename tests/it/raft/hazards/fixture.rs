@@ -15,11 +15,11 @@ use quorate::{
     raft::{
         health::Health,
         log_store::LogStore,
+        peers::Peers,
         promises::Promises,
         read_lease::ReadLeases,
         settings::settings,
         snapshots::SnapshotStore,
-        space::FollowerSpace,
         state_machine::{Applier, CommitSink},
         types::{Entry, EntryPayload, Membership, Peer, RaftLogId, Snapshot, TypeConfig, Vote},
     },
@@ -75,9 +75,9 @@ pub fn promises(config: &Config) -> Arc<Promises> {
     Arc::new(Promises::new(config.promise()))
 }
 
-/// An empty record of the other members' disk space.
-pub fn followers(config: &Config) -> Arc<FollowerSpace> {
-    Arc::new(FollowerSpace::new(config.id, config.election_timeout_max))
+/// An empty record of the other members.
+pub fn followers(config: &Config) -> Arc<Peers> {
+    Arc::new(Peers::new(config))
 }
 
 /// The openraft settings that the node uses, including its protections against the hazards.

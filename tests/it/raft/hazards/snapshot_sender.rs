@@ -71,7 +71,7 @@ impl Sender {
             snapshots,
             promises,
             read_leases: read_leases(&config()),
-            followers: followers(&config()),
+            peers: followers(&config()),
             answer_timeout: SOON,
         };
         let peer = Peer { peer_addr: addr.to_owned(), ..Peer::default() };

@@ -236,7 +236,7 @@ impl Follower {
             snapshots: snapshots.clone(),
             promises: promises(&config),
             read_leases: read_leases(&config),
-            followers: followers(&config),
+            peers: followers(&config),
             answer_timeout: SOON,
         };
         let settings = openraft::Config { enable_elect: false, ..protected(&config) };
@@ -244,6 +244,7 @@ impl Follower {
         while_syncing(&disk, append(&raft, 0)).await;
         let context = PeerContext {
             health: super::fixture::health(&config),
+            peers: followers(&config),
             raft: raft.clone(),
             log,
             snapshots,

@@ -3382,6 +3382,18 @@ pub struct StatusResponse {
     /// Set while this voter is too far from a majority to keep a leader's lease with its timeouts.
     #[prost(message, optional, tag = "32")]
     pub timeout_advice: ::core::option::Option<status_response::TimeoutAdvice>,
+    /// Each lasting reason, other than `low_space`, for which the cluster refuses some writes. For people.
+    #[prost(string, repeated, tag = "33")]
+    pub write_refusals: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The memory that the index of the keys and their history takes.
+    #[prost(uint64, tag = "34")]
+    pub index_bytes: u64,
+    /// The cluster's limit on that memory: the smallest `index_bytes_max` among the voters.
+    #[prost(uint64, tag = "35")]
+    pub index_bytes_max: u64,
+    /// The voter that sets this limit.
+    #[prost(uint64, tag = "36")]
+    pub index_limited_by: u64,
     /// The periodic backups that this member has taken since it started.
     #[prost(message, optional, tag = "40")]
     pub backups: ::core::option::Option<status_response::Backups>,

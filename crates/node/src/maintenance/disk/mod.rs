@@ -1,7 +1,6 @@
 //! Background tasks that keep disk space free. They take snapshots so that the log can be purged, and `reclaim`
 //! the space of deleted data. `presence` stops a member whose data directory is gone.
 
-mod handover;
 pub mod presence;
 pub mod reclaim;
 
@@ -23,10 +22,9 @@ use quorate_raft::{
     space::Purpose,
 };
 use quorate_telemetry::{error, info, warn};
-use quorate_types::{Error, NodeId};
-use tokio::time::{Instant, sleep};
+use quorate_types::Error;
+use tokio::time::sleep;
 
-use self::handover::HandoverSchedule;
 use crate::maintenance::Room;
 
 /// How often to check the free space, and whether a snapshot is due.
@@ -54,7 +52,7 @@ impl Room {
         let own = self.space.check(Purpose::Add).map_err(|shortage| shortage.on(self.base.config.id));
         own.and_then(|()| {
             if self.leadership.leads() {
-                self.followers.check(Purpose::Add, || self.leadership.voters())
+                self.peers.check_space(Purpose::Add, || self.leadership.voters())
             } else {
                 Ok(())
             }
@@ -67,7 +65,6 @@ impl Room {
 /// the log, and tries to transfer leadership to a member with more space.
 pub async fn watch(room: Arc<Room>) -> Infallible {
     let mut was_low = false;
-    let mut schedule = HandoverSchedule::default();
     loop {
         if let Err(error) = room.space.measure() {
             error!(%error, "cannot read the disk's free space");
@@ -86,19 +83,6 @@ pub async fn watch(room: Arc<Room>) -> Infallible {
             room.snapshots.pacing().speed_up();
             room.purge_log().await;
         }
-        schedule.record(room.space.is_tight(), was_low);
-        if schedule.is_due()
-            && let Some(successor) = room.successor_with_space()
-        {
-            schedule.record_attempt();
-            if let Err(error) = room
-                .leadership
-                .hand_over(Some(successor), Instant::now() + room.leadership.handover_timeout())
-                .await
-            {
-                info!(%error, "cannot hand leadership to a member with more disk space");
-            }
-        }
         sleep(CHECK_INTERVAL).await;
     }
 }
@@ -107,22 +91,6 @@ impl Room {
     /// The size of the newest snapshot, or 0 if there is none.
     pub(super) fn snapshot_bytes(&self) -> u64 {
         self.snapshots.newest().ok().flatten().map_or(0, |file| file.size())
-    }
-
-    /// If this member is the leader, returns a voter that has more headroom and could take over.
-    fn successor_with_space(&self) -> Option<NodeId> {
-        let own = self.space.headroom();
-        let successor = self
-            .leadership
-            .successor(None)
-            .ok()
-            .filter(|id| self.followers.headroom(*id) > own && !self.health.is_known_sick(*id))?;
-        let metrics = self.raft.metrics().borrow_watched().clone();
-        let is_caught_up =
-            self.leadership.is_caught_up(&metrics, successor, self.leadership.answer_timeout());
-        let has_space = self.space.check(Purpose::Follow).is_ok();
-        (is_caught_up && self.followers.can_follow_successor(&self.leadership.voters(), has_space))
-            .then_some(successor)
     }
 
     /// The last index that the newest snapshot covers, and the last one that was purged from the log.

@@ -195,7 +195,7 @@ impl Reads {
             voted_term: self.log.term_of_vote_for(leader).unwrap_or(0),
             request_id: request_id.to_owned(),
         };
-        let call = self.base.begin_internal(self.leadership.answer_timeout() * 2);
+        let call = self.base.begin_internal(self.leadership.timeouts().give_up());
         let asked = call.within("the leader's read index", client.read_index(stream, request));
         match self.leadership.await_leader(leader, asked).await {
             // The peer is unreachable, starting or stopping, so treat it as no longer being the leader.
@@ -214,11 +214,11 @@ impl Reads {
     /// Confirms leadership with a round of heartbeats to a quorum.
     pub async fn confirm_by_quorum(&self) -> Result<LogId, Error> {
         // Without this, every read on a partitioned leader would wait until its deadline.
-        if self.leadership.is_cut_off_for(self.leadership.answer_timeout() * 2) {
+        if self.leadership.is_cut_off_for(self.leadership.timeouts().give_up()) {
             return Err(Error::NoQuorum);
         }
-        let round =
-            LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(self.leadership.answer_timeout());
+        let round = LinearizerOption::from(ReadPolicy::ReadIndex)
+            .with_wait_timeout(self.leadership.timeouts().answer());
         self.ask_raft(round, Error::NoQuorum).await
     }
 

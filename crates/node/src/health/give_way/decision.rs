@@ -1,0 +1,133 @@
+//! Decides whether a leader gives way, and to whom. A transfer cannot be undone, so the successor must do better.
+
+use std::time::Duration;
+
+use quorate_raft::{
+    health::{SLOWER_BY, Sickness},
+    space::{Headroom, Purpose},
+    timeouts::Timeouts,
+};
+use quorate_types::NodeId;
+
+use crate::leader::transfer::Candidate;
+
+/// The pause after a hand-over. Each further one doubles it, in case it is the work of leading that causes the trouble.
+const PAUSE_MIN: Duration = Duration::from_secs(5);
+const PAUSE_MAX: Duration = Duration::from_mins(5);
+
+/// How long a leader that is still above its disk reserve waits, because purging the log may end the shortage.
+const TIGHT_FOR: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug)]
+pub struct Situation {
+    pub leads: bool,
+    pub timeouts: Timeouts,
+    pub sickness: Option<Sickness>,
+    /// How long work waits on this member, and on a majority of the voters.
+    pub delay: Duration,
+    pub majority_delay: Option<Duration>,
+    /// This member's distance from a majority. From `distance_max` on, a leader cannot accept writes.
+    pub distance: Duration,
+    pub distance_max: Duration,
+    /// Whether the last answer of a quorum is too old for Raft to accept a write.
+    pub is_refusing_writes: bool,
+    pub headroom: Headroom,
+    /// Whether a quorum has the disk space for the entries of a successor.
+    pub can_quorum_follow: bool,
+    pub candidates: Vec<Candidate>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reason {
+    Sick(Sickness),
+    /// The leader's late heartbeats would prevent an election.
+    TooFar(Duration),
+    ShortOfSpace,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    Nothing,
+    HandOver { successor: NodeId, reason: Reason },
+}
+
+/// Remembers what a decision needs from earlier ones. All times count from the start of the member.
+#[derive(Default)]
+pub struct Decider {
+    tight_since: Option<Duration>,
+    /// When this member has last handed over, and the pause that follows.
+    last: Option<(Duration, Duration)>,
+}
+
+impl Decider {
+    pub fn decide(&mut self, situation: &Situation, now: Duration) -> Step {
+        self.tight_since = (situation.headroom < Headroom::Ample).then(|| self.tight_since.unwrap_or(now));
+        let reasons = self.reasons(situation, now);
+        if !situation.leads {
+            // Trouble that outlasts a hand-over does not come from leading, so the next one needs no pause.
+            let has_outlasted = |at| !reasons.is_empty() && now - at > situation.timeouts.slow_for() * 2;
+            self.last.take_if(|(at, _)| has_outlasted(*at));
+            return Step::Nothing;
+        }
+        let has_paused = self.last.is_none_or(|(at, pause)| now - at >= pause);
+        let mut due = reasons.into_iter().filter(|reason| has_paused || reason.serves_nobody());
+        let step =
+            due.find_map(|reason| Some(Step::HandOver { successor: situation.successor(reason)?, reason }));
+        if step.is_some() {
+            let recent = self.last.filter(|(at, _)| now - *at < PAUSE_MAX * 2);
+            self.last = Some((now, recent.map_or(PAUSE_MIN, |(_, pause)| PAUSE_MAX.min(pause * 2))));
+        }
+        step.unwrap_or(Step::Nothing)
+    }
+
+    fn reasons(&self, situation: &Situation, now: Duration) -> Vec<Reason> {
+        let is_too_far = situation.distance >= situation.distance_max && situation.is_refusing_writes;
+        let is_short = situation.headroom < Headroom::Tight(Purpose::Add)
+            || self.tight_since.is_some_and(|since| now - since >= TIGHT_FOR);
+        let reasons = [
+            situation.sickness.map(Reason::Sick),
+            is_too_far.then_some(Reason::TooFar(situation.distance)),
+            is_short.then_some(Reason::ShortOfSpace),
+        ];
+        reasons.into_iter().flatten().collect()
+    }
+}
+
+impl Reason {
+    fn serves_nobody(self) -> bool {
+        matches!(self, Reason::Sick(Sickness { is_stuck: true, .. }) | Reason::TooFar(_))
+    }
+}
+
+impl Situation {
+    /// Returns the fittest candidate that would not have the same trouble, and is neither sick nor too far away.
+    fn successor(&self, reason: Reason) -> Option<NodeId> {
+        let helps = |candidate: &&Candidate| {
+            // This is the distance to a majority without the leader. It is huge if there is no such majority.
+            let distance = candidate.health.map(|report| Duration::from_micros(report.quorum_round_trip_us));
+            let can_win_alone = distance.is_some_and(|distance| distance < self.distance_max);
+            match reason {
+                // A starved leader sees every follower as behind. If the successor really is, the others elect another.
+                Reason::Sick(_) => can_win_alone && self.would_commit_sooner(candidate),
+                Reason::TooFar(_) => can_win_alone,
+                // A leader with a full disk still votes for its successor.
+                Reason::ShortOfSpace => {
+                    (can_win_alone || candidate.distance.max(self.distance) < self.distance_max)
+                        && candidate.headroom > self.headroom
+                        && candidate.is_caught_up
+                        && self.can_quorum_follow
+                }
+            }
+        };
+        let healthy = self.candidates.iter().filter(|candidate| !candidate.is_sick());
+        healthy.filter(helps).max_by_key(|candidate| candidate.fitness()).map(|candidate| candidate.id)
+    }
+
+    /// Whether a candidate and a majority are much faster than this leader, even with the candidate's distance.
+    fn would_commit_sooner(&self, candidate: &Candidate) -> bool {
+        let Some((majority, report)) = self.majority_delay.zip(candidate.health) else { return false };
+        let delay = majority.max(Duration::from_micros(report.delay_us));
+        let distance = Duration::from_micros(report.quorum_round_trip_us);
+        delay * SLOWER_BY <= self.delay && delay + distance < self.delay + self.distance
+    }
+}

@@ -1,0 +1,62 @@
+//! Hands leadership to another voter if this member is sick, too far from a majority, or short of disk space.
+
+mod decision;
+#[cfg(test)]
+mod tests;
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use quorate_raft::space::Purpose;
+use quorate_telemetry::warn;
+use quorate_types::mutant::Mutant;
+use tokio::time::{Instant, timeout_at};
+
+use self::decision::{Decider, Reason, Situation, Step};
+use super::Monitor;
+use crate::leader::distance::round_trip_max;
+
+/// How often a member that is not sick looks for another reason to give way.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+pub async fn give_way(monitor: Arc<Monitor>) -> Infallible {
+    let Monitor { base, leadership, health, .. } = &*monitor;
+    let (mut sickness, mut decider) = (health.changes(), Decider::default());
+    loop {
+        let interval = if health.is_sick() { leadership.timeouts().examination() } else { INTERVAL };
+        let _ = timeout_at(base.next_tick(interval), sickness.changed()).await;
+        let Step::HandOver { successor, reason } =
+            decider.decide(&monitor.situation(), base.first_tick.elapsed())
+        else {
+            continue;
+        };
+        match reason {
+            Reason::Sick(why) => warn!(%why, successor, "this leader is sick, and gives way"),
+            Reason::TooFar(round_trip) => {
+                warn!(?round_trip, successor, "this leader is too far from a majority, and gives way");
+            }
+            Reason::ShortOfSpace => warn!(successor, "this leader is short of disk space, and gives way"),
+        }
+        // This fails only if Raft has stopped, and then so does the member.
+        let _ = leadership.transfer_to(successor, Instant::now() + leadership.handover_timeout()).await;
+    }
+}
+
+impl Monitor {
+    fn situation(&self) -> Situation {
+        let (leads, distance_max) = (self.leadership.leads(), round_trip_max(&self.base.config));
+        let has_space = self.space.check(Purpose::Follow).is_ok();
+        Situation {
+            leads,
+            timeouts: self.peers.timeouts(),
+            sickness: self.health.sickness().filter(|_| !Mutant::SickLeaderStays.is_on()),
+            delay: self.health.own_delay(),
+            majority_delay: self.health.majority_delay(),
+            distance: self.peers.summary().distance_to_quorum,
+            distance_max,
+            is_refusing_writes: self.leadership.is_cut_off_for(distance_max),
+            headroom: self.space.headroom(),
+            can_quorum_follow: leads && self.peers.can_follow_successor(&self.leadership.voters(), has_space),
+            candidates: if leads { self.leadership.candidates() } else { Vec::new() },
+        }
+    }
+}

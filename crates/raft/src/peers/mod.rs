@@ -1,0 +1,243 @@
+//! What this member knows about the others: one row for each, written only by [`Peers::record`].
+//!
+//! The decisions that read the rows are in the member: `health::give_way` and `room::plan`. Promises and read leases
+//! keep records of their own, because safety depends on them.
+
+mod quorum;
+mod space;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
+
+use parking_lot::{Mutex, RwLock};
+use quorate_config::Config;
+use quorate_types::{NodeId, mutant::Mutant};
+use tokio::time::Instant;
+
+pub use self::quorum::{VoterSets, is_quorum, longest_in_quorum};
+use crate::{space::Reserve, timeouts::Timeouts, wire::HealthReport};
+
+pub enum Observation {
+    /// The peer has answered an append or a heartbeat of this leader.
+    Answered(Option<HealthReport>, Option<Reserve>),
+    /// The peer has asked for this member's vote.
+    Campaigned,
+    /// The result of a probe, or `None` if it has failed.
+    Probed(Option<Probe>),
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Probe {
+    /// How long the answer took. Waits grow with this.
+    pub round_trip: Duration,
+    /// The round trip without the time that either member may have waited for a processor.
+    pub distance: Duration,
+    /// The peer's own limit, or 0 if its release does not report it.
+    pub index_bytes_max: u64,
+    pub has_disk_room: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Row {
+    /// When the peer has last answered this member as its leader, and what it has reported then.
+    answered: Option<Instant>,
+    health: Option<HealthReport>,
+    /// Set while the peer's disk space is tight.
+    space: Option<Reserve>,
+    /// For how long this leader has heard nothing. Only examinations add to it, so a pause of this process does not count.
+    unheard: Duration,
+    /// The last probe that has succeeded. It outlasts an outage of the peer, and so does the peer's limit.
+    pub last_probe: Option<Probe>,
+    /// The probes that have failed since then.
+    pub failed_probes: u32,
+}
+
+impl Row {
+    /// The last probe, if it has succeeded.
+    pub fn probe(&self) -> Option<Probe> {
+        self.last_probe.filter(|_| self.failed_probes == 0)
+    }
+
+    pub fn has_answered(&self, within: Duration) -> bool {
+        self.answered.is_some_and(|at| at.elapsed() < within)
+    }
+}
+
+/// The cluster's limit on the memory for the index, and the voter that sets it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct IndexLimit {
+    pub bytes: u64,
+    pub member: NodeId,
+}
+
+/// What follows from the last round of probes. Before the first one, all round trips are zero.
+#[derive(Clone, Copy)]
+pub struct Summary {
+    pub timeouts: Timeouts,
+    /// The round trip in which a majority of the voters answers, or zero if none has answered.
+    pub round_trip_to_quorum: Duration,
+    /// The same without the waits for a processor.
+    pub distance_to_quorum: Duration,
+    pub index_limit: IndexLimit,
+}
+
+pub struct Peers {
+    me: NodeId,
+    own_limit: IndexLimit,
+    table: Mutex<Table>,
+    /// Every request reads these three, so they are kept apart from the table.
+    summary: RwLock<Summary>,
+    is_any_tight: AtomicBool,
+    is_silent: AtomicBool,
+}
+
+struct Table {
+    rows: BTreeMap<NodeId, Row>,
+    /// The voters at the end of the last round of probes.
+    voters: VoterSets,
+    /// When answers resumed after the last long gap, which is about when this member became the leader.
+    answers_since: Instant,
+    last_answer: Instant,
+}
+
+impl Table {
+    fn row(&self, id: NodeId) -> Row {
+        self.rows.get(&id).copied().unwrap_or_default()
+    }
+}
+
+impl Peers {
+    pub fn new(config: &Config) -> Peers {
+        let (now, own_limit) =
+            (Instant::now(), IndexLimit { bytes: config.index_bytes_max, member: config.id });
+        let table = Table { rows: BTreeMap::new(), voters: Vec::new(), answers_since: now, last_answer: now };
+        let summary = Summary {
+            timeouts: Timeouts::new(config),
+            round_trip_to_quorum: Duration::ZERO,
+            distance_to_quorum: Duration::ZERO,
+            index_limit: own_limit,
+        };
+        let (is_any_tight, is_silent) = Default::default();
+        Peers {
+            me: config.id,
+            own_limit,
+            table: Mutex::new(table),
+            summary: RwLock::new(summary),
+            is_any_tight,
+            is_silent,
+        }
+    }
+
+    pub fn record(&self, peer: NodeId, observation: Observation) {
+        let mut table = self.table.lock();
+        let row = table.rows.entry(peer).or_default();
+        match observation {
+            Observation::Answered(health, space) => {
+                let now = Instant::now();
+                (row.answered, row.health, row.space, row.unheard) =
+                    (Some(now), health, space, Duration::ZERO);
+                if now - table.last_answer > self.timeouts().out_of_touch() {
+                    table.answers_since = now;
+                }
+                table.last_answer = now;
+                self.is_any_tight.store(table.rows.values().any(|row| row.space.is_some()), Relaxed);
+            }
+            Observation::Campaigned => row.unheard = Duration::ZERO,
+            Observation::Probed(Some(probe)) => (row.last_probe, row.failed_probes) = (Some(probe), 0),
+            Observation::Probed(None) => row.failed_probes = row.failed_probes.saturating_add(1),
+        }
+    }
+
+    /// Ends a round of probes: forgets those that are no longer members, and sums up the voters. A read replica
+    /// lengthens no wait, and sets no limit for the others.
+    pub fn sum_up(&self, voters: VoterSets, is_member: impl Fn(&NodeId) -> bool) {
+        let mut table = self.table.lock();
+        table.rows.retain(|id, _| is_member(id));
+        table.voters = voters;
+        let rows = || table.voters.iter().flatten().map(|id| (*id, table.row(*id)));
+        let farthest = rows().filter_map(|(_, row)| Some(row.probe()?.round_trip)).max().unwrap_or_default();
+        let limits = rows().filter_map(|(member, row)| match member == self.me {
+            true => Some(self.own_limit),
+            false => {
+                Some(IndexLimit { bytes: row.last_probe?.index_bytes_max, member }).filter(|it| it.bytes > 0)
+            }
+        });
+        let summary = Summary {
+            timeouts: self.timeouts().with_round_trip(farthest),
+            round_trip_to_quorum: self.to_quorum(&table, None, |it| it.round_trip).unwrap_or_default(),
+            distance_to_quorum: self.to_quorum(&table, None, |it| it.distance).unwrap_or_default(),
+            index_limit: limits.min().unwrap_or(self.own_limit),
+        };
+        *self.summary.write() = summary;
+    }
+
+    fn to_quorum(
+        &self,
+        table: &Table,
+        without: Option<NodeId>,
+        time: fn(Probe) -> Duration,
+    ) -> Option<Duration> {
+        longest_in_quorum(&table.voters, |id| match *id {
+            id if Some(id) == without => None,
+            id if id == self.me => Some(Duration::ZERO),
+            id => table.row(id).probe().map(time),
+        })
+    }
+
+    pub fn row(&self, peer: NodeId) -> Row {
+        self.table.lock().row(peer)
+    }
+
+    pub fn summary(&self) -> Summary {
+        *self.summary.read()
+    }
+
+    pub fn timeouts(&self) -> Timeouts {
+        self.summary.read().timeouts
+    }
+
+    /// The distance to a majority that leaves out `absent`, or `None` if this member reaches no such majority.
+    pub fn distance_to_quorum_without(&self, absent: NodeId) -> Option<Duration> {
+        let table = self.table.lock();
+        match table.voters.iter().any(|set| set.contains(&absent)) {
+            true => self.to_quorum(&table, Some(absent), |it| it.distance),
+            false => Some(Duration::ZERO),
+        }
+    }
+
+    /// What a follower has recently reported about its health.
+    pub fn health(&self, peer: NodeId) -> Option<HealthReport> {
+        let row = self.row(peer);
+        row.health.filter(|_| row.has_answered(self.timeouts().report_age_max()))
+    }
+
+    /// Whether this member must not send appends, heartbeats or snapshots now.
+    pub fn is_silent(&self) -> bool {
+        self.is_silent.load(Relaxed) && !Mutant::QuorumUnprobed.is_on()
+    }
+
+    /// Lets the time of one examination pass. `led` are the voters if this member leads, and none otherwise.
+    ///
+    /// A leader that hears from no quorum falls silent (hazard H13 in ADR 0002). The followers that still hear it would
+    /// otherwise never elect another. It speaks again from time to time, in case they could not.
+    pub fn count_silence(&self, led: &VoterSets) {
+        let (timeouts, mut table) = (self.timeouts(), self.table.lock());
+        led.iter()
+            .flatten()
+            .filter(|id| **id != self.me)
+            .for_each(|id| _ = table.rows.entry(*id).or_default());
+        for (id, row) in &mut table.rows {
+            let is_led = *id != self.me && led.iter().any(|set| set.contains(id));
+            row.unheard = if is_led { row.unheard + timeouts.examination() } else { Duration::ZERO };
+        }
+        let of_quorum = longest_in_quorum(led, |id| Some(table.row(*id).unheard));
+        let deaf_for = of_quorum.and_then(|time| time.checked_sub(timeouts.report_age_max()));
+        let phase = deaf_for.map(|time| time.as_millis() / timeouts.silent_for().as_millis());
+        self.is_silent.store(phase.is_some_and(|phase| phase % 2 == 0), Relaxed);
+    }
+}

@@ -1,0 +1,26 @@
+//! Majorities of the voters.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use quorate_types::NodeId;
+
+/// The voters. During joint consensus there are two sets, and a quorum needs a majority of each.
+pub type VoterSets = Vec<BTreeSet<NodeId>>;
+
+/// Whether the members selected by `counts` form a majority of each set of voters.
+pub fn is_quorum(voters: &VoterSets, counts: impl Fn(&NodeId) -> bool) -> bool {
+    voters.iter().all(|set| set.iter().filter(|id| counts(id)).count() > set.len() / 2)
+}
+
+/// The shortest time that a majority of each voter set stays within. `None` if too few voters have a time.
+pub fn longest_in_quorum(
+    voters: &VoterSets,
+    time_of: impl Fn(&NodeId) -> Option<Duration>,
+) -> Option<Duration> {
+    let of_majority = voters.iter().map(|voters| {
+        let mut times: Vec<_> = voters.iter().filter_map(&time_of).collect();
+        times.sort();
+        times.get(voters.len() / 2).copied()
+    });
+    of_majority.collect::<Option<Vec<_>>>()?.into_iter().max()
+}
