@@ -41,6 +41,10 @@ pub use self::discovery::discover;
 /// The default of [`Config::history_kept`].
 const HISTORY_KEPT: Duration = Duration::from_secs(3600);
 
+/// The default of `history_kept_min`: enough for a paged list and the watch that follows it. With much more, a burst of
+/// writes would keep a small index full for too long.
+const HISTORY_KEPT_MIN: Duration = Duration::from_secs(10);
+
 /// The addresses of a member.
 ///
 /// ```
@@ -190,7 +194,7 @@ pub struct Config {
     #[serde(with = "humantime_serde")]
     pub history_kept: Duration,
     /// How much history is kept even if a full index or disk then refuses writes. Older history is compacted early to
-    /// make room. Default: all of `history_kept` if that was changed, and otherwise none.
+    /// make room. Default: all of `history_kept` if that was changed, and otherwise 10 s.
     #[serde(with = "humantime_serde")]
     pub history_kept_min: Option<Duration>,
     /// Number of log entries to keep after a snapshot, so that a slow follower does not need to
@@ -201,16 +205,16 @@ pub struct Config {
     /// Bytes that the storage engine reads or writes before it evicts a page from its cache. Random reads
     /// load whole pages, so they can keep about ten times this amount in memory. Default: 8 MiB.
     pub engine_cache_bytes: u64,
-    /// Size of the cache of the newest values of recently used keys, in bytes. Default: 32 MiB. `quorate serve` uses
-    /// a thirty-second of the memory if that is more.
+    /// Size of the cache of the newest values of recently used keys, in bytes. Default: a thirty-second of the memory,
+    /// and in an embedded member at most 32 MiB.
     pub value_cache_bytes: usize,
     /// Disk space to keep free, in bytes. A leader with less free space rejects writes that add data
     /// with [`Error::NoSpace`]. Deletes and compaction may use part of the reserve (docs/runbook.md,
     /// "Full disk"). Default: 128 MiB.
     pub free_bytes_min: u64,
-    /// Memory for the index of keys and their histories, in bytes. A leader whose index is larger rejects
-    /// writes that put keys with [`Error::TooLarge`] (docs/runbook.md, "Full index"). Default: 1 GiB, or half
-    /// of the memory if that is less. `quorate serve` uses a quarter of the memory if that is more.
+    /// Memory for the index of keys and their histories, in bytes. If the keys exceed the smallest limit among the
+    /// voters, puts fail with [`Error::TooLarge`] (docs/runbook.md, "Full index"). Default: an eighth of the memory
+    /// beyond 100 MiB, and at most 1 GiB. `quorate serve` uses a quarter of the memory beyond 100 MiB.
     pub index_bytes_max: u64,
 
     /// Directory or URL for periodic backups. Leave empty to disable them. Members take turns making the
@@ -278,8 +282,9 @@ impl Default for Config {
             entry_cache_bytes: 4 << 20,
             engine_cache_bytes: 8 << 20,
             free_bytes_min: 128 << 20,
-            index_bytes_max: (machine::memory() / 2).min(1 << 30),
-            value_cache_bytes: 32 << 20,
+            // Half of the memory is left to the program that embeds the member.
+            index_bytes_max: (machine::index_bytes_max(machine::memory()) / 2).min(1 << 30),
+            value_cache_bytes: (machine::memory() as usize / 32).min(32 << 20),
             backup_to: String::new(),
             backup_every: Duration::from_secs(3600),
             backup_keep: 24,
@@ -493,7 +498,7 @@ impl Config {
     /// Returns how much history is kept when room runs out, or `None` if none of it gives way.
     #[doc(hidden)]
     pub fn history_kept_under_pressure(&self) -> Option<Duration> {
-        let kept = self.history_kept_min.or((self.history_kept == HISTORY_KEPT).then_some(Duration::ZERO));
+        let kept = self.history_kept_min.or((self.history_kept == HISTORY_KEPT).then_some(HISTORY_KEPT_MIN));
         kept.filter(|kept| *kept < self.history_kept || self.history_kept.is_zero())
     }
 

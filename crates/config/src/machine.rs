@@ -1,10 +1,13 @@
 //! The defaults that follow the memory of the machine or container.
 
-use std::{sync::LazyLock, time::Duration};
+use std::sync::LazyLock;
 
 use quorate_types::Limits;
 
-use crate::Config;
+use crate::{Config, HISTORY_KEPT_MIN};
+
+/// The memory that a member needs besides its index and the budgets that follow the memory.
+const OVERHEAD_BYTES: u64 = 100 << 20;
 
 /// The memory that this process may use. A machine that does not say is assumed to have 4 GiB.
 pub fn memory() -> u64 {
@@ -12,26 +15,37 @@ pub fn memory() -> u64 {
     *BYTES
 }
 
+/// The part of [`memory`] that this process does not use now.
+pub fn free_memory() -> u64 {
+    let own = quorate_platform::Process::find(std::process::id());
+    memory().saturating_sub(own.and_then(|own| own.resident_bytes()).unwrap_or(0))
+}
+
+/// Returns the limit on the index for a member with `memory`. A quarter leaves room for the index to exceed its limit
+/// by a quarter, and for a second index while the state is rewritten or a snapshot is installed.
+pub fn index_bytes_max(memory: u64) -> u64 {
+    (memory.saturating_sub(OVERHEAD_BYTES) / 4).max(memory / 16)
+}
+
 /// Returns the memory budget for all client calls. Its default is modest, for a member inside another program.
 pub fn client_bytes_max(limits: &Limits, memory: u64) -> usize {
     limits.client_bytes_max.unwrap_or((memory as usize / 4).min(128 << 20).max(limits.client_bytes_min()))
 }
 
-/// Raises the defaults for a member that has a process with `memory` to itself. `is_set` says whether the operator has
-/// chosen a setting.
+/// Sets the defaults for a member that has `memory` to itself. `is_set` says whether the operator has chosen a setting.
 pub fn dedicate(config: &mut Config, memory: u64, is_set: impl Fn(&str) -> bool) {
     if !is_set("index_bytes_max") {
-        config.index_bytes_max = config.index_bytes_max.max(memory / 4);
+        config.index_bytes_max = index_bytes_max(memory);
     }
     if !is_set("value_cache_bytes") {
-        config.value_cache_bytes = config.value_cache_bytes.max(memory as usize / 32);
+        config.value_cache_bytes = memory as usize / 32;
     }
     let client_bytes = client_bytes_max(&config.limits, memory).max(memory as usize / 8);
     config.limits.client_bytes_max.get_or_insert(client_bytes);
     config.history_kept_min.get_or_insert(if is_set("history_kept") {
         config.history_kept
     } else {
-        Duration::ZERO
+        HISTORY_KEPT_MIN.min(config.history_kept)
     });
 }
 
@@ -42,7 +56,8 @@ mod tests {
     #[test]
     fn only_the_settings_that_nobody_chose_follow_the_memory() {
         let sizes = |is_set| {
-            let mut config = Config { index_bytes_max: 1 << 30, ..Config::default() };
+            let mut config =
+                Config { index_bytes_max: 1 << 30, value_cache_bytes: 32 << 20, ..Config::default() };
             dedicate(&mut config, 32 << 30, |_| is_set);
             (
                 config.index_bytes_max >> 20,
@@ -50,8 +65,18 @@ mod tests {
                 config.history_kept_under_pressure(),
             )
         };
-        assert_eq!(sizes(false), (8192, 1024, Some(Duration::ZERO)));
+        assert_eq!(sizes(false), (8167, 1024, Some(HISTORY_KEPT_MIN)));
         assert_eq!(sizes(true), (1024, 32, None));
+    }
+
+    #[test]
+    fn two_overfull_indexes_fit_into_the_memory() {
+        for memory in [256 << 20, 512 << 20, 4 << 30] {
+            assert!(
+                OVERHEAD_BYTES + 2 * (index_bytes_max(memory) * 5 / 4) + 2 * (memory / 32) + memory / 8
+                    < memory
+            );
+        }
     }
 
     #[test]

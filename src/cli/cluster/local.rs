@@ -1,10 +1,11 @@
 //! A cluster that exists in a directory, whether or not its nodes are running.
 
-use std::{path::Path, process::Command, time::Duration};
+use std::{env, path::Path, process::Command, time::Duration};
 
 use futures::future::join_all;
 use quorate_client::{Client, ClientBuilder, TlsFiles, pb::v1::StatusResponse};
 use quorate_commands::launcher::{Bootstrap, Certificates};
+use quorate_config::{Config, machine};
 use quorate_types::{CallOptions, Error, NodeId};
 use tokio::time::{Instant, sleep};
 
@@ -67,6 +68,7 @@ impl LocalCluster {
         let founders = self.settings.ids().map(|id| (id, self.settings.addrs(id)));
         let mut serve = Bootstrap::founder(node.id, founders, &node.dir.data()).serve(Command::new(program));
         serve.args(["--log-store", self.settings.log_store]);
+        share_memory(&mut serve, self.settings.ids().count());
         let proxies = self.dir.relay().state().and_then(|mut state| state.peer_dial.remove(&node.id));
         serve.args(proxies.iter().flatten().flat_map(|proxy| ["--peer-dial", proxy]));
         if let Some(certificates) = self.certificates() {
@@ -147,5 +149,20 @@ impl LocalCluster {
     fn client(&self, node: &Node) -> Result<Client, Error> {
         let client = ClientBuilder::new([&node.addrs.client]).timeout(REQUEST_TIMEOUT);
         client.tls(self.client_tls()).credentials(self.dir.credentials.clone()).sessions(false).build()
+    }
+}
+
+/// Sizes a member for its share of this machine, apart from the settings that the user's variables or file choose.
+fn share_memory(serve: &mut Command, members: usize) {
+    let mut share = Config::default();
+    machine::dedicate(&mut share, machine::memory() / members as u64, |_| false);
+    let sizes = [
+        ("QUORATE_INDEX_BYTES_MAX", share.index_bytes_max as usize),
+        ("QUORATE_VALUE_CACHE_BYTES", share.value_cache_bytes),
+        ("QUORATE_CLIENT_BYTES_MAX", share.limits.client_bytes_max.unwrap_or_default()),
+    ];
+    let is_unset = |name| env::var_os(name).is_none();
+    for (name, bytes) in sizes.into_iter().filter(|(name, _)| is_unset(*name) && is_unset("QUORATE_CONFIG")) {
+        serve.env(name, bytes.to_string());
     }
 }

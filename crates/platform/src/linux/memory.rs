@@ -28,15 +28,17 @@ fn group_limit_files(groups: &str) -> Vec<String> {
     for line in groups.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(group)) = (fields.next(), fields.next()) else { continue };
-        let (root, file) = match controllers {
-            "" => ("/sys/fs/cgroup", "memory.max"),
+        let (root, names): (_, &[_]) = match controllers {
+            "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"]),
             controllers if controllers.split(',').any(|name| name == "memory") => {
-                ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
+                ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"])
             }
             _ => continue,
         };
         let ancestors = Path::new(group).ancestors().map(|group| group.to_string_lossy());
-        files.extend(ancestors.map(|group| format!("{root}{}/{file}", group.trim_end_matches('/'))));
+        for group in ancestors {
+            files.extend(names.iter().map(|name| format!("{root}{}/{name}", group.trim_end_matches('/'))));
+        }
     }
     files
 }
@@ -52,8 +54,11 @@ mod tests {
             unified,
             [
                 "/sys/fs/cgroup/system.slice/quorate.service/memory.max",
+                "/sys/fs/cgroup/system.slice/quorate.service/memory.high",
                 "/sys/fs/cgroup/system.slice/memory.max",
+                "/sys/fs/cgroup/system.slice/memory.high",
                 "/sys/fs/cgroup/memory.max",
+                "/sys/fs/cgroup/memory.high",
             ]
         );
         let old = group_limit_files("5:cpu,memory:/one\n4:pids:/\n");

@@ -204,7 +204,8 @@ fn open_state(
                 None => {
                     check_spare_snapshot(snapshots, snapshot.as_ref(), machine.applied())
                         .map_err(|e| format!("the newest snapshot: {e}"))?;
-                    return Ok(machine);
+                    return newer_of(machine, snapshots, generations)
+                        .map_err(|e| format!("the newest snapshot: {e}").into());
                 }
             },
         },
@@ -217,10 +218,27 @@ fn open_state(
     rebuild(generations, snapshots, log).map_err(|why| format!("state: {why}").into())
 }
 
+/// Returns the state, or that of the newest snapshot if it is ahead. Raft would install that snapshot too, but it would
+/// keep both states in memory meanwhile.
+fn newer_of(
+    machine: StateMachine,
+    snapshots: &SnapshotStore,
+    generations: &dyn Generations,
+) -> io::Result<StateMachine> {
+    let index = |at: Option<LogId>| at.map(|at| at.index);
+    match snapshots.newest()?.filter(|file| index(file.position()) > index(machine.applied())) {
+        None => Ok(machine),
+        Some(file) => {
+            drop(machine);
+            file.load(generations)
+        }
+    }
+}
+
 /// Moves the newest snapshot aside if it is damaged. The state and the log suffice without it.
 ///
 /// Only the part that Raft reads at startup is checked. That is the header, or the whole file if it
-/// is newer than the state, because Raft then installs it.
+/// is newer than the state, because it then replaces the state.
 fn check_spare_snapshot(
     snapshots: &SnapshotStore,
     snapshot: Option<&SnapshotFile>,
