@@ -70,6 +70,8 @@ pub struct Divergence {
     positions: Mutex<VecDeque<View>>,
     /// The members whose state has differed from this one's.
     differing: Mutex<BTreeSet<NodeId>>,
+    /// The request of another member that this one could not confirm. Its slice is compared next.
+    disputed: Mutex<Option<CompareRequest>>,
 }
 
 impl Divergence {
@@ -121,6 +123,9 @@ pub async fn compare_states(comparison: Arc<Comparison>) -> &'static str {
         sleep(pause).await;
         let (view, mut others) = (comparison.state.view(), comparison.other_voters());
         let Some(applied) = view.applied.filter(|_| !others.is_empty()) else { continue };
+        if let Some(disputed) = comparison.divergence.disputed.lock().take() {
+            (after, unanimous_since) = (disputed.after, None);
+        }
         let mut request = CompareRequest {
             index: applied.index,
             revision: view.revision,
@@ -169,6 +174,9 @@ impl Comparison {
         let position = self.divergence.position_at(request.index);
         let own = fingerprint(position, self.hash_slice(&request).await.as_ref());
         let differs = self.divergence.check(from, &request, &own);
+        if differs {
+            *self.divergence.disputed.lock() = Some(request);
+        }
         Ok(if differs && self.has_copied_state() { Fingerprint::default() } else { own })
     }
 
