@@ -51,7 +51,7 @@
 //! | users, permissions and tokens | `auth` |
 //! | logins and passwords | `login` |
 //! | backups, and their schedule | `backup` |
-//! | compaction, snapshots and disk space | `maintenance` |
+//! | compaction, snapshots and disk space | `room` |
 //! | comparing the members' states | `divergence` |
 //! | what the metrics report | `status` and `measures` |
 //! | shutdown | `shutdown` |
@@ -75,11 +75,11 @@ mod lifecycle;
 mod listeners;
 mod lock_calls;
 pub mod login;
-mod maintenance;
 mod measures;
 mod members;
 mod peers;
 mod read;
+mod room;
 mod shutdown;
 mod start;
 mod status;
@@ -128,7 +128,7 @@ pub use self::watches::{RevisionLimit, WatchOutputs};
 use self::{
     admission::Admission, backup::Backups, base::Base, call::Call, data_dir::bootstrap::Bootstrap,
     divergence::Comparison, health::Monitor, leader::Leadership, leases::Leases, lock_calls::LockCalls,
-    login::Logins, maintenance::Room, members::MembershipChanges, read::Reads, write::Writes,
+    login::Logins, members::MembershipChanges, read::Reads, room::Room, write::Writes,
 };
 pub use quorate_raft::format::LOG_FORMAT;
 pub use quorate_raft::health::{Sickness, SicknessCause};

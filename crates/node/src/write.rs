@@ -47,7 +47,7 @@ use crate::base::Base;
 use crate::leader::Leadership;
 use crate::leases::deadlines::Deadlines;
 use crate::leases::{PENDING_POLL, unapplied::Tracked};
-use crate::maintenance::Room;
+use crate::room::Room;
 
 /// The tombstones of a delete need no free space up to this size, so that a full disk can be cleaned up. They
 /// fit into the reserve.

@@ -145,12 +145,12 @@ async fn steady_overwrites_are_never_refused_on_a_small_disk() {
     let cluster = Cluster::start(Spec { flags: Vec::new(), ..disk.member_without_reserve() }).await;
     let (node, value) = (cluster.node(1), "x".repeat(4 << 10));
     let keys: Vec<_> = (0..50).map(|number| format!("k{number}")).collect();
-    for _ in 0..280 {
+    for _ in 0..400 {
         futures::future::try_join_all(keys.iter().map(|key| node.put(key, &value)))
             .await
             .expect("there is room");
         // This sets the rate of the load.
-        tokio::time::sleep(Duration::from_millis(125)).await;
+        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 

@@ -23,6 +23,7 @@ pub mod disaster_recovery;
 pub mod identity;
 pub mod join;
 mod permissions;
+pub mod presence;
 pub mod restore_backup;
 pub mod settings;
 pub mod stores;

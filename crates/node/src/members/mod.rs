@@ -22,7 +22,7 @@ use std::{
 
 use futures::future::join_all;
 use openraft::{
-    async_runtime::{Instant as _, WatchReceiver},
+    async_runtime::WatchReceiver,
     errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError},
     raft::{ClientWriteResponse, Precondition},
 };

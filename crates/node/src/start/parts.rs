@@ -16,7 +16,7 @@ use crate::{
     auth, backup,
     data_dir::{
         contradictions::{self, ClusterGuard},
-        upkeep, wiped,
+        presence, upkeep, wiped,
     },
     divergence::{self, Comparison},
     health::{self, Monitor, Vitals},
@@ -24,7 +24,6 @@ use crate::{
     leases::{Leases, expirer},
     lifecycle::Tasks,
     lock_calls::{self, LockCalls},
-    maintenance::{Room, auto_compaction, compaction, disk, flush, pressure},
     members::{self, MembershipChanges},
     read::{
         Reads,
@@ -32,6 +31,7 @@ use crate::{
         leader_lease::LeaderLease,
         level, local, recovery,
     },
+    room::{Room, flush, reclaim::Defragmenter, removal, task},
     write::Writes,
 };
 
@@ -66,7 +66,7 @@ pub fn assemble(
         campaign::end_vote_guard(leadership.clone(), bootstrap.clone(), vote_guard),
     );
 
-    let (defragmenter, defragmentations) = disk::reclaim::Defragmenter::new();
+    let (defragmenter, defragmentations) = Defragmenter::new();
     let room = Arc::new(Room {
         base: base.clone(),
         leadership: leadership.clone(),
@@ -74,19 +74,13 @@ pub fn assemble(
         log: handles.log.clone(),
         state: handles.state.clone(),
         snapshots: handles.snapshots.clone(),
-        health: handles.health.clone(),
         peers: handles.peers.clone(),
         space: handles.space.clone(),
         defragmenter,
-        history: Default::default(),
+        applied_bytes: handles.applied_bytes.clone(),
+        removed_upto: 0.into(),
     });
-    tasks.add("snapshots", disk::take_snapshots(room.clone(), handles.applied_bytes.clone()));
-    tasks.add("disk check", disk::watch(room.clone()));
-    tasks.add(
-        "file rewrite",
-        disk::reclaim::reclaim_space(room.clone(), handles.compactor.clone(), defragmentations),
-    );
-    tasks.add("compaction", compaction::compact(room.clone(), handles.compactor.clone()));
+    tasks.add("compaction", removal::compact(room.clone(), handles.compactor.clone()));
     tasks.add("log sync", flush::sync_log(room.clone()));
     tasks.add("state flush", flush::flush_state(room.clone()));
 
@@ -105,12 +99,10 @@ pub fn assemble(
         deadlines: handles.deadlines.clone(),
     });
     tasks.add("recorded times", backup::times::record_periodically(writes.clone()));
-    if !config.history_kept.is_zero() {
-        tasks.add("history", auto_compaction::compact_periodically(room.clone(), writes.clone()));
-    }
-    if let Some(kept) = config.history_kept_under_pressure() {
-        tasks.add("history under pressure", pressure::make_room(room.clone(), writes.clone(), kept));
-    }
+    tasks.add(
+        "room",
+        task::make_room(room.clone(), writes.clone(), handles.compactor.clone(), defragmentations),
+    );
 
     let [(by_quorum, quorum_reads), (by_lease, lease_reads)] =
         [config.limits.inflight_reads_max; 2].map(Batcher::new);
@@ -216,7 +208,7 @@ pub fn assemble(
     tasks.add("peer calls", contradictions::call_peers(guard.clone()));
     tasks.add_finite("former cluster", wiped::stop_when_called(guard.clone()));
     tasks.add_finite("log format", upkeep::fence_older_versions(guard, handles.applied.clone()));
-    tasks.add("data directory", disk::presence::watch_directory(bootstrap.dir.clone()));
+    tasks.add("data directory", presence::watch_directory(bootstrap.dir.clone()));
 
     tasks.add("watches", dispatch_events(handles.watches.clone()));
 

@@ -10,7 +10,7 @@ use quorate_store::state::{EtcdOp, EtcdPut, EtcdTxn, Operation};
 use quorate_types::{Compare, CompareTarget, Delete, Grant, MemberChange, NewMember, Operator, Txn};
 
 use super::*;
-use crate::maintenance::disk::reclaim::REWRITE_BYTES_MIN;
+use crate::room::reclaim::REWRITE_BYTES_MIN;
 
 /// A disk with `mib` MiB free. The default reserve is 128 MiB.
 fn mib(mib: u64) -> FreeSpace {
@@ -45,7 +45,7 @@ fn is_refused_for(member: NodeId) -> impl Fn(&Result<(), Error>) -> bool {
 
 #[tokio::test]
 async fn comparisons_and_leases_cannot_use_up_the_space_for_deletes() {
-    let cluster = Cluster::start(1, |config| config.history_kept_min = Some(config.history_kept)).await;
+    let cluster = Cluster::start(1, |_| ()).await;
     let node = &cluster.nodes[0];
     write(node).await.expect("control: a write");
     cluster.disks[&1].set_free(mib(100));
@@ -152,20 +152,6 @@ fn stable_leader(config: &mut Config) {
     config.election_timeout_max = Duration::from_secs(4);
 }
 
-/// Regression: a leader just above its reserve refused large writes forever, although the followers had
-/// space.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_leader_just_above_its_reserve_transfers_leadership() {
-    let cluster = Cluster::start(3, stable_leader).await;
-    let (leader, others) = cluster.roles().await;
-    let short_since = tokio::time::Instant::now();
-    cluster.disks[&leader.id()].set_free(mib(130));
-    let successor =
-        eventually("another leader", || others.iter().find(|node| node.inner.leadership.leads())).await;
-    assert!(short_since.elapsed() > Duration::from_secs(2), "a brief shortage is no reason to hand over");
-    put_values(successor, 1, 1 << 20).await;
-}
-
 /// Regression: the leader never handed over, so it never rewrote its state, and writes were refused forever.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_frees_its_space_while_a_follower_is_down() {
@@ -198,16 +184,6 @@ async fn equally_full(free: FreeSpace) -> (Cluster, Node) {
     }
     cluster.disks[&leader.id()].set_free(free);
     (cluster, leader)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn members_that_are_equally_short_of_space_do_not_pass_leadership_around() {
-    let (_cluster, leader) = equally_full(mib(100)).await;
-    let term = leader.inner.leadership.term();
-    eventually("the leader measures its space", || leader.inner.room.space.measured_shortage()).await;
-    // The leader looks for a successor once per second.
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    assert_eq!(leader.inner.leadership.term(), term);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -385,11 +361,9 @@ async fn starting_a_snapshot_resets_the_applied_bytes_counter() {
 
 #[tokio::test]
 async fn the_older_history_gives_way_before_the_disk_is_full() {
-    let cluster = Cluster::start(1, |_| ()).await;
+    let cluster = Cluster::start(1, |config| config.history_kept_min = Some(Duration::ZERO)).await;
     let node = &cluster.nodes[0];
-    for _ in 0..20 {
-        write(node).await.unwrap();
-    }
+    put_values(node, 20, 1 << 20).await;
     set_measured(&cluster, mib(200));
     let compacted = || Some(node.inner.state.view().compact_revision).filter(|revision| *revision > 1);
     assert_eq!(eventually("a compaction", compacted).await, 11);

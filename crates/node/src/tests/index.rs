@@ -35,7 +35,10 @@ async fn put_long_key(node: &Node, number: u32) -> Result<(), Error> {
 
 #[tokio::test]
 async fn history_gives_way_and_only_keys_fill_the_index() {
-    let cluster = Cluster::start(1, |config| config.index_bytes_max = 32 << 10).await;
+    let cluster = Cluster::start(1, |config| {
+        (config.index_bytes_max, config.history_kept_min) = (32 << 10, Some(Duration::ZERO))
+    })
+    .await;
     let node = &cluster.nodes[0];
     for number in 0..200 {
         put_long_key(node, number).await.expect("the store is empty");

@@ -92,6 +92,15 @@ fn only_a_lasting_shortage_above_the_reserve_is_a_reason() {
 }
 
 #[test]
+fn members_that_are_equally_short_of_space_do_not_pass_leadership_around() {
+    let candidates = vec![Candidate { headroom: FULL, ..candidate(2) }];
+    assert_eq!(
+        hand_overs(60, |_| Situation { headroom: FULL, candidates: candidates.clone(), ..healthy() }),
+        [0; 0]
+    );
+}
+
+#[test]
 fn late_answers_without_a_distance_are_no_reason() {
     assert_eq!(hand_overs(60, |_| Situation { is_refusing_writes: true, ..healthy() }), [0; 0]);
 }

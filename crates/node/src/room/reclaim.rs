@@ -3,26 +3,30 @@
 //! Such data stays in the log, in the newest snapshot, and as holes in the state's files that only the engine can
 //! reuse. A member reclaims it when its files are mostly waste, earlier if its disk is nearly full, and on request.
 
-use std::{cmp::Ordering, convert::Infallible, io, sync::Arc, time::Duration};
+use std::{
+    cmp::Ordering,
+    io,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
-use quorate_client::env::blocking;
+use quorate_client::env::{blocking, is_simulated};
+use quorate_config::machine;
 use quorate_raft::{runtime::on_disk, space::Purpose};
 use quorate_store::state::{Compactor, Need, Step};
 use quorate_telemetry::{info, warn};
 use quorate_types::{CallOptions, Error, LogId, Revision};
 use tokio::{
     sync::{mpsc, oneshot},
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep},
 };
 
-use super::{SNAPSHOT_POLL_INTERVAL, with_margin};
+use super::Room;
+use super::{
+    plan::Reclaimed,
+    snapshots::{SNAPSHOT_POLL_INTERVAL, with_margin},
+};
 use crate::Node;
-use crate::maintenance::Room;
-
-/// How often to check whether files are mostly waste.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause after a check, as a multiple of its duration. A check reads the whole state.
-const PAUSE_FACTOR: u32 = 10;
 
 /// On a disk that is nearly full, files are rewritten if they have at least this size.
 pub const REWRITE_BYTES_MIN: u64 = 16 << 20;
@@ -35,6 +39,9 @@ const REWRITTEN_SIZE_FACTOR: u64 = 2;
 /// What a copy can write between two checks of the space.
 const COPY_MARGIN_BYTES: u64 = 8 << 20;
 
+/// The memory that a copy of the state needs besides its index: the caches and buffers of a second engine.
+const COPY_MEMORY_BYTES: u64 = 32 << 20;
+
 /// Further callers wait until the task has taken these requests.
 const REQUESTS_MAX: usize = 16;
 
@@ -44,9 +51,9 @@ const PURGE_WAIT: Duration = Duration::from_secs(1);
 /// How many bytes a compaction step reads while a request waits for it.
 const COMPACTION_BYTES: usize = 1 << 20;
 
-type Request = oneshot::Sender<Result<(), Error>>;
+pub type Request = oneshot::Sender<Result<(), Error>>;
 
-/// Passes requests for defragmentation to [`reclaim_space`].
+/// Passes requests for defragmentation to the [`Reclaimer`].
 pub struct Defragmenter(mpsc::Sender<Request>);
 
 pub struct Requests(mpsc::Receiver<Request>);
@@ -72,36 +79,44 @@ impl Node {
     }
 }
 
-pub async fn reclaim_space(
+impl Requests {
+    /// Waits for a request, and returns all that have arrived.
+    pub async fn next(&mut self) -> Vec<Request> {
+        let mut callers = Vec::new();
+        // The channel stays open, because the task that waits here has the `Room` with the sender.
+        self.0.recv_many(&mut callers, REQUESTS_MAX).await;
+        callers
+    }
+}
+
+/// Rewrites files, one at a time.
+pub struct Reclaimer {
     room: Arc<Room>,
     compactor: Compactor,
-    Requests(mut requests): Requests,
-) -> Infallible {
-    let (mut pause, mut checked_at_revision) = (CHECK_INTERVAL, None);
-    let mut last_rewrite = None;
-    loop {
-        let mut waiting = Vec::new();
-        if timeout(pause, requests.recv_many(&mut waiting, REQUESTS_MAX)).await.is_ok() {
-            let done = room.defragment(&compactor).await;
-            waiting.into_iter().for_each(|request| _ = request.send(done.clone()));
-            continue;
-        }
-        // Only a finished compaction makes the data smaller.
-        let (began, compacted) = (Instant::now(), room.state.view().compact_revision);
-        let is_smaller = checked_at_revision != Some(compacted) && has_finished(&compactor, compacted).await;
-        if is_smaller || room.space.is_tight() {
-            match room.reclaim_if_sparse(&mut last_rewrite).await {
-                Ok(()) if is_smaller => checked_at_revision = Some(compacted),
-                Ok(()) => {}
+    pub last: Reclaimed,
+    last_rewrite: Option<Rewritten>,
+}
+
+impl Reclaimer {
+    pub fn new(room: Arc<Room>, compactor: Compactor, last: Reclaimed) -> Reclaimer {
+        Reclaimer { room, compactor, last, last_rewrite: None }
+    }
+
+    /// Defragments for these callers. If there are none, rewrites only the files that are mostly waste.
+    pub async fn run(mut self, callers: Vec<Request>) -> Reclaimer {
+        let (began, upto) = (Instant::now(), self.room.removed_upto.load(Relaxed));
+        if callers.is_empty() {
+            match self.room.reclaim_if_sparse(&mut self.last_rewrite).await {
+                Ok(()) => self.last.upto = Some(upto),
                 Err(why) => warn!(%why, "cannot rewrite files to free disk space"),
             }
+            self.last.took = began.elapsed();
+        } else {
+            let done = self.room.defragment(&self.compactor).await;
+            callers.into_iter().for_each(|caller| _ = caller.send(done.clone()));
         }
-        pause = match room.is_short_of_disk()
-            && checked_at_revision != Some(room.state.view().compact_revision)
-        {
-            true => super::CHECK_INTERVAL.max(began.elapsed()),
-            false => CHECK_INTERVAL.max(began.elapsed() * PAUSE_FACTOR),
-        };
+        self.last.ended = self.room.base.env.now();
+        self
     }
 }
 
@@ -142,7 +157,24 @@ impl Room {
         let Measured { applied, size } = self.measure_data().await?;
         // The snapshot comes first, because the space that it frees may be needed for the copy of the state.
         self.replace_log(applied, size).await?;
-        self.rewrite_state(size).await
+        match self.has_memory_for_copy() {
+            true => self.rewrite_state(size).await,
+            false => Err(failed("a second copy of its index does not fit into its memory")),
+        }
+    }
+
+    /// Whether a rewrite fits into the memory, with a second index beside the first. Logs a warning if it does not.
+    fn has_memory_for_copy(&self) -> bool {
+        let needed = self.state.index_bytes() * 3 / 2 + COPY_MEMORY_BYTES;
+        let free = if is_simulated() { u64::MAX } else { machine::free_memory() };
+        if free < needed {
+            warn!(
+                free,
+                needed,
+                "too little memory to rewrite the state: its files keep their size (docs/sizing.md#memory)"
+            );
+        }
+        free >= needed
     }
 
     /// Removes the compacted records without the usual pauses, as far as space and running scans allow.
@@ -187,6 +219,9 @@ impl Room {
         let free = self.space.free_bytes().saturating_sub(reserve);
         let may_help = last.is_none_or(|last| last.is_outdated(size, state_files, free));
         if is_sparse(state_files, state_min) && may_help && fits(size * REWRITTEN_SIZE_FACTOR) {
+            if !self.has_memory_for_copy() {
+                return Ok(());
+            }
             let log_before = self.log.size();
             let rewritten = self.rewrite_state(size).await;
             // Other failures, such as a purge of the log during the copy, may not recur. Nor does a copy that has

@@ -6,13 +6,15 @@ use std::{
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use quorate_client::env::blocking;
 use tokio::time::sleep;
 
-use super::CHECK_INTERVAL;
 use crate::data_dir::identity::DataDir;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the reason once the data directory, or one of the folders that the member writes to, is gone.
 pub async fn watch_directory(dir: Arc<DataDir>) -> String {

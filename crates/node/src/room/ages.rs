@@ -1,45 +1,19 @@
-//! Automatic compaction: keeps history for `history_kept`, one hour by default.
+//! Tells how old each revision is, by this member's own clock.
 //!
-//! Every member periodically records its revision and the time on its own clock. Only the leader
-//! compacts, up to the newest revision that it recorded at least `history_kept` ago. A new leader
-//! uses its own records; if it started recently, it waits until they are old enough. Leader
-//! changes, delays and restarts therefore never discard history early.
+//! Every member samples its revision, and the leader compacts by its own samples. One that has started recently waits
+//! until they are old enough. Leader changes, delays and restarts therefore never discard history early.
 
-use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::VecDeque, time::Duration};
 
 use quorate_client::env::Moment;
-use quorate_telemetry::{info, warn};
 use quorate_types::Revision;
-use tokio::time::sleep;
 
-use crate::maintenance::Room;
-use crate::write::Writes;
-
-/// The number of compactions per `history_kept`. Compactions should be rare, because each one scans the whole
-/// state. As a result, history is kept up to a quarter longer than configured.
+/// The number of samples per period that is kept. Each can cause a compaction, which scans the whole state. As a
+/// result, history is kept up to a quarter longer than configured.
 const COMPACTIONS: u32 = 4;
 
 /// Maximum number of records. It is reached only if the clock stops.
 const RECORDS_MAX: usize = 2 * COMPACTIONS as usize;
-
-/// Compacts periodically while this member is the leader. Runs until the member stops.
-pub async fn compact_periodically(room: Arc<Room>, writes: Arc<Writes>) -> Infallible {
-    let kept = room.base.config.history_kept;
-    let mut records = Records::new(kept);
-    loop {
-        let view = room.state.view();
-        if let Some(revision) = records.add(room.base.env.now(), view.revision)
-            && revision > view.compact_revision
-            && room.leadership.leads()
-        {
-            match writes.propose_compaction(revision).await {
-                Ok(()) => info!(revision, ?kept, "compacted the history"),
-                Err(error) => warn!(%error, revision, "the history was not compacted"),
-            }
-        }
-        sleep(kept / COMPACTIONS).await;
-    }
-}
 
 /// Timestamped samples of this member's revision.
 pub(super) struct Records {
@@ -52,7 +26,7 @@ impl Records {
         Records { kept, reached: VecDeque::new() }
     }
 
-    /// Like [`Records::add`], for a caller that asks far more often than samples are needed.
+    /// Takes a sample if one is due. Returns the newest revision that was reached at least `kept` ago.
     pub fn sample(&mut self, now: Moment, revision: Revision) -> Option<Revision> {
         let is_due = self.reached.back().is_none_or(|(at, _)| now.since(*at) >= self.kept / COMPACTIONS);
         if is_due { self.add(now, revision) } else { self.newest_old(now) }

@@ -4,7 +4,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use quorate_client::env::blocking;
 
-use crate::maintenance::Room;
+use super::Room;
 
 /// How often to sync the commit index.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);

@@ -10,7 +10,7 @@ use quorate_raft::space::Purpose;
 use quorate_store::state::{Compactor, Step};
 use tokio::time::{Instant, sleep};
 
-use crate::maintenance::Room;
+use super::Room;
 
 /// How often to check whether there is enough space to compact.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ pub async fn compact(room: Arc<Room>, compactor: Compactor) -> String {
         }
         let wanted = room.state.view().compact_revision;
         if compactor.is_known_idle() {
-            room.history.removed_upto.store(wanted, Relaxed);
+            room.removed_upto.store(wanted, Relaxed);
             held_since = None;
             room.base.tick(IDLE_INTERVAL).await;
             continue;

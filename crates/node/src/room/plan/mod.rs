@@ -1,0 +1,277 @@
+//! Decides how to make room, from one record of all sizes. The steps that lose nothing come first. History goes last,
+//! and only if that helps.
+
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use quorate_client::env::Moment;
+use quorate_config::Config;
+use quorate_store::state::IndexUse;
+use quorate_types::{Error, Limit, Revision};
+
+use super::ages::Records;
+
+/// The time between two plans while the index is more than half full.
+pub const QUICK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The time between two steps for the disk. Freed space shows only after a snapshot.
+pub const DISK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The size of a member's files, as a multiple of the data in them. Measuring the state's files would be slow.
+const FILES_FACTOR: u64 = 3;
+
+/// When disk space is low, a snapshot is due after this many log bytes (the maximum segment size).
+const LOW_LOG_BYTES: u64 = 16 << 20;
+
+/// While the data only grows, the log may reach this multiple of the last snapshot, up to a size that is read quickly
+/// at a restart. The disk must have room for several such logs.
+const GROWTH_FACTOR: u64 = 3;
+const GROWTH_BYTES_MAX: u64 = 1 << 30;
+const ROOMY_FACTOR: u64 = 4;
+
+/// The least pause between two searches for waste in the files, and the pause as a multiple of the last one's duration.
+const RECLAIM_INTERVAL: Duration = Duration::from_secs(5);
+const RECLAIM_PAUSE_FACTOR: u32 = 10;
+
+/// History is not worth discarding if it takes less of the disk than this, or less than this fraction of the index.
+const HISTORY_FILE_BYTES_MIN: u64 = 8 << 20;
+const HISTORY_INDEX_FRACTION_MIN: u64 = 16;
+
+/// The least memory that an earlier value takes in the index.
+const INDEX_BYTES_PER_VALUE: u64 = 9;
+
+/// All that a plan depends on. Sizes are in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Sizes {
+    pub now: Moment,
+    pub leads: bool,
+    pub revision: Revision,
+    pub compact_revision: Revision,
+    /// The compact revision whose records have been removed.
+    pub removed_upto: Revision,
+    pub index: IndexUse,
+    /// The smallest limit among the voters.
+    pub index_limit: u64,
+    pub free: u64,
+    pub reserve: u64,
+    /// Whether this member would refuse a request of the largest size.
+    pub is_tight: bool,
+    /// Whether this leader refuses writes for lack of space, here or on its followers.
+    pub is_refusing: bool,
+    /// Whether the voters with ample disk space form a quorum. If this leader is not among them, it will hand over.
+    pub has_roomy_quorum: bool,
+    pub log: u64,
+    pub snapshot: u64,
+    /// The entries that were applied since the snapshot.
+    pub applied: u64,
+    /// No stored value is larger.
+    pub value_max: u64,
+    pub is_snapshot_damaged: bool,
+    pub is_writing_snapshot: bool,
+    pub is_compacting: bool,
+    /// The last search for waste in the files, or `None` while one is running.
+    pub reclaimed: Option<Reclaimed>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Reclaimed {
+    pub ended: Moment,
+    pub took: Duration,
+    /// The last search that has succeeded has seen the effect of this compaction.
+    pub upto: Option<Revision>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Lifts the throttle of the snapshot that is being written.
+    HurrySnapshot,
+    /// Removes all entries that the snapshot covers, even those that are kept for lagging followers.
+    Purge,
+    Snapshot,
+    /// Searches the files for waste, and rewrites them if they have much.
+    Reclaim,
+    Compact(Revision, Cause),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// The history is older than `history_kept`.
+    Age,
+    Index,
+    Disk,
+}
+
+impl Sizes {
+    /// The free space beyond the reserve, or 0 while writes are refused.
+    fn disk_left(&self) -> u64 {
+        if self.is_tight || self.is_refusing { 0 } else { self.free.saturating_sub(self.reserve) }
+    }
+
+    /// With this much left, the disk is no concern. Freeing space takes new copies of the files.
+    fn disk_ample(&self) -> u64 {
+        self.reserve.max((self.snapshot + self.log) * FILES_FACTOR)
+    }
+
+    pub fn has_disk_room(&self) -> bool {
+        self.disk_left() >= self.disk_ample()
+    }
+
+    fn is_log_in_the_way(&self) -> bool {
+        self.is_tight || self.log * FILES_FACTOR > self.free.saturating_sub(self.reserve)
+    }
+
+    /// Whether the history may take enough of the disk to end the shortage. This errs towards yes.
+    fn may_history_free_disk(&self) -> bool {
+        let earlier_values = self.index.history / INDEX_BYTES_PER_VALUE;
+        let history = (self.snapshot + self.applied).min(earlier_values.saturating_mul(self.value_max));
+        history * FILES_FACTOR >= self.reserve.saturating_sub(self.free).max(HISTORY_FILE_BYTES_MIN)
+    }
+
+    /// Whether puts would have noticeably more room without the history.
+    fn would_history_free_index(&self) -> bool {
+        self.index.live <= self.index_limit
+            && self.index.history >= self.index_limit / HISTORY_INDEX_FRACTION_MIN
+    }
+}
+
+/// Fails if the index is full. While history can make room, the index may exceed its limit by a quarter, and writers
+/// are then told to retry.
+pub fn check_index(index: IndexUse, limit: u64, can_compact: bool) -> Result<(), Error> {
+    let what = || Limit::IndexBytes.into();
+    match index.total().saturating_sub(limit) {
+        0 => Ok(()),
+        _ if index.live > limit || !can_compact => {
+            Err(Error::TooLarge { what: what(), limit, actual: index.total() })
+        }
+        excess if excess <= limit / 4 => Ok(()),
+        _ => Err(Error::Overloaded { what: what(), limit, retry_after: QUICK_INTERVAL }),
+    }
+}
+
+/// Remembers what a plan needs from earlier ones.
+pub struct Planner {
+    snapshot_log_bytes: u64,
+    /// The ages for `history_kept` and for `history_kept_min`. `None` if no history goes for that reason.
+    aged: Option<Records>,
+    expendable: Option<Records>,
+    index: Margin,
+    disk: Margin,
+    planned_disk_at: Option<Moment>,
+    /// The compact revision at the time of the last snapshot.
+    snapshot_compacted: Revision,
+}
+
+impl Planner {
+    pub fn new(config: &Config, compact_revision: Revision) -> Planner {
+        Planner {
+            snapshot_log_bytes: config.snapshot_log_bytes,
+            aged: (!config.history_kept.is_zero()).then(|| Records::new(config.history_kept)),
+            expendable: config.history_kept_under_pressure().map(Records::new),
+            index: Margin { parts: 2, peak: None },
+            // The disk needs earlier steps, because freeing its space takes time, and more space.
+            disk: Margin { parts: 8, peak: None },
+            planned_disk_at: None,
+            snapshot_compacted: compact_revision,
+        }
+    }
+
+    pub fn plan(&mut self, sizes: &Sizes) -> Vec<Step> {
+        let is_disk_due =
+            self.planned_disk_at.is_none_or(|at| sizes.now.since(at) > DISK_INTERVAL - QUICK_INTERVAL / 2);
+        let mut steps = Vec::new();
+        if is_disk_due {
+            self.planned_disk_at = Some(sizes.now);
+            let is_snapshot_due = sizes.is_snapshot_damaged || sizes.applied >= self.log_bytes_max(sizes);
+            let harmless = [
+                (
+                    Step::HurrySnapshot,
+                    sizes.is_log_in_the_way() || is_snapshot_due && sizes.is_writing_snapshot,
+                ),
+                (Step::Purge, sizes.is_log_in_the_way()),
+                (Step::Snapshot, is_snapshot_due && !sizes.is_writing_snapshot),
+                (Step::Reclaim, is_reclaim_due(sizes)),
+            ];
+            steps.extend(harmless.into_iter().filter_map(|(step, is_due)| is_due.then_some(step)));
+        }
+        if steps.contains(&Step::Snapshot) {
+            self.snapshot_compacted = sizes.compact_revision;
+        }
+        steps.extend(self.compaction(sizes, is_disk_due));
+        steps
+    }
+
+    /// A snapshot is due when the log has grown by the size of the last one, and by at least `snapshot_log_bytes`. This
+    /// keeps the I/O for snapshots proportional to that for the log.
+    fn log_bytes_max(&self, sizes: &Sizes) -> u64 {
+        let usual = self.snapshot_log_bytes.max(sizes.snapshot);
+        // Without a compaction, a new snapshot is as large as the old one and the log together, and frees nothing.
+        let frees_space = sizes.compact_revision != self.snapshot_compacted;
+        match frees_space {
+            _ if sizes.is_tight => usual.min(LOW_LOG_BYTES),
+            true if sizes.is_log_in_the_way() => usual.min(LOW_LOG_BYTES.max(sizes.snapshot)),
+            false if sizes.free / ROOMY_FACTOR > GROWTH_BYTES_MAX => {
+                usual.max((sizes.snapshot * GROWTH_FACTOR).min(GROWTH_BYTES_MAX))
+            }
+            _ => usual,
+        }
+    }
+
+    /// An early compaction discards the older half of the history, and at the limit all that is expendable.
+    fn compaction(&mut self, sizes: &Sizes, is_disk_due: bool) -> Option<Step> {
+        let Sizes { now, revision, compact_revision, index_limit, .. } = *sizes;
+        let [aged, expendable] = [&mut self.aged, &mut self.expendable]
+            .map(|ages| ages.as_mut()?.sample(now, revision).filter(|old| *old > compact_revision));
+        if !sizes.leads || sizes.is_compacting {
+            return None;
+        }
+        if let Some(revision) = aged {
+            return Some(Step::Compact(revision, Cause::Age));
+        }
+        let expendable = expendable.filter(|_| sizes.removed_upto >= compact_revision)?;
+        let index_left = index_limit.saturating_sub(sizes.index.total());
+        let may_help_disk = is_disk_due && !sizes.has_roomy_quorum && sizes.may_history_free_disk();
+        let (cause, left) =
+            if sizes.would_history_free_index() && self.index.needs_step(index_left, index_limit / 4) {
+                (Cause::Index, index_left)
+            } else if may_help_disk && self.disk.needs_step(sizes.disk_left(), sizes.disk_ample()) {
+                (Cause::Disk, sizes.disk_left())
+            } else {
+                return None;
+            };
+        let wanted = if left == 0 { revision } else { revision.midpoint(compact_revision) };
+        (wanted > compact_revision).then_some(Step::Compact(wanted.min(expendable), cause))
+    }
+}
+
+/// A search for waste reads the whole state, and only a finished compaction makes the data smaller.
+fn is_reclaim_due(sizes: &Sizes) -> bool {
+    let Some(last) = sizes.reclaimed else { return false };
+    let is_smaller = last.upto < Some(sizes.removed_upto);
+    let pause = match is_smaller && !sizes.has_disk_room() {
+        true => last.took,
+        false => RECLAIM_INTERVAL.max(last.took * RECLAIM_PAUSE_FACTOR),
+    };
+    (is_smaller || sizes.is_tight) && sizes.now.since(last.ended) >= pause
+}
+
+/// Spaces out the early compactions for the index or for the disk, because each reads the whole state.
+struct Margin {
+    /// The next step is due when the room has shrunk by one of this many parts.
+    parts: u64,
+    /// The most room since the last step, or `None` before the first step.
+    peak: Option<u64>,
+}
+
+impl Margin {
+    /// Whether a step is due. `left` is the room that remains, and no step is needed while it is at least `ample`.
+    fn needs_step(&mut self, left: u64, ample: u64) -> bool {
+        self.peak = self.peak.map(|peak| peak.max(left));
+        let is_due = left < ample && self.peak.is_none_or(|peak| left <= peak - peak / self.parts);
+        if is_due {
+            self.peak = Some(left);
+        }
+        is_due
+    }
+}

@@ -1,0 +1,124 @@
+use proptest::prelude::*;
+
+use super::*;
+
+const MIB: u64 = 1 << 20;
+
+fn at(seconds: u64) -> Moment {
+    Moment::from_origin(Duration::from_secs(seconds))
+}
+
+/// A leader with room, which has made 100 revisions in each of the seconds so far.
+fn roomy(second: u64) -> Sizes {
+    Sizes {
+        now: at(second),
+        leads: true,
+        revision: 1 + 100 * second,
+        compact_revision: 1,
+        removed_upto: 1,
+        index: IndexUse { live: MIB, history: MIB },
+        index_limit: 64 * MIB,
+        free: 100_000 * MIB,
+        reserve: 128 * MIB,
+        is_tight: false,
+        is_refusing: false,
+        has_roomy_quorum: true,
+        log: 40 * MIB,
+        snapshot: 0,
+        applied: 40 * MIB,
+        value_max: 32 << 10,
+        is_snapshot_damaged: false,
+        is_writing_snapshot: false,
+        is_compacting: false,
+        reclaimed: Some(Reclaimed { ended: at(0), took: Duration::ZERO, upto: Some(1) }),
+    }
+}
+
+fn full_disk(second: u64) -> Sizes {
+    Sizes { free: 100 * MIB, is_tight: true, is_refusing: true, has_roomy_quorum: false, ..roomy(second) }
+}
+
+fn with_index(live_mib: u64, history_mib: u64, second: u64) -> Sizes {
+    Sizes { index: IndexUse { live: live_mib * MIB, history: history_mib * MIB }, ..roomy(second) }
+}
+
+/// Returns the steps in `sizes`, for a member with the default settings that has had room until then.
+fn steps(sizes: Sizes) -> Vec<Step> {
+    let mut planner = Planner::new(&Config::default(), 1);
+    (0..sizes.now.since(at(0)).as_secs()).for_each(|second| assert_eq!(planner.plan(&roomy(second)), []));
+    planner.plan(&sizes)
+}
+
+fn compaction(sizes: Sizes) -> Option<Step> {
+    steps(sizes).pop().filter(|step| matches!(step, Step::Compact(..)))
+}
+
+#[test]
+fn on_a_full_disk_the_harmless_steps_come_before_the_history() {
+    let expected =
+        [Step::HurrySnapshot, Step::Purge, Step::Snapshot, Step::Reclaim, Step::Compact(4801, Cause::Disk)];
+    assert_eq!(steps(full_disk(60)), expected);
+}
+
+#[test]
+fn the_history_stays_if_other_members_can_take_over() {
+    assert_eq!(compaction(Sizes { has_roomy_quorum: true, ..full_disk(60) }), None);
+}
+
+#[test]
+fn the_history_stays_if_something_else_fills_the_disk() {
+    assert_eq!(compaction(Sizes { applied: 5000, ..full_disk(60) }), None, "the store is tiny");
+    let few_changes = IndexUse { live: MIB, history: 900 };
+    assert_eq!(compaction(Sizes { index: few_changes, ..full_disk(60) }), None, "the data is current");
+}
+
+#[test]
+fn the_older_half_of_the_history_goes_before_room_runs_out() {
+    assert_eq!(compaction(with_index(10, 40, 60)), Some(Step::Compact(3001, Cause::Index)));
+    let short = Sizes { free: 200 * MIB, has_roomy_quorum: false, ..roomy(60) };
+    assert_eq!(compaction(short), Some(Step::Compact(3001, Cause::Disk)));
+}
+
+#[test]
+fn the_last_seconds_of_history_stay_and_writers_are_told_to_retry() {
+    assert_eq!(compaction(with_index(62, 30, 9)), None);
+    assert_eq!(compaction(with_index(62, 30, 60)), Some(Step::Compact(4801, Cause::Index)));
+    let check = |history| check_index(with_index(62, history, 0).index, 64 * MIB, true);
+    assert_eq!(check(18), Ok(()));
+    assert!(matches!(check(19), Err(Error::Overloaded { .. })));
+}
+
+#[test]
+fn the_history_stays_if_the_keys_alone_overfill_the_index() {
+    let sizes = with_index(65, 10, 60);
+    assert_eq!(compaction(sizes), None);
+    assert!(matches!(check_index(sizes.index, sizes.index_limit, true), Err(Error::TooLarge { .. })));
+}
+
+#[test]
+fn history_goes_when_it_is_an_hour_old() {
+    let mut planner = Planner::new(&Config::default(), 1);
+    let first = (0..).find_map(|second| Some((second, planner.plan(&roomy(second)).pop()?)));
+    assert_eq!(first, Some((4500, Step::Compact(90_001, Cause::Age))));
+}
+
+proptest! {
+    #[test]
+    fn no_step_discards_history_without_need(
+        [leads, has_roomy_quorum, is_tight] in any::<[bool; 3]>(),
+        [live, history, applied] in [0..100 * MIB, 0..100 * MIB, 0..100 * MIB],
+        free in 0..1000 * MIB,
+        second in 0..100_u64,
+    ) {
+        let index = IndexUse { live, history };
+        let sizes = Sizes { leads, has_roomy_quorum, is_tight, index, applied, free, ..roomy(second) };
+        if let Some(Step::Compact(revision, cause)) = compaction(sizes) {
+            prop_assert!(leads && revision > 1 && revision <= roomy(second - 10).revision);
+            prop_assert!(match cause {
+                Cause::Age => false,
+                Cause::Index => live <= 64 * MIB && live + history > 48 * MIB,
+                Cause::Disk => !has_roomy_quorum && !sizes.has_disk_room() && applied > 2 * MIB,
+            }, "{cause:?}");
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The task that measures all sizes, and carries out the plan.
+
+use std::{
+    mem,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use futures::future::{Fuse, FusedFuture, FutureExt};
+use quorate_client::log_limit::LogLimit;
+use quorate_store::state::Compactor;
+use quorate_telemetry::{debug, error, info, warn};
+use quorate_types::Revision;
+
+use super::{
+    Room,
+    plan::{Cause, DISK_INTERVAL, Planner, QUICK_INTERVAL, Reclaimed, Sizes, Step},
+    reclaim::{Reclaimer, Requests},
+    snapshots::check_newest_snapshot,
+};
+use crate::write::Writes;
+
+/// No value is larger while the state has no slow reads.
+const SMALL_VALUE_BYTES: u64 = 32 << 10;
+
+/// Runs until the member stops. A compaction and a rewrite take long, so the measurements go on beside them.
+pub async fn make_room(
+    room: Arc<Room>,
+    writes: Arc<Writes>,
+    compactor: Compactor,
+    mut requests: Requests,
+) -> String {
+    check_newest_snapshot(room.snapshots.clone()).await;
+    let mut planner = Planner::new(&room.base.config, room.state.view().compact_revision);
+    let last = Reclaimed { ended: room.base.env.now(), took: Duration::ZERO, upto: None };
+    let mut idle = Some(Reclaimer::new(room.clone(), compactor, last));
+    let (mut was_low, mut lacked_space, log) = (false, false, LogLimit::default());
+    let (mut reclaiming, mut compacting) = (Box::pin(Fuse::terminated()), Box::pin(Fuse::terminated()));
+    loop {
+        let is_urgent = room.is_index_half_full() && room.leadership.leads();
+        tokio::select! {
+            biased;
+            reclaimer = &mut reclaiming => idle = Some(reclaimer),
+            () = &mut compacting => {}
+            callers = requests.next(), if idle.is_some() => {
+                if let Some(reclaimer) = idle.take() {
+                    reclaiming.set(reclaimer.run(callers).fuse());
+                }
+            }
+            () = room.base.tick(if is_urgent { QUICK_INTERVAL } else { DISK_INTERVAL }) => {}
+        }
+        room.measure_disk(&mut was_low);
+        let sizes = room.sizes(idle.as_ref().map(|it| it.last), !compacting.is_terminated());
+        for step in planner.plan(&sizes) {
+            match step {
+                Step::HurrySnapshot => room.snapshots.pacing().speed_up(),
+                Step::Purge => room.purge_log().await,
+                Step::Snapshot => {
+                    if let Err(fatal) =
+                        room.take_snapshot(sizes.snapshot, sizes.applied, &mut lacked_space).await
+                    {
+                        return fatal;
+                    }
+                }
+                Step::Reclaim => {
+                    idle.take().into_iter().for_each(|it| reclaiming.set(it.run(Vec::new()).fuse()))
+                }
+                Step::Compact(revision, cause) => {
+                    compacting.set(compact(&writes, revision, cause, &log).fuse())
+                }
+            }
+        }
+    }
+}
+
+async fn compact(writes: &Writes, revision: Revision, cause: Cause, log: &LogLimit) {
+    if let Err(error) = writes.propose_compaction(revision).await {
+        debug!(%error, revision, "the history was not compacted");
+        // The next plan follows at once, and would only fail again.
+        return tokio::time::sleep(DISK_INTERVAL).await;
+    }
+    let what = match cause {
+        Cause::Age => {
+            return info!(revision, kept = ?writes.base.config.history_kept, "compacted the history");
+        }
+        Cause::Index => "the index (index_bytes_max)",
+        Cause::Disk => "the disk",
+    };
+    writes.base.measures.early_compactions.fetch_add(1, Relaxed);
+    if log.allows() {
+        warn!(revision, "compacted history that is younger than history_kept, because {what} is nearly full");
+    }
+}
+
+impl Room {
+    /// Measures the free space, and logs when it runs low or recovers.
+    fn measure_disk(&self, was_low: &mut bool) {
+        if let Err(error) = self.space.measure() {
+            error!(%error, "cannot read the disk's free space");
+        }
+        let low = self.space.measured_shortage();
+        match (mem::replace(was_low, low.is_some()), low) {
+            (false, Some(shortage)) => {
+                let why = shortage.on(self.base.config.id);
+                warn!(%why, "while it is the leader, this member will refuse writes that add data");
+            }
+            (true, None) => info!(free = self.space.free_bytes(), "disk space is no longer low"),
+            _ => {}
+        }
+    }
+
+    /// Collects the record for a plan, and publishes whether this member's disk has room.
+    fn sizes(&self, reclaimed: Option<Reclaimed>, is_compacting: bool) -> Sizes {
+        let (config, view) = (&self.base.config, self.state.view());
+        let large_value = config.limits.value_bytes_max as u64;
+        let sizes = Sizes {
+            now: self.base.env.now(),
+            leads: self.leadership.leads(),
+            revision: view.revision,
+            compact_revision: view.compact_revision,
+            removed_upto: self.removed_upto.load(Relaxed),
+            index: self.state.index_use(),
+            index_limit: self.peers.summary().index_limit.bytes,
+            free: self.space.free_bytes(),
+            reserve: config.free_bytes_min,
+            is_tight: self.space.is_tight(),
+            is_refusing: self.low_space().is_some(),
+            has_roomy_quorum: false,
+            log: self.log.size(),
+            snapshot: self.snapshot_bytes(),
+            applied: self.applied_bytes.load(Relaxed),
+            value_max: if self.state.has_slow_reads() { large_value } else { SMALL_VALUE_BYTES },
+            is_snapshot_damaged: self.snapshots.needs_replacement() && view.applied.is_some(),
+            is_writing_snapshot: self.snapshots.is_writing(),
+            is_compacting,
+            reclaimed,
+        };
+        self.space.has_room.store(sizes.has_disk_room(), Relaxed);
+        Sizes {
+            has_roomy_quorum: self.peers.has_roomy_quorum(&self.leadership.voters(), sizes.has_disk_room()),
+            ..sizes
+        }
+    }
+}
