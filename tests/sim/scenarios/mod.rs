@@ -17,6 +17,7 @@ mod locks;
 mod members;
 mod progress;
 mod reads;
+mod remedies;
 mod snapshots;
 mod storage;
 mod watches;
@@ -92,6 +93,7 @@ pub fn all() -> Vec<Scenario> {
         leases::scenarios(),
         progress::scenarios(),
         distance::scenarios(),
+        remedies::scenarios(),
         locks::scenarios(),
         lock_calls::scenarios(),
         members::scenarios(),

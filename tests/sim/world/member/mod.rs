@@ -9,7 +9,7 @@ use std::{
     collections::VecDeque,
     path::{Path, PathBuf},
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak, atomic::Ordering},
     time::Duration,
 };
 
@@ -76,6 +76,7 @@ struct State {
     refuses: bool,
     leap: Duration,
     promise: Option<Duration>,
+    index_bytes_max: Option<u64>,
     /// How the member joins, or `None` if it has not been admitted.
     admitted: Option<Admission>,
     /// Whether the member's node has ever started.
@@ -280,6 +281,11 @@ impl Member {
         self.state().promise = promise;
     }
 
+    /// Sets the member's limit on its index, effective on the next start.
+    pub fn set_index_bytes_max(&self, bytes: u64) {
+        self.state().index_bytes_max = Some(bytes);
+    }
+
     /// Simulates a power failure. Call it just before crashing the host. Returns what the log has
     /// lost.
     pub fn crash(&self, loss: Loss) -> Lost {
@@ -306,16 +312,19 @@ impl Member {
                 ..default.clone()
             },
         };
+        let State { promise, index_bytes_max, .. } = *self.state();
         Config {
             data_dir: self.dir.clone(),
             advertise_peer: self.peer_addr(),
             snapshot_log_bytes: 4 << 10,
             log_entries_kept: 8,
             free_bytes_min: 2,
+            // The members differ, so each run also finds out which of them sets the limit.
+            index_bytes_max: index_bytes_max.unwrap_or((self.id % 3 + 1) << 28),
             token_ttl: Duration::from_secs(15),
             local_reads: self.layout.local_reads.includes(self.id),
             staleness_interval: Duration::from_millis(400),
-            election_timeout_max: self.state().promise.unwrap_or(default.election_timeout_max),
+            election_timeout_max: promise.unwrap_or(default.election_timeout_max),
             ..identity
         }
     }
@@ -563,6 +572,10 @@ async fn observe(member: Arc<Member>, node: Node) {
                 "fail-stop: n{} is still running although its disk has failed",
                 member.id
             ));
+        }
+        // No simulated store is large enough for its history to fill a disk, and no scenario fills an index with history.
+        if node.inner.measures().early_compactions.load(Ordering::Relaxed) > 0 {
+            world.trace.violation(format!("remedies: n{} has discarded history without need", member.id));
         }
         let term = std::mem::replace(&mut member.state().term, status.header.term);
         let went_back = [
