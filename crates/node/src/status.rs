@@ -71,6 +71,15 @@ pub struct Status {
     /// The error for writes that add data, if disk space is low. On a follower, this reflects only its
     /// own disk.
     pub low_space: Option<Error>,
+    /// Every other lasting reason for which the cluster refuses some writes: an alarm, a full index, or too many leases or
+    /// sessions.
+    pub write_refusals: Vec<Error>,
+    /// The memory that the index of the keys and their history takes, in bytes.
+    pub index_bytes: u64,
+    /// The cluster's limit on that memory: the smallest `index_bytes_max` among the voters.
+    pub index_bytes_max: u64,
+    /// The voter that sets this limit.
+    pub index_limited_by: NodeId,
     /// Whether the member has recovered, and a quorum has confirmed its position. A member is not ready
     /// while it is sick, or has lost contact with a quorum.
     pub ready: bool,
@@ -118,6 +127,25 @@ pub struct StateHash {
 }
 
 impl Node {
+    fn write_refusals(&self) -> Vec<Error> {
+        let (state, limits) = (&self.inner.state, self.limits());
+        let counts = [
+            ("limits.leases_max", state.lease_count(), limits.leases_max),
+            ("limits.sessions_max", state.session_count() as usize, limits.sessions_max),
+        ];
+        let reached =
+            counts.into_iter().filter(|(_, count, limit)| count >= limit).map(|(what, _, limit)| {
+                Error::Overloaded {
+                    what: what.into(),
+                    limit: limit as u64,
+                    retry_after: Duration::from_secs(1),
+                }
+            });
+        let mut refusals: Vec<_> = state.alarms().into_iter().map(|(alarm, _)| Error::Alarm(alarm)).collect();
+        refusals.dedup();
+        refusals.into_iter().chain(self.inner.room.check_index().err()).chain(reached).collect()
+    }
+
     /// This member's role, position and disk usage.
     pub async fn status(&self) -> Status {
         cooperate().await;
@@ -134,6 +162,7 @@ impl Node {
             metrics.cluster_committed.map_or(0, |at| at.index()).max(view.applied.map_or(0, |at| at.index));
         let first = metrics.purged.map_or(0, |at| at.index() + 1);
         let sickness = node.leadership.health.sickness();
+        let index_limit = node.room.peers.summary().index_limit;
         let is_in_contact = node.leadership.leads() || !self.lacks_leader();
         Status {
             header: node.header(String::new(), &view),
@@ -159,6 +188,10 @@ impl Node {
             watch_bytes: node.watches.buffered_bytes() as u64,
             session_bytes: node.state.session_bytes(),
             low_space: node.room.low_space(),
+            write_refusals: self.write_refusals(),
+            index_bytes: node.state.index_bytes(),
+            index_bytes_max: index_limit.bytes,
+            index_limited_by: index_limit.member,
             ready: self.has_recovered_and_a_quorum() && is_in_contact && sickness.is_none(),
             sickness,
             timeout_advice: *node.monitor.vitals.timeout_advice.lock(),

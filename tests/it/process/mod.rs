@@ -26,6 +26,7 @@ mod overload;
 mod pages;
 mod private;
 mod recency;
+mod refusals;
 mod root;
 mod runbook;
 mod sickness;

@@ -63,6 +63,10 @@ fn response(
             description: advice.to_string(),
         }),
         low_space: status.low_space.map_or(String::new(), |why| why.to_string()),
+        write_refusals: status.write_refusals.iter().map(ToString::to_string).collect(),
+        index_bytes: status.index_bytes,
+        index_bytes_max: status.index_bytes_max,
+        index_limited_by: status.index_limited_by,
         backups: Some(backups(status.backups)),
     }
 }

@@ -6,18 +6,21 @@ use futures::future::join_all;
 use quorate_client::pb::v1;
 use serde_json::json;
 
-use super::reach;
+use super::{newest, reach, require_one_cluster};
 use crate::{Context, Failure, OutputForm, output, success_if};
 
 pub async fn health(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
     let timeout = context.global.timeout;
     context.client.ready().timeout(timeout).await?;
     let members = context.client.members(context.options()).await?.members;
-    let examine = async |member: &v1::Member| {
-        let problem = problem(reach::status(context, member, timeout / 2).await)?;
-        Some(format!("member {} {problem}", member.id))
-    };
-    let problems: Vec<_> = join_all(members.iter().map(examine)).await.into_iter().flatten().collect();
+    let statuses = join_all(members.iter().map(|member| reach::status(context, member, timeout / 2)));
+    let (statuses, clusters) = tokio::join!(statuses, require_one_cluster(context));
+    clusters?;
+    let refusals = newest(statuses.iter().flatten()).into_iter().flat_map(|status| &status.write_refusals);
+    let mut problems: Vec<_> = refusals.map(|why| format!("writes are refused: {why}")).collect();
+    for (member, status) in members.iter().zip(statuses) {
+        problems.extend(problem(status).map(|problem| format!("member {} {problem}", member.id)));
+    }
     let (is_healthy, count) = (problems.is_empty(), members.len());
     output::unless_closed(match context.global.output {
         OutputForm::Json => {

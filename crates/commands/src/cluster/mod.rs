@@ -95,6 +95,8 @@ pub(super) async fn status(context: &mut Context<'_>, stages: bool) -> Result<Ex
         print_sickness(context.out, &answers)?;
         print_timeout_advice(context.out, &answers)?;
         print_low_space(context.out, &answers)?;
+        print_write_refusals(context.out, &answers)?;
+        print_index(context.out, &answers)?;
         print_failed_backups(context.out, &answers)?;
     }
     require_one(answers)?;
@@ -127,6 +129,32 @@ fn print_low_space(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -
     low.try_for_each(|status| match status.role() {
         v1::MemberRole::RoleLeader => writeln!(out, "writes that add data are refused: {}", status.low_space),
         _ => writeln!(out, "{}", status.low_space),
+    })
+}
+
+/// All members report the same refusals, so only those of the member with the newest state are shown.
+fn print_write_refusals(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
+    let mut refusals = newest(successes(answers)).into_iter().flat_map(|status| &status.write_refusals);
+    refusals.try_for_each(|why| writeln!(out, "writes are refused: {why}"))
+}
+
+/// Prints the cluster's limit on the index, once half of it is used.
+fn print_index(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
+    let filling = newest(successes(answers)).filter(|status| status.index_bytes > status.index_bytes_max / 2);
+    filling.map_or(Ok(()), |status| {
+        let [used, max] = [status.index_bytes, status.index_bytes_max].map(output::size);
+        writeln!(
+            out,
+            "the index takes {used} of {max}, which is the limit of member {}",
+            status.index_limited_by
+        )
+    })
+}
+
+/// Returns the status with the newest state. Among equals, it prefers the leader's.
+fn newest<'a>(statuses: impl Iterator<Item = &'a v1::StatusResponse>) -> Option<&'a v1::StatusResponse> {
+    statuses.max_by_key(|status| {
+        (status.header.as_ref().map(|it| it.applied_index), status.leader_id == status.id)
     })
 }
 

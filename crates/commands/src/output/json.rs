@@ -129,6 +129,10 @@ impl Serialize for StatusObject<'_> {
         object.serialize_entry("state_bytes", &status.state_bytes)?;
         object.serialize_entry("free_disk_bytes", &status.free_disk_bytes)?;
         object.serialize_entry("low_space", &Some(&status.low_space).filter(|why| !why.is_empty()))?;
+        object.serialize_entry("write_refusals", &status.write_refusals)?;
+        object.serialize_entry("index_bytes", &status.index_bytes)?;
+        object.serialize_entry("index_bytes_max", &Some(status.index_bytes_max).filter(|max| *max != 0))?;
+        object.serialize_entry("index_limited_by", &Some(status.index_limited_by).filter(|id| *id != 0))?;
         let sickness = status.sickness.as_ref().map(|v1::status_response::Sickness { cause, delay_ms, description }| {
             serde_json::json!({ "cause": cause, "delay_ms": delay_ms, "description": description })
         });

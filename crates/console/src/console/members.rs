@@ -127,6 +127,7 @@ impl Status {
         let advice = status.timeout_advice.as_ref().map(|advice| advice.description.clone());
         let sickness = status.sickness.as_ref().map(|why| format!("sick: {}", why.description));
         let low_space = Some(status.low_space.clone()).filter(|why| !why.is_empty());
+        let refusals = status.write_refusals.iter().map(|why| format!("writes are refused: {why}"));
         let backups = status.backups.as_ref().filter(|backups| !backups.error.is_empty());
         let failed_backup = backups.map(|backups| format!("the last backup failed: {}", backups.error));
         Status {
@@ -144,7 +145,13 @@ impl Status {
             client_connections: status.client_connections,
             uptime_ms: status.uptime_ms,
             version: status.version.clone(),
-            warnings: sickness.into_iter().chain(low_space).chain(failed_backup).chain(advice).collect(),
+            warnings: sickness
+                .into_iter()
+                .chain(low_space)
+                .chain(failed_backup)
+                .chain(advice)
+                .chain(refusals)
+                .collect(),
         }
     }
 }
