@@ -33,6 +33,29 @@ async fn a_copy_with_the_same_settings_refuses_to_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_outdated_member_list_does_not_confirm_a_move_back() {
+    let mut cluster = Cluster::start(Spec::stable_leader()).await;
+    let (original, peer) = (tempfile::tempdir().unwrap(), ports::free_addr());
+    cluster.stop(3);
+    cluster.copy_data(3, original.path());
+    cluster.launch(3, &["--advertise-peer", &peer]);
+    eventually("the move is committed", SOON, async || match cluster.cli_at(2, &["members"]).stdout {
+        list if list.contains(&peer) => Ok(()),
+        list => Err(list),
+    })
+    .await;
+    [1, 3].into_iter().for_each(|id| cluster.pause(id));
+    let back = cluster.serve_command_on(original.path(), 3, &["--listen-client", &ports::free_addr()]);
+    let logs = tempfile::tempdir().unwrap();
+    let _original = Process::start(back, logs.path()).unwrap();
+    eventually("member 2 refuses the old address", SOON, async || match cluster.log(2) {
+        log if log.contains("member 3 may still run at") => Ok(()),
+        log => Err(log),
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_copy_that_starts_during_a_partition_forms_no_quorum_and_exits_afterwards() {
     let ((cluster, copy), logs) = (with_copy().await, tempfile::tempdir().unwrap());
     [2, 3].into_iter().for_each(|id| cluster.pause(id));

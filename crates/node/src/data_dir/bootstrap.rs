@@ -63,6 +63,8 @@ pub struct Bootstrap {
     /// Why the founding members that are missing did not answer the last call.
     absences: Mutex<Vec<String>>,
     pub strangers: Strangers,
+    /// The addresses in `members` that the operator has added since the last start.
+    new_addresses: Mutex<BTreeMap<NodeId, String>>,
 }
 
 impl Bootstrap {
@@ -74,7 +76,10 @@ impl Bootstrap {
             strangers.refuse_recorded(identity.as_ref().map_or(0, |own| own.cluster_id))?;
         }
         let cluster_id = identity.as_ref().map_or_else(OnceLock::new, |own| own.cluster_id.into());
+        let configured = config.members.iter().map(|(id, addr)| (*id, addr.peer.clone()));
+        let is_new = |addr: &String| identity.as_ref().is_some_and(|own| !own.addresses.contains(addr));
         Ok(Bootstrap {
+            new_addresses: Mutex::new(configured.filter(|(_, addr)| is_new(addr)).collect()),
             config: config.clone(),
             dir,
             identity: Mutex::new(identity),
@@ -96,6 +101,14 @@ impl Bootstrap {
     /// Returns this member's identity, or `None` if it does not belong to a cluster yet.
     pub fn identity(&self) -> Option<Identity> {
         self.identity.lock().clone()
+    }
+
+    /// Returns whether the operator has confirmed that member `id` has moved to `addr`. An address that was in the settings
+    /// before confirms nothing, because settings become outdated. Each new one counts until the member's next move.
+    pub fn confirms_move(&self, id: NodeId, addr: &str) -> bool {
+        let mut new = self.new_addresses.lock();
+        new.retain(|other, configured| *other != id || configured == addr);
+        new.contains_key(&id)
     }
 
     /// Returns the founding members and their addresses, as configured.

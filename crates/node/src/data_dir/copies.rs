@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{StreamExt, future::try_join_all, stream::FuturesUnordered};
 use quorate_client::env::Env;
 use quorate_raft::{members::Members, peer_clients::PeerClients, service::copy_error, wire::LocateReply};
 use quorate_types::{Error, NodeId};
@@ -29,10 +29,15 @@ impl Bootstrap {
         };
         let others = members.ids().into_iter().filter(|other| *other != id);
         let others = others.filter_map(|other| Some((other, members.peer_addr(other)?)));
-        tokio::try_join!(at_own_address, self.ask_peers(peers, others.collect())).map(drop)
+        // A process that is only starting gives way to one that any peer already counts.
+        let at_peers = try_join_all(others.map(|(other, addr)| async move {
+            let found = locate(peers, other, &addr, id).await.filter(|found| found.process != self.process);
+            found.map_or(Ok(()), |found| Err(copy_error(id, &found.peer_addr)))
+        }));
+        tokio::try_join!(at_own_address, at_peers).map(drop)
     }
 
-    /// Fails if a peer finds another process at this member's address, and no peer finds this one. While DNS changes,
+    /// Fails if a peer finds another process at this running member's address, and no peer finds this one. While DNS changes,
     /// the peers can disagree, and neither process must stop because of that.
     pub async fn ask_peers(
         &self,

@@ -126,8 +126,8 @@ impl Strangers {
             "data directory {} does not belong to cluster {cluster_id}, but member {caller} of that cluster \
              called this address as its member {called}: member {called} has lost its data and must not come \
              back under its old id. Replace it: start it on an empty directory with --join and --replace \
-             {called} (docs/runbook.md, \"Wiped voter\"). If that cluster is obsolete, stop its members and \
-             delete {}",
+             {called} (docs/runbook.md, \"Wiped voter\"). If the data here is the right one, stop that \
+             cluster or remove member {called} from it, and delete {}",
             self.dir.path().display(),
             self.dir.join(FORMER_CLUSTER).display()
         )

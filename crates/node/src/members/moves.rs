@@ -41,13 +41,14 @@ impl MembershipChanges {
                 return Err(Error::ChangeRefused(format!("member {id} is unreachable at {new}")));
             };
             self.members.note_claimed(id, new.to_owned());
-            let is_configured = self.base.config.members.get(&id).is_some_and(|addr| addr.peer == new);
             match self.presence(id, old).await {
                 Presence::Running(other) if other != process => return Err(copy_error(id, old)),
-                Presence::Silent if !is_configured && !Mutant::MoveUnchecked.is_on() => {
-                    self.check_no_rival_quorum(id, process, old, new).await?;
+                Presence::Running(_) => {}
+                _ if self.bootstrap.confirms_move(id, new) || Mutant::MoveUnchecked.is_on() => {}
+                // An original that is down now can be started again.
+                Presence::Silent | Presence::Absent => {
+                    self.check_no_rival_quorum(id, process, old, new).await?
                 }
-                _ => {}
             }
         }
         self.members.use_announced(id, new.to_owned());
@@ -100,7 +101,7 @@ impl MembershipChanges {
         match is_quorum(&self.leadership.voters(), |voter| silent.contains(voter)) {
             false => Ok(()),
             true => Err(Error::ChangeRefused(format!(
-                "member {id} may still run at {old}, with a majority that member {me} cannot reach. If it has \
+                "member {id} may still run at {old}, or start there again, with a majority that member {me} cannot reach. If it has \
                  moved to {new}, start the other members, or give member {me} that address in `members` or \
                  `peer_dial` (docs/runbook.md#changed-address)"
             ))),
