@@ -21,10 +21,12 @@ async fn a_leader_campaigns_again_if_its_successor_does_not_take_over() {
     let cluster = Cluster::start(3, |_| ()).await;
     let (leader, others) = cluster.roles().await;
     let term = leader.inner.leadership.term();
-    others[1].inner.leadership.postpone_campaign(SOON);
     stop_silently(&others[0]).await;
-    leader.inner.leadership.transfer_to(others[0].id(), tokio::time::Instant::now() + SOON).await.unwrap();
-    let is_reelected = || leader.inner.leadership.leads() && leader.inner.leadership.term() > term;
+    leader.inner.leadership.transfer_to(others[0].id(), tokio::time::Instant::now()).await.unwrap();
+    let is_reelected = || {
+        others[1].inner.leadership.postpone_campaign(SOON);
+        leader.inner.leadership.leads() && leader.inner.leadership.term() > term
+    };
     eventually("the old leader wins an election", || is_reelected().then_some(())).await;
     fill(&leader, 1).await;
 }
