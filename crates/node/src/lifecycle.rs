@@ -141,7 +141,9 @@ impl Lifecycle {
 
 /// Background tasks that have not started yet.
 #[derive(Default)]
-pub struct Tasks(Vec<Box<dyn FnOnce(&Lifecycle) + Send>>);
+pub struct Tasks(Vec<Start>);
+
+type Start = Box<dyn FnOnce(&Lifecycle) + Send>;
 
 impl Tasks {
     /// Adds a task that runs until the member stops. If the task exits earlier, the member fails, and the task's
