@@ -15,6 +15,12 @@ impl Node {
         self.inner.simulate_starvation(lateness)
     }
 
+    /// How often this member has compacted history early, to make room.
+    #[doc(hidden)]
+    pub fn early_compactions(&self) -> u64 {
+        self.inner.measures().early_compactions.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// Starts an election, as if a quorum had granted a pre-vote. For the simulator's scenarios.
     #[doc(hidden)]
     pub async fn campaign_without_pre_vote(&self) {

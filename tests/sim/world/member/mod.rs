@@ -9,7 +9,7 @@ use std::{
     collections::VecDeque,
     path::{Path, PathBuf},
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak, atomic::Ordering},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
     time::Duration,
 };
 
@@ -574,7 +574,7 @@ async fn observe(member: Arc<Member>, node: Node) {
             ));
         }
         // No simulated store is large enough for its history to fill a disk, and no scenario fills an index with history.
-        if node.inner.measures().early_compactions.load(Ordering::Relaxed) > 0 {
+        if node.early_compactions() > 0 {
             world.trace.violation(format!("remedies: n{} has discarded history without need", member.id));
         }
         let term = std::mem::replace(&mut member.state().term, status.header.term);
