@@ -9,6 +9,9 @@ use crate::{Config, HISTORY_KEPT_MIN};
 /// The memory that a member needs besides its index and the budgets that follow the memory.
 const OVERHEAD_BYTES: u64 = 100 << 20;
 
+/// The limit on the index where the overhead leaves next to nothing. Single requests would overshoot a smaller one.
+const INDEX_BYTES_MIN: u64 = 8 << 20;
+
 /// The memory that this process may use. A machine that does not say is assumed to have 4 GiB.
 pub fn memory() -> u64 {
     static BYTES: LazyLock<u64> = LazyLock::new(|| quorate_platform::usable_memory().unwrap_or(4 << 30));
@@ -24,7 +27,7 @@ pub fn free_memory() -> u64 {
 /// Returns the limit on the index for a member with `memory`. A quarter leaves room for the index to exceed its limit
 /// by a quarter, and for a second index while the state is rewritten or a snapshot is installed.
 pub fn index_bytes_max(memory: u64) -> u64 {
-    (memory.saturating_sub(OVERHEAD_BYTES) / 4).max(memory / 16)
+    (memory.saturating_sub(OVERHEAD_BYTES) / 4).max(INDEX_BYTES_MIN.min(memory / 4))
 }
 
 /// Returns the memory budget for all client calls. Its default is modest, for a member inside another program.
