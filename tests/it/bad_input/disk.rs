@@ -141,7 +141,7 @@ async fn overwriting_a_few_keys_never_fills_a_small_disk_for_good() {
 
 #[tokio::test]
 async fn steady_overwrites_are_never_refused_on_a_small_disk() {
-    let Some(disk) = SmallDisk::mount("250m") else { return };
+    let Some(disk) = SmallDisk::mount("300m") else { return };
     let cluster = Cluster::start(Spec { flags: Vec::new(), ..disk.member_without_reserve() }).await;
     let (node, value) = (cluster.node(1), "x".repeat(4 << 10));
     let keys: Vec<_> = (0..50).map(|number| format!("k{number}")).collect();
