@@ -18,7 +18,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::failure::Failure;
+use super::failure::AttemptError;
 
 /// The number of calls that can be in flight right after the breaker has tripped.
 const WINDOW_MIN: usize = 8;
@@ -79,7 +79,7 @@ impl Breaker {
     /// # Errors
     /// `HeldBack` after [`WAIT_MAX`], or after half of the time until `deadline` if that is shorter. A call
     /// with little time left would only add to the load.
-    pub async fn pass(self: Arc<Self>, endpoint: &str, deadline: Instant) -> Result<Pass, Failure> {
+    pub async fn pass(self: Arc<Self>, endpoint: &str, deadline: Instant) -> Result<Pass, AttemptError> {
         let arrived = Instant::now();
         let wait = (deadline.saturating_duration_since(arrived) / 2).min(WAIT_MAX);
         self.0.lock().calls += 1;
@@ -107,12 +107,12 @@ impl Breaker {
 
     /// Builds the error for a call that got no slot within `wait`. `retry_after` estimates how long the queue
     /// takes to drain if each call takes twice `wait`.
-    fn refusal(&self, endpoint: &str, wait: Duration) -> Failure {
+    fn refusal(&self, endpoint: &str, wait: Duration) -> AttemptError {
         let state = self.0.lock();
         let size = state.window.as_ref().map_or(state.calls, |window| window.size);
         let retry_after = (2 * wait).mul_f64(state.calls as f64 / size as f64).min(RETRY_AFTER_MAX);
         let what = format!("the number of unanswered calls to {endpoint}");
-        Failure::HeldBack(Error::Overloaded { what, limit: size as u64, retry_after })
+        AttemptError::HeldBack(Error::Overloaded { what, limit: size as u64, retry_after })
     }
 }
 
@@ -166,7 +166,7 @@ mod tests {
     const UNLIMITED: usize = 200;
     const TIMEOUT: Duration = Duration::from_millis(100);
 
-    async fn pass(breaker: &Arc<Breaker>) -> Result<Pass, Failure> {
+    async fn pass(breaker: &Arc<Breaker>) -> Result<Pass, AttemptError> {
         unconstrained(breaker.clone().pass("a:1", Instant::now() + TIMEOUT)).await
     }
 
@@ -234,7 +234,7 @@ mod tests {
         assert!(waiting.as_mut().now_or_never().is_none());
         drop(in_flight);
         advance(TIMEOUT).await;
-        assert!(matches!(waiting.await, Err(Failure::HeldBack(_))));
+        assert!(matches!(waiting.await, Err(AttemptError::HeldBack(_))));
     }
 
     #[tokio::test(start_paused = true)]
@@ -245,7 +245,7 @@ mod tests {
         assert_eq!(began.elapsed(), TIMEOUT / 2);
         let what = "the number of unanswered calls to a:1";
         let refusal = |retry_after| {
-            Failure::HeldBack(Error::Overloaded { what: what.to_owned(), limit: 8, retry_after })
+            AttemptError::HeldBack(Error::Overloaded { what: what.to_owned(), limit: 8, retry_after })
         };
         assert_eq!(refusals[0].as_ref().err(), Some(&refusal(4 * TIMEOUT)));
         assert_eq!(refusals[16].as_ref().err(), Some(&refusal(2 * TIMEOUT)));

@@ -11,7 +11,7 @@ use crate::pb::convert;
 
 /// A failed attempt, with the error that the caller would see.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
+pub(crate) enum AttemptError {
     /// The circuit breaker did not let the call through, so nothing was sent.
     HeldBack(Error),
     /// The call was sent, and the client timed out. A timeout that the member reports is an answer.
@@ -20,23 +20,24 @@ pub(crate) enum Failure {
     Other(Error),
 }
 
-impl Failure {
+impl AttemptError {
     /// Converts the status of a failed attempt.
-    pub fn from_status(status: &Status, endpoint: &str, kind: Kind) -> Failure {
+    pub fn from_status(status: &Status, endpoint: &str, kind: Kind) -> AttemptError {
         if status.code() == Code::Unimplemented {
-            return Failure::Other(Error::Protocol(format!(
+            return AttemptError::Other(Error::Protocol(format!(
                 "{endpoint} does not serve Quorate's client API: is it a peer port, or another program?"
             )));
         }
         match convert::from_status(status, endpoint, kind.request()) {
             // Every error from a member has details.
-            late @ Error::Deadline { .. } if status.details().is_empty() => Failure::Silence(late),
-            error => Failure::Other(error),
+            late @ Error::Deadline { .. } if status.details().is_empty() => AttemptError::Silence(late),
+            error => AttemptError::Other(error),
         }
     }
 
     pub fn error(&self) -> &Error {
-        let (Failure::HeldBack(error) | Failure::Silence(error) | Failure::Other(error)) = self;
+        let (AttemptError::HeldBack(error) | AttemptError::Silence(error) | AttemptError::Other(error)) =
+            self;
         error
     }
 
@@ -44,13 +45,13 @@ impl Failure {
     pub fn retry(&self, kind: Kind) -> Retry {
         match self {
             // A breaker guards one member, so its `retry_after` does not apply to the others.
-            Failure::HeldBack(_) => Retry::OtherMember,
-            Failure::Silence(error) | Failure::Other(error) => retry::decide(kind, error),
+            AttemptError::HeldBack(_) => Retry::OtherMember,
+            AttemptError::Silence(error) | AttemptError::Other(error) => retry::decide(kind, error),
         }
     }
 
     /// Returns this failure, unless `earlier` is more informative.
-    pub fn or_more_informative(self, earlier: Option<Failure>) -> Failure {
+    pub fn or_more_informative(self, earlier: Option<AttemptError>) -> AttemptError {
         earlier.filter(|earlier| earlier.rank() > self.rank()).unwrap_or(self)
     }
 
@@ -60,26 +61,27 @@ impl Failure {
     fn rank(&self) -> u8 {
         match self {
             _ if self.error().maybe_committed() => 5,
-            Failure::Other(Error::Connection { .. }) => 0,
-            Failure::HeldBack(_) | Failure::Silence(_) => 1,
-            Failure::Other(
+            AttemptError::Other(Error::Connection { .. }) => 0,
+            AttemptError::HeldBack(_) | AttemptError::Silence(_) => 1,
+            AttemptError::Other(
                 Error::NotReady(_) | Error::ShuttingDown | Error::Stopped(_) | Error::WrongRoute { .. },
             ) => 2,
-            Failure::Other(Error::Deadline { .. }) => 3,
-            Failure::Other(_) => 4,
+            AttemptError::Other(Error::Deadline { .. }) => 3,
+            AttemptError::Other(_) => 4,
         }
     }
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
-        Failure::Other(error)
+impl From<Error> for AttemptError {
+    fn from(error: Error) -> AttemptError {
+        AttemptError::Other(error)
     }
 }
 
-impl From<Failure> for Error {
-    fn from(failure: Failure) -> Error {
-        let (Failure::HeldBack(error) | Failure::Silence(error) | Failure::Other(error)) = failure;
+impl From<AttemptError> for Error {
+    fn from(failure: AttemptError) -> Error {
+        let (AttemptError::HeldBack(error) | AttemptError::Silence(error) | AttemptError::Other(error)) =
+            failure;
         error
     }
 }
@@ -103,15 +105,15 @@ mod tests {
 
     #[test]
     fn a_refusal_by_the_breaker_concerns_one_member_and_the_same_text_from_a_member_does_not() {
-        assert_eq!(Failure::HeldBack(overloaded()).retry(Kind::Write), Retry::OtherMember);
-        assert_eq!(Failure::Other(overloaded()).retry(Kind::Write), Retry::After(RETRY_AFTER));
+        assert_eq!(AttemptError::HeldBack(overloaded()).retry(Kind::Write), Retry::OtherMember);
+        assert_eq!(AttemptError::Other(overloaded()).retry(Kind::Write), Retry::After(RETRY_AFTER));
     }
 
     #[test]
     fn a_timeout_that_a_member_reports_is_not_silence() {
-        let failure = |status| Failure::from_status(&status, "a:1", Kind::Read);
-        assert_eq!(failure(convert::to_status(&deadline(false), "id")), Failure::Other(deadline(false)));
-        assert!(matches!(failure(Status::deadline_exceeded("late")), Failure::Silence(_)));
+        let failure = |status| AttemptError::from_status(&status, "a:1", Kind::Read);
+        assert_eq!(failure(convert::to_status(&deadline(false), "id")), AttemptError::Other(deadline(false)));
+        assert!(matches!(failure(Status::deadline_exceeded("late")), AttemptError::Silence(_)));
     }
 
     #[test]
@@ -120,12 +122,12 @@ mod tests {
         let wrong_route =
             Error::WrongRoute { asked: "leader".into(), member: 2, role: "follower".into(), leader: None };
         let ascending = [
-            vec![Failure::Other(lost)],
-            vec![Failure::HeldBack(overloaded()), Failure::Silence(deadline(false))],
-            vec![Failure::Other(Error::ShuttingDown), Failure::Other(wrong_route)],
-            vec![Failure::Other(deadline(false))],
-            vec![Failure::Other(Error::NoQuorum), Failure::Other(overloaded())],
-            vec![Failure::Silence(deadline(true)), Failure::Other(deadline(true))],
+            vec![AttemptError::Other(lost)],
+            vec![AttemptError::HeldBack(overloaded()), AttemptError::Silence(deadline(false))],
+            vec![AttemptError::Other(Error::ShuttingDown), AttemptError::Other(wrong_route)],
+            vec![AttemptError::Other(deadline(false))],
+            vec![AttemptError::Other(Error::NoQuorum), AttemptError::Other(overloaded())],
+            vec![AttemptError::Silence(deadline(true)), AttemptError::Other(deadline(true))],
         ];
         let ranked =
             || ascending.iter().enumerate().flat_map(|(rank, all)| all.iter().map(move |f| (rank, f)));

@@ -25,7 +25,7 @@ use tokio::{
 use tonic::{Request, Response, Status, metadata::AsciiMetadataValue};
 
 use self::{
-    failure::Failure,
+    failure::AttemptError,
     login::{LOGINS_MAX, Token, request_with},
     retry::{Kind, Retry},
     routing::WAIT_IN_VAIN,
@@ -78,7 +78,7 @@ pub(crate) struct Attempts {
     /// Whether the call gives up at the end of this round. Set by [`Retry::EachMemberOnce`].
     last_round: bool,
     /// The most informative failure so far.
-    failure: Option<Failure>,
+    failure: Option<AttemptError>,
     /// Unreachable endpoints, each with the cause of its first failure.
     connect_errors: BTreeMap<String, String>,
 }
@@ -169,7 +169,7 @@ impl Client {
                 self.view().avoid(&endpoint, began.elapsed(), Instant::now());
             }
             let failure = match failure {
-                Failure::Other(error) => self.unless_stray(&endpoint, error).into(),
+                AttemptError::Other(error) => self.unless_stray(&endpoint, error).into(),
                 failure => failure,
             };
             self.prepare_retry(plan, &mut attempts, failure, Duration::ZERO).await?;
@@ -228,7 +228,7 @@ impl Client {
         token: Option<&Token>,
         message: M,
         send: &S,
-    ) -> Result<A, Failure>
+    ) -> Result<A, AttemptError>
     where
         S: Fn(Transport, Request<M>) -> F,
         F: Future<Output = Result<Response<A>, Status>>,
@@ -247,14 +247,14 @@ impl Client {
         let transport = Transport { channel, pipeline, deadline, token: token.cloned(), cluster };
         let sending = send(transport, plan.request(request_with(token, cluster, message), deadline));
         let result = match timeout_at(deadline, sending).await {
-            Ok(result) => result.map_err(|status| Failure::from_status(&status, endpoint, plan.kind)),
-            Err(_) => Err(Failure::Silence(late(ANSWER_FROM, endpoint, plan.kind != Kind::Read))),
+            Ok(result) => result.map_err(|status| AttemptError::from_status(&status, endpoint, plan.kind)),
+            Err(_) => Err(AttemptError::Silence(late(ANSWER_FROM, endpoint, plan.kind != Kind::Read))),
         };
         if let Err(failure) = &result {
             self.review_call(connection, plan, began, failure);
         }
         match &result {
-            Err(Failure::Other(Error::Connection { .. }) | Failure::Silence(_)) => {}
+            Err(AttemptError::Other(Error::Connection { .. }) | AttemptError::Silence(_)) => {}
             _ => {
                 connection.record_answer();
                 if let Some(pass) = pass {
@@ -306,7 +306,7 @@ impl Client {
         &self,
         plan: &Plan,
         attempts: &mut Attempts,
-        failure: Failure,
+        failure: AttemptError,
         waited: Duration,
     ) -> Result<(), Error> {
         let decision = failure.retry(plan.kind);
@@ -350,11 +350,11 @@ impl Client {
 
 impl Attempts {
     /// The most informative error of all attempts. If no endpoint could be reached, the error lists them all.
-    fn most_informative(&mut self, last: Failure) -> Failure {
+    fn most_informative(&mut self, last: AttemptError) -> AttemptError {
         self.record_connect_error(last.error());
         match last.or_more_informative(self.failure.take()) {
-            Failure::Other(error @ Error::Connection { maybe_committed: false, .. }) => {
-                Failure::Other(retry::unreachable(&self.connect_errors).unwrap_or(error))
+            AttemptError::Other(error @ Error::Connection { maybe_committed: false, .. }) => {
+                AttemptError::Other(retry::unreachable(&self.connect_errors).unwrap_or(error))
             }
             failure => failure,
         }

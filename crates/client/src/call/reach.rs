@@ -8,7 +8,7 @@ use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use quorate_types::{Error, Route};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Attempts, Plan, failure::Failure, login::Token, retry::PAUSE_MAX};
+use super::{Attempts, Plan, failure::AttemptError, login::Token, retry::PAUSE_MAX};
 use crate::{
     Client,
     connection::{Connection, not_connected, pool::Dial},
@@ -170,9 +170,9 @@ impl Client {
         connection: &Arc<Connection>,
         plan: &Plan,
         sent: Instant,
-        failure: &Failure,
+        failure: &AttemptError,
     ) {
-        let Failure::Silence(_) = failure else { return self.review(connection, failure.error()) };
+        let AttemptError::Silence(_) = failure else { return self.review(connection, failure.error()) };
         // After an outage, TCP waits for seconds before it sends again. A keep-alive cannot afford that.
         let may_help = plan.is_urgent || self.view().may_be_balancer(&connection.address);
         if may_help && sent.elapsed() >= SILENCE_MIN && connection.is_silent_since(sent) {

@@ -10,7 +10,7 @@ use super::{Connection, not_connected, pool::Dial, services};
 use crate::{
     Client,
     call::{
-        failure::Failure,
+        failure::AttemptError,
         login::{Token, Tokens},
         retry::Kind,
     },
@@ -57,7 +57,7 @@ impl Client {
             // The member would refuse any call but the login that follows.
             return Ok(());
         }
-        let error_of = |status| Error::from(Failure::from_status(&status, address, Kind::Read));
+        let error_of = |status| Error::from(AttemptError::from_status(&status, address, Kind::Read));
         match connection.probe(token).await.map_err(error_of) {
             Ok(answer) => {
                 self.learn_members(address, &answer)?;

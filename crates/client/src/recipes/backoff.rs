@@ -116,7 +116,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::{Client, call::failure::Failure};
+    use crate::{Client, call::failure::AttemptError};
 
     #[test]
     fn pauses_double_up_to_a_limit() {
@@ -129,9 +129,10 @@ mod tests {
     async fn retry_after_is_respected_if_it_comes_from_a_member_and_not_from_a_breaker() {
         let retry_after = Duration::from_secs(4);
         let overloaded = || Error::Overloaded { what: "calls".into(), limit: 8, retry_after };
-        for (failure, pause) in
-            [(Failure::Other(overloaded()), retry_after), (Failure::HeldBack(overloaded()), PAUSE_MIN)]
-        {
+        for (failure, pause) in [
+            (AttemptError::Other(overloaded()), retry_after),
+            (AttemptError::HeldBack(overloaded()), PAUSE_MIN),
+        ] {
             let (client, began) = (Client::connect(["a:1"]).expect("a client"), Instant::now());
             client.view().learn_failure("a:1", &failure, began);
             Backoff::default().pause_after(&client, failure.into()).await.expect("a temporary error");

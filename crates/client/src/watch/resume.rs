@@ -11,7 +11,7 @@ use crate::{
     Client,
     api::WatchStream,
     call::{
-        failure::Failure,
+        failure::AttemptError,
         login::LOGINS_MAX,
         retry::{self, Kind, Retry},
     },
@@ -29,7 +29,7 @@ pub struct ResumingWatch {
     cursor: Cursor,
     subscription: Option<Subscription>,
     /// The most informative reason why the watch has not started yet.
-    start_failure: Option<Failure>,
+    start_failure: Option<AttemptError>,
     /// Failures since the last response.
     failures: u32,
     /// Tokens refused since the last response.
@@ -142,7 +142,7 @@ impl ResumingWatch {
                 return Err(error);
             }
             self.start_failure =
-                Some(Failure::from(error.clone()).or_more_informative(self.start_failure.take()));
+                Some(AttemptError::from(error.clone()).or_more_informative(self.start_failure.take()));
         }
         // Each endpoint is tried once before the first pause.
         let rounds = self.failures / self.client.endpoints().len().max(1) as u32;

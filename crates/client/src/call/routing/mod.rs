@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::{
     breaker::Breaker,
-    failure::Failure,
+    failure::AttemptError,
     retry::{self, Kind, Retry},
 };
 
@@ -402,13 +402,13 @@ impl ClusterView {
     }
 
     /// Updates the view after a failed attempt on `address`.
-    pub fn learn_failure(&mut self, address: &str, failure: &Failure, now: Instant) {
+    pub fn learn_failure(&mut self, address: &str, failure: &AttemptError, now: Instant) {
         match failure {
-            Failure::HeldBack(_) | Failure::Silence(_) => {
+            AttemptError::HeldBack(_) | AttemptError::Silence(_) => {
                 self.mark_down(address, now);
                 self.learn_round_trip(address, None);
             }
-            Failure::Other(error) => self.learn_error(address, error, now),
+            AttemptError::Other(error) => self.learn_error(address, error, now),
         }
     }
 
