@@ -29,21 +29,16 @@
 //! - `connection`: the pool of connections, and many calls on one stream.
 //! - `api`: the traits that the client and the embedded node implement. `recipes`: locks and elections, built
 //!   on these traits.
-//! - `env`: clock, network and randomness, which the simulator replaces. `tls` encrypts connections.
+//! - `env`, `tls` and `pb` come from `quorate-common`, because members use them too.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod api;
 mod call;
 mod connection;
 mod credentials;
-pub mod env;
-#[doc(hidden)]
-pub mod log_limit;
-pub mod pb;
 pub mod recipes;
 pub mod requests;
 mod rpc;
-pub mod tls;
 mod watch;
 
 use std::{
@@ -64,6 +59,10 @@ pub use self::rpc::backup::{BackupAnswer, BackupStream};
 pub use self::rpc::scan::{ScanAnswer, ScanStream};
 pub use self::tls::{TlsFiles, TlsPem};
 pub use bytes::Bytes;
+#[doc(hidden)]
+pub use quorate_common::log_limit;
+#[doc(inline)]
+pub use quorate_common::{env, pb, tls};
 pub use quorate_types::*;
 
 use self::{
@@ -234,6 +233,13 @@ impl ClientBuilder {
     }
 
     /// Uses TLS like [`ClientBuilder::tls`], with certificates from memory.
+    ///
+    /// ```no_run
+    /// # fn example(ca: String, cert: String, key: String) {
+    /// use quorate_client::{ClientBuilder, TlsPem};
+    /// let client = ClientBuilder::new(["db1:7401"]).tls_pem(TlsPem::new(ca).identity(cert, key)).build();
+    /// # }
+    /// ```
     pub fn tls_pem(mut self, pem: TlsPem) -> ClientBuilder {
         self.tls = Some(Tls::Pem(pem));
         self

@@ -33,7 +33,7 @@ const INTERNAL: &str = "quorate/internal/";
 const SECRETS: [&str; 3] =
     [".quorate.v1.LoginRequest", ".quorate.v1.LoginResponse", ".quorate.v1.UserPassword"];
 
-const PUBLIC_DIR: &str = "crates/client/src/pb/generated";
+const PUBLIC_DIR: &str = "crates/common/src/pb/generated";
 const INTERNAL_DIR: &str = "crates/raft/src/generated";
 const ETCD_DIR: &str = "crates/etcd-proto/src/generated";
 

@@ -16,7 +16,8 @@ const PAGE: &str = "docs/limits.md";
 const NAMES: &str = "name in the error";
 
 /// The code outside of the member whose errors can name a limit.
-const SOURCES: [&str; 3] = ["crates/types/src", "crates/client/src", "crates/commands/src"];
+const SOURCES: [&str; 4] =
+    ["crates/types/src", "crates/common/src", "crates/client/src", "crates/commands/src"];
 
 /// The errors that name a limit with a string, and what precedes that string in the code.
 const REFUSALS: [&str; 2] = ["Error::Overloaded {", "Rejection::TooMany {"];

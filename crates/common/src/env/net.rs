@@ -167,10 +167,7 @@ impl dyn Net {
 }
 
 /// Limits the time for one step of connecting.
-pub(crate) async fn connect_within<T>(
-    limit: Duration,
-    step: impl Future<Output = io::Result<T>>,
-) -> io::Result<T> {
+pub async fn connect_within<T>(limit: Duration, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let late = || format!("no connection within {} ms", limit.as_millis());
     timeout(limit, step).await.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, late())))
 }
@@ -238,7 +235,7 @@ async fn accept(listener: &TcpListener) -> io::Result<BoxIo> {
             Ok((stream, _)) if stream.set_nodelay(true).is_ok() => return Ok(BoxIo::new(stream)),
             Ok(_) => {}
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection");
+                tracing::warn!(target: super::LOG_TARGET, %error, "cannot accept a connection");
                 sleep(Duration::from_millis(50)).await;
             }
         }

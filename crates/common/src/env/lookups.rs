@@ -68,7 +68,7 @@ impl Lookups {
         let mut lookup = self.join(&name)?;
         let fresh = timeout(FRESH_WAIT.saturating_sub(lookup.began.elapsed()), lookup.finished()).await;
         if fresh.is_err() && self.log.allows_about(name.clone()) {
-            tracing::warn!(name, "looking up a host name is slow: check this machine's name servers");
+            tracing::warn!(target: super::LOG_TARGET, name, "looking up a host name is slow: check this machine's name servers");
         }
         match (fresh, lookup.earlier.take()) {
             (Ok(Ok(addresses)), _) | (_, Some(addresses)) => Ok(addresses),

@@ -7,13 +7,7 @@ use crate::env::Net;
 
 /// A client's certificates as PEM text, for example from a secret manager. Unlike files, they are never reloaded.
 ///
-/// ```no_run
-/// # fn example(ca: String, cert: String, key: String) -> Result<(), quorate_client::Error> {
-/// use quorate_client::{ClientBuilder, TlsPem};
-///
-/// let client = ClientBuilder::new(["db1:7401"]).tls_pem(TlsPem::new(ca).identity(cert, key)).build()?;
-/// # Ok(()) }
-/// ```
+/// Pass it to `ClientBuilder::tls_pem`.
 #[derive(Clone)]
 pub struct TlsPem {
     ca: Vec<u8>,
@@ -32,7 +26,9 @@ impl TlsPem {
         TlsPem { identity: Some((cert.as_ref().to_vec(), key.as_ref().to_vec())), ..self }
     }
 
-    pub(crate) fn secure(self, net: Arc<dyn Net>) -> Result<TlsNet, String> {
+    /// Returns a network that encrypts the connections of `net` with these certificates.
+    #[doc(hidden)]
+    pub fn secure(self, net: Arc<dyn Net>) -> Result<TlsNet, String> {
         let identity = match self.identity {
             Some((cert, key)) => Some((
                 parse("certificate", cert, Content::certificates)?,

@@ -42,6 +42,9 @@ pub use self::{
 use crate::env::{BoxIo, Listener, Net};
 pub use crate::log_limit::LogLimit;
 
+/// The public path of this module, by which users filter the log.
+const LOG_TARGET: &str = "quorate_client::tls";
+
 /// Maximum time to wait for a server's first bytes after the handshake. The wait must be bounded, because a
 /// member behind a proxy may stay silent until the client has sent something.
 const FIRST_BYTES_TIME_MAX: Duration = Duration::from_millis(200);
@@ -51,15 +54,7 @@ const FIRST_BYTES_TIME_MAX: Duration = Duration::from_millis(200);
 /// New connections pick up changes to the files within a second. A certificate that has expired, or is not
 /// valid yet, does not replace a valid one.
 ///
-/// ```no_run
-/// # async fn example() -> Result<(), quorate_client::Error> {
-/// use quorate_client::{ClientBuilder, TlsFiles};
-///
-/// // With mutual TLS, the client presents a certificate too.
-/// let files = TlsFiles { ca: "ca.pem".into(), cert: "client.pem".into(), key: "client.key".into() };
-/// let client = ClientBuilder::new(["db1.example.com:7401"]).tls(files).build()?;
-/// # Ok(()) }
-/// ```
+/// A client passes it to `ClientBuilder::tls`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
     /// The trusted CA certificates. One of them must have signed the peer's certificate.
@@ -81,7 +76,7 @@ impl TlsFiles {
     /// Returns the files, or `None` if all paths are empty, which means that TLS is off.
     ///
     /// ```
-    /// # use quorate_client::TlsFiles;
+    /// # use quorate_common::tls::TlsFiles;
     /// assert!(TlsFiles { ca: "ca.pem".into(), ..TlsFiles::default() }.if_any().is_some());
     /// assert!(TlsFiles::default().if_any().is_none());
     /// ```
@@ -305,7 +300,7 @@ impl Net for TlsNet {
             if let Err(error) = &opened
                 && log.allows()
             {
-                tracing::warn!(to = named, %error, "cannot open a TLS connection; similar failures are temporarily suppressed");
+                tracing::warn!(target: LOG_TARGET, to = named, %error, "cannot open a TLS connection; similar failures are temporarily suppressed");
             }
             opened.map(BoxIo::new)
         })

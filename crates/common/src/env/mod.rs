@@ -22,12 +22,16 @@ pub use self::clock::{Clock, Moment, SystemClock};
 pub use self::dialer::Dialer;
 #[doc(hidden)]
 pub use self::listen::{BACKLOG, bind_any};
-pub(crate) use self::net::connect_within;
+#[doc(hidden)]
+pub use self::net::connect_within;
 pub use self::net::{BoxIo, CONNECT_TIMEOUT, Incoming, Listener, Net, Tcp};
 pub use self::simulation::{is_simulated, random, simulate};
 pub use self::skew::{CLOCK_VARIABLE, follow_clock_file, skewed, to_machine_time};
 #[doc(hidden)]
 pub use self::slow_disk::{DISK_VARIABLE, delay_sync, follow_disk_file};
+
+/// The public path of this module, by which users filter the log.
+const LOG_TARGET: &str = "quorate_client::env";
 
 /// A clock, a network and a source of random numbers. Cheap to clone.
 #[derive(Clone)]

@@ -98,7 +98,7 @@ pub fn follow_clock_file(path: PathBuf) {
                 && let Some((rate, jumped)) = parse(&text)
             {
                 set(rate, jumped);
-                tracing::warn!(
+                tracing::warn!(target: super::LOG_TARGET,
                     rate,
                     jumped_ms = jumped.as_millis() as u64,
                     "this member's clock is skewed for a test"

@@ -71,7 +71,7 @@ impl<C> Reloaded<C> {
             latest.read_at = Instant::now();
             let refusal = self.reload(&mut latest).err();
             if let Some(error) = refusal.as_ref().filter(|_| refusal != latest.refusal) {
-                tracing::error!(error, "cannot reload the TLS files; keeping the old ones");
+                tracing::error!(target: super::LOG_TARGET, error, "cannot reload the TLS files; keeping the old ones");
             }
             latest.refusal = refusal;
         }
@@ -97,7 +97,7 @@ impl<C> Reloaded<C> {
         if self.check_certificate(&latest.in_use).is_ok() {
             self.check_certificate(&read).map_err(|why| format!("{}: {why}", self.files.cert.display()))?;
         }
-        tracing::info!(certificate = %self.files.cert.display(), "reloaded the TLS files");
+        tracing::info!(target: super::LOG_TARGET, certificate = %self.files.cert.display(), "reloaded the TLS files");
         (latest.in_use, latest.config) = (read, config);
         Ok(())
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use proptest::{option, prelude::*};
 use prost::Message;
-use quorate_client::pb::{
+use quorate_common::pb::{
     convert::{self, RequestKind, answer},
     v1,
 };

@@ -1,0 +1,12 @@
+//! What members and clients share. `quorate-client` exports these modules under the same names.
+//!
+//! - [`mod@env`]: the clock, the network and randomness, which the simulator replaces.
+//! - [`tls`]: certificates, and encrypted connections.
+//! - [`pb`]: the protobuf types of the native API, and their conversions.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+
+pub mod env;
+#[doc(hidden)]
+pub mod log_limit;
+pub mod pb;
+pub mod tls;
