@@ -27,7 +27,7 @@ mod writes;
 use std::{io, mem, path::Path, sync::Arc, thread, time::Duration};
 
 use parking_lot::{Condvar, Mutex};
-use quorate_client::log_limit::LogLimit;
+use quorate_common::log_limit::LogLimit;
 use quorate_config::Config;
 use quorate_types::{Error, NodeId};
 

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::env::blocking;
+use quorate_common::env::blocking;
 use quorate_store::atomic_file::ignore_not_found;
 use quorate_types::Error;
 

@@ -1,8 +1,8 @@
 //! Verifies and writes a backup as it arrives.
 
 use bytes::{Bytes, BytesMut};
-use futures::TryStreamExt;
-use quorate_client::{BackupStream, env::blocking};
+use futures::{TryStreamExt, stream::BoxStream};
+use quorate_common::env::blocking;
 use quorate_store::state::snapshot::SnapshotError;
 use quorate_types::Error;
 use tokio::sync::mpsc;
@@ -19,7 +19,7 @@ const UNVERIFIED_PARTS_MAX: usize = 4;
 /// content, if any. If `stop` resolves first, the backup is abandoned, and the error contains the reason that
 /// `stop` returned.
 pub async fn save<T: Send + 'static>(
-    parts: BackupStream,
+    parts: BoxStream<'static, Result<Bytes, Error>>,
     mut sink: Sink,
     verify: impl FnOnce(PartReader) -> Result<T, SnapshotError> + Send + 'static,
     stop: impl Future<Output = String>,
@@ -36,7 +36,7 @@ pub async fn save<T: Send + 'static>(
 }
 
 async fn write<T: Send + 'static>(
-    mut parts: BackupStream,
+    mut parts: BoxStream<'static, Result<Bytes, Error>>,
     sink: &mut Sink,
     verify: impl FnOnce(PartReader) -> Result<T, SnapshotError> + Send + 'static,
 ) -> Result<T, SaveError> {

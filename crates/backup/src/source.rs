@@ -18,7 +18,7 @@ const STANDARD_INPUT: &str = "-";
 /// A backup that is open for reading. It keeps referring to the same backup if a new one is saved under its
 /// name: a file stays readable, and an object that has changed gives an error.
 ///
-/// All methods block, so call them on a blocking thread ([`quorate_client::env::blocking`]).
+/// All methods block, so call them on a blocking thread ([`quorate_common::env::blocking`]).
 pub struct BackupReader {
     kind: Kind,
     location: Location,

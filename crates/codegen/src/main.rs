@@ -50,7 +50,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let settings = tonic_prost_build::configure().bytes(".").btree_map(".").codec_path(codec);
         let settings = settings.build_client(has_client).skip_debug(SECRETS);
         let settings = match prefix {
-            INTERNAL => settings.extern_path(".quorate.v1", "::quorate_client::pb::v1"),
+            INTERNAL => settings.extern_path(".quorate.v1", "::quorate_common::pb::v1"),
             _ => settings,
         };
         settings.out_dir(&out).compile_fds(descriptors.clone())?;

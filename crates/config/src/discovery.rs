@@ -10,10 +10,10 @@ const PREFIX: &str = "srv:";
 /// name, ordered by priority. Returns other addresses unchanged. Uses the system's name servers.
 ///
 /// ```no_run
-/// # mod quorate { pub use {quorate_client::{Client, Error}, quorate_config::discover}; }
+/// # mod quorate { pub use {quorate_config::discover, quorate_types::Error}; }
 /// # async fn example() -> Result<(), quorate::Error> {
 /// let endpoints = quorate::discover(&["srv:_quorate._tcp.example.com"]).await?;
-/// let client = quorate::Client::connect(endpoints)?;
+/// // Pass them to `Client::connect`.
 /// # Ok(()) }
 /// ```
 ///

@@ -30,7 +30,7 @@ use std::{
 };
 
 use quorate_backup::Location;
-use quorate_client::TlsFiles;
+use quorate_common::tls::TlsFiles;
 use quorate_store::log;
 use quorate_telemetry::trace;
 use quorate_types::{Error, Limits, NodeId, input::Address};

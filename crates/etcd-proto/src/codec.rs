@@ -1,9 +1,9 @@
 //! Describes the layout of etcd's transaction request, so that the codec can count its compares and
-//! operations before decoding it. See [`quorate_client::pb::codec`].
+//! operations before decoding it. See [`quorate_common::pb::codec`].
 
 use std::any::TypeId;
 
-use quorate_client::pb::codec::{CheckedCodec, Field, LEAF, Shape, Shapes};
+use quorate_common::pb::codec::{CheckedCodec, Field, LEAF, Shape, Shapes};
 
 use crate::etcdserverpb::TxnRequest;
 

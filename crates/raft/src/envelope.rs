@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use prost::Message;
-use quorate_client::pb::metadata::REQUEST_ID;
+use quorate_common::pb::metadata::REQUEST_ID;
 use quorate_store::state::Caller;
 use quorate_telemetry::trace::{self, TRACEPARENT, TraceContext};
 use quorate_types::{ClusterId, NodeId};

@@ -7,7 +7,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_client::{
+use quorate_common::{
     env::{Dialer, Net},
     pb::{
         convert::{RequestKind, from_status},
@@ -367,7 +367,7 @@ pub type ReadIndexStream = RequestStream<pb::ReadIndexRequest, pb::ReadIndexRepl
 
 #[cfg(test)]
 mod tests {
-    use quorate_client::{env::Env, pb::convert::to_status};
+    use quorate_common::{env::Env, pb::convert::to_status};
 
     use super::*;
 

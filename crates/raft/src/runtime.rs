@@ -2,7 +2,7 @@
 //!
 //! In a simulation, the random election timeouts are derived from the seed. Time comes from the
 //! process's clock, which tests can speed up or slow down
-//! ([`quorate_client::env::follow_clock_file`]).
+//! ([`quorate_common::env::follow_clock_file`]).
 
 use std::{
     convert::Infallible,
@@ -18,7 +18,7 @@ use futures::{FutureExt, future::BoxFuture};
 use openraft::OptionalSend;
 use openraft_rt::{AsyncRuntime, Instant as _};
 use openraft_rt_tokio::TokioRuntime;
-use quorate_client::env::{blocking, random, skewed, to_machine_time};
+use quorate_common::env::{blocking, random, skewed, to_machine_time};
 use quorate_types::error::panic_text;
 use rand::{TryRng, rand_core::utils};
 use tokio::{task_local, time::Instant};

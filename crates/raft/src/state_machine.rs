@@ -22,7 +22,7 @@ use openraft::{
     storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine},
 };
 use parking_lot::Mutex;
-use quorate_client::env::blocking;
+use quorate_common::env::blocking;
 use quorate_store::{
     state::{
         ApplyBatch, Committed, Operation, PinnedSnapshot, RetiredState, StateMachine, StateReader, View,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 use quorate_config::Config;
 use quorate_transport::Acceptor;
 use quorate_types::Error;

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::pb::v1::status_response;
+use quorate_common::pb::v1::status_response;
 
 /// A stage of processing an operation. The variants are in the same order as `NAMES`.
 #[derive(Clone, Copy, Debug)]

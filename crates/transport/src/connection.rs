@@ -12,7 +12,7 @@ use std::{
 
 use h2::{Ping, PingPong, RecvStream, server::SendResponse};
 use http::{Request, Response};
-use quorate_client::env::BoxIo;
+use quorate_common::env::BoxIo;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
     task::yield_now,
@@ -223,7 +223,7 @@ async fn is_alive(pings: &mut PingPong, connection: &Connection, settings: &Sett
 
 /// Counts the bytes that are received and sent.
 ///
-/// Like [`quorate_client::env::BoxIo`], it does not advertise support for vectored writes.
+/// Like [`quorate_common::env::BoxIo`], it does not advertise support for vectored writes.
 pub struct Counted<IO> {
     io: IO,
     pub connection: Arc<Connection>,

@@ -43,7 +43,7 @@ use std::{any::Any, convert::Infallible, io, net::IpAddr, pin::pin, sync::Arc, t
 
 use futures::{Stream, StreamExt};
 use http::{Request, Response};
-use quorate_client::{env::BoxIo, log_limit::LogLimit};
+use quorate_common::{env::BoxIo, log_limit::LogLimit};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     task::JoinSet,

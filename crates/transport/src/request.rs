@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use h2::RecvStream;
 use http_body::{Body, Frame};
-use quorate_client::pb::convert::to_status;
+use quorate_common::pb::convert::to_status;
 use quorate_types::Error;
 use tonic::codegen::StdError;
 

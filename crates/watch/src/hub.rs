@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_client::env::blocking;
+use quorate_common::env::blocking;
 use quorate_store::state::{
     Corruption, Event, HistoryBounds, HistoryPage, HistoryPart, HistoryQuery, ReadError, StateReader,
 };

@@ -19,7 +19,7 @@ pub fn open(url: &str) -> Result<Object, String> {
     }
 
     // The TLS library needs a default cryptography provider. An error means that one is already set.
-    let _ = Arc::unwrap_or_clone(quorate_client::tls::provider()).install_default();
+    let _ = Arc::unwrap_or_clone(quorate_common::tls::provider()).install_default();
     let parsed = url.parse().map_err(|error| format!("not a URL: {error}"))?;
     let (scheme, path) = ObjectStoreScheme::parse(&parsed).map_err(|error| error.to_string())?;
     let variables = std::env::vars_os()

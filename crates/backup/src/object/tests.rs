@@ -16,7 +16,7 @@ use object_store::{
     CopyOptions, GetOptions, GetResult, GetResultPayload, ListResult, ObjectMeta, PutMultipartOptions,
     PutOptions, PutPayload, PutResult, Result, UploadPart, list::PaginatedListResult, memory::InMemory,
 };
-use quorate_client::env::blocking;
+use quorate_common::env::blocking;
 use tonic::async_trait;
 
 use super::{download::RANGE_BYTES, *};

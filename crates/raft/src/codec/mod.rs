@@ -16,7 +16,7 @@ mod rpc;
 #[cfg(test)]
 mod tests;
 
-use quorate_client::pb::convert::{all, each};
+use quorate_common::pb::convert::{all, each};
 use quorate_types::Error;
 
 pub use self::command::{

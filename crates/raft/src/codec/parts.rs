@@ -3,7 +3,7 @@
 
 use std::any::TypeId;
 
-use quorate_client::pb::codec::{CheckedCodec, Field, LEAF, Shape, Shapes};
+use quorate_common::pb::codec::{CheckedCodec, Field, LEAF, Shape, Shapes};
 
 use crate::wire as pb;
 

@@ -1210,10 +1210,10 @@ pub mod peer_client {
         pub async fn change_members(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::quorate_client::pb::v1::ChangeMembersRequest,
+                ::quorate_common::pb::v1::ChangeMembersRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::quorate_client::pb::v1::ChangeMembersResponse>,
+            tonic::Response<::quorate_common::pb::v1::ChangeMembersResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1393,9 +1393,9 @@ pub mod peer_server {
         /// Changes the membership. Only the leader handles this call, and it is not forwarded again.
         async fn change_members(
             &self,
-            request: tonic::Request<::quorate_client::pb::v1::ChangeMembersRequest>,
+            request: tonic::Request<::quorate_common::pb::v1::ChangeMembersRequest>,
         ) -> std::result::Result<
-            tonic::Response<::quorate_client::pb::v1::ChangeMembersResponse>,
+            tonic::Response<::quorate_common::pb::v1::ChangeMembersResponse>,
             tonic::Status,
         >;
         /// Returns the process that the receiver finds at a member's address. Members before 0.1.3 answer
@@ -2025,9 +2025,9 @@ pub mod peer_server {
                     impl<
                         T: Peer,
                     > tonic::server::UnaryService<
-                        ::quorate_client::pb::v1::ChangeMembersRequest,
+                        ::quorate_common::pb::v1::ChangeMembersRequest,
                     > for ChangeMembersSvc<T> {
-                        type Response = ::quorate_client::pb::v1::ChangeMembersResponse;
+                        type Response = ::quorate_common::pb::v1::ChangeMembersResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -2035,7 +2035,7 @@ pub mod peer_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                ::quorate_client::pb::v1::ChangeMembersRequest,
+                                ::quorate_common::pb::v1::ChangeMembersRequest,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);

@@ -24,7 +24,7 @@ use openraft::{
     storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage},
 };
 use parking_lot::Mutex;
-use quorate_client::env::delay_sync;
+use quorate_common::env::delay_sync;
 use quorate_store::log::{Completion, RaftLog};
 use quorate_telemetry::{
     stages::{Histogram, Stage, Stages},

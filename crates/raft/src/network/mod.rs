@@ -17,7 +17,7 @@ use openraft::{
     network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2},
     raft::{SnapshotResponse, TransferLeaderError},
 };
-use quorate_client::pb::convert::RequestKind;
+use quorate_common::pb::convert::RequestKind;
 use quorate_types::NodeId;
 use tokio::time::Instant;
 use tonic::{Code, Status};

@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, future::pending};
 
 use futures::future::join_all;
-use quorate_client::env::{Moment, to_machine_time};
+use quorate_common::env::{Moment, to_machine_time};
 use quorate_telemetry::warn;
 use quorate_types::{NodeId, mutant::Mutant};
 use tokio::time::timeout;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_client::env::Moment;
+use quorate_common::env::Moment;
 use quorate_types::mutant::Mutant;
 
 use super::{Cause, Event, Position, ReadLeases};

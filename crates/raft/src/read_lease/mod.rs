@@ -15,7 +15,7 @@ mod held;
 use std::{sync::OnceLock, time::Duration};
 
 use parking_lot::{Mutex, RwLock};
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 use quorate_config::Config;
 use tokio::sync::Notify;
 

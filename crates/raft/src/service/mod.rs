@@ -20,7 +20,7 @@ use std::{
 
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
 use openraft::async_runtime::WatchReceiver;
-use quorate_client::{
+use quorate_common::{
     env::{Env, Incoming, Moment},
     pb::{convert::to_status, v1},
 };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_client::log_limit::LogLimit;
+use quorate_common::log_limit::LogLimit;
 use quorate_telemetry::warn;
 use quorate_types::{Error, NodeId};
 use tonic::Status;

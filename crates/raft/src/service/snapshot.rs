@@ -9,7 +9,7 @@ use std::{
 };
 
 use openraft::async_runtime::WatchReceiver;
-use quorate_client::env::blocking;
+use quorate_common::env::blocking;
 use quorate_types::NodeId;
 use tonic::{Status, Streaming};
 

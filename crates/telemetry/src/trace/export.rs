@@ -15,7 +15,7 @@ use opentelemetry_sdk::{
     resource::{EnvResourceDetector, TelemetryResourceDetector},
     trace::{SpanData, SpanEvents, SpanExporter as _, SpanLinks},
 };
-use quorate_client::log_limit::LogLimit;
+use quorate_common::log_limit::LogLimit;
 use quorate_types::input::Address;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;

@@ -21,7 +21,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use quorate_client::env::random;
+use quorate_common::env::random;
 use quorate_types::{ClusterId, NodeId, input::Address};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

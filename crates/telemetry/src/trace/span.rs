@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use quorate_client::env::random;
+use quorate_common::env::random;
 
 use super::{Queue, TraceContext};
 

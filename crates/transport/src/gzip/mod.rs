@@ -15,7 +15,7 @@ use futures::stream;
 use http::{HeaderName, Request};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
-use quorate_client::pb::convert::to_status;
+use quorate_common::pb::convert::to_status;
 use quorate_types::{Error, Limit};
 use tokio::task::yield_now;
 use tonic::{Status, body::Body};

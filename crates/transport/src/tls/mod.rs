@@ -9,7 +9,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use quorate_client::{
+use quorate_common::{
     env::{BoxIo, Net},
     tls::{
         Certificates, LogLimit, Reloaded, TlsFiles, TlsNet, Usage, check_member, client_config, explain,

@@ -1,6 +1,6 @@
 use std::{fs, time::Duration};
 
-use quorate_client::{
+use quorate_common::{
     env::{Net, Tcp},
     tls::TlsNet,
 };
@@ -299,7 +299,7 @@ async fn files_work_however_they_were_saved() {
         .map(|path| fs::read_to_string(path).expect("a file"));
     let utf16 =
         |text: &str| Vec::from_iter(format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes));
-    let der = quorate_client::tls::files::certificates(&files.cert).expect("a certificate")[0].to_vec();
+    let der = quorate_common::tls::files::certificates(&files.cert).expect("a certificate")[0].to_vec();
     // `cat` joins a file without its last line end, and one with a byte order mark.
     fs::write(&files.ca, format!("{}\u{feff}{root}", foreign.trim_end())).expect("written");
     for (what, cert, key) in [

@@ -9,7 +9,7 @@ mod locks;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_client::pb::codec::check;
+use quorate_common::pb::codec::check;
 use quorate_store::state::{Command, Operation};
 use quorate_types::{
     Compare, CompareTarget, Delete, Error, Guard, KeyRange, Op, Operator, Put, Range, SessionSeq, SortBy,
