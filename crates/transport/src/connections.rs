@@ -15,8 +15,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_store::state::Caller;
 use quorate_types::Error;
+use quorate_types::caller::Caller;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

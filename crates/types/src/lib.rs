@@ -7,6 +7,8 @@
 mod alarm;
 mod auth;
 mod call;
+#[doc(hidden)]
+pub mod caller;
 pub mod error;
 pub mod input;
 #[cfg(feature = "json")]

@@ -16,7 +16,7 @@ use quorate_common::{
         provider, user_name,
     },
 };
-use quorate_store::state::Caller;
+use quorate_types::caller::Caller;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig, ServerConnection,
     client::verify_server_cert_signed_by_trust_anchor,

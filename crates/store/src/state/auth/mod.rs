@@ -6,7 +6,6 @@
 //! `rules` is the only place that decides. A write is judged when it is applied, and a read through
 //! [`StateReader::check`](super::StateReader::check).
 
-mod caller;
 mod denial;
 pub(super) mod op;
 mod ranges;
@@ -18,15 +17,11 @@ pub(super) mod update;
 use std::{collections::BTreeSet, fmt};
 
 use quorate_types::Permission;
+pub use quorate_types::caller::{Caller, Identity};
 use rpds::RedBlackTreeMapSync;
 
 use self::ranges::RangeSet;
-pub use self::{
-    caller::{Caller, Identity},
-    denial::Denial,
-    rules::Need,
-    update::AuthUpdate,
-};
+pub use self::{denial::Denial, rules::Need, update::AuthUpdate};
 
 /// The users and roles of a cluster. Cheap to clone.
 #[derive(Clone, Default)]
