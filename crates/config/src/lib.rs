@@ -16,7 +16,6 @@
 //! heartbeats. `quorate-node` later compares the settings with the data directory. Errors from either check are marked
 //! ([`blame_setting`], [`blame_data_dir`]), so that `quorate serve` can tell its supervisor that a restart will not help.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
-#![allow(missing_docs, reason = "most items are public only for the other crates of a member")]
 
 mod discovery;
 pub mod machine;
@@ -638,6 +637,7 @@ impl Config {
 /// What a member does with a configured address.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Role {
+    /// It listens on the address.
     Listens,
     /// It dials the address, and cannot run without it.
     Dials,
@@ -648,7 +648,9 @@ pub enum Role {
 /// The port of a member that an address leads to.
 #[derive(Clone, Copy)]
 pub enum Port {
+    /// The port for other members.
     Peer,
+    /// The port for clients.
     Client,
 }
 
@@ -748,6 +750,7 @@ pub fn blame_data_dir(why: impl std::fmt::Display) -> Error {
     Error::Invalid(format!("{WRONG_DATA_DIR}{why}"))
 }
 
+/// Whether the error comes from [`blame_data_dir`].
 pub fn is_wrong_data_dir(error: &Error) -> bool {
     matches!(error, Error::Invalid(why) if why.starts_with(WRONG_DATA_DIR))
 }
