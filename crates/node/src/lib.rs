@@ -1,8 +1,8 @@
 //! One member of a cluster: it turns requests into log entries and proven reads.
 //!
-//! A [`Node`] connects Raft (`quorate-raft`), the data (`quorate-store`) and the watches (`quorate-watch`). It knows
-//! nothing of the clients' protocols. `quorate-api` and an embedding application call the same methods, so both get
-//! the same guarantees.
+//! A [`Node`] connects Raft (`quorate-raft`), the data (`quorate-store`) and the watches (`quorate-watch`). It
+//! decodes no client's messages. `quorate-api` and an embedding application call the same methods, so both get the
+//! same guarantees. The methods in `etcd` add the writes whose rules differ in etcd's API.
 //!
 //! # Writes
 //!

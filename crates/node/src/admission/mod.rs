@@ -4,7 +4,7 @@
 //! - A client with less than its fair share of in-flight requests is always admitted, regardless of other
 //!   clients ([`shares`]). Lease keep-alives are always admitted too.
 //! - Large reads run a few at a time, and their clients take turns ([`turns`]).
-//! - No single connection can use up the limit on leases or sessions ([`grants`]).
+//! - No single connection can use up the limit on leases or sessions ([`lease_shares`]).
 //!
 //! A request holds its permit until its work is done, even if the client has stopped waiting.
 

@@ -22,7 +22,7 @@ pub fn admit(config: Config) -> Result<Config, Error> {
     Ok(config.with_plain_addresses())
 }
 
-/// Warns if the other members would be told an address that leads each of them to itconfig.
+/// Warns if the other members would be told an address that leads each of them to itself.
 pub(super) fn warn_about_unspecified_address(config: &Config) {
     let (peer, has_peers) = (config.advertised().peer, config.members.len() > 1 || !config.join.is_empty());
     if has_peers && Address::parse(&peer).is_ok_and(|address| address.is_unspecified()) {

@@ -118,7 +118,8 @@ impl Window {
         let base = self.round_trip_min.map_or(round_trip, |shortest| shortest.min(round_trip));
         self.round_trip_min = Some(base);
         let size = self.fitting_size(probe, base, round_trip).clamp(BYTES_MIN, BYTES_MAX);
-        // A probe with few bytes ahead of it yields a small size, but only a long queue disproves a larger one.
+        // `size` is also small if the link was nearly idle, which says nothing about its capacity. So the size that has
+        // worked before is halved only if the probe has waited in a long queue.
         let proven =
             if round_trip - base > self.queue_max(base) { self.resume_size / 2 } else { self.resume_size };
         self.resume_size =
