@@ -102,6 +102,12 @@ impl PeerClients {
         }
     }
 
+    /// Creates clients whose calls name no sender and no cluster, to find out who answers at an address. A member of
+    /// another cluster could conclude from a named call that it has lost its data.
+    pub fn anonymous(net: Arc<dyn Net>, dial_overrides: BTreeMap<NodeId, String>) -> PeerClients {
+        PeerClients::new(0, 0, net, dial_overrides)
+    }
+
     /// Makes the clients pace large messages so that heartbeats are answered within `heartbeat`.
     pub fn with_heartbeat(self, heartbeat: Duration) -> PeerClients {
         PeerClients { pacing: Pacing { heartbeat, ..self.pacing }, ..self }

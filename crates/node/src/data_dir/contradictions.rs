@@ -155,7 +155,7 @@ fn listed(config: &Config) -> impl Iterator<Item = Listed> {
 async fn clusters_at(entry: &Listed, config: &Config, env: &Env) -> Vec<ClusterId> {
     let addresses = discover(std::slice::from_ref(&entry.addr)).await.unwrap_or_default();
     let answers = addresses.iter().map(|addr| async move {
-        let peers = PeerClients::new(0, 0, env.net(), config.peer_dial.clone());
+        let peers = PeerClients::anonymous(env.net(), config.peer_dial.clone());
         identify(&peers, entry.id, addr).await
     });
     let members = join_all(answers).await.into_iter().flatten();

@@ -20,7 +20,7 @@ impl Bootstrap {
         let id = self.config.id;
         let at_own_address = async {
             let Some(addr) = members.peer_addr(id) else { return Ok(()) };
-            let found = identify(&PeerClients::new(0, 0, env.net(), BTreeMap::new()), id, &addr).await;
+            let found = identify(&PeerClients::anonymous(env.net(), BTreeMap::new()), id, &addr).await;
             let own_cluster = self.cluster_id().get().copied();
             match found.is_some_and(|it| Some(it.cluster_id) == own_cluster && it.process != self.process) {
                 true => Err(copy_error(id, &addr)),

@@ -95,7 +95,7 @@ async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, E
         format: LOG_FORMAT,
         member_id: 0,
     };
-    let peers = PeerClients::new(0, 0, env.net(), BTreeMap::new());
+    let peers = PeerClients::anonymous(env.net(), BTreeMap::new());
     let mut rounds = 0;
     loop {
         // The DNS records may not exist yet, so each round looks them up again.

@@ -54,9 +54,8 @@ impl MembershipChanges {
 
     /// Returns whether member `id` of this cluster answers at `addr`. Fails if a member of another cluster does.
     async fn answers_at(&self, id: NodeId, addr: &str) -> Result<bool, Error> {
-        // The existing peer clients would dial the old address. These name no cluster, because a member of
-        // another cluster could conclude from the call that it has lost its data.
-        let peers = PeerClients::new(0, 0, self.base.env.net(), self.base.config.peer_dial.clone());
+        // The existing peer clients would dial the old address.
+        let peers = PeerClients::anonymous(self.base.env.net(), self.base.config.peer_dial.clone());
         match identify(&peers, id, addr).await.map(|member| member.cluster_id) {
             None | Some(0) => Ok(false),
             Some(cluster_id) if cluster_id == self.base.cluster_id => Ok(true),

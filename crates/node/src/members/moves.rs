@@ -121,8 +121,7 @@ impl MembershipChanges {
 
     async fn presence(&self, id: NodeId, addr: &str) -> Presence {
         let addr = self.base.config.peer_dial.get(&id).map_or(addr, String::as_str);
-        // The call names no cluster, because a member of another cluster could conclude that it has lost its data.
-        let peers = PeerClients::new(0, 0, self.base.env.net(), [].into());
+        let peers = PeerClients::anonymous(self.base.env.net(), [].into());
         let is_refused = async {
             let Ok(dialer) = Dialer::new(self.base.env.net(), addr) else { return false };
             let dialled = timeout(REQUEST_TIMEOUT, dialer.connect()).await;
