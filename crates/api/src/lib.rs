@@ -13,8 +13,8 @@
 //!
 //! # The path of a call
 //!
-//! 1. [`Pages`] answers probes itself, and turns a JSON request into a gRPC call. JSON therefore needs no checks or
-//!    limits of its own.
+//! 1. [`Pages`] answers probes itself, and turns a JSON request into a gRPC call. A JSON request therefore passes
+//!    the same checks as a gRPC call, after a few limits on its size.
 //! 2. [`RequestService`] gives the call an id and a deadline ([`request`]). It identifies the caller, and checks that
 //!    the caller may use the method (`access`). The node checks the permissions for keys later.
 //! 3. [`Services`] routes the call to a *handler*.
@@ -80,7 +80,7 @@ use self::{context::RpcContext, fast_path::FastPath};
 pub use self::{
     probes::{
         calls::Calls,
-        health::Health,
+        health::HealthSwitch,
         metrics::{ClientPort, render as render_metrics, take as sample_metrics},
         pages::Pages,
         port::ProbePages,
@@ -137,7 +137,7 @@ pub fn message_bytes_max(limits: &Limits) -> usize {
 
 /// Creates the services that `node` exposes on `port`: all [`SERVICES`], the etcd API,
 /// health, reflection, and the operator pages. The health service initially reports `NOT_SERVING`.
-pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Services>>, Health) {
+pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Services>>, HealthSwitch) {
     let bytes_max = node.limits().request_bytes_max;
     let handlers = Handlers {
         node: node.clone(),
@@ -145,7 +145,7 @@ pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Se
         commit: port.commit,
         calls: port.calls.clone(),
     };
-    let (health, health_service) = Health::new().await;
+    let (health, health_service) = HealthSwitch::new().await;
     let others = Routes::new(health_service.max_decoding_message_size(bytes_max))
         .add_service(LeaseServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(LeasedKvServer::new(handlers.clone()).max_decoding_message_size(bytes_max))

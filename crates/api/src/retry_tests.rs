@@ -14,7 +14,7 @@ use super::{
     RequestService,
     context::RpcContext,
     etcd::{EtcdError, gateway},
-    rest::Failure,
+    rest::HttpError,
 };
 
 /// After these messages, clientv3 or jetcd logs in again and repeats the call.
@@ -120,11 +120,11 @@ fn no_etcd_client_repeats_a_write_whose_outcome_is_unknown() {
 #[test]
 fn no_http_status_invites_the_retry_of_a_write_whose_outcome_is_unknown() {
     for error in unknown_outcomes() {
-        assert!(!invites_retry(&Failure::Call(error.clone()).into_response()), "{error:?}");
+        assert!(!invites_retry(&HttpError::Call(error.clone()).into_response()), "{error:?}");
     }
     // These codes reach the HTTP API without details if its call of the gRPC service is aborted.
     for code in [Code::Unknown, Code::Unavailable, Code::Internal, Code::Cancelled, Code::DeadlineExceeded] {
-        assert!(!invites_retry(&Failure::from(Status::new(code, "")).into_response()), "{code:?}");
+        assert!(!invites_retry(&HttpError::from(Status::new(code, "")).into_response()), "{code:?}");
     }
 }
 

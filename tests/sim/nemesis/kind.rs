@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use quorate_store::log::Failure;
+use quorate_store::log::WriteFault;
 use rand::{RngExt, rngs::SmallRng, seq::IndexedRandom};
 
 use super::CLIENTS;
@@ -164,8 +164,8 @@ pub fn draw_lasting(rng: &mut SmallRng, names: &[String], id: u64) -> Kind {
 
 fn broken(rng: &mut SmallRng) -> Broken {
     match rng.random_range(0..3) {
-        0 => Broken::Log(Failure::Lost),
-        1 => Broken::Log(Failure::Written),
+        0 => Broken::Log(WriteFault::Lost),
+        1 => Broken::Log(WriteFault::Written),
         _ => Broken::Engine,
     }
 }

@@ -14,14 +14,14 @@ use std::{
 
 use quorate::{config::Config, node::FreeSpace};
 use quorate_store::{
-    log::{self, Failure, OpenError, Owner, Queue, RaftLog},
+    log::{self, OpenError, Owner, Queue, RaftLog, WriteFault},
     storage::Generations,
 };
 use quorate_types::LogId;
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use super::{
-    engine::{Health, SimGenerations},
+    engine::{EngineFaults, SimGenerations},
     ms,
 };
 
@@ -59,7 +59,7 @@ pub struct Lost {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Broken {
     /// Log writes fail.
-    Log(Failure),
+    Log(WriteFault),
     /// Engine writes fail.
     Engine,
 }
@@ -78,7 +78,7 @@ pub enum Flip {
 /// One member's disk.
 pub struct SimDisk {
     log: log::Disk,
-    health: Arc<Health>,
+    health: Arc<EngineFaults>,
     generations: Arc<SimGenerations>,
     state: Mutex<State>,
 }
@@ -103,7 +103,7 @@ struct State {
 
 impl SimDisk {
     pub fn new(seed: u64) -> SimDisk {
-        let health = Arc::<Health>::default();
+        let health = Arc::<EngineFaults>::default();
         let state = State {
             driver: None,
             stall: Duration::ZERO,
@@ -193,7 +193,7 @@ impl SimDisk {
     pub fn fill_up(&self, hard: bool) {
         self.state().full = true;
         if hard {
-            self.fail_writes(Broken::Log(Failure::Full));
+            self.fail_writes(Broken::Log(WriteFault::Full));
         }
     }
 

@@ -24,12 +24,12 @@ use super::now;
 
 /// Whether the engine accepts writes, and when the disk first refused one.
 #[derive(Default)]
-pub struct Health {
+pub struct EngineFaults {
     engine_fails: AtomicBool,
     refused: Mutex<Option<Duration>>,
 }
 
-impl Health {
+impl EngineFaults {
     fn since(&self) -> MutexGuard<'_, Option<Duration>> {
         self.refused.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -72,7 +72,7 @@ impl Health {
 /// The generations of the engine's storage. They outlive the host.
 #[derive(Default)]
 pub struct SimGenerations {
-    health: Arc<Health>,
+    health: Arc<EngineFaults>,
     generations: Mutex<Engines>,
 }
 
@@ -85,7 +85,7 @@ struct Engines {
 }
 
 impl SimGenerations {
-    pub fn new(health: Arc<Health>) -> SimGenerations {
+    pub fn new(health: Arc<EngineFaults>) -> SimGenerations {
         SimGenerations { health, generations: Mutex::default() }
     }
 
@@ -159,7 +159,7 @@ impl Generations for SimGenerations {
 /// An engine that tracks which writes would survive a crash.
 #[derive(Default)]
 struct SimEngine {
-    health: Arc<Health>,
+    health: Arc<EngineFaults>,
     view: MemoryEngine,
     durable: Mutex<Durable>,
 }

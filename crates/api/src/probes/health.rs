@@ -17,14 +17,14 @@ use crate::{Reply, SERVICES};
 /// Sets the status that the health service reports. Cheap to clone; all clones control the same
 /// service.
 #[derive(Clone)]
-pub struct Health {
+pub struct HealthSwitch {
     reporter: HealthReporter,
 }
 
-impl Health {
+impl HealthSwitch {
     /// Creates the health service with status `NOT_SERVING`.
-    pub async fn new() -> (Health, HealthServer<Checks>) {
-        let health = Health { reporter: HealthReporter::new() };
+    pub async fn new() -> (HealthSwitch, HealthServer<Checks>) {
+        let health = HealthSwitch { reporter: HealthReporter::new() };
         health.set(false).await;
         let service = HealthService::from_health_reporter(health.reporter.clone());
         (health, HealthServer::new(Checks(service)))
@@ -107,7 +107,7 @@ mod tests {
 
     #[tokio::test]
     async fn health_follows_readiness_and_close_ends_its_watch_streams() {
-        let (health, _) = Health::new().await;
+        let (health, _) = HealthSwitch::new().await;
         let service = HealthService::from_health_reporter(health.reporter.clone());
         assert!(!serving(&service, "").await);
 

@@ -26,7 +26,7 @@ use super::{
     grant::Grant,
     input::{self, Optional, invalid},
     locks,
-    reply::{self, Failure, Reply},
+    reply::{self, HttpError, Reply},
     rpc::Rpc,
 };
 
@@ -92,7 +92,7 @@ pub async fn acquire(rpc: &Rpc, name: Bytes, args: AcquireArgs) -> Reply {
 pub async fn withdraw(rpc: &Rpc, name: Bytes, args: WithdrawArgs) -> Reply {
     match rpc.revoke(lease_of(&name, &args.id)?, None).await {
         Ok(_) => reply::ok(&json!({ "withdrawn": true })),
-        Err(Failure::Call(Error::LeaseNotFound(_))) => reply::ok(&json!({ "withdrawn": false })),
+        Err(HttpError::Call(Error::LeaseNotFound(_))) => reply::ok(&json!({ "withdrawn": false })),
         Err(failure) => Err(failure),
     }
 }
@@ -112,11 +112,13 @@ async fn start_lease(
     rpc: &Rpc,
     chosen: Option<LeaseId>,
     ttl_ms: u64,
-) -> Result<(LeaseId, Duration), Failure> {
+) -> Result<(LeaseId, Duration), HttpError> {
     let request = v1::LeaseGrantRequest { id: chosen.unwrap_or(0), ttl_ms, write_options: None };
-    match rpc.lease().grant(request).await.map(tonic::Response::into_inner).map_err(Failure::from) {
+    match rpc.lease().grant(request).await.map(tonic::Response::into_inner).map_err(HttpError::from) {
         Ok(granted) => Ok((granted.id, Duration::from_millis(granted.ttl_ms))),
-        Err(Failure::Call(Error::LeaseExists(id))) => Ok((id, rpc.keep_alive(id, Renewal::Plain).await?.ttl)),
+        Err(HttpError::Call(Error::LeaseExists(id))) => {
+            Ok((id, rpc.keep_alive(id, Renewal::Plain).await?.ttl))
+        }
         Err(failure) => Err(failure),
     }
 }
@@ -149,20 +151,20 @@ impl Attempt<'_> {
     }
 
     /// Writes the entry as the client. That drops the claims of calls on it, so it stays when they end.
-    async fn keep_place(&self, key: Bytes, value: Bytes) -> Result<(), Failure> {
+    async fn keep_place(&self, key: Bytes, value: Bytes) -> Result<(), HttpError> {
         let compares = vec![Compare::exists(key.clone())];
         let then_ops = vec![Op::Put(Put { key, value, lease: self.lease, prev_kv: false })];
         self.rpc.txn(Txn { compares, then_ops, else_ops: Vec::new() }, None).await.map(drop)
     }
 
-    async fn wait_for_grant(&self, updates: &mut Updates, mut ahead: u64) -> Result<v1::Held, Failure> {
+    async fn wait_for_grant(&self, updates: &mut Updates, mut ahead: u64) -> Result<v1::Held, HttpError> {
         let mut renewals =
             pin!(timeout(self.wait.saturating_sub(self.arrived.elapsed()), self.keep_renewing()));
         loop {
             let (_, progress) = tokio::select! {
                 biased;
                 update = self.next(updates) => update?,
-                ended = &mut renewals => return Err(ended.unwrap_or(Failure::Busy { ahead })),
+                ended = &mut renewals => return Err(ended.unwrap_or(HttpError::Busy { ahead })),
             };
             match progress {
                 Progress::Granted(held) => return Ok(held),
@@ -172,19 +174,19 @@ impl Attempt<'_> {
     }
 
     /// Renews the lease until the caller is refused. Other failures pass, or the queue reports the end of the lease.
-    async fn keep_renewing(&self) -> Failure {
+    async fn keep_renewing(&self) -> HttpError {
         let interval = self.ttl / RENEWALS_PER_TTL;
         sleep(interval).await;
         loop {
             let pause = sleep(interval);
             match timeout(interval, self.rpc.keep_alive(self.lease, Renewal::Plain)).await {
-                Ok(Err(Failure::Call(error))) if error.refusal().is_some() => return error.into(),
+                Ok(Err(HttpError::Call(error))) if error.refusal().is_some() => return error.into(),
                 _ => pause.await,
             }
         }
     }
 
-    async fn next(&self, updates: &mut Updates) -> Result<(Header, Progress), Failure> {
+    async fn next(&self, updates: &mut Updates) -> Result<(Header, Progress), HttpError> {
         let silent = |_| Error::Deadline { waiting_for: THE_LOCK.into(), maybe_committed: true };
         let update =
             timeout(self.rpc.timeout + SILENCE_MARGIN, updates.message()).await.map_err(silent)??;

@@ -8,16 +8,16 @@ use std::net::IpAddr;
 use http::{HeaderMap, HeaderValue, Version, header, request::Parts, uri::Authority};
 use quorate_node::Node;
 
-use super::reply::Failure;
+use super::reply::HttpError;
 
 /// The top-level domains in which a stranger cannot register a name.
 const PRIVATE_DOMAINS: [&str; 4] = ["localhost", "local", "internal", "svc"];
 
 /// Refuses a request that a page has sent, or may have sent.
-pub fn refuse_pages(head: &Parts, node: &Node) -> Result<(), Failure> {
+pub fn refuse_pages(head: &Parts, node: &Node) -> Result<(), HttpError> {
     let site = head.headers.get("sec-fetch-site");
     if head.headers.contains_key(header::ORIGIN) || site.is_some_and(|site| site != "none") {
-        return Err(Failure::Page("the request has the header Origin or Sec-Fetch-Site".into()));
+        return Err(HttpError::Page("the request has the header Origin or Sec-Fetch-Site".into()));
     }
     // Without TLS, a page's GET to its own host has neither header, and the page's owner can point that host's name
     // at a member (DNS rebinding). The page still has no token, and browsers use HTTP/2 only with TLS.
@@ -28,7 +28,7 @@ pub fn refuse_pages(head: &Parts, node: &Node) -> Result<(), Failure> {
         && site.is_none()
         && !host(head).is_some_and(|host| is_own(&host, node))
     {
-        return Err(Failure::Page(
+        return Err(HttpError::Page(
             "the request names a host that this member does not advertise; send the header `Sec-Fetch-Site: none` \
              to show that it comes from a program"
                 .into(),

@@ -6,7 +6,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use quorate_types::{Error, Guard, LeaseId, LockKey};
 use serde::Deserialize;
 
-use super::reply::Failure;
+use super::reply::HttpError;
 
 /// A lock that was granted. As text it is the fencing token and the owner key, in characters that need no escape in
 /// a URL, in JSON or in a shell. It is no secret, and gives no permission.
@@ -26,14 +26,14 @@ impl Grant {
         Some(Grant { lease: LockKey::decode(&guard.owner_key)?.session, guard })
     }
 
-    pub fn lost(&self) -> Failure {
+    pub fn lost(&self) -> HttpError {
         let Guard { owner_key, fencing_token } = self.guard.clone();
         Error::LockLost { owner_key, token: fencing_token, current_token: 0 }.into()
     }
 
     /// Reports the end of the lease as the loss of the lock.
-    pub fn explain(&self, failure: Failure) -> Failure {
-        if matches!(failure, Failure::Call(Error::LeaseNotFound(_))) { self.lost() } else { failure }
+    pub fn explain(&self, failure: HttpError) -> HttpError {
+        if matches!(failure, HttpError::Call(Error::LeaseNotFound(_))) { self.lost() } else { failure }
     }
 }
 

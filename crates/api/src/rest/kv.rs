@@ -20,7 +20,7 @@ use serde_json::json;
 use super::{
     grant::Grant,
     input::{self, Optional, invalid},
-    reply::{self, Failure, Reply},
+    reply::{self, HttpError, Reply},
     rpc::Rpc,
 };
 
@@ -113,8 +113,8 @@ pub async fn put(rpc: &Rpc, key: Bytes, args: PutArgs) -> Reply {
     let put = Op::Put(Put { key: key.clone(), value, lease, prev_kv: false });
     match write(rpc, &key, put, Conditions { guard, if_value, if_mod_revision }).await {
         Ok(answer) => reply::ok(&AnswerObject::write(answer, drop)),
-        Err(Failure::Call(error)) if error.maybe_committed() => Err(error.into()),
-        Err(Failure::Call(Error::LeaseNotFound(_))) => {
+        Err(HttpError::Call(error)) if error.maybe_committed() => Err(error.into()),
+        Err(HttpError::Call(Error::LeaseNotFound(_))) => {
             Err(Error::deadline("the put to arrive within ttl_ms").into())
         }
         Err(failure) => {
@@ -128,16 +128,16 @@ pub async fn put(rpc: &Rpc, key: Bytes, args: PutArgs) -> Reply {
 }
 
 /// Grants a lease that ends as soon as `key` leaves it.
-async fn grant_for(rpc: &Rpc, key: &[u8], ttl_ms: u64) -> Result<LeaseId, Failure> {
+async fn grant_for(rpc: &Rpc, key: &[u8], ttl_ms: u64) -> Result<LeaseId, HttpError> {
     loop {
         let id = ttl_lease::id_for(key, Duration::from_millis(ttl_ms), random());
         match rpc
             .lease()
             .grant(v1::LeaseGrantRequest { id, ttl_ms, write_options: None })
             .await
-            .map_err(Failure::from)
+            .map_err(HttpError::from)
         {
-            Err(Failure::Call(Error::LeaseExists(_))) => {}
+            Err(HttpError::Call(Error::LeaseExists(_))) => {}
             granted => return granted.map(|_| id),
         }
     }
@@ -154,7 +154,7 @@ async fn write(
     key: &Bytes,
     op: Op,
     conditions: Conditions,
-) -> Result<WriteAnswer<TxnResult>, Failure> {
+) -> Result<WriteAnswer<TxnResult>, HttpError> {
     let value = conditions.if_value.0.map(|value| Compare::value(key.clone(), value));
     let revision =
         conditions.if_mod_revision.0.map(|Number(revision)| Compare::mod_revision(key.clone(), revision));
@@ -164,5 +164,5 @@ async fn write(
         else_ops: Vec::new(),
     };
     let answer = rpc.txn(txn, conditions.guard.0.map(|grant| grant.guard)).await?;
-    if answer.result.succeeded { Ok(answer) } else { Err(Failure::Condition) }
+    if answer.result.succeeded { Ok(answer) } else { Err(HttpError::Condition) }
 }

@@ -27,7 +27,7 @@ use quorate_types::Error;
 use tonic::body::Body;
 
 use self::{input::Input, reply::Reply, rpc::Rpc};
-pub use self::{reply::Failure, rpc::Grpc};
+pub use self::{reply::HttpError, rpc::Grpc};
 use super::context::{REQUEST_ID_HEADER, random_id};
 
 /// The beginning of the path of every route.
@@ -40,7 +40,7 @@ pub async fn answer(grpc: Grpc, node: Node, request: Request<Body>) -> Response<
     let (mut head, body) = request.into_parts();
     let new_id = || random_id().parse().expect("an id consists of hexadecimal digits");
     let id = head.headers.entry(REQUEST_ID_HEADER).or_insert_with(new_id).clone();
-    let mut response = serve(grpc, &node, &head, body).await.unwrap_or_else(Failure::into_response);
+    let mut response = serve(grpc, &node, &head, body).await.unwrap_or_else(HttpError::into_response);
     response.headers_mut().insert(REQUEST_ID_HEADER, id);
     browser::restrict(response.headers_mut());
     if head.method == Method::HEAD {
@@ -62,22 +62,22 @@ async fn serve(grpc: Grpc, node: &Node, head: &Parts, body: Body) -> Reply {
         ("kv/", "GET" | "HEAD") => kv::get(rpc, name, input.query()?).await,
         ("kv/", "PUT") => kv::put(rpc, name, input.body()?).await,
         ("kv/", "DELETE") => kv::delete(rpc, name, input.query()?).await,
-        ("kv/", _) => Err(Failure::Method("GET, PUT, DELETE")),
+        ("kv/", _) => Err(HttpError::Method("GET, PUT, DELETE")),
         ("raw/", "GET" | "HEAD") => kv::get_raw(rpc, name, input.query()?).await,
         ("list/", "GET" | "HEAD") => list::list(rpc, name, input.query()?).await,
         ("watch/", "GET" | "HEAD") => watch::watch(rpc, memory, name, input.query()?).await,
         ("locks/", "GET" | "HEAD") => locks::inspect(rpc, name, input.query()?).await,
         ("locks/", "POST") => acquire::acquire(rpc, name, input.body()?).await,
         ("locks/", "DELETE") => acquire::withdraw(rpc, name, input.query()?).await,
-        ("locks/", _) => Err(Failure::Method("GET, POST, DELETE")),
+        ("locks/", _) => Err(HttpError::Method("GET, POST, DELETE")),
         ("renew", "POST") => locks::renew(rpc, input.body()?).await,
         ("release", "POST") => locks::release(rpc, input.body()?).await,
         ("login", "POST") => login::login(rpc, input.body()?).await,
-        ("renew" | "release" | "login", _) => Err(Failure::Method("POST")),
+        ("renew" | "release" | "login", _) => Err(HttpError::Method("POST")),
         ("elections/", "GET" | "HEAD") => locks::leader(rpc, name, input.query()?).await,
         ("openapi.yaml", "GET" | "HEAD") => describe(input.query()?),
-        ("raw/" | "list/" | "watch/" | "elections/" | "openapi.yaml", _) => Err(Failure::Method("GET")),
-        _ => Err(Failure::NoRoute),
+        ("raw/" | "list/" | "watch/" | "elections/" | "openapi.yaml", _) => Err(HttpError::Method("GET")),
+        _ => Err(HttpError::NoRoute),
     }
 }
 

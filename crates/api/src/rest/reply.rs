@@ -15,11 +15,11 @@ use serde::Serialize;
 use tonic::{Code, Status, body::Body};
 
 /// The result of a route.
-pub type Reply = Result<Response<Body>, Failure>;
+pub type Reply = Result<Response<Body>, HttpError>;
 
 /// Why a request has failed.
 #[derive(Debug, thiserror::Error)]
-pub enum Failure {
+pub enum HttpError {
     #[error(transparent)]
     Call(#[from] Error),
     #[error("the condition does not hold, so nothing was changed")]
@@ -34,24 +34,24 @@ pub enum Failure {
     NoRoute,
 }
 
-impl From<Status> for Failure {
-    fn from(status: Status) -> Failure {
-        Failure::Call(convert::from_status(&status, "this member", RequestKind::Write))
+impl From<Status> for HttpError {
+    fn from(status: Status) -> HttpError {
+        HttpError::Call(convert::from_status(&status, "this member", RequestKind::Write))
     }
 }
 
-impl Failure {
+impl HttpError {
     pub fn into_response(self) -> Response<Body> {
         let local = |reason| ErrorObject::local(reason, &self);
         let (status, mut error) = match &self {
-            Failure::Call(error) => (status_of(error), ErrorObject::new(error)),
-            Failure::Condition => (StatusCode::PRECONDITION_FAILED, local("condition_failed")),
-            Failure::Busy { .. } => (StatusCode::LOCKED, local("lock_busy")),
-            Failure::Page(_) => (StatusCode::FORBIDDEN, local("web_page")),
-            Failure::Method(_) => (StatusCode::METHOD_NOT_ALLOWED, local("wrong_method")),
-            Failure::NoRoute => (StatusCode::NOT_FOUND, local("no_route")),
+            HttpError::Call(error) => (status_of(error), ErrorObject::new(error)),
+            HttpError::Condition => (StatusCode::PRECONDITION_FAILED, local("condition_failed")),
+            HttpError::Busy { .. } => (StatusCode::LOCKED, local("lock_busy")),
+            HttpError::Page(_) => (StatusCode::FORBIDDEN, local("web_page")),
+            HttpError::Method(_) => (StatusCode::METHOD_NOT_ALLOWED, local("wrong_method")),
+            HttpError::NoRoute => (StatusCode::NOT_FOUND, local("no_route")),
         };
-        error.retryable |= matches!(self, Failure::Busy { .. });
+        error.retryable |= matches!(self, HttpError::Busy { .. });
         let mut response = with_status(status, &FailureObject { error });
         response.headers_mut().extend(self.remedy(status));
         response
@@ -60,8 +60,8 @@ impl Failure {
     /// Returns the standard header that tells a client how to succeed.
     fn remedy(&self, status: StatusCode) -> Option<(HeaderName, HeaderValue)> {
         match (self, status) {
-            (Failure::Method(allowed), _) => Some((header::ALLOW, HeaderValue::from_static(allowed))),
-            (Failure::Call(Error::Overloaded { retry_after, .. }), _) => {
+            (HttpError::Method(allowed), _) => Some((header::ALLOW, HeaderValue::from_static(allowed))),
+            (HttpError::Call(Error::Overloaded { retry_after, .. }), _) => {
                 Some((header::RETRY_AFTER, retry_after.as_secs().max(1).into()))
             }
             (_, StatusCode::UNAUTHORIZED) => {

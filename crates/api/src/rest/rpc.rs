@@ -21,7 +21,7 @@ use quorate_types::{
 use tonic::body::Body;
 use tower::{ServiceExt, util::BoxCloneSyncService};
 
-use super::reply::Failure;
+use super::reply::HttpError;
 
 /// The gRPC services of a member.
 pub type Grpc = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
@@ -74,18 +74,18 @@ impl Rpc {
         AuthClient::new(self.grpc.clone())
     }
 
-    pub async fn range(&self, range: Range, level: Level) -> Result<RangeAnswer, Failure> {
+    pub async fn range(&self, range: Range, level: Level) -> Result<RangeAnswer, HttpError> {
         let consistency = Some(Consistency::from(level).into());
         let answer = self.kv().range(v1::RangeRequest { query: Some(range.into()), consistency }).await?;
         Ok(convert::answer::range(answer.into_inner(), level)?)
     }
 
-    pub async fn txn(&self, txn: Txn, guard: Option<Guard>) -> Result<WriteAnswer<TxnResult>, Failure> {
+    pub async fn txn(&self, txn: Txn, guard: Option<Guard>) -> Result<WriteAnswer<TxnResult>, HttpError> {
         let request = v1::TxnRequest { txn: Some(txn.into()), write_options: guarded(guard) };
         Ok(convert::answer::txn(self.kv().txn(request).await?.into_inner())?)
     }
 
-    pub async fn keep_alive(&self, id: LeaseId, renewal: Renewal) -> Result<KeptAlive, Failure> {
+    pub async fn keep_alive(&self, id: LeaseId, renewal: Renewal) -> Result<KeptAlive, HttpError> {
         let mut requests = tonic::Request::new(stream::iter([v1::LeaseKeepAliveRequest { id }]));
         requests.extensions_mut().insert(renewal);
         let mut answers = self.lease().keep_alive(requests).await?.into_inner();
@@ -95,7 +95,7 @@ impl Rpc {
         Ok(convert::lease::kept_alive(answer)?)
     }
 
-    pub async fn revoke(&self, id: LeaseId, guard: Option<Guard>) -> Result<Header, Failure> {
+    pub async fn revoke(&self, id: LeaseId, guard: Option<Guard>) -> Result<Header, HttpError> {
         let answer =
             self.lease().revoke(v1::LeaseRevokeRequest { id, write_options: guarded(guard) }).await?;
         Ok(convert::answer::header(answer.into_inner().header)?)

@@ -26,12 +26,12 @@ pub struct Image {
     pub state: LogState,
     pub entries: BTreeMap<u64, Record>,
     /// If set, every write fails in this way. A log that has failed must be reopened.
-    pub failure: Option<Failure>,
+    pub failure: Option<WriteFault>,
 }
 
 /// The failure mode of a simulated disk. Every write reports an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub enum WriteFault {
     /// The data is lost.
     Lost,
     /// The data is written despite the error.
@@ -40,11 +40,11 @@ pub enum Failure {
     Full,
 }
 
-impl Failure {
+impl WriteFault {
     fn error(self) -> io::Error {
         match self {
-            Failure::Lost | Failure::Written => io::Error::other("the disk has failed"),
-            Failure::Full => rustix::io::Errno::NOSPC.into(),
+            WriteFault::Lost | WriteFault::Written => io::Error::other("the disk has failed"),
+            WriteFault::Full => rustix::io::Errno::NOSPC.into(),
         }
     }
 }
@@ -94,7 +94,7 @@ impl Backend for Disk {
     fn commit(&self, ops: &[Op]) -> io::Result<()> {
         let mut image = self.image();
         let failure = image.failure;
-        if matches!(failure, None | Some(Failure::Written)) {
+        if matches!(failure, None | Some(WriteFault::Written)) {
             ops.iter().for_each(|op| image.apply(op));
         }
         failure.map_or(Ok(()), |failure| Err(failure.error()))

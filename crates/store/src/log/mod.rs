@@ -33,7 +33,7 @@ use bytes::Bytes;
 use quorate_types::LogId;
 
 pub use self::{
-    memory::{Disk, Failure, Image},
+    memory::{Disk, Image, WriteFault},
     open::{Kind, OpenError, lacks_watermark, open},
     queue::Queue,
 };

@@ -81,7 +81,7 @@ fn a_failed_log_returns_the_first_error_from_every_call() {
     let disk = Disk::default();
     let log = disk.open_threaded().unwrap();
     append(&*log, 1, 0..2);
-    disk.image().failure = Some(quorate_store::log::Failure::Lost);
+    disk.image().failure = Some(quorate_store::log::WriteFault::Lost);
     let error = wait(|done| log.append(vec![record(1, 2)], done)).unwrap_err().to_string();
     assert_eq!(error, "the log has failed: the disk has failed");
     let errors = [
