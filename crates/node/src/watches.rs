@@ -11,6 +11,7 @@ use std::{
 
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use quorate_client::api::{WatchApi, WatchStream, started_watch};
+use quorate_raft::timeouts::Timeouts;
 use quorate_store::state::{self, Need};
 use quorate_types::{CallOptions, Error, Header, Limit, Range, Watch, WatchUpdate};
 use quorate_watch::{Output, ProgressRequest, wire_bytes};
@@ -179,6 +180,11 @@ impl Node {
                 WatchUpdate::Events { header: header(revision), events }
             }
         }
+    }
+
+    /// Returns the current waits for other members.
+    pub fn timeouts(&self) -> Timeouts {
+        self.inner.leadership.timeouts()
     }
 
     /// Returns whether this member has gone several election timeouts without confirmation from a

@@ -57,6 +57,11 @@ impl Timeouts {
         (self.answer() * 3).max(LEADER_SEARCH_MIN)
     }
 
+    /// After this long without a call from its leader, a member reports that it is not ready.
+    pub fn unready_after(&self) -> Duration {
+        self.answer() * 3
+    }
+
     /// After this long, what a member has last heard from another says nothing about the present.
     pub fn out_of_touch(&self) -> Duration {
         self.answer() * 4

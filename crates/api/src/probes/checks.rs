@@ -9,9 +9,6 @@ use quorate_types::{Alarm, Error, Level, MemberRole};
 /// How long a check waits for its read.
 const READ_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// A member is not ready if it has not heard from its leader for this many election timeouts.
-const SILENT_TIMEOUTS: u32 = 3;
-
 /// The checks of `/livez`. None of them depends on the load or on other members, because a failure makes a
 /// supervisor restart the member.
 pub const LIVENESS: &[Check] = &[Check::Member, Check::Progress, Check::StateReadable];
@@ -132,7 +129,7 @@ pub fn has_failure(outcomes: &[Outcome]) -> bool {
 }
 
 fn hears_leader(node: &Node) -> bool {
-    let (status, silence_max) = (node.status_now(), node.config().election_timeout_max * SILENT_TIMEOUTS);
+    let (status, silence_max) = (node.status_now(), node.timeouts().unready_after());
     status.leader_id.is_some() && status.leader_contact_age.is_some_and(|age| age < silence_max)
 }
 
