@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_client::env::blocking;
@@ -119,12 +120,16 @@ pub async fn compare_states(comparison: Arc<Comparison>) -> &'static str {
     let (mut after, mut pause, mut turn) = (None, PAUSE_MIN, 0);
     // The log index at which this pass over the slices began, as long as all voters have confirmed each of them.
     let mut unanimous_since = None;
+    let mut last_key = None;
     loop {
         sleep(pause).await;
         let (view, mut others) = (comparison.state.view(), comparison.other_voters());
         let Some(applied) = view.applied.filter(|_| !others.is_empty()) else { continue };
         if let Some(disputed) = comparison.divergence.disputed.lock().take() {
             (after, unanimous_since) = (disputed.after, None);
+        }
+        if after.is_none() {
+            last_key = comparison.state.last_key();
         }
         let mut request = CompareRequest {
             index: applied.index,
@@ -150,7 +155,8 @@ pub async fn compare_states(comparison: Arc<Comparison>) -> &'static str {
         let confirmations = answers.values().filter(|answer| answer.slice_hash == own.slice_hash).count();
         let Some(slice) = slice.filter(|_| confirmations > 0) else { continue };
         let pass_began = if after.is_none() { Some(applied.index) } else { unanimous_since };
-        (after, unanimous_since) = (slice.next, pass_began.filter(|_| confirmations == others.len()));
+        after = continue_pass(slice.next, last_key.as_ref());
+        unanimous_since = pass_began.filter(|_| confirmations == others.len());
         if let Some(since) = unanimous_since.filter(|_| after.is_none() && comparison.has_copied_state())
             && let Err(error) = comparison
                 .bootstrap
@@ -225,6 +231,12 @@ impl Comparison {
     }
 }
 
+/// Returns the key after which a pass over the slices goes on, or `None` if the pass is over. It ends at `last_key`, the
+/// last key when it began. Otherwise it would never end while clients append keys faster than they are compared.
+fn continue_pass(slice_end: Option<Bytes>, last_key: Option<&Bytes>) -> Option<Bytes> {
+    slice_end.filter(|end| last_key.is_some_and(|last| end < last))
+}
+
 fn fingerprint(position: Option<View>, slice: Option<&SliceHash>) -> Fingerprint {
     Fingerprint {
         revision: position.map(|view| view.revision),
@@ -265,6 +277,14 @@ mod tests {
         assert!(!must_stop(&[a, a, a]) && !must_stop(&[a, a, b]));
         assert!(!must_stop(&[a, b]) && !must_stop(&[a, b, c]) && !must_stop(&[a, b, b, None, None]));
         assert!(!must_stop(&[a, None, None]) && !must_stop(&[None, b, b]), "unknown is not different");
+    }
+
+    #[test]
+    fn a_pass_ends_although_keys_are_appended() {
+        let [first, last, appended] = ["a", "m", "z"].map(Bytes::from);
+        assert_eq!(continue_pass(Some(first.clone()), Some(&last)), Some(first));
+        assert_eq!(continue_pass(Some(last.clone()), Some(&last)), None);
+        assert_eq!(continue_pass(Some(appended), Some(&last)), None);
     }
 
     #[test]

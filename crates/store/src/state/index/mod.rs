@@ -281,6 +281,11 @@ impl Index {
         self.history(key)?.at(revision).filter(|change| !change.tombstone)
     }
 
+    /// Returns the greatest key that exists at the newest revision.
+    pub fn last_key(&self) -> Option<&[u8]> {
+        self.keys.iter().next_back().map(|(key, _)| &**key)
+    }
+
     /// Iterates over the keys in a range, starting after the key `after`. Each key comes with its last change
     /// at or below `revision`, if any. That change can be a tombstone. With `Deleted::Skip`, the iterator
     /// visits only keys that exist at the newest revision.

@@ -270,6 +270,11 @@ impl StateReader {
         })
     }
 
+    /// Returns the greatest key that exists now.
+    pub fn last_key(&self) -> Option<Bytes> {
+        self.shared.core().published.read().index.last_key().map(Bytes::copy_from_slice)
+    }
+
     /// Hashes a bounded number of the pairs that exist at a revision (0 means the newest), starting after a key.
     pub fn hash_slice(&self, revision: Revision, after: Option<&Bytes>) -> Result<SliceHash, ReadError> {
         self.at(revision, |core, revision, _| hash::slice(core, revision, after.cloned()))
