@@ -198,7 +198,7 @@ fn random(setup: &Setup) -> Report {
         }
         match wipe.is_over() {
             true if sim.elapsed() < healed => operator.tick(sim),
-            true => operator.rescue_stranded(sim.elapsed()),
+            true => operator.follow_runbook(sim),
             false => {}
         }
         ControlFlow::Continue(())

@@ -9,7 +9,7 @@ use quorate_types::MemberChange;
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use turmoil::Sim;
 
-use crate::world::{Member, World, client_addr, ms};
+use crate::world::{Loss, Member, World, client_addr, ms};
 
 /// The number of voters that must remain.
 const VOTERS_MIN: usize = 3;
@@ -18,9 +18,8 @@ pub struct Operator {
     world: Arc<World>,
     rng: SmallRng,
     next: Duration,
-    /// Whether a member has already been chosen to change addresses. If several moved at once, they
-    /// might not find each other.
-    has_mover: bool,
+    /// The member that changes addresses. If several moved at once, they might not find each other.
+    mover: Option<Arc<Member>>,
     /// Members that may have been removed or demoted, or may be soon. They are tracked here because a
     /// node's member list may be out of date.
     dismissed: BTreeSet<u64>,
@@ -32,7 +31,7 @@ impl Operator {
             world,
             rng: SmallRng::seed_from_u64(seed ^ 0x0e7a),
             next: Duration::from_secs(2),
-            has_mover: false,
+            mover: None,
             dismissed: BTreeSet::new(),
         }
     }
@@ -49,8 +48,8 @@ impl Operator {
         let running: Vec<_> =
             self.world.members.iter().filter_map(|member| Some((member, member.node()?))).collect();
         let Some((member, node)) = running.choose(&mut self.rng) else { return };
-        if !self.has_mover && *node.readiness().borrow() {
-            self.has_mover = true;
+        if self.mover.is_none() && *node.readiness().borrow() {
+            self.mover = Some(Arc::clone(member));
             member.start_moving();
         }
         let listed = node.members();
@@ -71,13 +70,38 @@ impl Operator {
         member.change(change, false);
     }
 
-    /// Tells the cluster the address of a member whose known peers are all gone. Such a member cannot
-    /// announce a new address itself. Called between two steps after the faults are healed.
-    pub fn rescue_stranded(&mut self, now: Duration) {
-        if now < self.next || !self.has_mover {
-            return;
+    /// Does what docs/runbook.md#changed-address asks of an operator. Called between two steps after the faults are
+    /// healed.
+    pub fn follow_runbook(&mut self, sim: &mut Sim<'_>) {
+        let Some(mover) = self.mover.clone().filter(|_| sim.elapsed() >= self.next) else { return };
+        self.next = sim.elapsed() + Duration::from_secs(2);
+        self.rescue_stranded();
+        self.confirm_move(sim, &mover);
+    }
+
+    /// Restarts the members that cannot tell the mover from a copy, with its address in their settings. That is so only
+    /// if the mover and the voters that are gone are a majority (docs/adr/0034-copies.md).
+    fn confirm_move(&self, sim: &mut Sim<'_>, mover: &Member) {
+        for member in self.world.members.iter().filter(|member| member.id != mover.id) {
+            let Some(node) = member.node() else { continue };
+            let listed = node.members();
+            let is_outdated = listed.iter().any(|it| it.id == mover.id && it.peer_addr != mover.peer_addr());
+            let voters = listed.iter().filter(|it| it.voter);
+            let gone = voters.clone().filter(|it| self.world.member(it.id).is_gone()).count();
+            let may_have_rival = (gone + 1) * 2 > voters.count() || gone > 0 && node.is_in_joint_consensus();
+            if is_outdated && may_have_rival && member.dial(mover) {
+                let event = format!("tells {} the address of {}", member.name(), mover.name());
+                self.world.trace.event_at(sim.elapsed(), "operator", event);
+                self.world.cover("move confirmed");
+                member.crash(Loss::All);
+                sim.bounce(member.name());
+            }
         }
-        self.next = now + Duration::from_secs(2);
+    }
+
+    /// Tells the cluster the address of a member whose known peers are all gone. Such a member cannot
+    /// announce a new address itself.
+    fn rescue_stranded(&self) {
         let is_stranded = |member: &&Arc<Member>| {
             let known = member.node().map(|node| node.members()).unwrap_or_default();
             known.len() > 1

@@ -6,7 +6,7 @@ mod stray;
 mod watched_log;
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     path::{Path, PathBuf},
     pin::pin,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
@@ -94,6 +94,8 @@ struct State {
     retired: bool,
     /// Whether the member gets a new peer address on every start.
     moves: bool,
+    /// The peers' addresses that the operator has added to the settings.
+    peer_dial: BTreeMap<u64, String>,
     /// Pending membership changes, each with its `force` flag.
     changes: VecDeque<(MemberChange, bool)>,
     change: Arc<Notify>,
@@ -196,6 +198,12 @@ impl Member {
     /// Gives the member a new peer address on every subsequent start.
     pub fn start_moving(&self) {
         self.state().moves = true;
+    }
+
+    /// Sets the address at which this member dials `peer`, effective on the next start. Returns whether it is new.
+    pub fn dial(&self, peer: &Member) -> bool {
+        let addr = peer.peer_addr();
+        self.state().peer_dial.insert(peer.id, addr.clone()) != Some(addr)
     }
 
     /// The peer address for the current run.
@@ -313,7 +321,9 @@ impl Member {
             },
         };
         let State { promise, index_bytes_max, .. } = *self.state();
+        let peer_dial = self.state().peer_dial.clone();
         Config {
+            peer_dial,
             data_dir: self.dir.clone(),
             advertise_peer: self.peer_addr(),
             snapshot_log_bytes: 4 << 10,
