@@ -14,11 +14,12 @@ import subprocess
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import cycle, pairwise
 from pathlib import Path
 
-from cluster import IDS, Cluster
+from faults import FaultyCluster
+from rig import Cluster, default_environment
 
 FAULTS = {
     "killed": "is killed",
@@ -43,6 +44,8 @@ class Outcome:
     healthy_ms: float | None
     later_ms: float | None
     is_lease_kept: bool
+    # The number of puts that the Rust client gave up, by error.
+    errors: dict[str, int] = field(default_factory=dict)
 
     def __str__(self) -> str:
         later, healthy = ("none" if ms is None else f"{ms:.1f}" for ms in (self.later_ms, self.healthy_ms))
@@ -64,7 +67,7 @@ def hold_lease(cluster: Cluster, members: list[int], until: float) -> bool:
     return True
 
 
-def through_gateway(cluster: Cluster, fault: str, victim: int, others: list[int]) -> Outcome:
+def through_gateway(cluster: FaultyCluster, fault: str, victim: int, others: list[int]) -> Outcome:
     """Starts a put at a fixed rate, whether or not the earlier ones are answered."""
     acknowledged: list[tuple[float, float]] = []
 
@@ -96,11 +99,11 @@ def through_gateway(cluster: Cluster, fault: str, victim: int, others: list[int]
     return Outcome(pause, median_ms(0, struck), median_ms(struck + SETTLING, ended + 2), holder.result())
 
 
-def with_rust_client(cluster: Cluster, fault: str, victim: int, others: list[int]) -> Outcome:
+def with_rust_client(cluster: FaultyCluster, fault: str, victim: int, others: list[int]) -> Outcome:
     """Here the pause is the longest time that one put took, with its retries."""
 
     def start(*words: str) -> subprocess.Popen[bytes]:
-        endpoints = ",".join(cluster.endpoint(member) for member in IDS)
+        endpoints = ",".join(cluster.endpoints)
         command = [str(cluster.program), "--endpoints", endpoints, "-o", "json", *words]
         cluster.helpers.append(subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL))
         return cluster.helpers[-1]
@@ -114,23 +117,30 @@ def with_rust_client(cluster: Cluster, fault: str, victim: int, others: list[int
     time.sleep(HEALTHY)
     cluster.inject(fault, victim, others)
     healthy, whole, later = (json.loads(run.communicate()[0] or "{}") for run in runs)
-    pause = FAULTY if whole.get("errors") else whole.get("max_ms", 1000 * FAULTY) / 1000
-    return Outcome(pause, healthy.get("p50_ms"), later.get("p50_ms"), holder.poll() is None)
+    errors = whole.get("errors", {})
+    pause = FAULTY if errors else whole.get("max_ms", 1000 * FAULTY) / 1000
+    return Outcome(pause, healthy.get("p50_ms"), later.get("p50_ms"), holder.poll() is None, errors)
+
+
+def trial(program: Path, side: str, victim_kind: str, fault: str, work: Path, env: dict[str, str]) -> Outcome:
+    """Measures one fault on a new cluster."""
+    folder = Path(tempfile.mkdtemp(prefix="failover-", dir=work)).resolve()
+    flags = ["--local-reads"] if victim_kind == "local" else []
+    cluster = FaultyCluster(program, folder, side == "etcd", flags=flags, env=env)
+    if fault in NETWORK_FAULTS:
+        cluster.add_proxies()
+    with cluster:
+        leader = cluster.leader()
+        victim = leader if victim_kind == "leader" else leader % len(cluster.ids) + 1
+        # A follower that reaches only one member loses the first of these, which is the leader.
+        others = sorted((member for member in cluster.ids if member != victim), key=lambda member: member != leader)
+        return (with_rust_client if side == "rust" else through_gateway)(cluster, fault, victim, others)
 
 
 def cell(program: Path, side: str, victim_kind: str, fault: str, work: Path) -> str:
     if side == "etcd" and (victim_kind == "local" or fault.startswith("disk") and not shutil.which("strace")):
         return "" if victim_kind == "local" else "needs strace"
-    with tempfile.TemporaryDirectory(prefix="failover-", dir=work) as folder:
-        flags = ["--local-reads"] if victim_kind == "local" else []
-        cluster = Cluster(program, side == "etcd", Path(folder).resolve(), fault in NETWORK_FAULTS, flags)
-        with cluster.running():
-            leader = cluster.leader()
-            victim = leader if victim_kind == "leader" else leader % len(IDS) + 1
-            # A follower that reaches only one member loses the first of these, which is the leader.
-            others = sorted((member for member in IDS if member != victim), key=lambda member: member != leader)
-            measure = with_rust_client if side == "rust" else through_gateway
-            return str(measure(cluster, fault, victim, others))
+    return str(trial(program, side, victim_kind, fault, work, default_environment()))
 
 
 def main() -> None:

@@ -14,29 +14,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from cluster import IDS, Cluster
+from rig import Cluster, default_environment, within
 
 Figures = Iterator[tuple[str, float]]
 MIB = 1 << 20
-
-
-def endpoints(cluster: Cluster) -> str:
-    return ",".join(map(cluster.endpoint, IDS))
-
-
-def cpu_percent(cluster: Cluster) -> float:
-    def seconds() -> float:
-        stats = [Path(f"/proc/{member.pid}/stat").read_text().split() for member in cluster.members.values()]
-        return sum(int(stat[13]) + int(stat[14]) for stat in stats) / os.sysconf("SC_CLK_TCK")
-
-    before = seconds()
-    time.sleep(10)
-    return (seconds() - before) * 10
-
-
-def peak_mib(cluster: Cluster) -> float:
-    statuses = [Path(f"/proc/{member.pid}/status").read_text() for member in cluster.members.values()]
-    return max(int(status.split("VmHWM:")[1].split()[0]) for status in statuses) / 1024
 
 
 def written_mib(folder: Path) -> float:
@@ -48,22 +29,18 @@ def written_mib(folder: Path) -> float:
 
 def seconds_until(condition: Callable[[], object], limit: float = 60) -> float:
     began = time.monotonic()
-    while not condition():
-        if time.monotonic() > began + limit:
-            return float("inf")
-        time.sleep(0.02)
-    return time.monotonic() - began
+    return time.monotonic() - began if within(limit, condition, 0.02) else float("inf")
 
 
 def idle(cluster: Cluster, _options: argparse.Namespace) -> Figures:
     time.sleep(1)
-    yield "CPU, % of a core", cpu_percent(cluster)
-    yield "memory, MiB", peak_mib(cluster)
+    yield "CPU, % of a core", cluster.cpu_percent(10)
+    yield "memory, MiB", max(cluster.memory_mib("VmHWM"))
 
 
 def fleet(cluster: Cluster, program: str, size: int) -> Figures:
-    pipe = subprocess.PIPE
-    programs = subprocess.Popen([program, endpoints(cluster), str(size)], stdin=pipe, stdout=pipe, bufsize=0)
+    pipe, endpoints = subprocess.PIPE, ",".join(cluster.endpoints)
+    programs = subprocess.Popen([program, endpoints, str(size)], stdin=pipe, stdout=pipe, bufsize=0)
     cluster.helpers.append(programs)
 
     def count(what: str) -> int:
@@ -78,37 +55,36 @@ def fleet(cluster: Cluster, program: str, size: int) -> Figures:
 
     yield "until all have registered, s", seconds_until(lambda: count("registered") == size)
     time.sleep(2)
-    yield "CPU, % of a core", cpu_percent(cluster)
-    yield "memory, MiB", peak_mib(cluster)
+    yield "CPU, % of a core", cluster.cpu_percent(10)
+    yield "memory, MiB", max(cluster.memory_mib("VmHWM"))
     leader = cluster.leader()
     yield "until a change reaches all, s", spread_news(leader)
-    cluster.members[leader].kill()
+    cluster.kill(leader)
     time.sleep(15)
-    survivor, keys = leader % len(IDS) + 1, {"key": "ZmxlZXQv", "range_end": "ZmxlZXQw", "count_only": True}
-    left = int((cluster.call(survivor, "kv/range", keys, 10) or {}).get("count", 0))
+    survivor, keys = leader % len(cluster.ids) + 1, {"key": "ZmxlZXQv", "range_end": "ZmxlZXQw", "count_only": True}
+    left = int(cluster.call(survivor, "kv/range", keys, 10).get("count", 0))
     yield "leases lost after the leader is killed", max(count("lost"), size - left)
     yield "until a change reaches all after that, s", spread_news(survivor)
 
 
 def gigabyte(cluster: Cluster, options: argparse.Namespace) -> Figures:
     def bench(workload: str) -> Any:
-        pids = ",".join(str(member.pid) for member in cluster.members.values())
-        words = [f"--etcd={endpoints(cluster)}", f"--server-pids={pids}", f"--keys={options.keys}", "--value-size=4096"]
+        endpoints, pids = ",".join(cluster.endpoints), ",".join(map(str, cluster.pids()))
+        words = [f"--etcd={endpoints}", f"--server-pids={pids}", f"--keys={options.keys}", "--value-size=4096"]
         command = [options.quorate, "-o", "json", "bench", workload, *words, "--warmup=3s", "--duration=5s"]
         return json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
 
     before, gets = written_mib(cluster.folder), bench("get")
     yield "gets per second", gets["ops_per_s"]
     yield "CPU per get, µs", gets["server_cpu_us_per_op"]
-    yield "memory, MiB", peak_mib(cluster)
-    yield "written per member while loading, MiB", (written_mib(cluster.folder) - before) / len(IDS)
+    yield "memory, MiB", max(cluster.memory_mib("VmHWM"))
+    yield "written per member while loading, MiB", (written_mib(cluster.folder) - before) / len(cluster.ids)
     used = sum(file.stat().st_blocks for file in cluster.folder.rglob("*")) * 512 / MIB
-    yield "disk used per member, MiB", used / len(IDS)
-    follower = cluster.leader() % len(IDS) + 1
-    cluster.members[follower].kill()
-    cluster.members[follower].wait()
+    yield "disk used per member, MiB", used / len(cluster.ids)
+    follower = cluster.leader() % len(cluster.ids) + 1
+    cluster.kill(follower)
     cluster.start(follower)
-    yield "restart after a kill, s", seconds_until(lambda: cluster.call(follower, "kv/range", {"key": "aw=="}, 0.3))
+    yield "restart after a kill, s", seconds_until(lambda: cluster.serves(follower, 0.3))
     yield "puts per second", bench("put")["ops_per_s"]
 
 
@@ -124,11 +100,9 @@ def measure(case: str, is_etcd: bool, options: argparse.Namespace) -> dict[str, 
     if is_etcd and (case == "rust-fleet" or options.without_etcd):
         return {}
     program, flags = (options.etcd, [f"--quota-backend-bytes={8 << 30}"]) if is_etcd else (options.quorate, [])
-    with tempfile.TemporaryDirectory(dir=options.dir) as folder:
-        cluster = Cluster(Path(program), is_etcd, Path(folder), False, flags)
-        with cluster.running():
-            cluster.leader()
-            return dict(CASES[case](cluster, options))
+    folder = Path(tempfile.mkdtemp(dir=options.dir))
+    with Cluster(program, folder, is_etcd, flags=flags, env=default_environment()) as cluster:
+        return dict(CASES[case](cluster, options))
 
 
 def main() -> None:
