@@ -8,7 +8,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from network import BALANCER, CLIENTS, background, within
+from network import BALANCER, CLIENTS, background
+from rig import within
 
 
 @dataclass
@@ -45,7 +46,7 @@ def mtu_hole(hosts):
 
     def run(cluster):
         cluster.network.sever([1], hosts, "meta length > 1000")
-        cluster.ask(1, "kv/put", {"key": "aw==", "value": "eHh4" * 1000})
+        cluster.call(1, "kv/put", {"key": "aw==", "value": "eHh4" * 1000})
         time.sleep(12)
 
     return run
@@ -92,7 +93,7 @@ def lose_region(cluster):
 
 def slow_names(cluster):
     cluster.network.lookup_seconds = 1.5
-    words = ["endpoint", "status", "--dial-timeout=20s", "--command-timeout=20s"] if cluster.etcd else ["status"]
+    words = ["endpoint", "status", "--dial-timeout=20s", "--command-timeout=20s"] if cluster.is_etcd else ["status"]
     cluster.run(*cluster.client(*words))
 
 

@@ -21,16 +21,6 @@ def background(target, *args):
     threading.Thread(target=target, args=args, daemon=True).start()
 
 
-def within(seconds, condition):
-    """Returns whether the condition comes true in time."""
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.1)
-    return True
-
-
 class Network:
     def __init__(self, folder, ipv6):
         assert os.getpid() == 1, "start the cases with run.py"

@@ -5,7 +5,8 @@ import itertools
 import time
 from pathlib import Path
 
-from network import CLIENTS, background, within
+from network import CLIENTS, background
+from rig import within
 
 
 def encoded(text):
@@ -20,14 +21,14 @@ class Onlookers:
     def __init__(self, cluster):
         self.cluster, self.acknowledged = cluster, {}
         # etcdctl would let its command run on without the lock.
-        job = [] if cluster.etcd else ["--", "sh", "-c", "echo held; exec sleep 1d"]
+        job = [] if cluster.is_etcd else ["--", "sh", "-c", "echo held; exec sleep 1d"]
         self.holder = cluster.spawn(CLIENTS, "holder", *cluster.client("lock", "job", *job))
         cluster.spawn(CLIENTS, "watch", *cluster.client("watch", "news"))
         background(self.write)
         assert within(30, lambda: output("holder") and self.events()), "the onlookers did not start"
         self.waiter = cluster.spawn(CLIENTS, "waiter", *cluster.client("lock", "job", *job))
         queue = {"key": encoded("job/"), "range_end": encoded("job0")}
-        assert within(30, lambda: cluster.ask(1, "kv/range", queue).get("count") == "2"), "the waiter did not queue"
+        assert within(30, lambda: cluster.call(1, "kv/range", queue).get("count") == "2"), "the waiter did not queue"
         self.began = time.monotonic()
 
     def write(self):

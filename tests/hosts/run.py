@@ -14,10 +14,13 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "scripts"))
+
 from cases import CASES, SHORT
 from cluster import Cluster
-from network import Network, within
+from network import Network
 from onlookers import Onlookers
+from rig import within
 
 NAMESPACES = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 LOCK_LOST = "lock lost"
@@ -27,7 +30,7 @@ def play(name, quorate, etcd):
     """Runs one case in the current directory. Returns its figures and its problems."""
     case, network = CASES[name], Network(Path.cwd(), CASES[name].ipv6)
     cluster = Cluster(network, quorate, etcd, case.size, case.tls)
-    cluster.start()
+    cluster.power_on_all()
     cluster.make_first_lead()
     if case.balancer is not None:
         cluster.start_balancer(case.balancer)
