@@ -2,7 +2,8 @@
 """Measurements of a local cluster that need more than one run of `quorate bench`.
 
   failover [--trials 20] [--signal KILL|TERM]
-      How long writes fail after the leader is killed or stopped.
+      How long writes fail after the leader is killed or stopped. Each trial is the first row of
+      `make failover`, with the Rust client.
   cold
       Startup, restart, idle memory, binary size.
   growth [--quick] [--of log …]
@@ -32,11 +33,16 @@ afterwards. Results go to standard output as a Markdown table, progress to stand
 QUORATE_BIN selects the binary (default target/release/quorate). Needs only Python's standard
 library.
 """
-import argparse, http.client, json, os, re, shutil, signal, socket, statistics, subprocess, sys, tempfile, time
+import argparse, http.client, json, os, signal, statistics, subprocess, sys, tempfile, time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent.parent
+sys.path[:0] = [str(ROOT / "scripts"), str(ROOT / "scripts/bench/failover")]
+import rig, table
+
+WORK = ROOT / "target/measure"
 BIN = Path(os.environ.get("QUORATE_BIN", ROOT / "target/release/quorate"))
 BASELINE = ROOT / "docs/bench-baseline.json"
 TOLERANCE = 1.5
@@ -50,50 +56,17 @@ def row(*cells):
     print("| " + " | ".join(str(cell) for cell in cells) + " |", flush=True)
 
 
-def free_base():
-    """Returns a base port such that the six ports of a cluster of three are free."""
-    for base in range(24000 + os.getpid() % 50 * 100, 32000, 250):
-        try:
-            for port in [base + offset + id for offset in (0, 100) for id in (1, 2, 3)]:
-                with socket.socket() as probe:
-                    probe.bind(("127.0.0.1", port))
-            return base
-        except OSError:
-            continue
-    sys.exit("error: no free ports")
-
-
-class Cluster:
+class Cluster(rig.Cluster):
     """A cluster of three members. It is deleted at the end of the `with` block."""
 
     def __init__(self, tls=False, **settings):
-        (ROOT / "target/measure").mkdir(parents=True, exist_ok=True)
-        self.dir = Path(tempfile.mkdtemp(dir=ROOT / "target/measure"))
-        self.base = free_base()
-        self.env = os.environ | {"QUORATE_BIN": str(BIN)} | {f"QUORATE_{k.upper()}": v for k, v in settings.items()}
-        self.endpoints = ",".join(f"127.0.0.1:{self.base + id}" for id in (1, 2, 3))
-        self.start_options = ["--tls"] if tls else []
+        folder = Path(tempfile.mkdtemp(dir=WORK))
+        env = os.environ | {f"QUORATE_{k.upper()}": v for k, v in settings.items()}
+        certificates = rig.generate_certificates(BIN, folder / "certs", "127.0.0.1") if tls else None
+        super().__init__(BIN, folder, env=env, tls=certificates)
         files = {"ca": "ca", "cert": "admin", "key": "admin-key"} if tls else {}
-        self.client_options = ["--endpoints", self.endpoints, "-o", "json"]
-        self.client_options += [f"--tls-{option}={self.dir}/c/certs/{file}.pem" for option, file in files.items()]
-
-    def __enter__(self):
-        self.script("start", "--base-port", str(self.base), *self.start_options)
-        return self
-
-    def __exit__(self, *_):
-        self.script("stop", check=False)
-        shutil.rmtree(self.dir, ignore_errors=True)
-
-    def script(self, *words, check=True):
-        words = [ROOT / "scripts/cluster.sh", *words, "--dir", self.dir / "c"]
-        subprocess.run(words, env=self.env, stdout=subprocess.DEVNULL, check=check)
-
-    def pid(self, id):
-        return int((self.dir / f"c/node-{id}/pid").read_text())
-
-    def pids(self):
-        return [self.pid(id) for id in (1, 2, 3) if (self.dir / f"c/node-{id}/pid").exists()]
+        self.client_options = ["--endpoints", ",".join(self.endpoints), "-o", "json"]
+        self.client_options += [f"--tls-{option}={folder}/certs/{file}.pem" for option, file in files.items()]
 
     def run(self, *words, check=True):
         command = [BIN, *self.client_options, *map(str, words)]
@@ -119,19 +92,12 @@ class Cluster:
 
     def wait_until_idle(self):
         """Waits until the members use almost no CPU time, for at most two minutes."""
-        def cpu_seconds():
-            fields = [Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split() for pid in self.pids()]
-            return sum(int(field[11]) + int(field[12]) for field in fields) / os.sysconf("SC_CLK_TCK")
-        for _ in range(60):
-            before = cpu_seconds()
-            time.sleep(2)
-            if cpu_seconds() - before < 0.2:
-                return
-        log("the members are still busy")
+        if not rig.within(120, lambda: self.cpu_percent(2) < 10):
+            log("the members are still busy")
 
     def disk_bytes(self):
         """Returns the disk space per member."""
-        files = [f for f in (self.dir / "c").rglob("*") if f.is_file() and "/data/" in str(f)]
+        files = [f for f in self.folder.glob("data*/**/*") if f.is_file()]
         return sum(f.stat().st_blocks * 512 for f in files if f.exists()) / 3
 
 
@@ -141,43 +107,28 @@ def result(process):
     return report if "error" not in report else sys.exit(f"error: `quorate bench` failed: {report['error']['message']}")
 
 
-def memory(pids):
-    def resident(pid):
-        return int(re.search(r"VmRSS:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) / 1024
-    return [round(resident(pid)) for pid in pids]
-
-
 def failover(options):
-    gaps, failed = [], {}
-    with Cluster() as cluster:
-        for trial in range(options.trials):
-            load = cluster.bench("put", "--retry", "--clients", 8, "--rate", 400, "--warmup", "500ms", "--duration", "4s",
-                                 "--keys", 100)
-            time.sleep(1.5)
-            leader, _, _ = cluster.status()
-            os.kill(cluster.pid(leader), getattr(signal, f"SIG{options.signal}"))
-            measured = result(load)
-            gaps.append(measured["max_ms"])
-            for kind, count in measured["errors"].items():
-                failed[kind] = failed.get(kind, 0) + count
-            log(f"trial {trial + 1}: {gaps[-1]:.0f} ms, errors {measured['errors']}")
-            cluster.script("restart", str(leader))
-            time.sleep(1)
+    gaps, failed, fault = [], Counter(), {"KILL": "killed", "TERM": "terminated"}[options.signal]
+    for trial in range(options.trials):
+        outcome = table.trial(BIN, "rust", "leader", fault, WORK, dict(os.environ))
+        gaps.append(1000 * outcome.pause_s)
+        failed.update(outcome.errors)
+        log(f"trial {trial + 1}: {gaps[-1]:.0f} ms, errors {outcome.errors}")
     row("signal", "trials", "median ms", "min ms", "max ms", "failed writes")
     row(*["---"] * 6)
-    row(f"SIG{options.signal}", len(gaps), round(statistics.median(gaps)), round(min(gaps)), round(max(gaps)), failed or 0)
+    row(f"SIG{options.signal}", len(gaps), round(statistics.median(gaps)), round(min(gaps)), round(max(gaps)), dict(failed) or 0)
 
 
 def cold(_):
     with Cluster() as cluster:
-        idle = memory(cluster.pids())
+        idle = list(map(round, cluster.memory_mib()))
         cluster.measured("put", "--clients", 256, "--duration", "15s", "--warmup", "0s")
-        loaded = memory(cluster.pids())
+        loaded = list(map(round, cluster.memory_mib()))
         starts, follower = [], 1 + cluster.status()[0] % 3
         for _ in range(5):
-            cluster.script("kill", str(follower))
+            cluster.kill(follower)
             began = time.time()
-            cluster.script("restart", str(follower))
+            cluster.restart(follower)
             starts.append((time.time() - began) * 1000)
     begun = []
     for _ in range(3):
@@ -312,19 +263,19 @@ def beside(_):
         computing.terminate()
         computing.wait()
         follower = 1 + leader % 3
-        cluster.script("kill", str(follower))
+        cluster.kill(follower)
         cluster.measured("put", "--plain", "--clients", 256, "--duration", "8s", "--keys", 50_000)
         run = cluster.bench(*load)
         time.sleep(3)
-        cluster.script("restart", str(follower))
+        cluster.restart(follower)
         report("a follower catches up with 8 s of full load", result(run))
-        watch = subprocess.Popen([BIN, "--endpoints", cluster.endpoints, "watch", "bench/", "--prefix"], stdout=subprocess.PIPE)
+        watch = subprocess.Popen([BIN, "--endpoints", ",".join(cluster.endpoints), "watch", "bench/", "--prefix"], stdout=subprocess.PIPE)
         time.sleep(1)
         watch.send_signal(signal.SIGSTOP)
         report("a watcher that does not read its events", cluster.measured(*load))
         watch.kill()
         watch.wait()
-        cluster.script("kill", str(follower))
+        cluster.kill(follower)
         report("a dead follower", cluster.measured(*load))
     with Cluster(snapshot_log_bytes="4MiB") as cluster:
         cluster.measured("put", "--plain", "--clients", 256, "--duration", "10s", "--keys", 50_000)
@@ -336,7 +287,7 @@ def beside(_):
 
 def backup(options):
     with Cluster() as cluster, ThreadPoolExecutor() as background:
-        file = cluster.dir / "backup"
+        file = cluster.folder / "backup"
 
         def p99():
             load = ["put", "--plain", "--clients", 256, "--keys", options.keys, "--duration", "8s", "--warmup", "200ms"]
@@ -358,7 +309,7 @@ def backup(options):
             row(name, f"{statistics.median(p99s):.1f}", " ".join(f"{ms:.0f}" for ms in p99s))
         ratio = statistics.median(beside) / statistics.median(before + after)
         expected = cluster.run("--timeout", "60s", "hash", "--revision", saved["revision"])[0]["hash"]
-        cluster.script("stop")
+        cluster.stop()
         os.sync()
         restored, took = restored_hash(cluster, file)
     print(f"\nRatio of the medians: {ratio:.2f}. The backup has {saved['keys']:,} keys and {saved['bytes'] / 1e6:,.0f} MB. "
@@ -369,24 +320,15 @@ def backup(options):
 
 def restored_hash(cluster, file):
     """Restores a backup as a cluster of one member. Returns its hash, and the time until it was ready."""
-    peer, client = f"127.0.0.1:{free_base()}", f"127.0.0.1:{free_base() + 1}"
-    options = ["--id", "1", "--data-dir", cluster.dir / "restored", "--member", f"1={peer},{client}"]
+    single = rig.Cluster(BIN, cluster.folder / "restored", addresses=rig.local_addresses(1))
     began = time.time()
-    subprocess.run([BIN, "restore", file, *options], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run([BIN, "restore", file, *single.bootstrap_flags(1)], check=True, stdout=subprocess.DEVNULL)
     restored = {"seconds": time.time() - began}
-    member = subprocess.Popen([BIN, "serve", *options], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    try:
-        command = [BIN, "--endpoints", client, "-o", "json"]
-        while subprocess.run([*command, "get", "bench/00000000"], capture_output=True).returncode:
-            if member.poll() is not None or time.time() - began > 600:
-                sys.exit("error: the restored member did not start")
-            time.sleep(0.1)
+    with single:
         took = time.time() - began
-        hashed = subprocess.run([*command, "--timeout", "60s", "hash"], capture_output=True, check=True)
+        command = [BIN, "--endpoints", single.endpoint(1), "-o", "json", "--timeout", "60s", "hash"]
+        hashed = subprocess.run(command, capture_output=True, check=True)
         return restored | {"hash": json.loads(hashed.stdout)[0]["hash"]}, took
-    finally:
-        member.terminate()
-        member.wait()
 
 
 def tls(options):
@@ -440,7 +382,7 @@ def login_flood(cluster: Cluster, guessers: int = 64, seconds: int = 10) -> None
 
     def guess(guesser: int, until: float) -> int:
         # With an address for each guesser and a name for each guess, no limit spares the member a hash.
-        connection = http.client.HTTPConnection("127.0.0.1", cluster.base + leader, source_address=(f"127.0.1.{guesser}", 0))
+        connection = http.client.HTTPConnection(cluster.endpoint(leader), source_address=(f"127.0.1.{guesser}", 0))
         guesses = 0
         while time.time() < until:
             connection.request("POST", "/v3/auth/authenticate", json.dumps({"name": f"u{guesses}", "password": str(guesser)}))
@@ -544,6 +486,7 @@ def main():
     options = parser.parse_args()
     if not os.access(BIN, os.X_OK):
         sys.exit(f"error: {BIN} does not exist: run `make build`, or set QUORATE_BIN")
+    WORK.mkdir(parents=True, exist_ok=True)
     globals()[options.command](options)
 
 
