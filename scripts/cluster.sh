@@ -11,7 +11,7 @@ NODES=3
 BASE_PORT=7400
 LOG_STORE=wal
 TLS=false
-# The benchmarks start their clusters with this script, and must not measure the relay.
+# This script cannot isolate members, so they need no relay.
 export QUORATE_CLUSTER_DIRECT=${QUORATE_CLUSTER_DIRECT:-true}
 
 usage() {

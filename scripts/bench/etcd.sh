@@ -69,7 +69,6 @@ if [ -n "$BENCHMARK" ]; then
 fi
 WORKLOADS=${WORKLOADS:-put get serializable mixed txn}
 
-command -v python3 >/dev/null || fail "python3 is required to compute the medians"
 need_quorate
 need_etcd
 
@@ -105,7 +104,7 @@ measure() {
 
 side() {
     local name clients
-    "start_${1/native/quorate}"
+    start_cluster "${1/native/quorate}"
     for name in $WORKLOADS; do
         for clients in $CLIENTS; do measure "$1" "$name" "$clients"; done
     done

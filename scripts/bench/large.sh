@@ -46,27 +46,15 @@ create_cgroup() {
     echo "$CGROUP_BYTES" >"$CGROUP/$limit"
 }
 
-# Starts one member in the cgroup, and sets ENDPOINTS and PIDS.
-start_confined() {
-    choose_ports
-    ENDPOINTS=$(client_address 1)
-    (
-        echo "$BASHPID" >"$CGROUP/cgroup.procs"
-        exec "$QUORATE_BIN" serve --id 1 --data-dir "$WORK/confined" --member "1=$(peer_address 1),$ENDPOINTS"
-    ) >"$WORK/confined.log" 2>&1 &
-    CHILDREN+=($!) PIDS=$!
-    "$QUORATE_BIN" --endpoints "$ENDPOINTS" --timeout "${READY_SECONDS}s" put ready yes >/dev/null
-}
-
 row store keys request ms "pause ms" "before MiB" "peak MiB" "new terms"
 for keys in "$@"; do
     for store in etcd quorate; do
-        "start_$store"
+        start_cluster "$store"
         measure "$store" "$keys" list delete
         stop_cluster
     done
 done
 
 create_cgroup 2>/dev/null || fail "cannot create a memory cgroup: run as root, in a cgroup that may have children"
-start_confined
+start_cluster quorate --size 1 --cgroup "$CGROUP"
 measure "quorate, 512 MiB" "$keys" refuse list delete

@@ -25,7 +25,7 @@ record() {
 # Measures a new cluster. The arguments are the store's name, and the option with which `bench` calls it.
 measure() {
     local store=$1 target=$2 shape clients locks
-    "start_$store"
+    start_cluster "$store"
     record "$store: put, 1 client" bench put "$target" "$ENDPOINTS" --clients 1
     for shape in "1 1" "8 1" "64 1" "64 64"; do
         read -r clients locks <<<"$shape"

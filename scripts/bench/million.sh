@@ -12,9 +12,9 @@ export -n QUORATE_BULK
 need_quorate
 need QUORATE_BULK million
 
-rss() { awk '/VmRSS/ { printf "%.0f MiB", $2 / 1024 }' "/proc/$(cat "$WORK/cluster/node-3/pid")/status"; }
+rss() { awk '/VmRSS/ { printf "%.0f MiB", $2 / 1024 }' "/proc/${PIDS##*,}/status"; }
 
-start_quorate
+start_cluster quorate
 echo "loading $keys keys of $value_bytes bytes"
 "$QUORATE_BULK" "$ENDPOINTS" "$keys" "$value_bytes"
 echo "memory per member after loading: $(rss)"

@@ -56,6 +56,7 @@ shift
 # A benchmark without a usage line passes --help on to its Python program.
 if [[ " $* " =~ \ (-h|--help)\  && $(help_of "$NAME") == *usage:* ]]; then help_of "$NAME"; exit; fi
 
+command -v python3 >/dev/null || fail "python3 is missing: install Python 3"
 # The temporary directory may be in memory, where a sync costs nothing.
 mkdir -p target/bench
 WORK=$(mktemp -d "$PWD/target/bench/run.XXXXXX")

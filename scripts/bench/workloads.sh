@@ -3,7 +3,7 @@
 # usage: scripts/bench/run.sh workloads [options of `quorate bench`, such as --clients 256 --duration 5s]
 
 need_quorate
-start_quorate
+start_cluster quorate
 export QUORATE_ENDPOINTS=$ENDPOINTS
 
 run() {

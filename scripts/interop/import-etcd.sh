@@ -35,13 +35,14 @@ trap 'stop; rm -rf "$DIR"' EXIT
 
 fail() {
     echo "$1" >&2
-    tail -n 5 "$DIR"/*.log >&2
+    tail -n 5 "$DIR"/*.log "$DIR"/*/*.log >&2
     exit 1
 }
 
 # Makes a CA and two certificates, with RSA keys and the file names of kubeadm.
 make_certificates() {
-    openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=etcd-ca -keyout "$DIR/ca.key" -out "$DIR/ca.crt"
+    openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=etcd-ca -addext keyUsage=keyCertSign \
+        -keyout "$DIR/ca.key" -out "$DIR/ca.crt"
     certificate server $'extendedKeyUsage=serverAuth,clientAuth\nsubjectAltName=IP:127.0.0.1'
     certificate apiserver-etcd-client extendedKeyUsage=clientAuth
 }
@@ -58,15 +59,10 @@ call_etcd() {
 }
 
 start_stores() {
-    local peer=http://127.0.0.1:$((BASE_PORT + 3))
-    rm -rf "$DIR/etcd" "$DIR/quorate"
-    "$ETCD_BIN" --data-dir "$DIR/etcd" --listen-client-urls "https://$FROM" --advertise-client-urls "https://$FROM" \
-        --listen-peer-urls "$peer" --initial-advertise-peer-urls "$peer" --initial-cluster "default=$peer" \
-        --cert-file "$DIR/server.crt" --key-file "$DIR/server.key" --trusted-ca-file "$DIR/ca.crt" --client-cert-auth \
-        --max-txn-ops "$TXN_KEYS" --metrics extensive >"$DIR/etcd.log" 2>&1 &
+    "$ROOT/scripts/rig.py" etcd "$ETCD_BIN" "$DIR/etcd" --member "127.0.0.1:$((BASE_PORT + 3))" "$FROM" \
+        --tls "$DIR"/{ca.crt,server.crt,server.key} --flag=--max-txn-ops="$TXN_KEYS" --flag=--metrics=extensive >/dev/null &
     PIDS+=($!)
-    "$QUORATE_BIN" serve --id 1 --data-dir "$DIR/quorate" --member "1=127.0.0.1:$((BASE_PORT + 4)),$TO" \
-        >"$DIR/quorate.log" 2>&1 &
+    "$ROOT/scripts/rig.py" quorate "$QUORATE_BIN" "$DIR/quorate" --member "127.0.0.1:$((BASE_PORT + 4))" "$TO" >/dev/null &
     PIDS+=($!)
     call_etcd health --retry 30 --retry-delay 1 --retry-all-errors >/dev/null 2>&1 || fail "etcd did not start"
 }
