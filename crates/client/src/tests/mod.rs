@@ -3,6 +3,7 @@
 mod addresses;
 mod login;
 mod overload;
+mod timelines;
 
 use std::{
     collections::VecDeque,
@@ -81,19 +82,25 @@ struct Member {
     /// The number of requests for the member list. The member does not implement that call.
     probes: Arc<Mutex<usize>>,
     logins: login::Logins,
+    /// If set, calls wait until this member of a timeline has a leader.
+    fake: Option<timelines::FakeMember>,
 }
 
 impl Member {
-    /// Starts a member and returns it with its address.
-    async fn start(id: u64, script: impl IntoIterator<Item = Act>) -> (Member, String) {
-        let script = Arc::new(Mutex::new(script.into_iter().collect()));
-        let member = Member {
+    fn new(id: u64, script: impl IntoIterator<Item = Act>) -> Member {
+        Member {
             id,
-            script,
+            script: Arc::new(Mutex::new(script.into_iter().collect())),
             received: Arc::default(),
             probes: Arc::default(),
             logins: Default::default(),
-        };
+            fake: None,
+        }
+    }
+
+    /// Starts a member and returns it with its address.
+    async fn start(id: u64, script: impl IntoIterator<Item = Act>) -> (Member, String) {
+        let member = Member::new(id, script);
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
         let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
@@ -124,6 +131,9 @@ impl Member {
             value.unwrap_or_default().to_owned()
         };
         let (request_id, timeout) = (text("x-request-id"), text("grpc-timeout"));
+        if let Some(fake) = &self.fake {
+            fake.wait_for_leader(&timeout).await.map_err(|error| to_status(&error, ""))?;
+        }
         self.received.lock().push(Received { request_id, timeout, level, session });
         let act = self.script.lock().pop_front();
         match act {

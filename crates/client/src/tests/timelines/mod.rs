@@ -1,0 +1,294 @@
+//! Timelines that show whom a client dials, when it does so, and where it sends each call.
+//!
+//! A real client runs against fake members, over connections in memory and on a paused clock. The scripts are the
+//! other files in this folder. `UPDATE_GOLDENFILES=1 cargo test -p quorate-client timelines` rewrites their output.
+//!
+//! | command | effect |
+//! |---|---|
+//! | `members a b=CONDITION …` | Adds members, or changes their [`Condition`]. The default is `healthy`. |
+//! | `connect_ms a=N …` | Sets how long a connection to a member takes. The default is 10 ms. |
+//! | `leader a [in_ms=N]` | Elects a leader, now or later. Until then, the members have none. |
+//! | `client a b … [timeout_ms=N]` | Creates a client with these endpoints. The default timeout is 4 s. |
+//! | `put`, `get` | Makes a call that can be retried. Times count from its start. |
+//! | `disconnect a` | Closes the connections to a member. |
+//! | `sleep N` | Lets N ms pass. |
+//! | `reset` | Starts again, without members or a client. |
+
+use std::collections::BTreeMap;
+
+use futures::future::pending;
+use goldenscript::{Argument, Command, Context, Runner};
+use tokio::runtime::Runtime;
+use tokio_util::sync::CancellationToken;
+
+use super::*;
+use crate::pb::v1::cluster_server::{Cluster, ClusterServer};
+
+type ScriptResult<T> = Result<T, Box<dyn std::error::Error>>;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Condition {
+    Healthy,
+    /// Nothing listens at the address.
+    Refusing,
+    /// Attempts to connect get no response.
+    Unreachable,
+    /// The member accepts connections, but never responds.
+    Frozen,
+    /// The member responds to clients, but hears no other member, so it never has a leader.
+    CutOff,
+    /// The address belongs to a member of another cluster.
+    Stranger,
+}
+
+struct Host {
+    condition: Condition,
+    connect_time: Duration,
+    disconnect: CancellationToken,
+}
+
+#[derive(Default)]
+struct World {
+    hosts: BTreeMap<String, Host>,
+    /// The leader, and the time of its election.
+    leader: Option<(String, Instant)>,
+    events: Vec<(Instant, String)>,
+}
+
+/// The members `a`, `b` and so on have the ids 1, 2 and so on.
+fn id_of(name: &str) -> u64 {
+    u64::from(name.as_bytes()[0] - b'a') + 1
+}
+
+/// The view of one member on the [`World`].
+#[derive(Clone)]
+pub(super) struct FakeMember {
+    name: String,
+    world: Arc<Mutex<World>>,
+}
+
+impl FakeMember {
+    fn log(&self, event: &str) {
+        self.world.lock().events.push((Instant::now(), format!("{event} {}", self.name)));
+    }
+
+    fn condition(&self) -> Condition {
+        self.world.lock().hosts[&self.name].condition
+    }
+
+    fn leader(&self) -> Option<String> {
+        let (leader, elected) = self.world.lock().leader.clone()?;
+        (elected <= Instant::now() && self.condition() != Condition::CutOff).then_some(leader)
+    }
+
+    /// Holds a call until the member has a leader. Like a real member, it gives up just before the call's timeout.
+    pub async fn wait_for_leader(&self, grpc_timeout: &str) -> Result<(), Error> {
+        self.log("send to");
+        let micros = grpc_timeout.trim_end_matches('u').parse().unwrap_or(0);
+        let has_leader = async {
+            while self.leader().is_none() {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let limit = Duration::from_micros(micros).saturating_sub(Duration::from_millis(5));
+        timeout(limit, has_leader).await.map_err(|_| Error::NoLeader)
+    }
+
+    async fn accept(self) -> io::Result<BoxIo> {
+        self.log("dial");
+        let (connect_time, disconnect) = {
+            let host = &self.world.lock().hosts[&self.name];
+            (host.connect_time, host.disconnect.clone())
+        };
+        sleep(connect_time).await;
+        let (near, mut far) = tokio::io::duplex(1 << 16);
+        match self.condition() {
+            Condition::Refusing => return Err(io::ErrorKind::ConnectionRefused.into()),
+            Condition::Unreachable => pending().await,
+            Condition::Frozen => {
+                tokio::spawn(async move { tokio::io::copy(&mut far, &mut tokio::io::sink()).await });
+            }
+            Condition::Healthy | Condition::CutOff | Condition::Stranger => {
+                let (mut relayed, served) = tokio::io::duplex(1 << 16);
+                let relay = async move { tokio::io::copy_bidirectional(&mut far, &mut relayed).await };
+                tokio::spawn(disconnect.run_until_cancelled_owned(relay));
+                let member = Member { fake: Some(self.clone()), ..Member::new(id_of(&self.name), []) };
+                let server = Server::builder().add_service(KvServer::new(member));
+                let incoming = stream::iter([io::Result::Ok(BoxIo::new(served))]);
+                let incoming = futures::StreamExt::chain(incoming, stream::pending());
+                tokio::spawn(server.add_service(ClusterServer::new(self)).serve_with_incoming(incoming));
+            }
+        }
+        Ok(BoxIo::new(near))
+    }
+}
+
+#[tonic::async_trait]
+impl Cluster for FakeMember {
+    async fn members(&self, _: Request<v1::MembersRequest>) -> Result<Response<v1::MembersResponse>, Status> {
+        let (leader, cluster_id) = (self.leader(), 7 + u64::from(self.condition() == Condition::Stranger));
+        let member = |name: &String| v1::Member {
+            id: id_of(name),
+            client_addr: format!("{name}:1"),
+            is_leader: leader.as_ref() == Some(name),
+            ..Default::default()
+        };
+        let members = self.world.lock().hosts.keys().map(member).collect();
+        let header = v1::Header { cluster_id, member_id: id_of(&self.name), term: 1, ..Default::default() };
+        Ok(Response::new(v1::MembersResponse { header: Some(header), members }))
+    }
+
+    async fn status(&self, _: Request<v1::StatusRequest>) -> Result<Response<v1::StatusResponse>, Status> {
+        Err(Status::unimplemented("not scripted"))
+    }
+
+    async fn change_members(
+        &self,
+        _: Request<v1::ChangeMembersRequest>,
+    ) -> Result<Response<v1::ChangeMembersResponse>, Status> {
+        Err(Status::unimplemented("not scripted"))
+    }
+}
+
+struct FakeNet(Arc<Mutex<World>>);
+
+impl Net for FakeNet {
+    fn dial(&self, addr: String) -> BoxFuture<'static, io::Result<BoxIo>> {
+        Box::pin(FakeMember { name: addr.replace(":1", ""), world: self.0.clone() }.accept())
+    }
+
+    fn listen(&self, _: String) -> BoxFuture<'static, io::Result<Listener>> {
+        Box::pin(pending())
+    }
+}
+
+#[derive(Default)]
+struct Timeline {
+    world: Arc<Mutex<World>>,
+    client: Option<Client>,
+}
+
+impl Timeline {
+    /// Runs a command, and returns the events that happened meanwhile.
+    async fn run(&mut self, command: &Command) -> ScriptResult<String> {
+        let began = Instant::now();
+        match &*command.name {
+            "put" | "get" => self.call(&command.name).await?,
+            "sleep" => sleep(millis(command.consume_args().next_pos().ok_or("no time")?)?).await,
+            "client" => self.create_client(command)?,
+            _ => self.change_world(command)?,
+        }
+        let events = std::mem::take(&mut self.world.lock().events);
+        let line = |(at, event): (Instant, String)| format!("{:>4} ms  {event}\n", (at - began).as_millis());
+        Ok(events.into_iter().map(line).collect())
+    }
+
+    async fn call(&self, name: &str) -> ScriptResult<()> {
+        let client = self.client.as_ref().ok_or("no client")?;
+        let result = match name {
+            "put" => client.put_with(put(), CallOptions { timeout: None, ..numbered(0) }).await.map(drop),
+            _ => client.range_with(range(), Level::Linearizable.into(), Default::default()).await.map(drop),
+        };
+        let outcome = result.map_or_else(|error| format!("fails: {error}"), |()| "succeeds".to_owned());
+        self.world.lock().events.push((Instant::now(), format!("{name} {outcome}")));
+        Ok(())
+    }
+
+    fn create_client(&mut self, command: &Command) -> ScriptResult<()> {
+        let mut args = command.consume_args();
+        let timeout = millis(args.take_key("timeout_ms").unwrap_or("4000"))?;
+        let endpoints = std::iter::from_fn(|| args.next_pos()).map(|name| format!("{name}:1"));
+        let env = Env::new(Arc::new(SystemClock), Arc::new(FakeNet(self.world.clone())), Arc::new(|| 0));
+        self.client = Some(ClientBuilder::new(endpoints).timeout(timeout).env(env).build()?);
+        Ok(())
+    }
+
+    fn change_world(&self, command: &Command) -> ScriptResult<()> {
+        let mut world = self.world.lock();
+        for argument in &command.args {
+            let (name, value) = match argument {
+                Argument::KeyValue(name, value) => (name.clone(), value.as_str()),
+                name => (name.to_string(), "healthy"),
+            };
+            match (&*command.name, &*name) {
+                ("leader", "in_ms") => world.leader.as_mut().ok_or("no leader")?.1 += millis(value)?,
+                ("leader", _) => world.leader = Some((name, Instant::now())),
+                ("members", _) => world.host(name).condition = condition(value)?,
+                ("connect_ms", _) => world.host(name).connect_time = millis(value)?,
+                ("disconnect", _) => std::mem::take(&mut world.host(name).disconnect).cancel(),
+                (other, _) => return Err(format!("unknown command {other}").into()),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl World {
+    fn host(&mut self, name: String) -> &mut Host {
+        let (condition, connect_time) = (Condition::Healthy, Duration::from_millis(10));
+        self.hosts.entry(name).or_insert(Host { condition, connect_time, disconnect: Default::default() })
+    }
+}
+
+fn millis(text: &str) -> ScriptResult<Duration> {
+    Ok(Duration::from_millis(text.parse()?))
+}
+
+fn condition(name: &str) -> ScriptResult<Condition> {
+    Ok(match name {
+        "healthy" => Condition::Healthy,
+        "refusing" => Condition::Refusing,
+        "unreachable" => Condition::Unreachable,
+        "frozen" => Condition::Frozen,
+        "cut_off" => Condition::CutOff,
+        "stranger" => Condition::Stranger,
+        other => return Err(format!("unknown condition {other}").into()),
+    })
+}
+
+/// A timeline, and the runtime whose paused clock it uses.
+struct Script(Timeline, Runtime);
+
+impl Script {
+    fn new() -> Script {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+        Script(Timeline::default(), runtime.expect("a runtime"))
+    }
+}
+
+impl Runner for Script {
+    type Command = Command;
+
+    fn run(&mut self, command: &Command, _: &Context) -> ScriptResult<String> {
+        if command.name == "reset" {
+            *self = Script::new();
+            return Ok(String::new());
+        }
+        self.1.block_on(self.0.run(command))
+    }
+}
+
+fn script(name: &str) {
+    let path = format!("{}/src/tests/timelines/{name}.txt", env!("CARGO_MANIFEST_DIR"));
+    goldenscript::run(&mut Script::new(), path).expect("a script");
+}
+
+#[test]
+fn first_connection() {
+    script("first_connection");
+}
+
+#[test]
+fn later_connections() {
+    script("later_connections");
+}
+
+#[test]
+fn cut_off_members() {
+    script("cut_off_members");
+}
+
+#[test]
+fn two_deaf_members_of_five() {
+    script("two_deaf_members_of_five");
+}
