@@ -67,7 +67,6 @@ pub use quorate_types::*;
 
 use self::{
     call::{login::Tokens, retry::Budget, routing::ClusterView, session::Session},
-    connection::pool::Pool,
     env::{Env, Net},
     tls::TlsNet,
     watch::SharedStream,
@@ -109,7 +108,6 @@ pub struct Client {
 struct Inner {
     settings: ClientBuilder,
     net: Arc<dyn Net>,
-    pool: Pool,
     budget: Budget,
     tokens: Tokens,
     /// Locked while a session is being opened, so that concurrent writes open only one.
@@ -301,7 +299,6 @@ impl ClientBuilder {
         };
         let inner = Inner {
             net,
-            pool: Pool::default(),
             has_listed: AtomicBool::new(false),
             budget: Budget::new(self.retry_budget.unwrap_or(DEFAULT_RETRY_BUDGET)),
             tokens: Tokens::new(self.credentials.take())?,
@@ -339,7 +336,7 @@ impl Client {
 
     /// The configured endpoints, without duplicates.
     pub fn endpoints(&self) -> Vec<String> {
-        self.view().addresses().map(str::to_owned).collect()
+        self.addresses(call::routing::Endpoint::is_configured)
     }
 
     fn plain_address(&self, endpoint: &str) -> Result<String, Error> {

@@ -1,11 +1,11 @@
-//! A circuit breaker that limits the calls in flight to a member that has stopped answering.
+//! A circuit breaker that limits the calls in flight to a member that has stopped responding.
 //!
 //! An overloaded member refuses calls and tells the callers to back off. But if the queues in front of it are
 //! longer than the timeout, the refusals arrive too late as well. Callers then replace each expired call with
 //! a new one, and the queues never drain. Only the client can end that, by sending less.
 //!
-//! The breaker trips when one of many concurrent calls ends without an answer, and the member has answered no
-//! other call since that one was sent. The breaker then allows only a few calls in flight, and each answer
+//! The breaker trips when one of many concurrent calls ends without a response, and the member has responded to no
+//! other call since that one was sent. The breaker then allows only a few calls in flight, and each response
 //! makes room for one more. This follows TCP's slow start after a retransmission timeout (RFC 5681, section
 //! 3.1). docs/adr/0023-circuit-breaker.md has the reasons.
 
@@ -43,8 +43,8 @@ pub(crate) struct Breaker(Mutex<State>);
 struct State {
     /// The number of calls that are in flight or waiting for a slot.
     calls: usize,
-    /// The number of answers so far.
-    answers: u64,
+    /// The number of responses so far.
+    responses: u64,
     /// `None` while there is no limit.
     window: Option<Window>,
 }
@@ -64,11 +64,11 @@ impl Drop for Window {
     }
 }
 
-/// Permission to send one call. Dropping it without [`Pass::record_answer`] counts as silence, whether the
+/// Permission to send one call. Dropping it without [`Pass::record_response`] counts as silence, whether the
 /// call timed out or was cancelled.
 pub(crate) struct Pass {
     breaker: Arc<Breaker>,
-    /// When the call was let through, and the number of answers until then. `None` while it waits.
+    /// When the call was let through, and the number of responses until then. `None` while it waits.
     sent: Option<(Instant, u64)>,
     slot: Option<OwnedSemaphorePermit>,
 }
@@ -94,7 +94,7 @@ impl Breaker {
                 slot = slots.acquire_owned() => pass.slot = slot.ok(),
             }
         }
-        pass.sent = Some((Instant::now(), self.0.lock().answers));
+        pass.sent = Some((Instant::now(), self.0.lock().responses));
         Ok(pass)
     }
 
@@ -131,10 +131,10 @@ impl State {
 }
 
 impl Pass {
-    /// Records that the member answered the call. A refusal is an answer too.
-    pub fn record_answer(self) {
+    /// Records that the member responded to the call. A refusal is a response too.
+    pub fn record_response(self) {
         let mut state = self.breaker.0.lock();
-        state.answers += 1;
+        state.responses += 1;
         if let Some(window) = &mut state.window {
             window.size += 1;
             window.slots.add_permits(1);
@@ -146,7 +146,7 @@ impl Drop for Pass {
     fn drop(&mut self) {
         let mut state = self.breaker.0.lock();
         let is_silent =
-            |(sent, answers): (Instant, u64)| answers == state.answers && sent.elapsed() >= SILENCE_MIN;
+            |(sent, responses): (Instant, u64)| responses == state.responses && sent.elapsed() >= SILENCE_MIN;
         if state.calls > WINDOW_MIN && self.sent.is_some_and(is_silent) {
             state.trip();
         }
@@ -183,9 +183,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_window_doubles_with_each_round_of_answers() {
+    async fn the_window_doubles_with_each_round_of_responses() {
         let breaker = tripped().await;
-        let round = |_| available(&breaker).into_iter().map(Pass::record_answer).count();
+        let round = |_| available(&breaker).into_iter().map(Pass::record_response).count();
         assert_eq!((0..5).map(round).collect::<Vec<_>>(), [8, 16, 32, 64, 128]);
     }
 
@@ -206,7 +206,7 @@ mod tests {
             calls.truncate(count);
             advance(took).await;
             if is_one_answered {
-                calls.remove(0).record_answer();
+                calls.remove(0).record_response();
             }
             drop(calls);
             assert_eq!(available(&breaker).len(), UNLIMITED, "{count} calls of {took:?}");
@@ -216,7 +216,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_waiting_call_moves_to_the_new_window_when_the_breaker_trips_again() {
         let breaker = tripped().await;
-        available(&breaker).remove(0).record_answer();
+        available(&breaker).remove(0).record_response();
         let mut in_flight = available(&breaker);
         advance(SILENCE_MIN).await;
         let mut waiting = pin!(pass(&breaker));

@@ -1,4 +1,4 @@
-//! The per-call retry loop. It tries members until one gives a definite answer or the deadline passes.
+//! The per-call retry loop. It tries members until one gives a definite response or the deadline passes.
 
 pub mod breaker;
 pub mod failure;
@@ -28,7 +28,7 @@ use self::{
     failure::AttemptError,
     login::{LOGINS_MAX, Token, request_with},
     retry::{Kind, Retry},
-    routing::WAIT_IN_VAIN,
+    routing::{Endpoint, Event},
 };
 use super::{
     Client,
@@ -41,6 +41,9 @@ use crate::pb::{
 
 /// How many closed connections a call replaces without counting that as a retry.
 const CLOSED_CONNECTIONS_MAX: u32 = 8;
+
+/// A member that takes this long to fail a call is avoided afterwards. An immediate error costs a call little.
+const WAIT_IN_VAIN: Duration = Duration::from_millis(200);
 
 /// The parameters shared by all attempts of a call.
 pub(super) struct Plan {
@@ -58,7 +61,7 @@ pub(super) struct Plan {
     request_id: AsciiMetadataValue,
 }
 
-/// An answer and the endpoint that gave it.
+/// A response and the endpoint that gave it.
 pub(super) struct Answered<T> {
     pub endpoint: String,
     pub message: T,
@@ -106,7 +109,7 @@ impl Client {
         })
     }
 
-    /// Retries a call until it is answered. For each attempt, `message` builds the message and `send` sends
+    /// Retries a call until it has a definite response. For each attempt, `message` builds the message and `send` sends
     /// it.
     pub(super) async fn call<M, A, S, F>(
         &self,
@@ -119,8 +122,10 @@ impl Client {
         F: Future<Output = Result<Response<A>, Status>>,
     {
         let mut attempts = Attempts::default();
-        // A fleet's keep-alives would otherwise cause twice the load for as long as one member is down.
-        let knows_enough = plan.is_urgent && self.view().is_leader_up();
+        // A keep-alive needs only the leader. If it refreshed the member list whenever a follower is down, many clients
+        // together would double their load on the cluster.
+        let knows_enough =
+            plan.is_urgent && self.view().of_leader().any(|it| it.state.down_until().is_none());
         if !plan.is_login && !knows_enough {
             self.refresh_if_needed(plan).await;
         }
@@ -138,12 +143,14 @@ impl Client {
                 }
             };
             let (endpoint, began) = (connection.address.clone(), Instant::now());
-            let time = retry::attempt_time(plan.kind, plan.remaining(), self.fallbacks(plan, &attempts));
+            // Time is saved only for endpoints that are likely to work.
+            let is_likely = |other: &&Endpoint| other.is_configured() || other.state.is_proven();
+            let others = self.view().untried(plan.route, &attempts.tried).filter(is_likely).count();
+            let time = retry::attempt_time(plan.kind, plan.remaining(), others);
             let failure = match self.attempt(plan, &connection, time, token.as_ref(), message(), &send).await
             {
                 Ok(message) => {
                     self.inner.budget.refund();
-                    self.view().learn_up(&endpoint);
                     self.refresh_if_old();
                     return Ok(Answered { endpoint, message });
                 }
@@ -166,7 +173,7 @@ impl Client {
             }
             self.view().learn_failure(&endpoint, &failure, Instant::now());
             if began.elapsed() >= WAIT_IN_VAIN.min(time / 2) && failure.retry(Kind::Read) != Retry::Never {
-                self.view().avoid(&endpoint, began.elapsed(), Instant::now());
+                self.record(&endpoint, Event::WaitedInVain(began.elapsed()));
             }
             let failure = match failure {
                 AttemptError::Other(error) => self.unless_stray(&endpoint, error).into(),
@@ -183,7 +190,7 @@ impl Client {
     ) -> Result<(Arc<Connection>, Option<Token>), Error> {
         let token = if plan.is_login { Ok(None) } else { self.token_by(plan.deadline).await };
         // A login has tried all endpoints, so its failure ends the round.
-        let token = token.inspect_err(|_| attempts.tried.extend(self.view().all_addresses()))?;
+        let token = token.inspect_err(|_| attempts.tried.extend(self.addresses(|_| true)))?;
         Ok((self.reach(plan, attempts, token.as_ref()).await?, token))
     }
 
@@ -234,13 +241,18 @@ impl Client {
         F: Future<Output = Result<Response<A>, Status>>,
     {
         let (endpoint, began) = (&connection.address, Instant::now());
-        let (deadline, cluster) = (began + time, self.view().cluster());
-        let breaker = self.view().breaker(endpoint);
+        let deadline = began + time;
+        let (cluster, breaker, has_several_addresses) = {
+            let mut view = self.view();
+            let cluster = view.cluster();
+            let Endpoint { breaker, state, .. } = view.endpoint(endpoint);
+            (cluster, breaker.clone(), state.resolved().len() > 1)
+        };
         let pass = if plan.is_urgent { None } else { Some(breaker.pass(endpoint, deadline).await?) };
         // Probe the member before a write that cannot be retried, because a frozen member would leave its
         // outcome unknown. Also probe a name with several addresses, so that an unresponsive address is
         // dropped in favour of the next.
-        if plan.kind == Kind::Write || self.inner.pool.addresses.has_several(endpoint) {
+        if plan.kind == Kind::Write || has_several_addresses {
             self.check_responsive(connection, token, deadline).await?;
         }
         let (channel, pipeline) = (connection.channel.clone(), connection.pipeline.clone());
@@ -256,43 +268,47 @@ impl Client {
         match &result {
             Err(AttemptError::Other(Error::Connection { .. }) | AttemptError::Silence(_)) => {}
             _ => {
-                connection.record_answer();
+                self.record(endpoint, if result.is_ok() { Event::Served } else { Event::Responded });
                 if let Some(pass) = pass {
-                    pass.record_answer();
+                    pass.record_response();
                 }
             }
         }
         result.map(Response::into_inner)
     }
 
-    /// Selects the next endpoint. Starts a new round once all have been tried.
-    fn next_endpoint(&self, plan: &Plan, attempts: &mut Attempts) -> Result<String, Error> {
-        let now = Instant::now();
-        let mut view = self.view();
-        let first = plan.first_endpoint.clone().filter(|_| attempts.failure.is_none());
-        let found = first.or_else(|| view.pick(plan.route, &attempts.tried, now)).or_else(|| {
-            attempts.tried.retain(|address| plan.keeps_to_endpoints && view.is_advertised(address));
-            view.pick(plan.route, &attempts.tried, now)
-        });
-        match found {
-            Some(endpoint) => {
-                attempts.tried.insert(endpoint.clone());
-                Ok(endpoint)
-            }
-            None => Err(no_endpoint(plan.route, attempts.failure.take().map(Error::from), &view.members())),
+    /// Selects the next endpoint, and returns it with its connection if it has one. Starts a new round once all
+    /// endpoints have been tried.
+    fn next_endpoint(
+        &self,
+        plan: &Plan,
+        attempts: &mut Attempts,
+    ) -> Result<(String, Option<Arc<Connection>>), Error> {
+        let (mut view, tried) = (self.view(), &mut attempts.tried);
+        let first = plan.first_endpoint.as_ref().filter(|_| attempts.failure.is_none());
+        if first.is_none() && view.untried(plan.route, tried).next().is_none() {
+            tried.retain(|address| plan.keeps_to_endpoints && view.endpoint(address).is_advertised());
         }
+        let found = match first {
+            Some(address) => Some(&*view.endpoint(address)),
+            None => view.pick(plan.route, tried, Instant::now()),
+        };
+        let Some(endpoint) = found else {
+            let members = view.listed().filter_map(|endpoint| endpoint.member).collect();
+            return Err(no_endpoint(plan.route, attempts.failure.take().map(Error::from), &members));
+        };
+        tried.insert(endpoint.address.clone());
+        Ok((endpoint.address.clone(), endpoint.connection().cloned()))
     }
 
-    /// The number of suitable endpoints that this round has not tried.
-    fn untried(&self, plan: &Plan, attempts: &Attempts) -> usize {
-        self.view().untried(plan.route, &attempts.tried, Instant::now()).count()
+    /// Records an event that happens now at `address`.
+    pub(crate) fn record(&self, address: &str, event: Event) {
+        self.view().endpoint(address).record(event, Instant::now());
     }
 
-    /// The number of untried endpoints that are worth saving time for: those that are configured, or have answered.
-    fn fallbacks(&self, plan: &Plan, attempts: &Attempts) -> usize {
-        let view = self.view();
-        let untried = view.untried(plan.route, &attempts.tried, Instant::now());
-        untried.filter(|(_, index)| view.is_proven(*index)).count()
+    /// The addresses of the configured and advertised endpoints that `is_wanted` selects.
+    pub(crate) fn addresses(&self, is_wanted: fn(&Endpoint) -> bool) -> Vec<String> {
+        self.view().listed().filter(|it| is_wanted(it)).map(|it| it.address.clone()).collect()
     }
 
     /// A random number in 0..1.
@@ -311,12 +327,9 @@ impl Client {
     ) -> Result<(), Error> {
         let decision = failure.retry(plan.kind);
         if plan.keeps_to_endpoints {
-            let view = self.view();
-            attempts
-                .tried
-                .extend(view.all_addresses().into_iter().filter(|address| view.is_advertised(address)));
+            attempts.tried.extend(self.addresses(Endpoint::is_advertised));
         }
-        let others = self.untried(plan, attempts);
+        let others = self.view().untried(plan.route, &attempts.tried).count();
         attempts.last_round |= decision == Retry::EachMemberOnce;
         let pause = match decision {
             Retry::OtherMember | Retry::EachMemberOnce if others > 0 => Duration::ZERO,

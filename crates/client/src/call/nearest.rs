@@ -10,7 +10,7 @@ use quorate_types::{CallOptions, Route};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Plan, retry::Kind};
+use super::{Plan, retry::Kind, routing::Event};
 use crate::{
     Client,
     connection::{pipeline::Transport, services},
@@ -53,10 +53,10 @@ impl Client {
             // The nearest member may be a read replica that is not a configured endpoint. If the member list
             // is unavailable, only the known members are measured.
             let _ = self.members(probe_options()).await;
-            let addresses = self.view().all_addresses();
+            let addresses = self.addresses(|_| true);
             let measure = async |address: String| {
                 let round_trip = self.round_trip(&address).await;
-                self.view().learn_round_trip(&address, round_trip);
+                self.record(&address, Event::RoundTrip(round_trip));
                 round_trip.inspect(|_| has_result.cancel());
             };
             join_all(addresses.into_iter().map(measure)).await;
@@ -65,7 +65,7 @@ impl Client {
         .boxed()
     }
 
-    /// Returns the shortest round-trip time to `address`, or `None` if no member of this cluster answers
+    /// Returns the shortest round-trip time to `address`, or `None` if no member of this cluster responds
     /// there.
     async fn round_trip(&self, address: &str) -> Option<Duration> {
         let plan = self.plan(Kind::Read, Route::Any, probe_options()).ok()?;
@@ -74,9 +74,9 @@ impl Client {
         let mut shortest = Duration::MAX;
         for _ in 0..PROBES {
             let sent = Instant::now();
-            let answer = self.call_member(&plan, address, MembersRequest {}, &send).await.ok()?;
+            let list = self.call_member(&plan, address, MembersRequest {}, &send).await.ok()?;
             shortest = shortest.min(sent.elapsed());
-            self.learn_members(address, &answer).ok()?;
+            self.learn_members(address, &list).ok()?;
         }
         Some(shortest)
     }

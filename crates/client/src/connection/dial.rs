@@ -1,56 +1,98 @@
-//! Opens a connection, and finds out who answers on it before a call may use it.
+//! Opens a connection, and finds out who responds on it before a call may use it.
 
 use std::sync::Arc;
 
-use futures::FutureExt;
+use futures::{
+    FutureExt,
+    future::{BoxFuture, Shared},
+};
 use quorate_types::Error;
 use tokio::time::{Instant, timeout};
 
-use super::{Connection, not_connected, pool::Dial, services};
+use super::{Connection, not_connected, services};
 use crate::{
     Client,
     call::{
         failure::AttemptError,
         login::{Token, Tokens},
         retry::Kind,
+        routing::Event,
     },
+    env::connect_within,
     pb::{convert::answer, v1},
 };
+
+type Outcome = Result<Arc<Connection>, Error>;
+
+/// An attempt to connect. Concurrent calls share it, and it continues when they are gone.
+#[derive(Clone, Debug)]
+pub(crate) struct Dial {
+    pub began: Instant,
+    pub outcome: Shared<BoxFuture<'static, Outcome>>,
+}
+
+impl Dial {
+    fn spawn(address: &str, connecting: BoxFuture<'static, Outcome>) -> Dial {
+        let cancelled = not_connected(address, "the runtime has shut down");
+        let outcome = tokio::spawn(connecting).map(|ended| ended.unwrap_or(Err(cancelled)));
+        Dial { began: Instant::now(), outcome: outcome.boxed().shared() }
+    }
+
+    /// Returns the outcome, or `None` while the attempt is running.
+    pub fn finished(&self) -> Option<&Outcome> {
+        if self.outcome.peek().is_none() {
+            // The task may have ended while no call was waiting for it.
+            self.outcome.clone().now_or_never();
+        }
+        self.outcome.peek()
+    }
+}
 
 impl Client {
     /// Starts to connect to `address`, unless there is a connection or an attempt already.
     pub(crate) fn dial(&self, address: &str, token: Option<&Token>) -> Dial {
-        self.inner.pool.dial(address, || {
-            let (client, address, token) = (self.clone(), address.to_owned(), token.cloned());
-            let connecting = async move {
-                let opened = client.open(&address, token.as_ref()).await;
-                opened.inspect_err(|error| client.view().learn_unreachable(&address, error, Instant::now()))
-            };
-            connecting.boxed()
+        let mut view = self.view();
+        let newest = &mut view.endpoint(address).dial;
+        newest.take_if(|dial| matches!(dial.finished(), Some(Err(_))));
+        let connect =
+            || Dial::spawn(address, self.clone().connect_to(address.to_owned(), token.cloned()).boxed());
+        newest.get_or_insert_with(connect).clone()
+    }
+
+    async fn connect_to(self, address: String, token: Option<Token>) -> Outcome {
+        self.open(&address, token.as_ref()).await.inspect_err(|error| {
+            let is_advertised = self.view().endpoint(&address).is_advertised();
+            self.record(&address, Event::DialFailed { error: error.clone(), is_advertised });
         })
     }
 
-    async fn open(&self, address: &str, token: Option<&Token>) -> Result<Arc<Connection>, Error> {
-        let (net, addresses) = (&*self.inner.net, &self.inner.pool.addresses);
-        let limit = self.inner.settings.connect_timeout;
-        let io = addresses.dial(net, address, limit).await.map_err(|why| not_connected(address, why))?;
+    async fn open(&self, address: &str, token: Option<&Token>) -> Outcome {
+        let (net, limit) = (&*self.inner.net, self.inner.settings.connect_timeout);
+        let mut addresses =
+            net.resolve(address.to_owned()).await.map_err(|why| not_connected(address, why))?;
+        let known = self.view().endpoint(address).state.resolved().to_vec();
+        addresses.sort_by_key(|resolved| known.iter().position(|known| known == resolved));
+        let accepted = connect_within(limit, net.dial_any(&addresses)).await;
+        let (index, io) = accepted.map_err(|why| not_connected(address, why))?;
+        // Unlike the handshakes, a response waits behind the member's other work. It gets more time, unless the name
+        // has another address to try.
+        let limit = if addresses.len() > 1 { limit } else { limit.saturating_mul(2) };
+        self.record(address, Event::Accepted { addresses, index });
         let connection = Connection::new(net, address, io).await?;
-        // Unlike the handshakes, an answer waits behind the member's other work.
-        let limit = if addresses.has_several(address) { limit } else { limit.saturating_mul(2) };
         let silent = |_| {
             Err(not_connected(address, format!("connected, but no answer within {} ms", limit.as_millis())))
         };
-        let identified = timeout(limit, self.identify(&connection, token)).await.unwrap_or_else(silent);
-        identified.inspect_err(|_| addresses.record_failure(address))?;
+        timeout(limit, self.identify(&connection, token)).await.unwrap_or_else(silent)?;
         Ok(Arc::new(connection))
     }
 
-    /// Checks that a member of this client's cluster answers. An advertised address must prove that. The user's own
-    /// endpoint may refuse to say, for example without credentials, and the call then reports its own error.
+    /// Checks that a member of this client's cluster responds. An advertised address must prove that. A configured
+    /// endpoint may refuse the request, for example for lack of credentials. The call then gets that error itself.
     async fn identify(&self, connection: &Connection, token: Option<&Token>) -> Result<(), Error> {
         let address = &connection.address;
-        let needs_proof = !self.view().is_configured(address);
-        if self.view().is_advertised(address) && self.view().cluster().is_none() {
+        let needs_proof = !self.view().endpoint(address).is_configured();
+        let is_advertised = self.view().endpoint(address).is_advertised();
+        if is_advertised && self.view().cluster().is_none() {
             return Err(not_connected(address, "no configured endpoint has named its cluster yet"));
         }
         if !needs_proof && token.is_none() && matches!(self.inner.tokens, Tokens::Renewed(_)) {
@@ -59,24 +101,27 @@ impl Client {
         }
         let error_of = |status| Error::from(AttemptError::from_status(&status, address, Kind::Read));
         match connection.probe(token).await.map_err(error_of) {
-            Ok(answer) => {
-                self.learn_members(address, &answer)?;
-                if answer.members.len() > 1 && !answer.members.iter().any(|member| member.is_leader) {
-                    self.view().learn_leaderless(address, Instant::now());
-                }
+            Ok(list) => {
+                self.learn_members(address, &list)?;
+                // A member without a leader is avoided only if there is another one to turn to.
+                let has_choice = list.members.len() > 1
+                    && self.view().listed().any(|other| other.is_configured() && other.address != *address);
+                let has_leader = list.members.iter().any(|member| member.is_leader);
+                self.record(address, Event::HasLeader(has_leader || !has_choice));
             }
             Err(error @ Error::Connection { .. }) => return Err(error),
             Err(_) if !needs_proof => {}
             Err(error) if error.refusal().is_none() => return Err(not_connected(address, error)),
             Err(_) => {
-                // This call needs no token, but it needs a quorum.
+                // The member has refused the list. `Auth.Status` also names the cluster and needs no token, but it
+                // is the second choice because it needs a quorum.
                 let status =
                     services::auth(connection.channel.clone()).status(v1::AuthStatusRequest {}).await;
                 let status = status.map_err(|status| not_connected(address, error_of(status)))?;
                 self.learn_from_read(address, &answer::header(status.into_inner().header)?, None)?;
             }
         }
-        connection.record_answer();
+        self.record(address, Event::Responded);
         Ok(())
     }
 }

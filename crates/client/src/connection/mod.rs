@@ -1,19 +1,14 @@
-//! Connections to members. Each is opened in the background (`dial`), and shared by all calls (`pool`).
+//! Connections to members. Each is opened in the background (`dial`), and shared by all calls.
 //!
 //! Connecting is separate from sending. If connecting fails, nothing was sent, and a write can be retried safely.
 
-pub mod addresses;
-mod dial;
+pub mod dial;
 pub mod pipeline;
-pub mod pool;
 pub mod services;
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::Duration,
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use futures::{
@@ -36,9 +31,6 @@ use crate::{
     pb::{convert::root_cause, v1},
 };
 
-/// How long a member is considered responsive after its last reply.
-const RESPONSIVE_FOR: Duration = Duration::from_secs(1);
-
 /// A request for the member list. It shows whether the member is responsive.
 type Probe = BoxFuture<'static, Result<v1::MembersResponse, Status>>;
 
@@ -49,9 +41,6 @@ pub(super) struct Connection {
     pub pipeline: Arc<Pipeline>,
     pub opened: Instant,
     has_ended: Arc<AtomicBool>,
-    /// When the member last answered. An accepted connection does not count: the kernel accepts it
-    /// even if the process is frozen.
-    answered: Mutex<Option<Instant>>,
     probe: Mutex<Option<WeakShared<Probe>>>,
 }
 
@@ -72,7 +61,6 @@ impl Connection {
             address: address.to_owned(),
             opened: Instant::now(),
             has_ended,
-            answered: Mutex::default(),
             probe: Mutex::default(),
         })
     }
@@ -80,21 +68,6 @@ impl Connection {
     /// Whether `error` only says that the connection had closed before the call, as idle ones do.
     pub fn had_closed_before(&self, error: &Error) -> bool {
         self.has_ended.load(Relaxed) && matches!(error, Error::Connection { maybe_committed: false, .. })
-    }
-
-    /// Whether the member has answered no call since `moment`.
-    pub fn is_silent_since(&self, moment: Instant) -> bool {
-        self.answered.lock().is_none_or(|answered| answered <= moment)
-    }
-
-    /// Records an answer from the member.
-    pub fn record_answer(&self) {
-        *self.answered.lock() = Some(Instant::now());
-    }
-
-    /// Whether the member answered within the last second.
-    pub fn is_responsive(&self) -> bool {
-        self.answered.lock().is_some_and(|answered| answered.elapsed() < RESPONSIVE_FOR)
     }
 
     /// Asks the member for the member list. The request is cancelled once no caller waits for it.

@@ -12,7 +12,12 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     Client,
-    call::{Plan, boxed, login::Token, retry::Kind},
+    call::{
+        Plan, boxed,
+        login::Token,
+        retry::Kind,
+        routing::{Endpoint, Event},
+    },
     connection::{Connection, not_connected, pipeline::Transport, services},
     pb::{
         convert::{self, RequestKind},
@@ -27,6 +32,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const MEMBERS_AGE_MAX: Duration = Duration::from_secs(30);
 /// The maximum time that a request for the member list may delay a call.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a member is considered responsive after its last response.
+const RESPONSIVE_FOR: Duration = Duration::from_secs(1);
 
 impl Client {
     /// Lists the members of the cluster. Any member can serve this call.
@@ -162,10 +169,11 @@ impl Client {
         let needed = match plan.route {
             Route::Nearest => return self.measure_if_due(plan).await,
             Route::Member(id) => !self.view().knows(id),
-            Route::Leader if self.view().lacks_leader() => self.refresh_due(REFRESH_INTERVAL),
+            Route::Leader if self.view().of_leader().next().is_none() => self.refresh_due(REFRESH_INTERVAL),
             // A failed member may have been replaced.
             Route::Leader | Route::Any | Route::Follower => {
-                self.view().has_failure() && self.refresh_due(REFRESH_INTERVAL)
+                let has_failed = |it: &Endpoint| it.state.is_proven() && it.state.down_until().is_some();
+                self.view().listed().any(has_failed) && self.refresh_due(REFRESH_INTERVAL)
             }
         };
         if needed {
@@ -216,15 +224,15 @@ impl Client {
         token: Option<&Token>,
         deadline: Instant,
     ) -> Result<(), Error> {
-        if connection.is_responsive() {
+        let endpoint = &connection.address;
+        if self.view().endpoint(endpoint).state.silence(Instant::now()) < RESPONSIVE_FOR {
             return Ok(());
         }
         let time = deadline.saturating_duration_since(Instant::now());
         let limit = self.inner.settings.connect_timeout.min(time / 2);
-        let endpoint = &connection.address;
         let failure = match timeout(limit, connection.probe(token)).await {
             Ok(Ok(answer)) => {
-                self.learn_members(endpoint, &answer).inspect_err(|_| self.inner.pool.remove(connection))?;
+                self.learn_members(endpoint, &answer).inspect_err(|_| self.disconnect(connection))?;
                 None
             }
             // Any error other than a connection error shows that the member is responsive. If the error also
@@ -236,10 +244,10 @@ impl Client {
             Err(_) => Some(format!("connected, but no answer within {} ms", limit.as_millis())),
         };
         let Some(why) = failure else {
-            connection.record_answer();
+            self.record(endpoint, Event::Responded);
             return Ok(());
         };
-        self.inner.pool.remove(connection);
+        self.disconnect(connection);
         Err(not_connected(endpoint, why))
     }
 
@@ -248,24 +256,8 @@ impl Client {
     /// # Errors
     /// `WrongCluster`.
     pub(crate) fn learn_members(&self, endpoint: &str, answer: &v1::MembersResponse) -> Result<(), Error> {
-        let header = answer.header.clone().unwrap_or_default();
-        let mut view = self.view();
-        view.learn_cluster(endpoint, header.cluster_id)?;
+        self.view().learn_members(endpoint, answer)?;
         self.inner.has_listed.store(true, Relaxed);
-        view.learn_member(endpoint, header.member_id);
-        let owners = answer.members.iter().filter(|member| member.client_addr == endpoint);
-        view.learn_direct(endpoint, owners.map(|member| member.id).eq([header.member_id]));
-        for member in answer.members.iter().filter(|member| member.client_addr != endpoint) {
-            view.learn_advertised(member.id, &member.client_addr);
-        }
-        let is_member = |id| answer.members.iter().any(|member| member.id == id);
-        // Forget members only if the list is from the newest known term and includes its sender. A member
-        // that has just joined, or has been removed, may have an outdated list.
-        if is_member(header.member_id) && view.is_current(header.term) {
-            view.keep_members(is_member);
-        }
-        let leader = answer.members.iter().find(|member| member.is_leader);
-        view.learn_leader(header.term, leader.map(|member| member.id));
         Ok(())
     }
 }

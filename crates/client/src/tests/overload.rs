@@ -38,13 +38,12 @@ async fn a_late_failure_does_not_drop_the_next_connection() {
     use_idle_time();
     let (_, address) = Member::start(1, []).await;
     let client = client(&[&address]);
-    let pool = &client.inner.pool;
     let connect = async || client.dial(&address, None).outcome.await.expect("a connection");
     let first = connect().await;
-    pool.remove(&first);
+    client.disconnect(&first);
     let second = connect().await;
     assert!(!Arc::ptr_eq(&first, &second));
-    pool.remove(&first);
+    client.disconnect(&first);
     assert!(Arc::ptr_eq(&second, &connect().await));
 }
 
@@ -85,7 +84,10 @@ async fn only_keep_alives_and_a_few_calls_are_sent_to_a_silent_member() {
     let read = |millis| client.range_with(range(), Level::Linearizable.into(), within(millis));
     read(10_000).await.expect("an answer");
     let endpoints = client.endpoints();
-    client.view().learn_direct(&endpoints[0], true);
+    let members = vec![v1::Member { id: 1, client_addr: endpoints[0].clone(), ..Default::default() }];
+    let header = Some(v1::Header { member_id: 1, ..Default::default() });
+    // The member advertises the proxy's address, so the client does not take the proxy for a balancer.
+    client.learn_members(&endpoints[0], &v1::MembersResponse { header, members }).expect("one cluster");
     is_open.send_replace(false);
     join_all((0..20).map(|_| read(100))).await;
 

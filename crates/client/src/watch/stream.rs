@@ -128,7 +128,7 @@ impl Client {
             }
         };
         if opened.as_ref().is_err_and(|error| error.refusal().is_none()) {
-            self.inner.pool.remove(connection);
+            self.disconnect(connection);
         }
         let responses = opened?.into_inner();
         let (connection, opened) = (connection.clone(), Instant::now());

@@ -1,6 +1,6 @@
 //! What the client knows about the cluster, and how it selects the endpoint for a request.
 //!
-//! The client starts with the configured endpoints. Answers show which member is at each of them
+//! The client starts with the configured endpoints. Responses show which member is at each of them
 //! and which member is the leader. To select an endpoint, [`ClusterView::pick`] ranks those that the call
 //! has not tried yet.
 //!
@@ -8,31 +8,27 @@
 //! configured ones. Proxies and port mappings in the configuration therefore stay in effect, and a client
 //! continues to work when all members that it was configured with have been replaced.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+mod endpoint;
+mod state;
+
+use std::{collections::BTreeSet, time::Duration};
 
 use quorate_types::{Consistency, Error, Level, NodeId, Route, error::LeaderHint};
 use tokio::time::Instant;
 
+use self::endpoint::Origin;
+pub(crate) use self::{endpoint::Endpoint, state::Event};
 use super::{
-    breaker::Breaker,
     failure::AttemptError,
     retry::{self, Kind, Retry},
 };
-
-/// How long an endpoint is ranked last after a failure.
-const DOWN_FOR: Duration = Duration::from_secs(1);
-
-/// The same for an address of another cluster, and for an advertised address that has never answered.
-const USELESS_FOR: Duration = Duration::from_secs(30);
-
-/// A member that fails a call after this time or later is avoided. An error that comes at once costs a call little.
-pub(super) const WAIT_IN_VAIN: Duration = Duration::from_millis(200);
-
-/// How long calls avoid a member at most, after it has made several calls wait in vain.
-const AVOIDED_FOR_MAX: Duration = Duration::from_secs(32);
+use crate::pb::v1;
 
 /// The maximum number of advertised addresses to store. Raft groups have 3 to 7 members.
 const ADVERTISED_MAX: usize = 64;
+
+/// The number of unlisted addresses at which a new address replaces the oldest of them.
+const UNLISTED_MAX: usize = 128;
 
 /// Returns the effective route of a read: the requested route, or the leader for levels that only the leader
 /// serves.
@@ -47,7 +43,7 @@ pub(crate) fn route_of_read(consistency: Consistency) -> Route {
 
 /// Orders endpoints, best first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Rank {
+struct Rank {
     down: bool,
     /// How well the member's role suits the route.
     tier: u8,
@@ -60,55 +56,15 @@ pub(crate) struct Rank {
     distance: usize,
 }
 
-#[derive(Debug)]
-struct Endpoint {
-    address: String,
-    /// True if the address was advertised by a member, false if it was configured.
-    advertised: bool,
-    /// The member that last answered at this address.
-    member: Option<NodeId>,
-    /// Whether a member of this cluster has ever answered here.
-    has_answered: bool,
-    /// Whether another cluster answered here last.
-    is_stranger: bool,
-    /// Whether the member that answers here advertises this address, and no other member does.
-    is_direct: bool,
-    /// The endpoint is ranked last until this time. Set by a failure and cleared by the next answer.
-    down_until: Option<Instant>,
-    /// Until when calls avoid the endpoint, and for how long that is. An answer does not end this: a member that is
-    /// cut off from the others still answers the calls that need no leader.
-    avoided: Option<(Instant, Duration)>,
-    /// The round-trip time, or `None` if it has not been measured since the last failure.
-    round_trip: Option<Duration>,
-    breaker: Arc<Breaker>,
-}
-
-impl Endpoint {
-    fn new(address: String) -> Endpoint {
-        Endpoint {
-            address,
-            advertised: false,
-            member: None,
-            has_answered: false,
-            is_stranger: false,
-            is_direct: false,
-            down_until: None,
-            avoided: None,
-            round_trip: None,
-            breaker: Arc::default(),
-        }
-    }
-}
-
 /// What the client knows about the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct ClusterView {
     endpoints: Vec<Endpoint>,
     /// The index of the next endpoint in round-robin order.
     next: usize,
-    /// The newest revision in any answer.
+    /// The newest revision in any response.
     revision: u64,
-    /// The id of the cluster that answered first.
+    /// The id of the cluster that responded first.
     cluster: Option<u64>,
     leader: Option<NodeId>,
     /// Whether `leader` comes from an error. Errors carry no term, so that leader's term may be newer than
@@ -124,7 +80,8 @@ impl ClusterView {
     /// Starts with the configured addresses. Round-robin begins at index `start`, which is random,
     /// so that clients are spread across the members.
     pub fn new(addresses: Vec<String>, start: usize) -> ClusterView {
-        let endpoints = addresses.into_iter().map(Endpoint::new).collect();
+        let configured = |address| Endpoint { address, origin: Origin::Configured, ..Endpoint::default() };
+        let endpoints = addresses.into_iter().map(configured).collect();
         ClusterView { endpoints, next: start, ..ClusterView::default() }
     }
 
@@ -136,195 +93,142 @@ impl ClusterView {
         self.revision = self.revision.max(revision);
     }
 
-    /// The configured addresses.
-    pub fn addresses(&self) -> impl Iterator<Item = &str> {
-        self.endpoints
-            .iter()
-            .filter(|endpoint| !endpoint.advertised)
-            .map(|endpoint| endpoint.address.as_str())
-    }
-
-    /// The configured and the advertised addresses.
-    pub fn all_addresses(&self) -> Vec<String> {
-        self.endpoints.iter().map(|endpoint| endpoint.address.clone()).collect()
-    }
-
-    /// Whether an endpoint that once worked has failed its most recent call.
-    pub fn has_failure(&self) -> bool {
-        self.endpoints.iter().any(|endpoint| endpoint.has_answered && endpoint.down_until.is_some())
-    }
-
-    /// The cluster that this client belongs to, once a member has answered.
+    /// The cluster that this client belongs to, once a member has responded.
     pub fn cluster(&self) -> Option<u64> {
         self.cluster
     }
 
-    pub fn is_configured(&self, address: &str) -> bool {
-        self.is(address, |endpoint| !endpoint.advertised)
+    /// The configured and the advertised endpoints.
+    pub fn listed(&self) -> impl Iterator<Item = &Endpoint> {
+        self.endpoints.iter().filter(|endpoint| endpoint.origin != Origin::Unlisted)
     }
 
-    pub fn is_advertised(&self, address: &str) -> bool {
-        self.is(address, |endpoint| endpoint.advertised)
-    }
-
-    /// Whether a new connection to `address` may lead to another member.
-    pub fn may_be_balancer(&self, address: &str) -> bool {
-        self.is(address, |endpoint| !endpoint.is_direct)
-    }
-
-    /// Whether the last call to `address` succeeded, and none has recently waited in vain.
-    pub fn is_healthy(&self, address: &str, now: Instant) -> bool {
-        self.is(address, |it| it.down_until.is_none() && it.avoided.is_none_or(|(until, _)| now >= until))
-    }
-
-    /// Whether the endpoint at `index` is configured, or has answered.
-    pub fn is_proven(&self, index: usize) -> bool {
-        !self.endpoints[index].advertised || self.endpoints[index].has_answered
-    }
-
-    pub fn has_reached_leader(&self) -> bool {
-        self.endpoints.iter().any(|endpoint| endpoint.has_answered && endpoint.member == self.leader)
-    }
-
-    /// Whether all configured endpoints lead to other clusters.
-    pub fn has_only_strangers(&self) -> bool {
-        self.endpoints.iter().all(|endpoint| endpoint.advertised || endpoint.is_stranger)
-    }
-
-    fn is(&self, address: &str, test: impl Fn(&Endpoint) -> bool) -> bool {
-        self.endpoints.iter().any(|endpoint| endpoint.address == address && test(endpoint))
-    }
-
-    /// Whether the leader has an address whose most recent call did not fail.
-    pub fn is_leader_up(&self) -> bool {
-        self.leader.is_some()
-            && self.endpoints.iter().any(|it| it.member == self.leader && it.down_until.is_none())
-    }
-
-    /// Whether the leader or its address is unknown.
-    pub fn lacks_leader(&self) -> bool {
-        !self.leader.is_some_and(|leader| self.knows(leader))
+    /// The endpoints of the leader. There are none if the leader or its address is unknown.
+    pub fn of_leader(&self) -> impl Iterator<Item = &Endpoint> {
+        self.listed().filter(|endpoint| self.leader.is_some() && endpoint.member == self.leader)
     }
 
     /// Whether the address of `member` is known.
     pub fn knows(&self, member: NodeId) -> bool {
-        self.endpoints.iter().any(|endpoint| endpoint.member == Some(member))
+        self.listed().any(|endpoint| endpoint.member == Some(member))
     }
 
-    /// The ids of all known members.
-    pub fn members(&self) -> BTreeSet<NodeId> {
-        self.endpoints.iter().filter_map(|endpoint| endpoint.member).collect()
+    /// Returns the endpoint with this address. An unknown address is added as unlisted.
+    pub fn endpoint(&mut self, address: &str) -> &mut Endpoint {
+        if let Some(index) = self.endpoints.iter().position(|endpoint| endpoint.address == address) {
+            return &mut self.endpoints[index];
+        }
+        if self.endpoints.len() - self.listed().count() >= UNLISTED_MAX {
+            self.endpoints.extract_if(.., |endpoint| endpoint.origin == Origin::Unlisted).next();
+        }
+        self.endpoints.push(Endpoint { address: address.to_owned(), ..Endpoint::default() });
+        self.endpoints.last_mut().expect("it has just been added")
     }
 
-    /// Selects the best address for `route` that is not in `tried`:
+    /// Selects the best endpoint for `route` that is not in `tried`:
     /// - for any member, each one in turn;
     /// - for the nearest member, the one with the shortest round trip;
     /// - for the leader, any member if the leader is unknown: it forwards the request or names the
     ///   leader;
     /// - for a follower, the leader last;
     /// - for a specific member, only that member.
-    pub fn pick(&mut self, route: Route, tried: &BTreeSet<String>, now: Instant) -> Option<String> {
-        let (_, index) = self.untried(route, tried, now).min()?;
+    pub fn pick(&mut self, route: Route, tried: &BTreeSet<String>, now: Instant) -> Option<&Endpoint> {
+        let untried =
+            self.ranks(route, now).filter(|(_, index)| !tried.contains(&self.endpoints[*index].address));
+        let (_, index) = untried.min()?;
         self.next = (index + 1) % self.endpoints.len();
-        Some(self.endpoints[index].address.clone())
+        Some(&self.endpoints[index])
     }
 
     /// Returns the addresses that suit `route`, best first.
     pub fn ranked(&self, route: Route, now: Instant) -> Vec<String> {
-        let ranks: BTreeSet<_> = self.untried(route, &BTreeSet::new(), now).collect();
+        let ranks: BTreeSet<_> = self.ranks(route, now).collect();
         ranks.into_iter().map(|(_, index)| self.endpoints[index].address.clone()).collect()
     }
 
-    /// Returns the rank and index of each endpoint that suits `route` and is not in `tried`.
-    pub fn untried(
-        &self,
-        route: Route,
-        tried: &BTreeSet<String>,
-        now: Instant,
-    ) -> impl Iterator<Item = (Rank, usize)> {
-        let untried = move |index: &usize| !tried.contains(&self.endpoints[*index].address);
-        let ranked = move |index| Some((self.rank(route, index, now)?, index));
-        (0..self.endpoints.len()).filter(untried).filter_map(ranked)
+    /// Returns the endpoints that suit `route` and are not in `tried`.
+    pub fn untried(&self, route: Route, tried: &BTreeSet<String>) -> impl Iterator<Item = &Endpoint> {
+        self.listed().filter(move |it| !tried.contains(&it.address) && self.tier(route, it).is_some())
     }
 
-    /// Ranks an endpoint. The lowest rank is tried first, and `None` means never. When routing to the leader,
-    /// an endpoint whose last call failed ranks after otherwise equal endpoints, even once [`DOWN_FOR`] has
-    /// passed. Any member can forward the request, so there is no need to risk the failed endpoint.
-    fn rank(&self, route: Route, index: usize, now: Instant) -> Option<Rank> {
-        let endpoint = &self.endpoints[index];
+    fn ranks(&self, route: Route, now: Instant) -> impl Iterator<Item = (Rank, usize)> {
+        (0..self.endpoints.len()).filter_map(move |index| Some((self.rank(route, index, now)?, index)))
+    }
+
+    /// How well the role of an endpoint's member suits `route`. 0 is best, and `None` means not at all.
+    fn tier(&self, route: Route, endpoint: &Endpoint) -> Option<u8> {
         let is_leader = endpoint.member.is_some() && endpoint.member == self.leader;
-        let tier = match (route, endpoint.member) {
-            (Route::Any | Route::Nearest, _) => 0,
-            (Route::Leader, _) => u8::from(!is_leader),
-            (Route::Follower, None) => 1,
-            (Route::Follower, Some(_)) => 2 * u8::from(is_leader),
-            (Route::Member(id), Some(member)) if id == member => 0,
-            (Route::Member(id), None) if !self.knows(id) => 1,
-            (Route::Member(_), _) => return None,
-        };
-        let is_avoided = endpoint.avoided.is_some_and(|(until, _)| now < until);
-        let is_down = endpoint.down_until.is_some_and(|until| now < until);
-        // All followers make calls wait during an election. A leader that is down must still rank after them.
-        let down = is_down || is_avoided && route != Route::Leader;
-        let count = self.endpoints.len();
-        let distance = (index + count - self.next % count) % count;
-        let failed = route == Route::Leader && (is_avoided || endpoint.down_until.is_some());
-        let round_trip = endpoint.round_trip.filter(|_| route == Route::Nearest).unwrap_or(Duration::MAX);
-        Some(Rank { down, tier, round_trip, advertised: endpoint.advertised, failed, distance })
-    }
-
-    /// Returns the circuit breaker of `address`. An unknown address gets a new breaker on every call.
-    pub fn breaker(&mut self, address: &str) -> Arc<Breaker> {
-        self.endpoint(address).map(|endpoint| endpoint.breaker.clone()).unwrap_or_default()
-    }
-
-    /// Records the round-trip time to `address`. `None` if it did not answer.
-    pub fn learn_round_trip(&mut self, address: &str, round_trip: Option<Duration>) {
-        if let Some(endpoint) = self.endpoint(address) {
-            endpoint.round_trip = round_trip;
+        match (route, endpoint.member) {
+            _ if endpoint.origin == Origin::Unlisted => None,
+            (Route::Any | Route::Nearest, _) => Some(0),
+            (Route::Leader, _) => Some(u8::from(!is_leader)),
+            (Route::Follower, None) => Some(1),
+            (Route::Follower, Some(_)) => Some(2 * u8::from(is_leader)),
+            (Route::Member(id), Some(member)) => (id == member).then_some(0),
+            (Route::Member(id), None) => (!self.knows(id)).then_some(1),
         }
     }
 
-    /// Records that `member` itself answered at `address`.
+    /// Ranks an endpoint. The lowest rank is tried first, and `None` means never.
+    fn rank(&self, route: Route, index: usize, now: Instant) -> Option<Rank> {
+        let (endpoint @ Endpoint { state, .. }, count) = (&self.endpoints[index], self.endpoints.len());
+        let (is_for_leader, is_avoided) = (route == Route::Leader, state.is_avoided(now));
+        Some(Rank {
+            // All followers make calls wait during an election. A leader that is down must still rank after them.
+            down: state.down_until().is_some_and(|until| now < until) || is_avoided && !is_for_leader,
+            tier: self.tier(route, endpoint)?,
+            round_trip: state.round_trip().filter(|_| route == Route::Nearest).unwrap_or(Duration::MAX),
+            advertised: endpoint.is_advertised(),
+            // Any member can forward a call to the leader, so there is no need to risk one that has failed.
+            failed: is_for_leader && (is_avoided || state.down_until().is_some()),
+            distance: (index + count - self.next % count) % count,
+        })
+    }
+
+    /// Records that `member` itself responded at `address`.
     pub fn learn_member(&mut self, address: &str, member: NodeId) {
-        let Some(endpoint) = self.endpoint(address) else { return };
+        let endpoint = self.endpoint(address);
         endpoint.member = Some(member);
-        (endpoint.down_until, endpoint.has_answered, endpoint.is_stranger) = (None, true, false);
-        if !endpoint.advertised {
-            self.endpoints.retain(|endpoint| !endpoint.advertised || endpoint.member != Some(member));
+        endpoint.record(Event::Identified, Instant::now());
+        if endpoint.is_configured() {
+            self.unlist_advertised(|id| id == member);
         }
     }
 
-    /// Records whether `address` belongs to one member alone.
-    pub fn learn_direct(&mut self, address: &str, is_direct: bool) {
-        if let Some(endpoint) = self.endpoint(address) {
-            endpoint.is_direct = is_direct;
+    /// Stops routing calls to the advertised addresses of the members that `is_unwanted` selects.
+    fn unlist_advertised(&mut self, is_unwanted: impl Fn(NodeId) -> bool) {
+        for endpoint in &mut self.endpoints {
+            if endpoint.is_advertised() && endpoint.member.is_some_and(&is_unwanted) {
+                endpoint.origin = Origin::Unlisted;
+            }
         }
     }
 
-    /// Records that no member of this cluster answers at `address`.
-    pub fn learn_unreachable(&mut self, address: &str, error: &Error, now: Instant) {
-        let Some(endpoint) = self.endpoint(address) else { return };
-        let is_stranger = matches!(error, Error::WrongCluster(_));
-        if is_stranger && !endpoint.is_stranger && !endpoint.advertised {
-            tracing::warn!(%error, "an endpoint leads to another cluster, and is not used");
+    /// Records the member list that was received from `address`.
+    ///
+    /// # Errors
+    /// `WrongCluster`.
+    pub fn learn_members(&mut self, address: &str, list: &v1::MembersResponse) -> Result<(), Error> {
+        let header = list.header.clone().unwrap_or_default();
+        self.learn_cluster(address, header.cluster_id)?;
+        self.learn_member(address, header.member_id);
+        let owners = list.members.iter().filter(|member| member.client_addr == address);
+        self.endpoint(address).is_direct = owners.map(|member| member.id).eq([header.member_id]);
+        for member in list.members.iter().filter(|member| member.client_addr != address) {
+            self.learn_advertised(member.id, &member.client_addr);
         }
-        let is_useless = is_stranger || endpoint.advertised && !endpoint.has_answered;
-        endpoint.down_until = Some(now + if is_useless { USELESS_FOR } else { DOWN_FOR });
-        (endpoint.is_stranger, endpoint.round_trip) = (is_stranger, None);
+        let is_member = |id| list.members.iter().any(|member| member.id == id);
+        // Forget members only if the list is from the newest known term and includes its sender. A member
+        // that has just joined, or has been removed, may have an outdated list.
+        if is_member(header.member_id) && header.term >= self.term {
+            self.unlist_advertised(|id| !is_member(id));
+        }
+        let leader = list.members.iter().find(|member| member.is_leader);
+        self.learn_leader(header.term, leader.map(|member| member.id));
+        Ok(())
     }
 
-    /// Whether `term` is at least as new as every term seen so far.
-    pub fn is_current(&self, term: u64) -> bool {
-        term >= self.term
-    }
-
-    /// Forgets the advertised addresses of former members.
-    pub fn keep_members(&mut self, is_member: impl Fn(NodeId) -> bool) {
-        self.endpoints.retain(|endpoint| !endpoint.advertised || endpoint.member.is_some_and(&is_member));
-    }
-
-    /// Records the cluster id in an answer from `address`. 0 means that the answer had none. The first id
+    /// Records the cluster id in a response from `address`. 0 means that the response had none. The first id
     /// determines which cluster this client belongs to.
     ///
     /// # Errors
@@ -341,14 +245,7 @@ impl ClusterView {
         Err(Error::WrongCluster(why))
     }
 
-    /// Records that `address` is reachable, without recording which member answered.
-    pub fn learn_up(&mut self, address: &str) {
-        if let Some(endpoint) = self.endpoint(address) {
-            endpoint.down_until = None;
-        }
-    }
-
-    /// Records the leader reported by an answer in `term`. `None` means that the member knew of no leader.
+    /// Records the leader reported by a response in `term`. `None` means that the member knew of no leader.
     pub fn learn_leader(&mut self, term: u64, leader: Option<NodeId>) {
         self.learn_term(term);
         if term == self.term && leader.is_some() {
@@ -357,7 +254,7 @@ impl ClusterView {
         }
     }
 
-    /// Records the term of an answer. A newer term invalidates the known leader, unless that leader was named
+    /// Records the term of a response. A newer term invalidates the known leader, unless that leader was named
     /// by an error and may therefore belong to the new term.
     pub fn learn_term(&mut self, term: u64) {
         if term > self.term {
@@ -368,27 +265,26 @@ impl ClusterView {
     }
 
     /// Records the client address that `member` advertises.
-    pub fn learn_advertised(&mut self, member: NodeId, address: &str) {
+    fn learn_advertised(&mut self, member: NodeId, address: &str) {
         if address.is_empty() || member == 0 {
             return;
         }
         // Earlier releases stored addresses as they were typed.
         let address = &*quorate_types::input::Address::tidy(address);
-        if let Some(endpoint) = self.endpoint(address) {
-            endpoint.member = Some(member);
-            return;
+        if self.listed().all(|endpoint| endpoint.address != address) {
+            // A configured address that is down may be out of date, so it does not replace the advertised one.
+            let works =
+                |endpoint: &Endpoint| endpoint.is_configured() && endpoint.state.down_until().is_none();
+            if self.listed().any(|endpoint| endpoint.member == Some(member) && works(endpoint)) {
+                return;
+            }
+            self.unlist_advertised(|id| id == member);
+            if self.listed().filter(|endpoint| endpoint.is_advertised()).count() >= ADVERTISED_MAX {
+                return;
+            }
+            self.endpoint(address).origin = Origin::Advertised;
         }
-        let count = self.endpoints.iter().filter(|endpoint| endpoint.advertised).count();
-        let new = || Endpoint { advertised: true, member: Some(member), ..Endpoint::new(address.to_owned()) };
-        // A configured address that does not answer may be out of date.
-        let is_current = |endpoint: &Endpoint| endpoint.advertised || endpoint.down_until.is_none();
-        let mut known = self.endpoints.iter_mut().filter(|endpoint| endpoint.member == Some(member));
-        match known.find(|endpoint| is_current(endpoint)) {
-            Some(known) if known.advertised => *known = new(),
-            Some(_) => {}
-            None if count < ADVERTISED_MAX => self.endpoints.push(new()),
-            None => {}
-        }
+        self.endpoint(address).member = Some(member);
     }
 
     /// Records that an overloaded member has asked for a backoff.
@@ -404,15 +300,14 @@ impl ClusterView {
     /// Updates the view after a failed attempt on `address`.
     pub fn learn_failure(&mut self, address: &str, failure: &AttemptError, now: Instant) {
         match failure {
-            AttemptError::HeldBack(_) | AttemptError::Silence(_) => {
-                self.mark_down(address, now);
-                self.learn_round_trip(address, None);
+            AttemptError::HeldBack(error) | AttemptError::Silence(error) => {
+                self.endpoint(address).record(Event::Failed(error.clone()), now);
             }
             AttemptError::Other(error) => self.learn_error(address, error, now),
         }
     }
 
-    /// Updates the view after the member at `address` answered with an error, or could not be reached.
+    /// Updates the view after the member at `address` responded with an error, or could not be reached.
     pub fn learn_error(&mut self, address: &str, error: &Error, now: Instant) {
         match error {
             Error::NotLeader { leader } => self.learn_hint(address, leader.as_ref()),
@@ -427,41 +322,15 @@ impl ClusterView {
             | Error::NotReady(_)
             | Error::ShuttingDown
             | Error::Stopped(_)
-            | Error::Removed(_) => self.mark_down(address, now),
-            Error::WrongCluster(_) => self.learn_unreachable(address, error, now),
+            | Error::Removed(_)
+            | Error::WrongCluster(_) => self.endpoint(address).record(Event::Failed(error.clone()), now),
             Error::Overloaded { retry_after, .. } => self.learn_backoff(*retry_after, now),
             _ => {}
         }
-        // Discard the round-trip time after a retryable error. A partitioned or overloaded member answers
+        // Discard the round-trip time after a retryable error. A partitioned or overloaded member responds to
         // probes quickly, and would otherwise remain the nearest even though it cannot serve reads.
         if retry::decide(Kind::Read, error) != Retry::Never {
-            self.learn_round_trip(address, None);
-        }
-    }
-
-    fn mark_down(&mut self, address: &str, now: Instant) {
-        if let Some(endpoint) = self.endpoint(address) {
-            endpoint.down_until = Some(now + DOWN_FOR);
-        }
-    }
-
-    /// Records that a call has `waited` in vain for `address`. The pause before the next try is several times as long,
-    /// and grows with each further one.
-    pub fn avoid(&mut self, address: &str, waited: Duration, now: Instant) {
-        let Some(Endpoint { avoided, .. }) = self.endpoint(address) else { return };
-        let base = match *avoided {
-            Some((until, _)) if now < until => return,
-            Some((until, pause)) if now < until + AVOIDED_FOR_MAX => pause.max(waited),
-            _ => waited,
-        };
-        let pause = base.saturating_mul(4).clamp(DOWN_FOR, AVOIDED_FOR_MAX);
-        *avoided = Some((now + pause, pause));
-    }
-
-    /// Records that the member at `address` knows no leader, so that calls would probably wait there in vain.
-    pub fn learn_leaderless(&mut self, address: &str, now: Instant) {
-        if self.addresses().any(|other| other != address) {
-            self.avoid(address, DOWN_FOR, now);
+            self.endpoint(address).record(Event::RoundTrip(None), now);
         }
     }
 
@@ -475,16 +344,12 @@ impl ClusterView {
                 self.learn_advertised(hint.id, &hint.client_addr);
             }
             None => {
-                let member = self.endpoint(address).and_then(|endpoint| endpoint.member);
+                let member = self.endpoint(address).member;
                 if member.is_some() && member == self.leader {
                     self.leader = None;
                 }
             }
         }
-    }
-
-    fn endpoint(&mut self, address: &str) -> Option<&mut Endpoint> {
-        self.endpoints.iter_mut().find(|endpoint| endpoint.address == address)
     }
 }
 

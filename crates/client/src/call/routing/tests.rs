@@ -1,4 +1,4 @@
-use super::*;
+use super::{state::DOWN_FOR, *};
 
 fn now() -> Instant {
     Instant::now()
@@ -18,11 +18,19 @@ fn new_view() -> ClusterView {
     ClusterView::new(["a:1", "b:1", "c:1"].map(str::to_owned).to_vec(), 0)
 }
 
+fn next(view: &mut ClusterView, route: Route, tried: &BTreeSet<String>, now: Instant) -> Option<String> {
+    view.pick(route, tried, now).map(|endpoint| endpoint.address.clone())
+}
+
+fn lacks_leader(view: &ClusterView) -> bool {
+    view.of_leader().next().is_none()
+}
+
 /// The order in which endpoints are tried if all of them fail.
 fn order(view: &mut ClusterView, target: Route) -> Vec<String> {
     let mut tried = BTreeSet::new();
     let mut order = Vec::new();
-    while let Some(address) = view.pick(target, &tried, now()) {
+    while let Some(address) = next(view, target, &tried, now()) {
         tried.insert(address.clone());
         order.push(address);
     }
@@ -54,7 +62,7 @@ fn the_effective_route_depends_on_the_requested_route_and_level() {
 #[test]
 fn reads_without_a_route_are_spread_round_robin() {
     let mut view = cluster();
-    let mut pick = || view.pick(Route::Any, &BTreeSet::new(), now()).expect("an endpoint");
+    let mut pick = || next(&mut view, Route::Any, &BTreeSet::new(), now()).expect("an endpoint");
     assert_eq!([pick(), pick(), pick(), pick()], ["a:1", "b:1", "c:1", "a:1"]);
 }
 
@@ -82,11 +90,11 @@ fn a_failed_endpoint_is_ranked_last_for_a_while() {
     let mut view = cluster();
     let start = now();
     view.learn_error("b:1", &unreachable(), start);
-    let mut leader = |at| view.pick(Route::Leader, &BTreeSet::new(), at).expect("an endpoint");
+    let mut leader = |at| next(&mut view, Route::Leader, &BTreeSet::new(), at).expect("an endpoint");
     assert_ne!(leader(start), "b:1");
     assert_eq!(leader(start + DOWN_FOR), "b:1");
-    view.learn_up("b:1");
-    assert_eq!(view.pick(Route::Leader, &BTreeSet::new(), start).as_deref(), Some("b:1"));
+    view.endpoint("b:1").record(Event::Served, now());
+    assert_eq!(next(&mut view, Route::Leader, &BTreeSet::new(), start).as_deref(), Some("b:1"));
 }
 
 #[test]
@@ -95,11 +103,15 @@ fn a_failed_endpoint_is_not_used_to_reach_the_leader() {
     let start = now();
     view.learn_error("a:1", &unreachable(), start);
     let later = start + DOWN_FOR;
-    assert_eq!(view.pick(Route::Leader, &BTreeSet::new(), later).as_deref(), Some("b:1"));
-    assert_eq!(view.pick(Route::Leader, &BTreeSet::new(), later).as_deref(), Some("c:1"));
-    assert_eq!(view.pick(Route::Leader, &BTreeSet::new(), later).as_deref(), Some("b:1"));
-    assert_eq!(view.pick(Route::Any, &BTreeSet::new(), later).as_deref(), Some("c:1"));
-    assert_eq!(view.pick(Route::Any, &BTreeSet::new(), later).as_deref(), Some("a:1"), "reads try it again");
+    assert_eq!(next(&mut view, Route::Leader, &BTreeSet::new(), later).as_deref(), Some("b:1"));
+    assert_eq!(next(&mut view, Route::Leader, &BTreeSet::new(), later).as_deref(), Some("c:1"));
+    assert_eq!(next(&mut view, Route::Leader, &BTreeSet::new(), later).as_deref(), Some("b:1"));
+    assert_eq!(next(&mut view, Route::Any, &BTreeSet::new(), later).as_deref(), Some("c:1"));
+    assert_eq!(
+        next(&mut view, Route::Any, &BTreeSet::new(), later).as_deref(),
+        Some("a:1"),
+        "reads try it again"
+    );
 }
 
 #[test]
@@ -133,25 +145,25 @@ fn the_leader_named_by_an_error_is_tried_next() {
 fn a_leader_that_returns_not_leader_is_forgotten() {
     let mut view = cluster();
     view.learn_error("c:1", &Error::NotLeader { leader: None }, now());
-    assert!(!view.lacks_leader(), "a follower's error does not invalidate the leader");
+    assert!(!lacks_leader(&view), "a follower's error does not invalidate the leader");
     view.learn_error("b:1", &Error::NotLeader { leader: None }, now());
-    assert!(view.lacks_leader());
+    assert!(lacks_leader(&view));
 }
 
 #[test]
 fn a_leader_without_a_quorum_is_forgotten() {
     let mut view = cluster();
     view.learn_error("c:1", &Error::NoQuorum, now());
-    assert!(!view.lacks_leader(), "NoQuorum from a follower does not invalidate the leader");
+    assert!(!lacks_leader(&view), "NoQuorum from a follower does not invalidate the leader");
     view.learn_error("b:1", &Error::NoQuorum, now());
-    assert!(view.lacks_leader());
+    assert!(lacks_leader(&view));
 }
 
 #[test]
 fn an_unresponsive_leader_at_an_advertised_address_is_forgotten() {
     let mut view = ClusterView::new(vec!["a:1".to_owned(), "b:1".to_owned()], 0);
     view.learn_error("a:1", &Error::NotLeader { leader: hint(9, "z:1") }, now());
-    let pick = |view: &mut ClusterView| view.pick(Route::Leader, &BTreeSet::new(), now());
+    let pick = |view: &mut ClusterView| next(view, Route::Leader, &BTreeSet::new(), now());
     assert_eq!(pick(&mut view).as_deref(), Some("z:1"));
     let late = Error::Deadline { waiting_for: "the answer".to_owned(), maybe_committed: true };
     view.learn_error("z:1", &late, now());
@@ -167,9 +179,9 @@ fn only_a_newer_term_invalidates_the_leader() {
     view.learn_leader(4, Some(1));
     assert_eq!(order(&mut view, Route::Leader)[0], "b:1");
     view.learn_term(6);
-    assert!(view.lacks_leader());
+    assert!(lacks_leader(&view));
     view.learn_leader(5, Some(2));
-    assert!(view.lacks_leader());
+    assert!(lacks_leader(&view));
 }
 
 #[test]
@@ -179,7 +191,7 @@ fn a_leader_named_by_an_error_survives_one_new_term() {
     view.learn_term(6);
     assert_eq!(order(&mut view, Route::Leader)[0], "c:1");
     view.learn_term(7);
-    assert!(view.lacks_leader());
+    assert!(lacks_leader(&view));
 }
 
 #[test]
@@ -194,7 +206,7 @@ fn advertised_addresses_are_added_for_members_without_a_configured_endpoint() {
     assert_eq!(order(&mut view, Route::Any).last().map(String::as_str), Some("inside:4"), "it comes last");
     view.learn_advertised(4, "moved:4");
     assert_eq!(order(&mut view, Route::Member(4)), ["moved:4"]);
-    view.keep_members(|id| id < 4);
+    view.unlist_advertised(|id| id >= 4);
     assert_eq!(order(&mut view, Route::Any).len(), 3);
 }
 
@@ -235,7 +247,7 @@ fn advertised_addresses_are_limited() {
 fn a_member_that_is_too_stale_is_no_longer_the_nearest() {
     let mut view = cluster();
     for (address, ms) in [("a:1", 30), ("b:1", 20), ("c:1", 10)] {
-        view.learn_round_trip(address, Some(Duration::from_millis(ms)));
+        view.endpoint(address).record(Event::RoundTrip(Some(Duration::from_millis(ms))), now());
     }
     assert_eq!(order(&mut view, Route::Nearest), ["c:1", "b:1", "a:1"]);
     view.learn_error("c:1", &Error::TooStale { have: None, want: Duration::ZERO }, now());
@@ -248,9 +260,9 @@ fn reads_avoid_a_member_that_makes_them_wait_for_longer_and_longer() {
     let mut tries = Vec::new();
     for second in 0..100 {
         let at = start + Duration::from_secs(second);
-        if (0..3).any(|_| view.pick(Route::Any, &BTreeSet::new(), at).as_deref() == Some("c:1")) {
-            view.avoid("c:1", Duration::from_secs(1), at);
-            view.learn_up("c:1");
+        if (0..3).any(|_| next(&mut view, Route::Any, &BTreeSet::new(), at).as_deref() == Some("c:1")) {
+            view.endpoint("c:1").record(Event::WaitedInVain(Duration::from_secs(1)), at);
+            view.endpoint("c:1").record(Event::Served, now());
             tries.push(second);
         }
     }
@@ -261,7 +273,9 @@ fn reads_avoid_a_member_that_makes_them_wait_for_longer_and_longer() {
 fn followers_that_waited_for_an_election_rank_before_the_silent_leader() {
     let mut view = cluster();
     view.learn_error("b:1", &unreachable(), now());
-    ["a:1", "c:1"].into_iter().for_each(|follower| view.avoid(follower, DOWN_FOR, now()));
+    ["a:1", "c:1"]
+        .into_iter()
+        .for_each(|follower| view.endpoint(follower).record(Event::WaitedInVain(DOWN_FOR), now()));
     assert_eq!(order(&mut view, Route::Leader), ["a:1", "c:1", "b:1"]);
 }
 
@@ -270,7 +284,38 @@ fn a_leader_whose_address_is_unknown_is_still_lacking() {
     let mut view = ClusterView::new(vec!["a:1".to_owned(), "b:1".to_owned()], 0);
     view.learn_member("a:1", 1);
     view.learn_leader(3, Some(2));
-    assert!(view.lacks_leader());
+    assert!(lacks_leader(&view));
     view.learn_advertised(2, "b:1");
-    assert!(!view.lacks_leader());
+    assert!(!lacks_leader(&view));
+}
+
+#[test]
+fn unlisted_addresses_are_limited_and_never_picked() {
+    let mut view = cluster();
+    for port in 0..1000 {
+        view.learn_member(&format!("x:{port}"), 2);
+    }
+    assert_eq!(view.endpoints.len(), 3 + UNLISTED_MAX);
+    assert_eq!(order(&mut view, Route::Any), ["a:1", "b:1", "c:1"]);
+}
+
+#[test]
+fn the_addresses_of_a_name_that_failed_are_tried_last() {
+    let mut endpoint = Endpoint::default();
+    endpoint
+        .record(Event::Accepted { addresses: ["a", "b", "c"].map(str::to_owned).into(), index: 2 }, now());
+    assert_eq!(endpoint.state.resolved(), ["c", "a", "b"]);
+    endpoint.record(Event::Disconnected, now());
+    endpoint.record(Event::Failed(unreachable()), now());
+    assert_eq!(endpoint.state.resolved(), ["a", "b", "c"], "one failure moves one address");
+    endpoint.record(Event::DialFailed { error: unreachable(), is_advertised: false }, now());
+    assert_eq!(endpoint.state.resolved(), ["b", "c", "a"]);
+}
+
+#[test]
+fn a_call_that_sent_nothing_does_not_report_the_unknown_outcome_of_another_call() {
+    let mut endpoint = Endpoint::default();
+    let lost = Error::Connection { endpoint: "a:1".into(), why: "reset".into(), maybe_committed: true };
+    endpoint.record(Event::Failed(lost), now());
+    assert!(!endpoint.timeout_error().maybe_committed());
 }

@@ -1,0 +1,123 @@
+//! Decides whom a call dials, when it does so, and which connection it uses.
+//!
+//! A search has two phases. First it looks for any connection: the best endpoint gets a head start, and then the
+//! others are dialled too. If the first connection leads to a member that probably cannot serve, the search keeps it
+//! as a fallback, and looks among the configured endpoints for a healthy one.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::call::retry::PAUSE_MAX;
+
+/// How long the best endpoint may take to connect before the others are dialled too.
+const HEAD_START: Duration = Duration::from_millis(100);
+
+/// One call's search for a connection.
+pub(super) struct Search {
+    pub began: Instant,
+    pub deadline: Instant,
+    /// Whether the call needs the leader, and can afford to wait for a member that has one.
+    pub is_patient: bool,
+    /// Whether the caller has chosen the first endpoint. The search then accepts a member that is not healthy.
+    pub is_directed: bool,
+    /// Whether a member has already given the call a definite error, which the call returns unless another member
+    /// can serve it now.
+    pub is_last_round: bool,
+    /// The candidate that the call uses if it has found no healthy one by this time.
+    pub fallback: Option<(usize, Instant)>,
+}
+
+/// How far a search has come with one endpoint.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Progress {
+    NotDialled,
+    /// An attempt to connect has been running since this time. An earlier call may have started it.
+    Dialling(Instant),
+    Connected,
+    Failed,
+}
+
+/// What is known about an endpoint that suits the call.
+pub(super) struct Candidate {
+    pub progress: Progress,
+    pub is_configured: bool,
+    /// Whether an earlier attempt of the call has tried the endpoint in this round.
+    pub is_tried: bool,
+    pub has_connection: bool,
+    /// Whether the endpoint is neither down nor avoided.
+    pub is_healthy: bool,
+    /// Whether the endpoint's last call or connection failed.
+    pub last_failed: bool,
+}
+
+/// The next step of a search. The numbers are indexes of candidates.
+#[derive(Debug, PartialEq)]
+pub(super) enum Step {
+    Dial(usize),
+    /// Wait until this time, or until an attempt to connect ends.
+    Wait(Instant),
+    /// Make this candidate the fallback until this time.
+    Keep(usize, Instant),
+    Use(usize),
+    GiveUp,
+}
+
+/// Returns the next step. `candidates` are ordered best first.
+pub(super) fn decide(search: &Search, candidates: &[Candidate], now: Instant) -> Step {
+    match search.fallback {
+        None => find_any(search, candidates, now),
+        Some((fallback, until)) => find_healthy(candidates, until, now).unwrap_or(Step::Use(fallback)),
+    }
+}
+
+fn find_any(search: &Search, candidates: &[Candidate], now: Instant) -> Step {
+    let head_start = HEAD_START.min(search.deadline.duration_since(search.began) / 4);
+    let has_alternative = candidates[1..].iter().any(|it| it.has_connection && it.is_healthy && !it.is_tried);
+    let mut is_pending = false;
+    for (index, candidate) in candidates.iter().enumerate() {
+        match candidate.progress {
+            Progress::NotDialled => return Step::Dial(index),
+            Progress::Connected if candidate.is_healthy || search.is_directed => return Step::Use(index),
+            Progress::Connected => return Step::Keep(index, now + time_for_healthy(search, now)),
+            Progress::Dialling(since) => {
+                // An address that has failed, or is only advertised, may be out of this client's reach for good.
+                let is_doubtful = candidate.last_failed || !candidate.is_configured;
+                let until = since.min(search.began) + head_start;
+                if now < until && !(is_doubtful && has_alternative) {
+                    return Step::Wait(until);
+                }
+                is_pending |= !(search.is_last_round && candidate.last_failed);
+            }
+            Progress::Failed => {}
+        }
+    }
+    // An endpoint that has refused may be back before a silent one responds. The search therefore ends early, and
+    // the call's next attempt dials that endpoint again.
+    let has_failure = candidates.iter().any(|candidate| candidate.progress == Progress::Failed);
+    let until = if has_failure { search.began + head_start + PAUSE_MAX } else { search.deadline };
+    let until = until.min(search.deadline);
+    if is_pending && now < until { Step::Wait(until) } else { Step::GiveUp }
+}
+
+/// How long a search looks for a healthy member once it has a fallback. The fallback may be able to serve a call that
+/// needs no leader, so such a call waits only for members that are about as near.
+fn time_for_healthy(search: &Search, now: Instant) -> Duration {
+    let wanted = if search.is_patient { Duration::MAX } else { now - search.began + HEAD_START };
+    wanted.min(search.deadline.duration_since(now) / 4)
+}
+
+/// Returns `None` if no healthy member can be expected before `until`.
+fn find_healthy(candidates: &[Candidate], until: Instant, now: Instant) -> Option<Step> {
+    let eligible = candidates.iter().enumerate().filter(|(_, it)| it.is_configured && !it.is_tried);
+    let mut is_pending = false;
+    for (index, candidate) in eligible.filter(|(_, it)| it.is_healthy) {
+        match candidate.progress {
+            Progress::NotDialled => return Some(Step::Dial(index)),
+            Progress::Connected => return Some(Step::Use(index)),
+            Progress::Dialling(_) => is_pending = true,
+            Progress::Failed => {}
+        }
+    }
+    (is_pending && now < until).then_some(Step::Wait(until))
+}

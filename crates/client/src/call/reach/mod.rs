@@ -1,0 +1,219 @@
+//! Finds a connection for an attempt, and gives up connections that lead to a member that cannot serve.
+//!
+//! A call does not wait for one address while another works (docs/adr/0033-addresses.md).
+
+mod decision;
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{StreamExt, stream};
+use quorate_types::{Error, Route};
+use tokio::time::{Instant, timeout_at};
+
+use self::decision::{Candidate, Progress, Search, Step, decide};
+use super::{Attempts, Plan, failure::AttemptError, login::Token, routing::Endpoint};
+use crate::{
+    Client,
+    connection::{Connection, dial::Dial, not_connected},
+};
+
+/// A call must have waited this long without a response before its connection counts as silent.
+const SILENCE_MIN: Duration = Duration::from_millis(400);
+
+/// The least time between two connections to a balancer whose members all refuse their calls.
+const CONNECTION_AGE_MIN: Duration = Duration::from_millis(100);
+
+/// An endpoint that a search may use.
+struct Target {
+    address: String,
+    /// Whether an earlier attempt of the call has tried the endpoint in this round.
+    is_tried: bool,
+    dial: Option<Dial>,
+}
+
+impl Target {
+    fn outcome(&self) -> Option<&Result<Arc<Connection>, Error>> {
+        self.dial.as_ref()?.finished()
+    }
+
+    fn observe(&self, endpoint: &Endpoint, now: Instant) -> Candidate {
+        let progress = self.dial.as_ref().map_or(Progress::NotDialled, |dial| match dial.finished() {
+            None => Progress::Dialling(dial.began),
+            Some(Ok(_)) => Progress::Connected,
+            Some(Err(_)) => Progress::Failed,
+        });
+        Candidate {
+            progress,
+            is_configured: endpoint.is_configured(),
+            is_tried: self.is_tried,
+            has_connection: endpoint.connection().is_some(),
+            is_healthy: endpoint.state.down_until().is_none() && !endpoint.state.is_avoided(now),
+            last_failed: endpoint.state.last_failed(),
+        }
+    }
+}
+
+impl Client {
+    /// Returns a connection to the best endpoint that has one or gets one soon.
+    pub(crate) async fn reach(
+        &self,
+        plan: &Plan,
+        attempts: &mut Attempts,
+        token: Option<&Token>,
+    ) -> Result<Arc<Connection>, Error> {
+        match self.next_endpoint(plan, attempts)? {
+            (_, Some(connection)) => Ok(connection),
+            (best, None) => Box::pin(self.search(best, plan, attempts, token)).await,
+        }
+    }
+
+    /// Carries out the steps that [`decide`] returns, until there is a connection or no hope for one.
+    async fn search(
+        &self,
+        best: String,
+        plan: &Plan,
+        attempts: &mut Attempts,
+        token: Option<&Token>,
+    ) -> Result<Arc<Connection>, Error> {
+        let mut targets = self.targets(best, plan, attempts);
+        let mut search = Search {
+            began: Instant::now(),
+            deadline: plan.deadline,
+            is_patient: plan.route == Route::Leader && !plan.is_urgent,
+            is_directed: plan.first_endpoint.is_some(),
+            is_last_round: attempts.last_round,
+            fallback: None,
+        };
+        loop {
+            let now = Instant::now();
+            let observe = |target: &Target| target.observe(self.view().endpoint(&target.address), now);
+            let candidates: Vec<_> = targets.iter().map(observe).collect();
+            match decide(&search, &candidates, now) {
+                Step::Dial(index) => {
+                    let target = &mut targets[index];
+                    target.dial = Some(self.dial(&target.address, token));
+                    if search.fallback.is_none() {
+                        attempts.tried.insert(target.address.clone());
+                    }
+                }
+                Step::Wait(until) => wait_for_dials(&targets, &candidates, until).await,
+                Step::Keep(index, until) => search.fallback = Some((index, until)),
+                Step::Use(index) => {
+                    // The call may still need the fallback, if the healthy member fails it.
+                    if let Some((fallback, _)) = search.fallback {
+                        attempts.tried.remove(&targets[fallback].address);
+                        attempts.tried.insert(targets[index].address.clone());
+                    }
+                    self.report(&targets, false, attempts);
+                    return targets[index].outcome().cloned().expect("the candidate is connected");
+                }
+                Step::GiveUp => {
+                    let error = self.report(&targets, now >= plan.deadline, attempts);
+                    return Err(error.unwrap_or_else(|| Error::deadline("a connection")));
+                }
+            }
+        }
+    }
+
+    /// Returns the endpoints that suit the call: `best`, then the untried ones by rank, then the others.
+    fn targets(&self, best: String, plan: &Plan, attempts: &Attempts) -> Vec<Target> {
+        let ranked = self.view().ranked(plan.route, Instant::now());
+        let target = |address| Target { is_tried: attempts.tried.contains(&address), address, dial: None };
+        let mut targets: Vec<_> = ranked.into_iter().filter(|other| *other != best).map(target).collect();
+        targets.retain(|target| !(attempts.last_round && target.is_tried));
+        targets.sort_by_key(|target| target.is_tried);
+        targets.insert(0, Target { address: best, is_tried: false, dial: None });
+        targets
+    }
+
+    /// Adds the errors of a search to `attempts`, and returns the one to report. If the search `has_timed_out`, the
+    /// endpoints that are still being dialled count as unreachable.
+    fn report(&self, targets: &[Target], has_timed_out: bool, attempts: &mut Attempts) -> Option<Error> {
+        let mut reported = None;
+        for target @ Target { address, .. } in targets {
+            let error = match target.outcome() {
+                Some(Err(error)) => error.clone(),
+                None if has_timed_out => self.view().endpoint(address).timeout_error(),
+                _ => continue,
+            };
+            let error = self.unless_stray(address, error);
+            attempts.record_connect_error(&error);
+            if !matches!(reported, Some(Error::WrongCluster(_))) {
+                reported = Some(error);
+            }
+        }
+        reported
+    }
+
+    /// Keeps `WrongCluster` only if all configured endpoints lead to other clusters. Otherwise the address has merely
+    /// changed hands, and counts as unreachable.
+    pub(crate) fn unless_stray(&self, address: &str, error: Error) -> Error {
+        let may_be_ours = |endpoint: &Endpoint| endpoint.is_configured() && !endpoint.is_stranger();
+        match error {
+            Error::WrongCluster(why) if self.view().listed().any(may_be_ours) => not_connected(address, why),
+            error => error,
+        }
+    }
+
+    /// Gives up a connection after a failed call, if a new one may do better.
+    pub(super) fn review_call(
+        &self,
+        connection: &Arc<Connection>,
+        plan: &Plan,
+        sent: Instant,
+        failure: &AttemptError,
+    ) {
+        let AttemptError::Silence(_) = failure else { return self.review(connection, failure.error()) };
+        let mut view = self.view();
+        let endpoint = view.endpoint(&connection.address);
+        let now = Instant::now();
+        let is_silent = now - sent >= SILENCE_MIN && endpoint.state.silence(now) >= now - sent;
+        // After an outage, TCP waits for seconds before it sends again. A keep-alive cannot afford that.
+        if is_silent && (plan.is_urgent || endpoint.may_be_balancer()) {
+            endpoint.disconnect(connection);
+        }
+    }
+
+    /// Gives up a connection that is broken, or that a balancer has led to a member that cannot serve. A new connection
+    /// to the balancer may lead to a better member.
+    pub(crate) fn review(&self, connection: &Arc<Connection>, error: &Error) {
+        let is_unfit = match error {
+            Error::Connection { .. } | Error::WrongCluster(_) => return self.disconnect(connection),
+            Error::NotLeader { .. } | Error::WrongRoute { .. } => {
+                !self.view().of_leader().any(|leader| leader.state.is_proven())
+            }
+            Error::NoLeader
+            | Error::NoQuorum
+            | Error::LeaseExpired
+            | Error::NotReady(_)
+            | Error::ShuttingDown
+            | Error::Stopped(_)
+            | Error::Removed(_)
+            | Error::TooStale { .. }
+            | Error::WaitTimeout { .. }
+            | Error::UnknownOutcome(_)
+            | Error::Deadline { .. } => true,
+            _ => false,
+        };
+        let is_old = connection.opened.elapsed() >= CONNECTION_AGE_MIN;
+        if is_unfit && is_old && self.view().endpoint(&connection.address).may_be_balancer() {
+            self.disconnect(connection);
+        }
+    }
+
+    /// See [`Endpoint::disconnect`].
+    pub(crate) fn disconnect(&self, connection: &Arc<Connection>) {
+        self.view().endpoint(&connection.address).disconnect(connection);
+    }
+}
+
+/// Waits until `until`, or until one of the candidates that are being dialled has an outcome.
+async fn wait_for_dials(targets: &[Target], candidates: &[Candidate], until: Instant) {
+    let outcomes = stream::FuturesUnordered::new();
+    for (target, candidate) in targets.iter().zip(candidates) {
+        if let (Some(dial), Progress::Dialling(_)) = (&target.dial, candidate.progress) {
+            outcomes.push(dial.outcome.clone());
+        }
+    }
+    let _ = timeout_at(until, outcomes.chain(stream::pending()).next()).await;
+}

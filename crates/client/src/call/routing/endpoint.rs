@@ -1,0 +1,94 @@
+//! One address that the client knows, with its connection.
+
+use std::sync::Arc;
+
+use quorate_types::{Error, NodeId};
+use tokio::time::Instant;
+
+use super::state::{Event, State};
+use crate::{
+    call::breaker::Breaker,
+    connection::{Connection, dial::Dial, not_connected},
+};
+
+/// How the client came to know an address.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) enum Origin {
+    Configured,
+    /// A member advertises the address, and has no configured endpoint that works.
+    Advertised,
+    /// The address is used only by calls that name it, such as `status`. It may have been advertised earlier.
+    #[default]
+    Unlisted,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Endpoint {
+    pub address: String,
+    pub(super) origin: Origin,
+    /// The member that last responded at this address, or that advertises it.
+    pub member: Option<NodeId>,
+    /// Whether the member that responds here advertises this address, and no other member does.
+    pub(super) is_direct: bool,
+    pub state: State,
+    pub breaker: Arc<Breaker>,
+    /// The newest attempt to connect. If it has succeeded, it holds the connection.
+    pub dial: Option<Dial>,
+}
+
+impl Endpoint {
+    pub fn is_configured(&self) -> bool {
+        self.origin == Origin::Configured
+    }
+
+    pub fn is_advertised(&self) -> bool {
+        self.origin == Origin::Advertised
+    }
+
+    /// Whether the address leads to another cluster.
+    pub fn is_stranger(&self) -> bool {
+        matches!(self.state.cause(), Some(Error::WrongCluster(_)))
+    }
+
+    /// Whether a new connection may lead to another member.
+    pub fn may_be_balancer(&self) -> bool {
+        self.origin != Origin::Unlisted && !self.is_direct
+    }
+
+    pub fn connection(&self) -> Option<&Arc<Connection>> {
+        self.dial.as_ref()?.finished()?.as_ref().ok()
+    }
+
+    /// Records an event, and warns when a configured endpoint begins to lead to another cluster.
+    pub fn record(&mut self, event: Event, now: Instant) {
+        let was_stranger = self.is_stranger();
+        self.state.record(event, now);
+        if self.is_stranger() && !was_stranger && self.is_configured() {
+            let error = self.state.cause().map(tracing::field::display);
+            tracing::warn!(error, "an endpoint leads to another cluster, and is not used");
+        }
+    }
+
+    /// Gives up a connection. It closes once its calls have ended, and the next call resolves the name again.
+    ///
+    /// Many calls can fail on the same connection. Only the first one has an effect, so that the others do
+    /// not drop the replacement.
+    pub fn disconnect(&mut self, failed: &Arc<Connection>) {
+        if self.connection().is_some_and(|current| Arc::ptr_eq(current, failed)) {
+            self.dial = None;
+            self.record(Event::Disconnected, Instant::now());
+        }
+    }
+
+    /// The error of a call that timed out while it waited for a connection. If possible, it says why the previous
+    /// connection failed. It never says that a write may have been applied, because this call has sent nothing.
+    pub fn timeout_error(&self) -> Error {
+        match self.state.cause() {
+            Some(cause @ (Error::Connection { maybe_committed: false, .. } | Error::WrongCluster(_))) => {
+                cause.clone()
+            }
+            _ if self.state.last_failed() => not_connected(&self.address, "the connection was lost"),
+            _ => not_connected(&self.address, "no answer before the timeout"),
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! The state of one endpoint: all that the client knows about its health. Only [`State::record`] changes it.
+
+use std::time::Duration;
+
+use quorate_types::Error;
+use tokio::time::Instant;
+
+/// How long an endpoint is ranked last after a failure.
+pub(super) const DOWN_FOR: Duration = Duration::from_secs(1);
+
+/// Replaces [`DOWN_FOR`] for an address of another cluster, and for an advertised address that has never worked.
+const USELESS_FOR: Duration = Duration::from_secs(30);
+
+/// How long calls avoid a member that has reported that it has no leader.
+const LEADERLESS_FOR: Duration = Duration::from_secs(4);
+
+/// The longest time for which calls avoid a member that has repeatedly made them wait in vain.
+const AVOIDED_FOR_MAX: Duration = Duration::from_secs(32);
+
+/// Something that the client has observed at an endpoint.
+pub(crate) enum Event {
+    /// The host name resolved to `addresses`. They were tried in this order, and the one at `index` accepted.
+    Accepted { addresses: Vec<String>, index: usize },
+    /// An attempt to connect failed.
+    DialFailed { error: Error, is_advertised: bool },
+    /// A member of this client's cluster stated its id.
+    Identified,
+    /// The member said whether it has a leader.
+    HasLeader(bool),
+    /// The member responded, if only with an error.
+    Responded,
+    /// A call succeeded.
+    Served,
+    /// A call failed, and the next one would probably fail too.
+    Failed(Error),
+    /// A call waited this long, and then had to try again.
+    WaitedInVain(Duration),
+    /// The client gave up its connection.
+    Disconnected,
+    /// The round-trip time was measured. `None` discards the last measurement.
+    RoundTrip(Option<Duration>),
+}
+
+#[derive(Debug, Default)]
+enum Status {
+    /// Nothing speaks against the endpoint. It may not have been tried yet.
+    #[default]
+    Up,
+    /// The member has no leader, so most calls would wait there in vain.
+    Leaderless { until: Instant },
+    /// The connection was given up, and no new one has worked yet.
+    Disconnected,
+    /// The endpoint is ranked last until this time. It keeps this status until it works again.
+    Down { until: Instant, cause: Error },
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct State {
+    status: Status,
+    /// Whether a member of this cluster has ever stated its id here.
+    is_proven: bool,
+    /// When the member last responded on the current connection. An accepted connection does not count, because the
+    /// kernel accepts it even if the process is frozen.
+    responded: Option<Instant>,
+    /// The end and the length of the last period in which calls avoided the endpoint. A successful call does not end
+    /// the period, because a member that is cut off still serves the calls that need no leader.
+    avoided: Option<(Instant, Duration)>,
+    round_trip: Option<Duration>,
+    /// The addresses of the host name, in the order in which to try them. One that fails moves to the end, because
+    /// it may accept connections without ever responding.
+    resolved: Vec<String>,
+}
+
+impl State {
+    pub fn record(&mut self, event: Event, now: Instant) {
+        match event {
+            Event::Accepted { addresses, index } => {
+                self.resolved = addresses;
+                self.resolved.rotate_left(index);
+            }
+            Event::DialFailed { error, is_advertised } => {
+                self.leave_address();
+                self.go_down(error, is_advertised && !self.is_proven, now);
+            }
+            Event::Failed(error) => self.go_down(error, false, now),
+            Event::Identified | Event::Served => {
+                self.is_proven |= matches!(event, Event::Identified);
+                self.responded = Some(now);
+                if self.last_failed() {
+                    self.status = Status::Up;
+                }
+            }
+            Event::HasLeader(true) => self.status = Status::Up,
+            Event::HasLeader(false) => self.status = Status::Leaderless { until: now + LEADERLESS_FOR },
+            Event::Responded => self.responded = Some(now),
+            Event::WaitedInVain(waited) => self.avoid(waited, now),
+            Event::Disconnected => {
+                self.leave_address();
+                if self.down_until().is_none() && !self.is_leaderless(now) {
+                    self.status = Status::Disconnected;
+                }
+            }
+            Event::RoundTrip(round_trip) => self.round_trip = round_trip,
+        }
+    }
+
+    fn leave_address(&mut self) {
+        self.responded = None;
+        if self.resolved.len() > 1 {
+            self.resolved.rotate_left(1);
+        }
+    }
+
+    fn go_down(&mut self, cause: Error, has_never_worked: bool, now: Instant) {
+        let is_useless = has_never_worked || matches!(cause, Error::WrongCluster(_));
+        self.status = Status::Down { until: now + if is_useless { USELESS_FOR } else { DOWN_FOR }, cause };
+        self.round_trip = None;
+    }
+
+    /// Avoids the endpoint for four times as long as the call has waited. If it was avoided recently, the new period
+    /// is at least four times as long as the last one.
+    fn avoid(&mut self, waited: Duration, now: Instant) {
+        let base = match self.avoided {
+            Some((until, _)) if now < until => return,
+            Some((until, period)) if now < until + AVOIDED_FOR_MAX => period.max(waited),
+            _ => waited,
+        };
+        let period = base.saturating_mul(4).clamp(DOWN_FOR, AVOIDED_FOR_MAX);
+        self.avoided = Some((now + period, period));
+    }
+
+    /// Returns `None` unless the endpoint is down. The time may have passed already.
+    pub fn down_until(&self) -> Option<Instant> {
+        if let Status::Down { until, .. } = self.status { Some(until) } else { None }
+    }
+
+    /// The error for which the endpoint is down.
+    pub fn cause(&self) -> Option<&Error> {
+        if let Status::Down { cause, .. } = &self.status { Some(cause) } else { None }
+    }
+
+    /// Whether the last call or connection failed.
+    pub fn last_failed(&self) -> bool {
+        matches!(self.status, Status::Down { .. } | Status::Disconnected)
+    }
+
+    pub fn is_leaderless(&self, now: Instant) -> bool {
+        matches!(self.status, Status::Leaderless { until } if now < until)
+    }
+
+    /// Whether a call would probably wait here in vain.
+    pub fn is_avoided(&self, now: Instant) -> bool {
+        self.is_leaderless(now) || self.avoided.is_some_and(|(until, _)| now < until)
+    }
+
+    pub fn is_proven(&self) -> bool {
+        self.is_proven
+    }
+
+    /// The time since the last response on the current connection, or `Duration::MAX` if there has been none.
+    pub fn silence(&self, now: Instant) -> Duration {
+        self.responded.map_or(Duration::MAX, |responded| now - responded)
+    }
+
+    pub fn round_trip(&self) -> Option<Duration> {
+        self.round_trip
+    }
+
+    pub fn resolved(&self) -> &[String] {
+        &self.resolved
+    }
+}
