@@ -277,28 +277,32 @@ impl Client {
         result.map(Response::into_inner)
     }
 
-    /// Selects the next endpoint, and returns it with its connection if it has one. Starts a new round once all
-    /// endpoints have been tried.
+    /// Selects the next endpoint, and returns it with its connection if the call can use that at once. Starts a new
+    /// round once all endpoints have been tried.
     fn next_endpoint(
         &self,
         plan: &Plan,
         attempts: &mut Attempts,
     ) -> Result<(String, Option<Arc<Connection>>), Error> {
-        let (mut view, tried) = (self.view(), &mut attempts.tried);
+        let (now, mut view, tried) = (Instant::now(), self.view(), &mut attempts.tried);
         let first = plan.first_endpoint.as_ref().filter(|_| attempts.failure.is_none());
         if first.is_none() && view.untried(plan.route, tried).next().is_none() {
             tried.retain(|address| plan.keeps_to_endpoints && view.endpoint(address).is_advertised());
         }
         let found = match first {
             Some(address) => Some(&*view.endpoint(address)),
-            None => view.pick(plan.route, tried, Instant::now()),
+            None => view.pick(plan.route, tried, now),
         };
         let Some(endpoint) = found else {
             let members = view.listed().filter_map(|endpoint| endpoint.member).collect();
             return Err(no_endpoint(plan.route, attempts.failure.take().map(Error::from), &members));
         };
         tried.insert(endpoint.address.clone());
-        Ok((endpoint.address.clone(), endpoint.connection().cloned()))
+        let (address, connection) = (endpoint.address.clone(), endpoint.connection().cloned());
+        // If neither this member nor the client knows a leader, another member may know one by now.
+        let must_search =
+            endpoint.state.is_leaderless(now) && plan.is_patient() && view.of_leader().next().is_none();
+        Ok((address, connection.filter(|_| !must_search)))
     }
 
     /// Records an event that happens now at `address`.
@@ -396,6 +400,11 @@ impl Plan {
     /// Marks a login. It is urgent, because keep-alives wait for it.
     fn for_login(self, first_endpoint: Option<String>) -> Plan {
         Plan { is_login: true, first_endpoint, ..self.urgent() }
+    }
+
+    /// Whether the call needs the leader, and can afford to wait for a member that has one.
+    fn is_patient(&self) -> bool {
+        self.route == Route::Leader && !self.is_urgent
     }
 
     /// The time until the deadline.

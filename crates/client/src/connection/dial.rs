@@ -88,7 +88,7 @@ impl Client {
 
     /// Checks that a member of this client's cluster responds. An advertised address must prove that. A configured
     /// endpoint may refuse the request, for example for lack of credentials. The call then gets that error itself.
-    async fn identify(&self, connection: &Connection, token: Option<&Token>) -> Result<(), Error> {
+    pub(crate) async fn identify(&self, connection: &Connection, token: Option<&Token>) -> Result<(), Error> {
         let address = &connection.address;
         let needs_proof = !self.view().endpoint(address).is_configured();
         let is_advertised = self.view().endpoint(address).is_advertised();

@@ -7,7 +7,7 @@ mod decision;
 use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
-use quorate_types::{Error, Route};
+use quorate_types::Error;
 use tokio::time::{Instant, timeout_at};
 
 use self::decision::{Candidate, Progress, Search, Step, decide};
@@ -48,6 +48,7 @@ impl Target {
             is_tried: self.is_tried,
             has_connection: endpoint.connection().is_some(),
             is_healthy: endpoint.state.down_until().is_none() && !endpoint.state.is_avoided(now),
+            is_leaderless: endpoint.state.is_leaderless(now),
             last_failed: endpoint.state.last_failed(),
         }
     }
@@ -79,9 +80,10 @@ impl Client {
         let mut search = Search {
             began: Instant::now(),
             deadline: plan.deadline,
-            is_patient: plan.route == Route::Leader && !plan.is_urgent,
+            is_patient: plan.is_patient(),
             is_directed: plan.first_endpoint.is_some(),
             is_last_round: attempts.last_round,
+            asked: Instant::now(),
             fallback: None,
         };
         loop {
@@ -97,6 +99,10 @@ impl Client {
                     }
                 }
                 Step::Wait(until) => wait_for_dials(&targets, &candidates, until).await,
+                Step::Ask(until) => {
+                    let _ = timeout_at(until, self.ask_for_leader(&targets, &candidates, token)).await;
+                    search.asked = Instant::now();
+                }
                 Step::Keep(index, until) => search.fallback = Some((index, until)),
                 Step::Use(index) => {
                     // The call may still need the fallback, if the healthy member fails it.
@@ -113,6 +119,18 @@ impl Client {
                 }
             }
         }
+    }
+
+    /// Asks the connected members that had no leader again. Returns as soon as one of them has a leader.
+    async fn ask_for_leader(&self, targets: &[Target], candidates: &[Candidate], token: Option<&Token>) {
+        let mut asked = stream::FuturesUnordered::new();
+        for (target, candidate) in targets.iter().zip(candidates) {
+            if let (Some(Ok(connection)), true) = (target.outcome(), candidate.is_leaderless) {
+                asked.push(async move { self.identify(connection, token).await.map(|()| &target.address) });
+            }
+        }
+        let has_leader = |address: &str| !self.view().endpoint(address).state.is_leaderless(Instant::now());
+        while asked.next().await.is_some_and(|address| !address.is_ok_and(|address| has_leader(address))) {}
     }
 
     /// Returns the endpoints that suit the call: `best`, then the untried ones by rank, then the others.

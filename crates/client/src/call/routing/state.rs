@@ -90,6 +90,10 @@ impl State {
                     self.status = Status::Up;
                 }
             }
+            // The lack of a leader explains why calls have waited here, and it has ended.
+            Event::HasLeader(true) if self.is_leaderless(now) => {
+                (self.status, self.avoided) = (Status::Up, None)
+            }
             Event::HasLeader(true) => self.status = Status::Up,
             Event::HasLeader(false) => self.status = Status::Leaderless { until: now + LEADERLESS_FOR },
             Event::Responded => self.responded = Some(now),

@@ -9,7 +9,7 @@
 //! | `connect_ms a=N …` | Sets how long a connection to a member takes. The default is 10 ms. |
 //! | `leader a [in_ms=N]` | Elects a leader, now or later. Until then, the members have none. |
 //! | `client a b … [timeout_ms=N]` | Creates a client with these endpoints. The default timeout is 4 s. |
-//! | `put`, `get` | Makes a call that can be retried. Times count from its start. |
+//! | `put [timeout_ms=N]`, `get` | Makes a call that can be retried. Times count from its start. |
 //! | `disconnect a` | Closes the connections to a member. |
 //! | `sleep N` | Lets N ms pass. |
 //! | `reset` | Starts again, without members or a client. |
@@ -173,7 +173,7 @@ impl Timeline {
     async fn run(&mut self, command: &Command) -> ScriptResult<String> {
         let began = Instant::now();
         match &*command.name {
-            "put" | "get" => self.call(&command.name).await?,
+            "put" | "get" => self.call(command).await?,
             "sleep" => sleep(millis(command.consume_args().next_pos().ok_or("no time")?)?).await,
             "client" => self.create_client(command)?,
             _ => self.change_world(command)?,
@@ -183,10 +183,12 @@ impl Timeline {
         Ok(events.into_iter().map(line).collect())
     }
 
-    async fn call(&self, name: &str) -> ScriptResult<()> {
+    async fn call(&self, command: &Command) -> ScriptResult<()> {
+        let name = command.name.as_str();
+        let timeout = command.consume_args().take_key("timeout_ms").map(millis).transpose()?;
         let client = self.client.as_ref().ok_or("no client")?;
         let result = match name {
-            "put" => client.put_with(put(), CallOptions { timeout: None, ..numbered(0) }).await.map(drop),
+            "put" => client.put_with(put(), CallOptions { timeout, ..numbered(0) }).await.map(drop),
             _ => client.range_with(range(), Level::Linearizable.into(), Default::default()).await.map(drop),
         };
         let outcome = result.map_or_else(|error| format!("fails: {error}"), |()| "succeeds".to_owned());

@@ -3,6 +3,9 @@
 //! A search has two phases. First it looks for any connection: the best endpoint gets a head start, and then the
 //! others are dialled too. If the first connection leads to a member that probably cannot serve, the search keeps it
 //! as a fallback, and looks among the configured endpoints for a healthy one.
+//!
+//! During an election, no member has a leader, and those that are cut off look like all others. A call for the leader
+//! would wait at such a member long after the election has ended. It therefore asks the members until one has a leader.
 
 use std::time::Duration;
 
@@ -13,17 +16,22 @@ use crate::call::retry::PAUSE_MAX;
 /// How long the best endpoint may take to connect before the others are dialled too.
 const HEAD_START: Duration = Duration::from_millis(100);
 
+/// The shortest pause between two requests to members that have no leader. It grows to [`PAUSE_MAX`].
+const ASK_PAUSE_MIN: Duration = Duration::from_millis(100);
+
 /// One call's search for a connection.
 pub(super) struct Search {
     pub began: Instant,
     pub deadline: Instant,
-    /// Whether the call needs the leader, and can afford to wait for a member that has one.
+    /// See [`Plan::is_patient`](crate::call::Plan::is_patient).
     pub is_patient: bool,
     /// Whether the caller has chosen the first endpoint. The search then accepts a member that is not healthy.
     pub is_directed: bool,
     /// Whether a member has already given the call a definite error, which the call returns unless another member
     /// can serve it now.
     pub is_last_round: bool,
+    /// When the members last said whether they have a leader.
+    pub asked: Instant,
     /// The candidate that the call uses if it has found no healthy one by this time.
     pub fallback: Option<(usize, Instant)>,
 }
@@ -47,6 +55,7 @@ pub(super) struct Candidate {
     pub has_connection: bool,
     /// Whether the endpoint is neither down nor avoided.
     pub is_healthy: bool,
+    pub is_leaderless: bool,
     /// Whether the endpoint's last call or connection failed.
     pub last_failed: bool,
 }
@@ -55,6 +64,8 @@ pub(super) struct Candidate {
 #[derive(Debug, PartialEq)]
 pub(super) enum Step {
     Dial(usize),
+    /// Ask the connected members whether they have a leader now, and wait for that until this time at most.
+    Ask(Instant),
     /// Wait until this time, or until an attempt to connect ends.
     Wait(Instant),
     /// Make this candidate the fallback until this time.
@@ -67,7 +78,9 @@ pub(super) enum Step {
 pub(super) fn decide(search: &Search, candidates: &[Candidate], now: Instant) -> Step {
     match search.fallback {
         None => find_any(search, candidates, now),
-        Some((fallback, until)) => find_healthy(candidates, until, now).unwrap_or(Step::Use(fallback)),
+        Some((fallback, until)) => {
+            find_healthy(search, candidates, until, now).unwrap_or(Step::Use(fallback))
+        }
     }
 }
 
@@ -108,16 +121,30 @@ fn time_for_healthy(search: &Search, now: Instant) -> Duration {
 }
 
 /// Returns `None` if no healthy member can be expected before `until`.
-fn find_healthy(candidates: &[Candidate], until: Instant, now: Instant) -> Option<Step> {
-    let eligible = candidates.iter().enumerate().filter(|(_, it)| it.is_configured && !it.is_tried);
-    let mut is_pending = false;
-    for (index, candidate) in eligible.filter(|(_, it)| it.is_healthy) {
+fn find_healthy(search: &Search, candidates: &[Candidate], until: Instant, now: Instant) -> Option<Step> {
+    let (mut is_pending, mut leaderless, mut is_election) = (false, 0, search.is_patient);
+    for (index, candidate) in candidates.iter().enumerate().filter(|(_, it)| it.is_configured && !it.is_tried)
+    {
         match candidate.progress {
-            Progress::NotDialled => return Some(Step::Dial(index)),
-            Progress::Connected => return Some(Step::Use(index)),
-            Progress::Dialling(_) => is_pending = true,
-            Progress::Failed => {}
+            Progress::NotDialled if candidate.is_healthy => return Some(Step::Dial(index)),
+            Progress::Connected if candidate.is_healthy => return Some(Step::Use(index)),
+            Progress::Dialling(_) => is_pending |= candidate.is_healthy,
+            Progress::NotDialled if candidate.is_leaderless && search.is_patient => {
+                return Some(Step::Dial(index));
+            }
+            Progress::Connected if candidate.is_leaderless => leaderless += 1,
+            // This member is avoided for another reason, so it may have a leader.
+            _ => is_election &= !candidate.has_connection || candidate.last_failed,
         }
     }
-    (is_pending && now < until).then_some(Step::Wait(until))
+    let next_ask = search.asked + ((search.asked - search.began) / 4).clamp(ASK_PAUSE_MIN, PAUSE_MAX);
+    match is_election && leaderless > 1 {
+        _ if now >= until => None,
+        true if now >= next_ask => Some(Step::Ask(until)),
+        true => Some(Step::Wait(next_ask.min(until))),
+        false => is_pending.then_some(Step::Wait(until)),
+    }
 }
+
+#[cfg(test)]
+mod tests;
