@@ -102,7 +102,7 @@ pub(crate) struct Account {
     /// The endpoint that refused the last token. The next login starts there, because that member is up to date. A member
     /// that is cut off or removed may sign every token with a key that the others have replaced.
     refused_by: Option<String>,
-    /// Until then, `refused` stands for the result of a login.
+    /// Until this time, the client does not log in, and calls get the error in `refused`.
     paused_until: Option<Instant>,
 }
 
@@ -153,7 +153,7 @@ impl Tokens {
         matches!(self, Tokens::Renewed(_)) && error.refusal().is_some_and(Refusal::needs_login)
     }
 
-    /// Forgets `token` if `error` from `endpoint` says that it is no good, unless it has been replaced already.
+    /// Forgets `token` if `error` from `endpoint` says that it is invalid, unless it has been replaced already.
     /// Returns whether a new attempt may succeed.
     pub fn discard_after(&self, error: &Error, endpoint: &str, token: Option<&Token>) -> bool {
         let (Tokens::Renewed(account), Some(token)) = (self, token) else { return false };
@@ -230,7 +230,7 @@ impl Client {
         })
     }
 
-    /// The token for the next attempt. Waits for a login only if there is no token that still lasts.
+    /// The token for the next attempt. Waits for a login only if there is no unexpired token.
     pub(crate) async fn token_by(&self, deadline: Instant) -> Result<Option<Token>, Error> {
         let login = match &self.inner.tokens {
             Tokens::None => return Ok(None),
@@ -246,7 +246,7 @@ impl Client {
         timeout_at(deadline, login).await.map_err(|_| Error::deadline("a login"))?.map(Some)
     }
 
-    /// Like [`Client::token_by`], but goes on without a login that the cluster cannot serve. A member without
+    /// Like [`Client::token_by`], but continues without a token if the cluster cannot serve a login. A member without
     /// a quorum can then still report its status, at least while authentication is off.
     pub(crate) async fn token_if_available(&self, deadline: Instant) -> Result<Option<Token>, Error> {
         match self.token_by(deadline).await {
@@ -261,7 +261,7 @@ impl Client {
         let (token, Some(life)) = (token.clone(), *life) else { return Some(token.clone()) };
         let now = Instant::now();
         if now >= life.renewal {
-            // The task goes on by itself, and a call that needs its result asks again.
+            // The login continues in the background. This call still uses the current token.
             drop(self.login(account));
         }
         (now < life.end).then_some(token)
@@ -273,7 +273,7 @@ impl Client {
         if let Some(refusal) = account.refused.as_ref().filter(|_| is_paused) {
             return Err(refusal.clone());
         }
-        // A task that ended with its runtime has left its result behind.
+        // A login whose runtime has shut down could not remove itself, so a finished one is ignored.
         if let Some(pending) = account.pending.as_ref().filter(|pending| pending.peek().is_none()) {
             return Ok(pending.clone());
         }

@@ -28,7 +28,7 @@ use self::{
     failure::AttemptError,
     login::{LOGINS_MAX, Token, request_with},
     retry::{Kind, Retry},
-    routing::{Endpoint, Event},
+    routing::{Endpoint, Observation},
 };
 use super::{
     Client,
@@ -54,7 +54,7 @@ pub(super) struct Plan {
     is_urgent: bool,
     /// Whether the call is a login, which needs no token and must not wait for a call that does.
     is_login: bool,
-    /// Whether the call leaves out advertised addresses while a configured endpoint answers.
+    /// Whether the call leaves out advertised addresses while a configured endpoint responds.
     pub keeps_to_endpoints: bool,
     /// If set, the first attempt goes to this endpoint, whatever the route is.
     first_endpoint: Option<String>,
@@ -133,7 +133,7 @@ impl Client {
             let searching = Instant::now();
             let (connection, token) = match self.connection_and_token(plan, &mut attempts).await {
                 Ok(found) => found,
-                // Further logins would only prolong the penalty for failed ones.
+                // The member limits this client's failed logins. Another login would only prolong the limit.
                 Err(error @ Error::Overloaded { .. }) => {
                     return Err(attempts.most_informative(error.into()).into());
                 }
@@ -156,7 +156,8 @@ impl Client {
                 }
                 Err(failure) => failure,
             };
-            // The attempt had no effect, and says nothing about the member or about earlier attempts.
+            // A refused token and a connection that had closed say nothing about the member, and the attempt had no
+            // effect. It is therefore repeated without counting as a retry.
             if self.inner.tokens.discard_after(failure.error(), &endpoint, token.as_ref())
                 && attempts.refused_tokens < LOGINS_MAX
             {
@@ -173,7 +174,7 @@ impl Client {
             }
             self.view().learn_failure(&endpoint, &failure, Instant::now());
             if began.elapsed() >= WAIT_IN_VAIN.min(time / 2) && failure.retry(Kind::Read) != Retry::Never {
-                self.record(&endpoint, Event::WaitedInVain(began.elapsed()));
+                self.record(&endpoint, Observation::WaitedInVain(began.elapsed()));
             }
             let failure = match failure {
                 AttemptError::Other(error) => self.unless_stray(&endpoint, error).into(),
@@ -268,7 +269,10 @@ impl Client {
         match &result {
             Err(AttemptError::Other(Error::Connection { .. }) | AttemptError::Silence(_)) => {}
             _ => {
-                self.record(endpoint, if result.is_ok() { Event::Served } else { Event::Responded });
+                self.record(
+                    endpoint,
+                    if result.is_ok() { Observation::Served } else { Observation::Responded },
+                );
                 if let Some(pass) = pass {
                     pass.record_response();
                 }
@@ -305,9 +309,9 @@ impl Client {
         Ok((address, connection.filter(|_| !must_search)))
     }
 
-    /// Records an event that happens now at `address`.
-    pub(crate) fn record(&self, address: &str, event: Event) {
-        self.view().endpoint(address).record(event, Instant::now());
+    /// Records something that the client has just observed at `address`.
+    pub(crate) fn record(&self, address: &str, observation: Observation) {
+        self.view().endpoint(address).record(observation, Instant::now());
     }
 
     /// The addresses of the configured and advertised endpoints that `is_wanted` selects.

@@ -10,7 +10,7 @@ use quorate_types::{CallOptions, Route};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Plan, retry::Kind, routing::Event};
+use super::{Plan, retry::Kind, routing::Observation};
 use crate::{
     Client,
     connection::{pipeline::Transport, services},
@@ -56,7 +56,7 @@ impl Client {
             let addresses = self.addresses(|_| true);
             let measure = async |address: String| {
                 let round_trip = self.round_trip(&address).await;
-                self.record(&address, Event::RoundTrip(round_trip));
+                self.record(&address, Observation::RoundTrip(round_trip));
                 round_trip.inspect(|_| has_result.cancel());
             };
             join_all(addresses.into_iter().map(measure)).await;

@@ -16,7 +16,7 @@ use crate::{
         failure::AttemptError,
         login::{Token, Tokens},
         retry::Kind,
-        routing::Event,
+        routing::Observation,
     },
     env::connect_within,
     pb::{convert::answer, v1},
@@ -62,7 +62,7 @@ impl Client {
     async fn connect_to(self, address: String, token: Option<Token>) -> Outcome {
         self.open(&address, token.as_ref()).await.inspect_err(|error| {
             let is_advertised = self.view().endpoint(&address).is_advertised();
-            self.record(&address, Event::DialFailed { error: error.clone(), is_advertised });
+            self.record(&address, Observation::DialFailed { error: error.clone(), is_advertised });
         })
     }
 
@@ -77,7 +77,7 @@ impl Client {
         // Unlike the handshakes, a response waits behind the member's other work. It gets more time, unless the name
         // has another address to try.
         let limit = if addresses.len() > 1 { limit } else { limit.saturating_mul(2) };
-        self.record(address, Event::Accepted { addresses, index });
+        self.record(address, Observation::Accepted { addresses, index });
         let connection = Connection::new(net, address, io).await?;
         let silent = |_| {
             Err(not_connected(address, format!("connected, but no answer within {} ms", limit.as_millis())))
@@ -107,7 +107,7 @@ impl Client {
                 let has_choice = list.members.len() > 1
                     && self.view().listed().any(|other| other.is_configured() && other.address != *address);
                 let has_leader = list.members.iter().any(|member| member.is_leader);
-                self.record(address, Event::HasLeader(has_leader || !has_choice));
+                self.record(address, Observation::HasLeader(has_leader || !has_choice));
             }
             Err(error @ Error::Connection { .. }) => return Err(error),
             Err(_) if !needs_proof => {}
@@ -121,7 +121,7 @@ impl Client {
                 self.learn_from_read(address, &answer::header(status.into_inner().header)?, None)?;
             }
         }
-        self.record(address, Event::Responded);
+        self.record(address, Observation::Responded);
         Ok(())
     }
 }

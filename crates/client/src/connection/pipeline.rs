@@ -2,7 +2,7 @@
 //! gRPC call.
 //!
 //! Calls are queued. Whenever the transport is ready, all queued calls are sent as one message, so batching
-//! adds no delay. Answers are matched by id. If the stream breaks, calls that were still queued were not
+//! adds no delay. Responses are matched by id. If the stream breaks, calls that were still queued were not
 //! sent, and all others have an unknown outcome. Errors and retries are therefore the same as for separate
 //! calls.
 //!
@@ -68,7 +68,7 @@ pub(crate) trait Pipelined: Message + AnswerSize + Sized {
 
     fn wrap(self) -> pipeline_call::Request;
 
-    /// Extracts the answer. `None` if it belongs to another kind of request.
+    /// Extracts the response. `None` if it belongs to another kind of request.
     fn unwrap(answer: Answer) -> Option<Self::Answer>;
 
     /// Sends the request as a separate call.
@@ -116,7 +116,7 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    /// Sends a request through the pipeline if `pipelined` is set, the request and its answer are small, and
+    /// Sends a request through the pipeline if `pipelined` is set, the request and its response are small, and
     /// the member supports it. Otherwise sends a separate call.
     pub async fn send<R: Pipelined>(
         self,
@@ -147,7 +147,7 @@ impl Transport {
         let call = v1::PipelineCall { id: 0, request_id, timeout_ms, request };
         let queued = queue.send(QueuedCall { call, answer_sender }).await;
         queued.map_err(|_| self.pipeline.not_sent("the stream has ended"))?;
-        // Every call that was sent receives an answer or an error, so a dropped sender means that the call
+        // Every call that was sent receives a response or an error, so a dropped sender means that the call
         // was never sent.
         let answer = answer.await.map_err(|_| self.pipeline.not_sent("the stream has ended"))?;
         match answer? {
@@ -192,7 +192,7 @@ impl Pipeline {
     /// not support pipelining. Waits for the member to accept the stream, so that no call is queued for a
     /// member that cannot serve it.
     ///
-    /// A stream keeps its token, so a newer token gets a new stream. The old one ends after its last answer.
+    /// A stream keeps its token, so a newer token gets a new stream. The old one ends after its last response.
     async fn queue(
         self: &Arc<Self>,
         channel: &Channel,
@@ -237,7 +237,7 @@ impl Pipeline {
     }
 }
 
-/// Lets the stream end after its last answer, once its lifetime is over. The next call opens another.
+/// Lets the stream end after its last response, once its lifetime is over. The next call opens another.
 async fn retire_stream(pipeline: Weak<Pipeline>) {
     sleep(STREAM_LIFETIME).await;
     if let Some(pipeline) = pipeline.upgrade() {
@@ -245,7 +245,7 @@ async fn retire_stream(pipeline: Weak<Pipeline>) {
     }
 }
 
-/// The calls that were sent on a stream and are awaiting an answer.
+/// The calls that were sent on a stream and are awaiting a response.
 #[derive(Default)]
 struct Unanswered {
     by_id: HashMap<u64, AnswerSender>,
@@ -254,7 +254,7 @@ struct Unanswered {
     has_ended: bool,
 }
 
-/// Delivers answers until the stream closes, then fails the remaining calls with an unknown outcome.
+/// Delivers responses until the stream closes, then fails the remaining calls with an unknown outcome.
 async fn deliver_answers(mut answers: Streaming<v1::PipelineResponse>, unanswered: Arc<Mutex<Unanswered>>) {
     let why = loop {
         match answers.message().await {

@@ -1,4 +1,4 @@
-//! The generated gRPC clients, set up to accept the largest answers.
+//! The generated gRPC clients, set up to accept the largest responses.
 
 use tonic::transport::Channel;
 

@@ -16,7 +16,7 @@ use crate::{
         Plan, boxed,
         login::Token,
         retry::Kind,
-        routing::{Endpoint, Event},
+        routing::{Endpoint, Observation},
     },
     connection::{Connection, not_connected, pipeline::Transport, services},
     pb::{
@@ -244,7 +244,7 @@ impl Client {
             Err(_) => Some(format!("connected, but no answer within {} ms", limit.as_millis())),
         };
         let Some(why) = failure else {
-            self.record(endpoint, Event::Responded);
+            self.record(endpoint, Observation::Responded);
             return Ok(());
         };
         self.disconnect(connection);

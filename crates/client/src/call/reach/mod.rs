@@ -10,7 +10,7 @@ use futures::{StreamExt, stream};
 use quorate_types::Error;
 use tokio::time::{Instant, timeout_at};
 
-use self::decision::{Candidate, Progress, Search, Step, decide};
+use self::decision::{Progress, Search, Step, TargetState, decide};
 use super::{Attempts, Plan, failure::AttemptError, login::Token, routing::Endpoint};
 use crate::{
     Client,
@@ -36,13 +36,13 @@ impl Target {
         self.dial.as_ref()?.finished()
     }
 
-    fn observe(&self, endpoint: &Endpoint, now: Instant) -> Candidate {
+    fn observe(&self, endpoint: &Endpoint, now: Instant) -> TargetState {
         let progress = self.dial.as_ref().map_or(Progress::NotDialled, |dial| match dial.finished() {
             None => Progress::Dialling(dial.began),
             Some(Ok(_)) => Progress::Connected,
             Some(Err(_)) => Progress::Failed,
         });
-        Candidate {
+        TargetState {
             progress,
             is_configured: endpoint.is_configured(),
             is_tried: self.is_tried,
@@ -89,8 +89,8 @@ impl Client {
         loop {
             let now = Instant::now();
             let observe = |target: &Target| target.observe(self.view().endpoint(&target.address), now);
-            let candidates: Vec<_> = targets.iter().map(observe).collect();
-            match decide(&search, &candidates, now) {
+            let states: Vec<_> = targets.iter().map(observe).collect();
+            match decide(&search, &states, now) {
                 Step::Dial(index) => {
                     let target = &mut targets[index];
                     target.dial = Some(self.dial(&target.address, token));
@@ -98,9 +98,9 @@ impl Client {
                         attempts.tried.insert(target.address.clone());
                     }
                 }
-                Step::Wait(until) => wait_for_dials(&targets, &candidates, until).await,
+                Step::Wait(until) => wait_for_dials(&targets, &states, until).await,
                 Step::Ask(until) => {
-                    let _ = timeout_at(until, self.ask_for_leader(&targets, &candidates, token)).await;
+                    let _ = timeout_at(until, self.ask_for_leader(&targets, &states, token)).await;
                     search.asked = Instant::now();
                 }
                 Step::Keep(index, until) => search.fallback = Some((index, until)),
@@ -111,7 +111,7 @@ impl Client {
                         attempts.tried.insert(targets[index].address.clone());
                     }
                     self.report(&targets, false, attempts);
-                    return targets[index].outcome().cloned().expect("the candidate is connected");
+                    return targets[index].outcome().cloned().expect("the target is connected");
                 }
                 Step::GiveUp => {
                     let error = self.report(&targets, now >= plan.deadline, attempts);
@@ -122,10 +122,10 @@ impl Client {
     }
 
     /// Asks the connected members that had no leader again. Returns as soon as one of them has a leader.
-    async fn ask_for_leader(&self, targets: &[Target], candidates: &[Candidate], token: Option<&Token>) {
+    async fn ask_for_leader(&self, targets: &[Target], states: &[TargetState], token: Option<&Token>) {
         let mut asked = stream::FuturesUnordered::new();
-        for (target, candidate) in targets.iter().zip(candidates) {
-            if let (Some(Ok(connection)), true) = (target.outcome(), candidate.is_leaderless) {
+        for (target, state) in targets.iter().zip(states) {
+            if let (Some(Ok(connection)), true) = (target.outcome(), state.is_leaderless) {
                 asked.push(async move { self.identify(connection, token).await.map(|()| &target.address) });
             }
         }
@@ -225,11 +225,11 @@ impl Client {
     }
 }
 
-/// Waits until `until`, or until one of the candidates that are being dialled has an outcome.
-async fn wait_for_dials(targets: &[Target], candidates: &[Candidate], until: Instant) {
+/// Waits until `until`, or until one of the targets that are being dialled has an outcome.
+async fn wait_for_dials(targets: &[Target], states: &[TargetState], until: Instant) {
     let outcomes = stream::FuturesUnordered::new();
-    for (target, candidate) in targets.iter().zip(candidates) {
-        if let (Some(dial), Progress::Dialling(_)) = (&target.dial, candidate.progress) {
+    for (target, state) in targets.iter().zip(states) {
+        if let (Some(dial), Progress::Dialling(_)) = (&target.dial, state.progress) {
             outcomes.push(dial.outcome.clone());
         }
     }

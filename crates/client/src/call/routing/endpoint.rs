@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_types::{Error, NodeId};
 use tokio::time::Instant;
 
-use super::state::{Event, State};
+use super::state::{EndpointState, Observation};
 use crate::{
     call::breaker::Breaker,
     connection::{Connection, dial::Dial, not_connected},
@@ -30,7 +30,7 @@ pub(crate) struct Endpoint {
     pub member: Option<NodeId>,
     /// Whether the member that responds here advertises this address, and no other member does.
     pub(super) is_direct: bool,
-    pub state: State,
+    pub state: EndpointState,
     pub breaker: Arc<Breaker>,
     /// The newest attempt to connect. If it has succeeded, it holds the connection.
     pub dial: Option<Dial>,
@@ -59,10 +59,10 @@ impl Endpoint {
         self.dial.as_ref()?.finished()?.as_ref().ok()
     }
 
-    /// Records an event, and warns when a configured endpoint begins to lead to another cluster.
-    pub fn record(&mut self, event: Event, now: Instant) {
+    /// Records an observation, and warns when a configured endpoint begins to lead to another cluster.
+    pub fn record(&mut self, observation: Observation, now: Instant) {
         let was_stranger = self.is_stranger();
-        self.state.record(event, now);
+        self.state.record(observation, now);
         if self.is_stranger() && !was_stranger && self.is_configured() {
             let error = self.state.cause().map(tracing::field::display);
             tracing::warn!(error, "an endpoint leads to another cluster, and is not used");
@@ -76,7 +76,7 @@ impl Endpoint {
     pub fn disconnect(&mut self, failed: &Arc<Connection>) {
         if self.connection().is_some_and(|current| Arc::ptr_eq(current, failed)) {
             self.dial = None;
-            self.record(Event::Disconnected, Instant::now());
+            self.record(Observation::Disconnected, Instant::now());
         }
     }
 

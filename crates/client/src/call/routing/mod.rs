@@ -17,7 +17,7 @@ use quorate_types::{Consistency, Error, Level, NodeId, Route, error::LeaderHint}
 use tokio::time::Instant;
 
 use self::endpoint::Origin;
-pub(crate) use self::{endpoint::Endpoint, state::Event};
+pub(crate) use self::{endpoint::Endpoint, state::Observation};
 use super::{
     failure::AttemptError,
     retry::{self, Kind, Retry},
@@ -189,7 +189,7 @@ impl ClusterView {
     pub fn learn_member(&mut self, address: &str, member: NodeId) {
         let endpoint = self.endpoint(address);
         endpoint.member = Some(member);
-        endpoint.record(Event::Identified, Instant::now());
+        endpoint.record(Observation::Identified, Instant::now());
         if endpoint.is_configured() {
             self.unlist_advertised(|id| id == member);
         }
@@ -301,7 +301,7 @@ impl ClusterView {
     pub fn learn_failure(&mut self, address: &str, failure: &AttemptError, now: Instant) {
         match failure {
             AttemptError::HeldBack(error) | AttemptError::Silence(error) => {
-                self.endpoint(address).record(Event::Failed(error.clone()), now);
+                self.endpoint(address).record(Observation::Failed(error.clone()), now);
             }
             AttemptError::Other(error) => self.learn_error(address, error, now),
         }
@@ -323,14 +323,16 @@ impl ClusterView {
             | Error::ShuttingDown
             | Error::Stopped(_)
             | Error::Removed(_)
-            | Error::WrongCluster(_) => self.endpoint(address).record(Event::Failed(error.clone()), now),
+            | Error::WrongCluster(_) => {
+                self.endpoint(address).record(Observation::Failed(error.clone()), now)
+            }
             Error::Overloaded { retry_after, .. } => self.learn_backoff(*retry_after, now),
             _ => {}
         }
         // Discard the round-trip time after a retryable error. A partitioned or overloaded member responds to
         // probes quickly, and would otherwise remain the nearest even though it cannot serve reads.
         if retry::decide(Kind::Read, error) != Retry::Never {
-            self.endpoint(address).record(Event::RoundTrip(None), now);
+            self.endpoint(address).record(Observation::RoundTrip(None), now);
         }
     }
 

@@ -1,4 +1,4 @@
-//! The state of one endpoint: all that the client knows about its health. Only [`State::record`] changes it.
+//! The state of one endpoint: all that the client knows about its health. Only [`EndpointState::record`] changes it.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const LEADERLESS_FOR: Duration = Duration::from_secs(4);
 const AVOIDED_FOR_MAX: Duration = Duration::from_secs(32);
 
 /// Something that the client has observed at an endpoint.
-pub(crate) enum Event {
+pub(crate) enum Observation {
     /// The host name resolved to `addresses`. They were tried in this order, and the one at `index` accepted.
     Accepted { addresses: Vec<String>, index: usize },
     /// An attempt to connect failed.
@@ -42,7 +42,7 @@ pub(crate) enum Event {
 }
 
 #[derive(Debug, Default)]
-enum Status {
+enum Availability {
     /// Nothing speaks against the endpoint. It may not have been tried yet.
     #[default]
     Up,
@@ -50,13 +50,13 @@ enum Status {
     Leaderless { until: Instant },
     /// The connection was given up, and no new one has worked yet.
     Disconnected,
-    /// The endpoint is ranked last until this time. It keeps this status until it works again.
+    /// The endpoint is ranked last until this time. It counts as down until it works again.
     Down { until: Instant, cause: Error },
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct State {
-    status: Status,
+pub(crate) struct EndpointState {
+    availability: Availability,
     /// Whether a member of this cluster has ever stated its id here.
     is_proven: bool,
     /// When the member last responded on the current connection. An accepted connection does not count, because the
@@ -71,40 +71,42 @@ pub(crate) struct State {
     resolved: Vec<String>,
 }
 
-impl State {
-    pub fn record(&mut self, event: Event, now: Instant) {
-        match event {
-            Event::Accepted { addresses, index } => {
+impl EndpointState {
+    pub fn record(&mut self, observation: Observation, now: Instant) {
+        match observation {
+            Observation::Accepted { addresses, index } => {
                 self.resolved = addresses;
                 self.resolved.rotate_left(index);
             }
-            Event::DialFailed { error, is_advertised } => {
+            Observation::DialFailed { error, is_advertised } => {
                 self.leave_address();
                 self.go_down(error, is_advertised && !self.is_proven, now);
             }
-            Event::Failed(error) => self.go_down(error, false, now),
-            Event::Identified | Event::Served => {
-                self.is_proven |= matches!(event, Event::Identified);
+            Observation::Failed(error) => self.go_down(error, false, now),
+            Observation::Identified | Observation::Served => {
+                self.is_proven |= matches!(observation, Observation::Identified);
                 self.responded = Some(now);
                 if self.last_failed() {
-                    self.status = Status::Up;
+                    self.availability = Availability::Up;
                 }
             }
             // The lack of a leader explains why calls have waited here, and it has ended.
-            Event::HasLeader(true) if self.is_leaderless(now) => {
-                (self.status, self.avoided) = (Status::Up, None)
+            Observation::HasLeader(true) if self.is_leaderless(now) => {
+                (self.availability, self.avoided) = (Availability::Up, None)
             }
-            Event::HasLeader(true) => self.status = Status::Up,
-            Event::HasLeader(false) => self.status = Status::Leaderless { until: now + LEADERLESS_FOR },
-            Event::Responded => self.responded = Some(now),
-            Event::WaitedInVain(waited) => self.avoid(waited, now),
-            Event::Disconnected => {
+            Observation::HasLeader(true) => self.availability = Availability::Up,
+            Observation::HasLeader(false) => {
+                self.availability = Availability::Leaderless { until: now + LEADERLESS_FOR }
+            }
+            Observation::Responded => self.responded = Some(now),
+            Observation::WaitedInVain(waited) => self.avoid(waited, now),
+            Observation::Disconnected => {
                 self.leave_address();
                 if self.down_until().is_none() && !self.is_leaderless(now) {
-                    self.status = Status::Disconnected;
+                    self.availability = Availability::Disconnected;
                 }
             }
-            Event::RoundTrip(round_trip) => self.round_trip = round_trip,
+            Observation::RoundTrip(round_trip) => self.round_trip = round_trip,
         }
     }
 
@@ -117,7 +119,8 @@ impl State {
 
     fn go_down(&mut self, cause: Error, has_never_worked: bool, now: Instant) {
         let is_useless = has_never_worked || matches!(cause, Error::WrongCluster(_));
-        self.status = Status::Down { until: now + if is_useless { USELESS_FOR } else { DOWN_FOR }, cause };
+        self.availability =
+            Availability::Down { until: now + if is_useless { USELESS_FOR } else { DOWN_FOR }, cause };
         self.round_trip = None;
     }
 
@@ -135,21 +138,21 @@ impl State {
 
     /// Returns `None` unless the endpoint is down. The time may have passed already.
     pub fn down_until(&self) -> Option<Instant> {
-        if let Status::Down { until, .. } = self.status { Some(until) } else { None }
+        if let Availability::Down { until, .. } = self.availability { Some(until) } else { None }
     }
 
     /// The error for which the endpoint is down.
     pub fn cause(&self) -> Option<&Error> {
-        if let Status::Down { cause, .. } = &self.status { Some(cause) } else { None }
+        if let Availability::Down { cause, .. } = &self.availability { Some(cause) } else { None }
     }
 
     /// Whether the last call or connection failed.
     pub fn last_failed(&self) -> bool {
-        matches!(self.status, Status::Down { .. } | Status::Disconnected)
+        matches!(self.availability, Availability::Down { .. } | Availability::Disconnected)
     }
 
     pub fn is_leaderless(&self, now: Instant) -> bool {
-        matches!(self.status, Status::Leaderless { until } if now < until)
+        matches!(self.availability, Availability::Leaderless { until } if now < until)
     }
 
     /// Whether a call would probably wait here in vain.

@@ -93,7 +93,7 @@ fn a_failed_endpoint_is_ranked_last_for_a_while() {
     let mut leader = |at| next(&mut view, Route::Leader, &BTreeSet::new(), at).expect("an endpoint");
     assert_ne!(leader(start), "b:1");
     assert_eq!(leader(start + DOWN_FOR), "b:1");
-    view.endpoint("b:1").record(Event::Served, now());
+    view.endpoint("b:1").record(Observation::Served, now());
     assert_eq!(next(&mut view, Route::Leader, &BTreeSet::new(), start).as_deref(), Some("b:1"));
 }
 
@@ -247,7 +247,7 @@ fn advertised_addresses_are_limited() {
 fn a_member_that_is_too_stale_is_no_longer_the_nearest() {
     let mut view = cluster();
     for (address, ms) in [("a:1", 30), ("b:1", 20), ("c:1", 10)] {
-        view.endpoint(address).record(Event::RoundTrip(Some(Duration::from_millis(ms))), now());
+        view.endpoint(address).record(Observation::RoundTrip(Some(Duration::from_millis(ms))), now());
     }
     assert_eq!(order(&mut view, Route::Nearest), ["c:1", "b:1", "a:1"]);
     view.learn_error("c:1", &Error::TooStale { have: None, want: Duration::ZERO }, now());
@@ -261,8 +261,8 @@ fn reads_avoid_a_member_that_makes_them_wait_for_longer_and_longer() {
     for second in 0..100 {
         let at = start + Duration::from_secs(second);
         if (0..3).any(|_| next(&mut view, Route::Any, &BTreeSet::new(), at).as_deref() == Some("c:1")) {
-            view.endpoint("c:1").record(Event::WaitedInVain(Duration::from_secs(1)), at);
-            view.endpoint("c:1").record(Event::Served, now());
+            view.endpoint("c:1").record(Observation::WaitedInVain(Duration::from_secs(1)), at);
+            view.endpoint("c:1").record(Observation::Served, now());
             tries.push(second);
         }
     }
@@ -275,7 +275,7 @@ fn followers_that_waited_for_an_election_rank_before_the_silent_leader() {
     view.learn_error("b:1", &unreachable(), now());
     ["a:1", "c:1"]
         .into_iter()
-        .for_each(|follower| view.endpoint(follower).record(Event::WaitedInVain(DOWN_FOR), now()));
+        .for_each(|follower| view.endpoint(follower).record(Observation::WaitedInVain(DOWN_FOR), now()));
     assert_eq!(order(&mut view, Route::Leader), ["a:1", "c:1", "b:1"]);
 }
 
@@ -302,13 +302,15 @@ fn unlisted_addresses_are_limited_and_never_picked() {
 #[test]
 fn the_addresses_of_a_name_that_failed_are_tried_last() {
     let mut endpoint = Endpoint::default();
-    endpoint
-        .record(Event::Accepted { addresses: ["a", "b", "c"].map(str::to_owned).into(), index: 2 }, now());
+    endpoint.record(
+        Observation::Accepted { addresses: ["a", "b", "c"].map(str::to_owned).into(), index: 2 },
+        now(),
+    );
     assert_eq!(endpoint.state.resolved(), ["c", "a", "b"]);
-    endpoint.record(Event::Disconnected, now());
-    endpoint.record(Event::Failed(unreachable()), now());
+    endpoint.record(Observation::Disconnected, now());
+    endpoint.record(Observation::Failed(unreachable()), now());
     assert_eq!(endpoint.state.resolved(), ["a", "b", "c"], "one failure moves one address");
-    endpoint.record(Event::DialFailed { error: unreachable(), is_advertised: false }, now());
+    endpoint.record(Observation::DialFailed { error: unreachable(), is_advertised: false }, now());
     assert_eq!(endpoint.state.resolved(), ["b", "c", "a"]);
 }
 
@@ -316,6 +318,6 @@ fn the_addresses_of_a_name_that_failed_are_tried_last() {
 fn a_call_that_sent_nothing_does_not_report_the_unknown_outcome_of_another_call() {
     let mut endpoint = Endpoint::default();
     let lost = Error::Connection { endpoint: "a:1".into(), why: "reset".into(), maybe_committed: true };
-    endpoint.record(Event::Failed(lost), now());
+    endpoint.record(Observation::Failed(lost), now());
     assert!(!endpoint.timeout_error().maybe_committed());
 }

@@ -25,14 +25,14 @@ pub(super) struct Search {
     pub deadline: Instant,
     /// See [`Plan::is_patient`](crate::call::Plan::is_patient).
     pub is_patient: bool,
-    /// Whether the caller has chosen the first endpoint. The search then accepts a member that is not healthy.
+    /// Whether the call must begin at a certain endpoint, as some logins must. It then accepts any member.
     pub is_directed: bool,
     /// Whether a member has already given the call a definite error, which the call returns unless another member
     /// can serve it now.
     pub is_last_round: bool,
     /// When the members last said whether they have a leader.
     pub asked: Instant,
-    /// The candidate that the call uses if it has found no healthy one by this time.
+    /// The target that the call uses if it has found no healthy one by this time.
     pub fallback: Option<(usize, Instant)>,
 }
 
@@ -46,8 +46,8 @@ pub(super) enum Progress {
     Failed,
 }
 
-/// What is known about an endpoint that suits the call.
-pub(super) struct Candidate {
+/// What is known about a target, which is an endpoint that suits the call.
+pub(super) struct TargetState {
     pub progress: Progress,
     pub is_configured: bool,
     /// Whether an earlier attempt of the call has tried the endpoint in this round.
@@ -60,7 +60,7 @@ pub(super) struct Candidate {
     pub last_failed: bool,
 }
 
-/// The next step of a search. The numbers are indexes of candidates.
+/// The next step of a search. The numbers are indexes of targets.
 #[derive(Debug, PartialEq)]
 pub(super) enum Step {
     Dial(usize),
@@ -68,46 +68,44 @@ pub(super) enum Step {
     Ask(Instant),
     /// Wait until this time, or until an attempt to connect ends.
     Wait(Instant),
-    /// Make this candidate the fallback until this time.
+    /// Make this target the fallback until this time.
     Keep(usize, Instant),
     Use(usize),
     GiveUp,
 }
 
-/// Returns the next step. `candidates` are ordered best first.
-pub(super) fn decide(search: &Search, candidates: &[Candidate], now: Instant) -> Step {
+/// Returns the next step. `targets` are ordered best first.
+pub(super) fn decide(search: &Search, targets: &[TargetState], now: Instant) -> Step {
     match search.fallback {
-        None => find_any(search, candidates, now),
-        Some((fallback, until)) => {
-            find_healthy(search, candidates, until, now).unwrap_or(Step::Use(fallback))
-        }
+        None => find_any(search, targets, now),
+        Some((fallback, until)) => find_healthy(search, targets, until, now).unwrap_or(Step::Use(fallback)),
     }
 }
 
-fn find_any(search: &Search, candidates: &[Candidate], now: Instant) -> Step {
+fn find_any(search: &Search, targets: &[TargetState], now: Instant) -> Step {
     let head_start = HEAD_START.min(search.deadline.duration_since(search.began) / 4);
-    let has_alternative = candidates[1..].iter().any(|it| it.has_connection && it.is_healthy && !it.is_tried);
+    let has_alternative = targets[1..].iter().any(|it| it.has_connection && it.is_healthy && !it.is_tried);
     let mut is_pending = false;
-    for (index, candidate) in candidates.iter().enumerate() {
-        match candidate.progress {
+    for (index, target) in targets.iter().enumerate() {
+        match target.progress {
             Progress::NotDialled => return Step::Dial(index),
-            Progress::Connected if candidate.is_healthy || search.is_directed => return Step::Use(index),
+            Progress::Connected if target.is_healthy || search.is_directed => return Step::Use(index),
             Progress::Connected => return Step::Keep(index, now + time_for_healthy(search, now)),
             Progress::Dialling(since) => {
                 // An address that has failed, or is only advertised, may be out of this client's reach for good.
-                let is_doubtful = candidate.last_failed || !candidate.is_configured;
+                let is_doubtful = target.last_failed || !target.is_configured;
                 let until = since.min(search.began) + head_start;
                 if now < until && !(is_doubtful && has_alternative) {
                     return Step::Wait(until);
                 }
-                is_pending |= !(search.is_last_round && candidate.last_failed);
+                is_pending |= !(search.is_last_round && target.last_failed);
             }
             Progress::Failed => {}
         }
     }
     // An endpoint that has refused may be back before a silent one responds. The search therefore ends early, and
     // the call's next attempt dials that endpoint again.
-    let has_failure = candidates.iter().any(|candidate| candidate.progress == Progress::Failed);
+    let has_failure = targets.iter().any(|target| target.progress == Progress::Failed);
     let until = if has_failure { search.began + head_start + PAUSE_MAX } else { search.deadline };
     let until = until.min(search.deadline);
     if is_pending && now < until { Step::Wait(until) } else { Step::GiveUp }
@@ -121,20 +119,19 @@ fn time_for_healthy(search: &Search, now: Instant) -> Duration {
 }
 
 /// Returns `None` if no healthy member can be expected before `until`.
-fn find_healthy(search: &Search, candidates: &[Candidate], until: Instant, now: Instant) -> Option<Step> {
+fn find_healthy(search: &Search, targets: &[TargetState], until: Instant, now: Instant) -> Option<Step> {
     let (mut is_pending, mut leaderless, mut is_election) = (false, 0, search.is_patient);
-    for (index, candidate) in candidates.iter().enumerate().filter(|(_, it)| it.is_configured && !it.is_tried)
-    {
-        match candidate.progress {
-            Progress::NotDialled if candidate.is_healthy => return Some(Step::Dial(index)),
-            Progress::Connected if candidate.is_healthy => return Some(Step::Use(index)),
-            Progress::Dialling(_) => is_pending |= candidate.is_healthy,
-            Progress::NotDialled if candidate.is_leaderless && search.is_patient => {
+    for (index, target) in targets.iter().enumerate().filter(|(_, it)| it.is_configured && !it.is_tried) {
+        match target.progress {
+            Progress::NotDialled if target.is_healthy => return Some(Step::Dial(index)),
+            Progress::Connected if target.is_healthy => return Some(Step::Use(index)),
+            Progress::Dialling(_) => is_pending |= target.is_healthy,
+            Progress::NotDialled if target.is_leaderless && search.is_patient => {
                 return Some(Step::Dial(index));
             }
-            Progress::Connected if candidate.is_leaderless => leaderless += 1,
+            Progress::Connected if target.is_leaderless => leaderless += 1,
             // This member is avoided for another reason, so it may have a leader.
-            _ => is_election &= !candidate.has_connection || candidate.last_failed,
+            _ => is_election &= !target.has_connection || target.last_failed,
         }
     }
     let next_ask = search.asked + ((search.asked - search.began) / 4).clamp(ASK_PAUSE_MIN, PAUSE_MAX);

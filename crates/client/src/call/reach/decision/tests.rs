@@ -22,7 +22,7 @@ fn search(began: Instant) -> Search {
 }
 
 /// Parses a list such as `dialling,advertised`. An attempt to connect started together with the search.
-fn candidate(words: &str, began: Instant) -> Candidate {
+fn target(words: &str, began: Instant) -> TargetState {
     let has = |word| words.split(',').any(|other| other == word);
     let progress = match () {
         () if has("dialling") => Progress::Dialling(began),
@@ -31,7 +31,7 @@ fn candidate(words: &str, began: Instant) -> Candidate {
         () => Progress::NotDialled,
     };
     let is_down = has("down") || has("refused");
-    Candidate {
+    TargetState {
         progress,
         is_configured: !has("advertised"),
         is_tried: has("tried"),
@@ -60,9 +60,8 @@ impl Runner for Decisions {
             fallback: time("keep_until").map(|until| (0, until)),
             ..search(began)
         };
-        let candidates: Vec<_> =
-            std::iter::from_fn(|| args.next_pos()).map(|it| candidate(it, began)).collect();
-        Ok(match decide(&search, &candidates, now) {
+        let targets: Vec<_> = std::iter::from_fn(|| args.next_pos()).map(|it| target(it, began)).collect();
+        Ok(match decide(&search, &targets, now) {
             Step::Dial(index) => format!("dial {index}"),
             Step::Ask(until) => format!("ask until {:?}", until - began),
             Step::Wait(until) => format!("wait until {:?}", until - began),
@@ -88,14 +87,14 @@ proptest! {
     ) {
         let began = Instant::now();
         let mut search = Search { is_patient, is_directed, is_last_round, ..search(began) };
-        let mut candidates: Vec<_> = words.iter().map(|words| candidate(words, began)).collect();
+        let mut targets: Vec<_> = words.iter().map(|words| target(words, began)).collect();
         let mut now = began + ms(at);
         for _ in 0..100 {
-            match decide(&search, &candidates, now) {
+            match decide(&search, &targets, now) {
                 Step::Dial(index) => {
-                    prop_assert!(candidates[index].progress == Progress::NotDialled);
-                    let is_open = candidates[index].has_connection;
-                    candidates[index].progress = if is_open { Progress::Connected } else { Progress::Dialling(now) };
+                    prop_assert!(targets[index].progress == Progress::NotDialled);
+                    let is_open = targets[index].has_connection;
+                    targets[index].progress = if is_open { Progress::Connected } else { Progress::Dialling(now) };
                 }
                 Step::Ask(_) => search.asked = now,
                 Step::Wait(until) => {
@@ -104,11 +103,11 @@ proptest! {
                 }
                 Step::Keep(index, until) => search.fallback = Some((index, until)),
                 Step::Use(index) => {
-                    prop_assert!(candidates[index].progress == Progress::Connected);
+                    prop_assert!(targets[index].progress == Progress::Connected);
                     return Ok(());
                 }
                 Step::GiveUp => {
-                    prop_assert!(candidates.iter().all(|candidate| !candidate.has_connection));
+                    prop_assert!(targets.iter().all(|target| !target.has_connection));
                     return Ok(());
                 }
             }
