@@ -33,6 +33,8 @@ mod own_key;
 mod queue;
 mod registration;
 mod tenure;
+#[cfg(test)]
+mod tests;
 mod waiter;
 
 #[doc(hidden)]
