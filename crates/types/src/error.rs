@@ -282,25 +282,6 @@ impl Error {
         }
     }
 
-    /// Whether a retry of the same request is safe and might succeed.
-    pub fn retryable(&self) -> bool {
-        match self {
-            Error::NotLeader { .. }
-            | Error::WrongRoute { .. }
-            | Error::NoLeader
-            | Error::NoQuorum
-            | Error::NotReady(_)
-            | Error::ShuttingDown
-            | Error::LeaseExpired
-            | Error::TooStale { .. }
-            | Error::FutureRevision { .. }
-            | Error::Overloaded { .. }
-            | Error::Stopped(_) => true,
-            Error::Connection { maybe_committed, .. } => !maybe_committed,
-            _ => false,
-        }
-    }
-
     /// A stable name for scripts and logs, such as `no_leader`. For a refusal, it is [`Refusal::name`].
     ///
     /// ```

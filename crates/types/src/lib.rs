@@ -10,6 +10,7 @@ mod call;
 #[doc(hidden)]
 pub mod caller;
 pub mod error;
+mod error_class;
 pub mod input;
 #[cfg(feature = "json")]
 pub mod json;

@@ -345,7 +345,7 @@ impl Client {
             Retry::OtherMember if !attempts.last_round => {
                 attempts.next_pause(self.jitter()).saturating_sub(waited)
             }
-            _ if plan.kind == Kind::IdempotentWrite && retry::is_final_refusal(failure.error()) => {
+            _ if plan.kind == Kind::IdempotentWrite && failure.error().is_final_refusal() => {
                 return Err(failure.into());
             }
             _ => return Err(attempts.most_informative(failure).into()),

@@ -8,7 +8,7 @@ use quorate_types::{
 };
 use tokio::{task::coop::consume_budget, time::timeout};
 
-use super::{KeptLease, LockOptions, backoff::is_temporary, entry::queue_is_empty, lock};
+use super::{KeptLease, LockOptions, entry::queue_is_empty, lock};
 use crate::api::Api;
 
 /// The number of random bits in the id of a lease. The ids that the cluster generates are larger.
@@ -48,7 +48,7 @@ pub(super) async fn arrive<A: Api>(api: &A, options: LockOptions) -> Result<Arri
             let _ = timeout(REVOCATION_WAIT, lease.end()).await;
             return Err(error);
         }
-        Err(error) if is_temporary(&error, api.fails_over()) => {
+        Err(error) if error.is_temporary(api.fails_over()) => {
             lease.disarm();
             return Err(error);
         }

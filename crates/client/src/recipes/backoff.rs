@@ -40,7 +40,7 @@ impl Backoff {
     /// # Errors
     /// Returns `error` itself if a retry cannot help.
     pub async fn pause_after<A: Api>(&mut self, api: &A, error: Error) -> Result<(), Error> {
-        if !is_temporary(&error, api.fails_over()) {
+        if !error.is_temporary(api.fails_over()) {
             return Err(error);
         }
         tracing::debug!(%error, "waiting for the cluster");
@@ -61,53 +61,6 @@ impl Backoff {
         let pause = PAUSE_MIN.saturating_mul(1 << self.failures.min(10)).min(PAUSE_MAX);
         self.failures = self.failures.saturating_add(1);
         pause
-    }
-}
-
-/// Whether the same read or watch may succeed later. A member shutdown is a temporary error only for callers
-/// that fail over to another member.
-pub(super) fn is_temporary(error: &Error, fails_over: bool) -> bool {
-    match error {
-        Error::NoLeader
-        | Error::NoQuorum
-        | Error::NotReady(_)
-        | Error::NotLeader { .. }
-        | Error::Overloaded { .. }
-        | Error::Deadline { .. }
-        | Error::Connection { .. } => true,
-        Error::ShuttingDown | Error::Stopped(_) => fails_over,
-        _ => false,
-    }
-}
-
-/// Whether the cluster could not be reached, or had no leader.
-pub(super) fn is_outage(error: &Error, fails_over: bool) -> bool {
-    match error {
-        Error::Overloaded { .. } => false,
-        Error::UnknownOutcome(_) => true,
-        _ => is_temporary(error, fails_over),
-    }
-}
-
-/// Whether a new campaign, with a new lease, may succeed after this error. A write with an unknown outcome
-/// does no harm here: the lease that it granted or used is given up.
-pub(super) fn can_heal(error: &Error, fails_over: bool) -> bool {
-    match error {
-        Error::LockLost { .. }
-        | Error::LeaseNotFound(_)
-        | Error::SessionExpired(_)
-        | Error::SessionSeq { .. }
-        | Error::UnknownOutcome(_)
-        | Error::NoSpace { .. }
-        | Error::Alarm(_)
-        | Error::Compacted { .. }
-        | Error::FutureRevision { .. }
-        | Error::LeaseExpired
-        | Error::TooStale { .. }
-        | Error::WaitTimeout { .. }
-        | Error::WrongRoute { .. } => true,
-        Error::Removed(_) => fails_over,
-        _ => is_temporary(error, fails_over),
     }
 }
 
@@ -143,9 +96,9 @@ mod tests {
     #[test]
     fn a_member_shutdown_is_retryable_for_a_client_but_not_for_a_node() {
         for error in [Error::ShuttingDown, Error::Stopped("its disk".into())] {
-            assert!(!is_temporary(&error, false), "{error:?}");
-            assert!(is_temporary(&error, true), "{error:?}");
+            assert!(!error.is_temporary(false), "{error:?}");
+            assert!(error.is_temporary(true), "{error:?}");
         }
-        assert!(!is_temporary(&Error::LeaseNotFound(7), true));
+        assert!(!Error::LeaseNotFound(7).is_temporary(true));
     }
 }

@@ -15,11 +15,7 @@ use futures::{
 use quorate_types::{Error, LockMode, LockProgress, WorkError};
 use tokio::time::{Instant, sleep};
 
-use super::{
-    LockGuard, LockOptions, Recipes, Tenure,
-    backoff::{Backoff, can_heal},
-    lock::THE_LOCK,
-};
+use super::{LockGuard, LockOptions, Recipes, Tenure, backoff::Backoff, lock::THE_LOCK};
 use crate::api::Api;
 
 /// Implements [`Recipes::lead_until`].
@@ -100,7 +96,7 @@ impl<'a, A: Api, S: Future<Output = ()> + Send> Candidate<'a, A, S> {
             None => tenure.lost_error(),
             Some(Ok(output)) => return ControlFlow::Break(Ok(output)),
             Some(Err(failure)) => match failure.store_error() {
-                Some(error) if can_heal(error, self.api.fails_over()) => error.clone(),
+                Some(error) if error.can_heal(self.api.fails_over()) => error.clone(),
                 _ => return ControlFlow::Break(Err(failure)),
             },
         };
@@ -145,7 +141,7 @@ pub async fn lock_through_outages<A: Api>(
     loop {
         let error = match api.lock_until(options.clone(), &mut give_up, |progress| report(Ok(progress))).await
         {
-            Err(error) if !give_up.is_terminated() && can_heal(&error, api.fails_over()) => error,
+            Err(error) if !give_up.is_terminated() && error.can_heal(api.fails_over()) => error,
             result => return result,
         };
         report(Err(&error));

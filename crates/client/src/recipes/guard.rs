@@ -17,7 +17,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use super::{
     Loss, Tenure,
     arrival::{Arrival, arrive},
-    backoff::{Backoff, is_outage},
+    backoff::Backoff,
     candidate,
     election::{self, LeaderStream},
     entry::OwnEntry,
@@ -124,7 +124,7 @@ pub trait Recipes: Api {
             let Arrival { lease, acquire, written } = loop {
                 let error = match arrive(self, options.clone()).await {
                     Err(error)
-                        if is_outage(&error, self.fails_over()) && time_left() > Some(Duration::ZERO) =>
+                        if error.is_outage(self.fails_over()) && time_left() > Some(Duration::ZERO) =>
                     {
                         error
                     }

@@ -84,21 +84,10 @@ fn is_repeatable(kind: Kind, error: &Error) -> bool {
         // For a write, `FutureRevision` comes from the replicated state machine, so every member would return
         // the same error.
         Kind::Write | Kind::IdempotentWrite if matches!(error, Error::FutureRevision { .. }) => false,
-        Kind::Write if Mutant::RetriedWithoutSession.is_on() => error.retryable() || is_unanswered(error),
-        Kind::Write => error.retryable() && !error.maybe_committed(),
-        Kind::Read | Kind::IdempotentWrite => error.retryable() || is_unanswered(error),
+        Kind::Write if Mutant::RetriedWithoutSession.is_on() => error.retryable() || error.is_inconclusive(),
+        Kind::Write => error.retryable(),
+        Kind::Read | Kind::IdempotentWrite => error.retryable() || error.is_inconclusive(),
     }
-}
-
-/// Whether the error means that no definite answer arrived.
-fn is_unanswered(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::Connection { .. }
-            | Error::UnknownOutcome(_)
-            | Error::Deadline { .. }
-            | Error::WaitTimeout { .. }
-    )
 }
 
 /// The pause before retry `round`, counted from 0. It is 20 ms, doubled each round up to 500 ms, and then
@@ -132,20 +121,6 @@ pub(crate) fn has_time_for_another(kind: Kind, pause: Duration, remaining: Durat
         Kind::Write | Kind::IdempotentWrite => WRITE_TIME_MIN,
     };
     pause + minimum < remaining
-}
-
-/// Whether the replicated state machine itself refused the write. The refusal then holds for
-/// earlier attempts too. `Invalid` and `TooLarge` do not count: they depend on the limits of one
-/// member, and another member may have accepted an earlier attempt.
-pub(crate) fn is_final_refusal(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::Compacted { .. }
-            | Error::FutureRevision { .. }
-            | Error::LeaseNotFound(_)
-            | Error::LeaseExists(_)
-            | Error::LockLost { .. }
-    )
 }
 
 /// Combines connection failures into one error. `failed` maps each endpoint to the cause of its failure.

@@ -74,7 +74,7 @@ fn a_write_that_may_have_been_applied_is_never_retried() {
 #[test]
 fn only_state_machine_refusals_are_final() {
     let table = table().into_iter().map(|(error, ..)| error);
-    let mut refusals: Vec<_> = table.filter(is_final_refusal).map(|error| error.reason()).collect();
+    let mut refusals: Vec<_> = table.filter(Error::is_final_refusal).map(|error| error.reason()).collect();
     refusals.sort_unstable();
     let expected = ["compacted", "future_revision", "lease_exists", "lease_not_found", "lock_lost"];
     assert_eq!(refusals, expected);

@@ -18,11 +18,7 @@ use quorate_types::{CallOptions, Error, KeyRange, Level, LockMode, Put, Range, e
 use self::period::Period;
 pub use self::period::{MONTH, YEAR};
 pub use self::record::{LastRun, RunState};
-use super::{
-    LockOptions, Recipes, Tenure,
-    backoff::{Backoff, can_heal, is_outage},
-    lock::check_name,
-};
+use super::{LockOptions, Recipes, Tenure, backoff::Backoff, lock::check_name};
 use crate::api::Api;
 
 /// A success that lies this far in the future, and more than a period, shows that a clock is wrong.
@@ -112,7 +108,7 @@ impl Turn {
         *wait = wait.map(|wait| wait.saturating_sub(api.env().now().since(began)));
         match due {
             Ok(Due::No(run)) => Ok(Some(run)),
-            Err(error) if !is_outage(&error, api.fails_over()) || *wait <= Some(Duration::ZERO) => Err(error),
+            Err(error) if !error.is_outage(api.fails_over()) || *wait <= Some(Duration::ZERO) => Err(error),
             Ok(Due::Yes(_)) | Err(_) => {
                 *wait = Some(self.time_left().min(wait.unwrap_or(Duration::MAX)));
                 Ok(None)
@@ -169,7 +165,7 @@ impl Turn {
             let options = CallOptions { guards: vec![tenure.guard()], ..CallOptions::default() };
             match api.put_with(put.clone(), options).await {
                 Err(lost @ Error::LockLost { .. }) => return Err(lost),
-                Err(error) if can_heal(&error, api.fails_over()) && tenure.is_held() => {
+                Err(error) if error.can_heal(api.fails_over()) && tenure.is_held() => {
                     backoff.pause(api, &error).await;
                 }
                 written => return written.map(drop),

@@ -4,10 +4,7 @@ use std::time::Duration;
 
 use quorate_types::{Alarm, Error};
 
-use crate::{
-    call::retry::{Kind, Retry, decide, is_final_refusal},
-    recipes::backoff::{can_heal, is_outage, is_temporary},
-};
+use crate::call::retry::{Kind, Retry, decide};
 
 pub(super) fn every_kind() -> Vec<Error> {
     let text = String::new;
@@ -83,10 +80,10 @@ fn classes_of_errors() {
         let cells = [
             yes(error.maybe_committed()),
             yes(error.retryable()),
-            for_whom(|fails_over| is_temporary(error, fails_over)),
-            for_whom(|fails_over| is_outage(error, fails_over)),
-            for_whom(|fails_over| can_heal(error, fails_over)),
-            yes(is_final_refusal(error)),
+            for_whom(|fails_over| error.is_temporary(fails_over)),
+            for_whom(|fails_over| error.is_outage(fails_over)),
+            for_whom(|fails_over| error.can_heal(fails_over)),
+            yes(error.is_final_refusal()),
             retry(Kind::Read, error),
             retry(Kind::Write, error),
             retry(Kind::IdempotentWrite, error),

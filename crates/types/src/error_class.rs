@@ -1,0 +1,119 @@
+//! Sorts errors into classes. Every rule about trying again reads the class, so a kind of error is judged in one place.
+//!
+//! Several rules take `fails_over`, which says whether the caller moves to another member when one stops. A client
+//! does, and an embedded node does not.
+
+use crate::Error;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Class {
+    /// The request or its destination is wrong, and stays wrong.
+    Wrong,
+    /// The id that the request asks for is in use.
+    Taken,
+    /// The lease, lock or revision that the request names no longer exists.
+    Gone,
+    /// The write is refused until space is freed, an alarm is cleared, or the caller uses a new session.
+    Blocked,
+    /// The member has not reached the revision that the request names.
+    Early,
+    /// The member cannot serve the read at the requested level or on the requested route.
+    Unqualified,
+    /// The member waited for a revision until the request's deadline.
+    Lagging,
+    /// No leader could be reached, and the request had no effect.
+    Unavailable,
+    /// The member asks the caller to back off.
+    Overloaded,
+    /// The member is shutting down, or has failed.
+    Stopping,
+    /// The member no longer belongs to the cluster.
+    Removed,
+    /// The deadline passed, or the connection broke, before the response arrived.
+    Unanswered,
+    /// The member responded that it cannot tell whether the write was applied.
+    Unknown,
+}
+
+impl Error {
+    fn class(&self) -> Class {
+        match self {
+            Error::Invalid(_)
+            | Error::TooLarge { .. }
+            | Error::KeyNotFound(_)
+            | Error::MemberNotFound(_)
+            | Error::ChangeRefused(_)
+            | Error::Protocol(_)
+            | Error::WrongCluster(_) => Class::Wrong,
+            Error::LeaseExists(_) => Class::Taken,
+            Error::Compacted { .. } | Error::LeaseNotFound(_) | Error::LockLost { .. } => Class::Gone,
+            Error::Alarm(_) | Error::NoSpace { .. } | Error::SessionExpired(_) | Error::SessionSeq { .. } => {
+                Class::Blocked
+            }
+            Error::FutureRevision { .. } => Class::Early,
+            Error::WrongRoute { .. } | Error::LeaseExpired | Error::TooStale { .. } => Class::Unqualified,
+            Error::WaitTimeout { .. } => Class::Lagging,
+            Error::NotLeader { .. }
+            | Error::NoLeader
+            | Error::NoQuorum
+            | Error::NotReady(_)
+            | Error::Connection { maybe_committed: false, .. } => Class::Unavailable,
+            Error::Overloaded { .. } => Class::Overloaded,
+            Error::ShuttingDown | Error::Stopped(_) => Class::Stopping,
+            Error::Removed(_) => Class::Removed,
+            Error::Deadline { .. } | Error::Connection { maybe_committed: true, .. } => Class::Unanswered,
+            Error::UnknownOutcome(_) => Class::Unknown,
+        }
+    }
+
+    /// Whether a retry of the same request is safe and might succeed.
+    pub fn retryable(&self) -> bool {
+        matches!(
+            self.class(),
+            Class::Early | Class::Unqualified | Class::Unavailable | Class::Overloaded | Class::Stopping
+        )
+    }
+
+    /// Whether the request got no definite response. It can be repeated if applying it twice does no harm.
+    #[doc(hidden)]
+    pub fn is_inconclusive(&self) -> bool {
+        matches!(self.class(), Class::Lagging | Class::Unanswered | Class::Unknown)
+    }
+
+    /// Whether the replicated state machine itself refused the write. The refusal then holds for earlier attempts
+    /// too. `Invalid` and `TooLarge` do not count: they depend on the limits of one member, and another member may
+    /// have accepted an earlier attempt.
+    #[doc(hidden)]
+    pub fn is_final_refusal(&self) -> bool {
+        matches!(self.class(), Class::Taken | Class::Gone | Class::Early)
+    }
+
+    /// Whether the same linearizable read, or the same watch, may succeed later.
+    #[doc(hidden)]
+    pub fn is_temporary(&self, fails_over: bool) -> bool {
+        match self.class() {
+            Class::Unavailable | Class::Overloaded | Class::Unanswered => true,
+            class => class == Class::Stopping && fails_over,
+        }
+    }
+
+    /// Whether the cluster could not be reached, or had no leader.
+    #[doc(hidden)]
+    pub fn is_outage(&self, fails_over: bool) -> bool {
+        match self.class() {
+            Class::Unavailable | Class::Unanswered | Class::Unknown => true,
+            class => class == Class::Stopping && fails_over,
+        }
+    }
+
+    /// Whether a new campaign, with a new lease, may succeed after this error. A write with an unknown outcome does
+    /// no harm here, because the lease that it granted or used is given up.
+    #[doc(hidden)]
+    pub fn can_heal(&self, fails_over: bool) -> bool {
+        match self.class() {
+            Class::Wrong | Class::Taken => false,
+            Class::Stopping | Class::Removed => fails_over,
+            _ => true,
+        }
+    }
+}
