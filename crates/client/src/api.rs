@@ -345,7 +345,18 @@ pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
     /// Grants a lease with an id of the caller's choice, and runs a transaction that uses it, in one round of
     /// replication. After a refusal, make the two writes separately: the member may lack this shortcut.
     #[doc(hidden)]
-    fn leased_txn(&self, _grant: Grant, _txn: Txn) -> impl AsyncResult<WriteAnswer<TxnResult>> {
+    fn leased_txn(&self, grant: Grant, txn: Txn) -> impl AsyncResult<WriteAnswer<TxnResult>> {
+        self.leased_txn_within(grant, txn, None)
+    }
+
+    /// Like [`Api::leased_txn`], with a timeout. `None` stands for the default.
+    #[doc(hidden)]
+    fn leased_txn_within(
+        &self,
+        _grant: Grant,
+        _txn: Txn,
+        _timeout: Option<Duration>,
+    ) -> impl AsyncResult<WriteAnswer<TxnResult>> {
         async { Err(Error::Protocol("a lease must be granted before it is used".into())) }
     }
 }

@@ -371,8 +371,13 @@ impl api::Api for Client {
         timeout.unwrap_or(self.inner.settings.timeout)
     }
 
-    fn leased_txn(&self, grant: Grant, txn: Txn) -> impl api::AsyncResult<WriteAnswer<TxnResult>> {
-        self.send_leased_txn(grant, txn)
+    fn leased_txn_within(
+        &self,
+        grant: Grant,
+        txn: Txn,
+        timeout: Option<Duration>,
+    ) -> impl api::AsyncResult<WriteAnswer<TxnResult>> {
+        self.send_leased_txn(grant, txn, CallOptions { timeout, ..CallOptions::default() })
     }
 
     /// Refills the retry budget. The wait may have spent it, and the first calls could then not fail over.

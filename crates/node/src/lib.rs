@@ -288,15 +288,45 @@ impl Api for Node {
         self.inner.base.lifecycle.is_ready()
     }
 
-    async fn leased_txn(&self, grant: Grant, txn: Txn) -> Result<WriteAnswer<TxnResult>, Error> {
-        let (grant, txn) =
-            (self.grant(grant, CallOptions::default()), self.txn_with(txn, CallOptions::default()));
-        if self.inner.leadership.leads() {
-            return tokio::join!(biased; grant, txn).1;
+    async fn leased_txn_within(
+        &self,
+        grant: Grant,
+        txn: Txn,
+        timeout: Option<Duration>,
+    ) -> Result<WriteAnswer<TxnResult>, Error> {
+        let options = CallOptions { timeout, ..CallOptions::default() };
+        self.grant_and_txn(grant, options.clone(), txn, options).await
+    }
+}
+
+impl Node {
+    /// Grants a lease, and runs a transaction that uses it. On the leader, both share one round of replication.
+    ///
+    /// # Errors
+    /// Any error from either write. If the transaction is refused, the lease is revoked.
+    pub async fn grant_and_txn(
+        &self,
+        grant: Grant,
+        grant_options: CallOptions,
+        txn: Txn,
+        txn_options: CallOptions,
+    ) -> Result<WriteAnswer<TxnResult>, Error> {
+        let (grant, txn) = (self.grant(grant, grant_options), self.txn_with(txn, txn_options));
+        let (granted, answer) = if self.inner.leadership.leads() {
+            // The grant is polled first, so it enters the log first. If it fails, so does a put with its lease.
+            tokio::join!(biased; grant, txn)
+        } else {
+            // Two writes that are forwarded at once can reach the leader in either order.
+            (Ok(grant.await?), txn.await)
+        };
+        if let (Ok(granted), Err(error)) = (granted, &answer)
+            && !error.retryable()
+            && !error.is_inconclusive()
+        {
+            // If this fails too, the lease expires.
+            let _ = self.revoke(granted.result.id, CallOptions::default()).await;
         }
-        // Two writes that are forwarded at once can reach the leader in either order.
-        grant.await?;
-        txn.await
+        answer
     }
 }
 

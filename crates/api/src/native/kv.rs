@@ -6,7 +6,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
 use quorate_client::{
     ScanAnswer,
-    api::{KvApi, LeaseApi},
+    api::KvApi,
     pb::{convert, v1},
 };
 use quorate_node::only_delete;
@@ -83,17 +83,7 @@ impl Handlers {
         let (grant, node) = (convert::required("grant", request.grant)?, self.node(call));
         let (txn, options) = self.txn_of(convert::required("txn", request.txn)?, call)?;
         let grant_options = call.write_options(grant.write_options.clone())?;
-        // The grant is polled first, so it enters the log first. If it fails, so does a put with its lease.
-        let (granted, answer) =
-            tokio::join!(biased; node.grant(grant.into(), grant_options), node.txn_with(txn, options));
-        if let (Ok(granted), Err(error)) = (granted, &answer)
-            && !error.retryable()
-            && !error.maybe_committed()
-        {
-            // A refused call leaves no lease behind. If this fails, the lease expires.
-            let _ = node.revoke(granted.result.id, CallOptions::default()).await;
-        }
-        let answer = answer?;
+        let answer = node.grant_and_txn(grant.into(), grant_options, txn, options).await?;
         check_written(call, txn_bytes(&answer.result))?;
         Ok(answer.into())
     }

@@ -42,7 +42,7 @@ pub(super) async fn arrive<A: Api>(api: &A, options: LockOptions) -> Result<Arri
     // The cluster stores whole milliseconds.
     let stored_ttl = ttl - Duration::from_nanos((ttl.subsec_nanos() % 1_000_000).into());
     let mut lease = KeptLease::requested(api, Granted { id, ttl: stored_ttl }, sent);
-    match api.leased_txn(Grant { id, ttl, session: false }, txn).await {
+    match api.leased_txn_within(Grant { id, ttl, session: false }, txn, None).await {
         Ok(answer) => return Ok(Arrival { lease: lease.kept_from(sent), acquire, written: Some(answer) }),
         Err(error) if error.maybe_committed() => {
             let _ = timeout(REVOCATION_WAIT, lease.end()).await;

@@ -112,7 +112,12 @@ impl Client {
     }
 
     /// Implements [`Api::leased_txn`](crate::api::Api::leased_txn).
-    pub(crate) fn send_leased_txn(&self, grant: Grant, txn: Txn) -> impl AsyncResult<WriteAnswer<TxnResult>> {
+    pub(crate) fn send_leased_txn(
+        &self,
+        grant: Grant,
+        txn: Txn,
+        options: CallOptions,
+    ) -> impl AsyncResult<WriteAnswer<TxnResult>> {
         boxed(async move {
             let send =
                 |to: Transport, request| async move { LeasedKvClient::new(to.channel).txn(request).await };
@@ -128,7 +133,7 @@ impl Client {
                     txn: Some(v1::TxnRequest { txn: Some(txn.clone().into()), write_options }),
                 }
             };
-            self.write_several(2, CallOptions::default(), request, send, answer::txn).await
+            self.write_several(2, options, request, send, answer::txn).await
         })
     }
 

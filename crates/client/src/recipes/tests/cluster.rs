@@ -192,7 +192,12 @@ impl Api for Cluster {
         true
     }
 
-    async fn leased_txn(&self, _: Grant, txn: Txn) -> Result<WriteAnswer<TxnResult>, Error> {
-        self.txn_with(txn, CallOptions::default()).await
+    async fn leased_txn_within(
+        &self,
+        _: Grant,
+        txn: Txn,
+        timeout: Option<Duration>,
+    ) -> Result<WriteAnswer<TxnResult>, Error> {
+        self.txn_with(txn, CallOptions { timeout, ..CallOptions::default() }).await
     }
 }
