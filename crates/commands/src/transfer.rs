@@ -16,9 +16,11 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use futures::TryStreamExt;
 use quorate_client::api::KvApi;
+use quorate_client::recipes::leave;
 use quorate_types::{Consistency, Error, KeyRange, Op, Scan, Txn, input::text};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use tokio::time::Instant;
 
 use crate::{
     Context, Failure, OutputForm, note,
@@ -92,7 +94,7 @@ pub(super) async fn load(context: &mut Context<'_>, file: &Path) -> Result<ExitC
         }
     }
     // A session that stays open expires by itself.
-    let _ = context.client.close_session().await;
+    leave(Instant::now(), context.client.close_session()).await;
     match context.global.output {
         OutputForm::Json => output::json(context.out, &json!({ "loaded": loaded }))?,
         _ => writeln!(context.out, "{loaded} loaded")?,

@@ -1,12 +1,13 @@
 //! Errors on their way to Python. `quorate/_errors.py` chooses their classes.
 
 use pyo3::prelude::*;
-use quorate::{Error, recipes::lock::THE_LOCK};
+use quorate::Error;
 
 /// Why a call has failed. Only Python's threads may turn it into a `PyErr`, because that takes the GIL.
 #[derive(Clone)]
 pub enum Failure {
     Request(Error),
+    NotAcquired,
     Closed,
     Forked,
     MemberAfterFork,
@@ -36,7 +37,7 @@ impl From<Failure> for PyErr {
                 "a process that has started a member cannot fork a child that starts one: fork earlier, or use \
                  multiprocessing's start method \"spawn\"",
             ),
-            Failure::Request(Error::Deadline { waiting_for, .. }) if waiting_for == THE_LOCK => {
+            Failure::NotAcquired => {
                 certain("not_acquired", "the lock was not acquired within the time that `wait` allows")
             }
             Failure::Request(error) => {

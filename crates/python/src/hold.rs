@@ -7,7 +7,10 @@ use futures::{FutureExt, future::BoxFuture};
 use pyo3::prelude::*;
 use quorate::{
     Bytes, CallOptions, Error, Guard, LeaseId, LockProgress, Loss,
-    recipes::{KeptLease, LockOptions, Recipes, lock::THE_LOCK, lock_through_outages},
+    recipes::{
+        KeptLease, LockOptions,
+        acquire::{Miss, Policy, acquire},
+    },
     requests::RegisterRequest,
 };
 use quorate_client::api::Api;
@@ -32,7 +35,7 @@ struct State {
     standing: Option<Box<dyn Fn() -> Standing + Send + Sync>>,
     /// Why the grant is no longer kept.
     cause: Option<String>,
-    outcome: Option<Result<(), Error>>,
+    outcome: Option<Result<(), Failure>>,
 }
 
 /// Python's handle for the task.
@@ -78,7 +81,7 @@ impl Hold {
     pub fn start(
         worker: &Worker,
         progress_timeout: Option<Duration>,
-        task: impl FnOnce(Keeper) -> BoxFuture<'static, Result<(), Error>>,
+        task: impl FnOnce(Keeper) -> BoxFuture<'static, Result<(), Failure>>,
     ) -> Hold {
         let (state, observed) = watch::channel(State::default());
         let signals = Signals {
@@ -98,11 +101,11 @@ impl Hold {
     }
 
     /// Returns a call that waits until `check` finds its answer in the state.
-    fn when<T: Answer>(&self, check: fn(&State) -> Option<Result<T, Error>>) -> PyResult<Call> {
+    fn when<T: Answer>(&self, check: fn(&State) -> Option<Result<T, Failure>>) -> PyResult<Call> {
         let mut state = self.0.get()?.1.clone();
         Ok(Call::new(async move {
             let found = state.wait_for(|state| check(state).is_some()).await;
-            Ok(found.ok().and_then(|state| check(&state)).ok_or(Failure::Closed)??)
+            found.ok().and_then(|state| check(&state)).ok_or(Failure::Closed)?
         }))
     }
 }
@@ -155,27 +158,32 @@ pub struct Keeper {
 }
 
 impl Keeper {
-    pub async fn lock(self, api: impl Api, options: LockOptions, through_outages: bool) -> Result<(), Error> {
-        let stop = self.signals.stop.cancelled();
-        let acquired = if options.wait == Some(Duration::ZERO) {
-            api.try_lock(options).boxed().await?.ok_or_else(|| Error::deadline(THE_LOCK))
-        } else if through_outages {
-            lock_through_outages(&api, options, stop, log_failure).boxed().await
-        } else {
-            api.lock_until(options, stop, |_| {}).boxed().await
+    pub async fn lock(
+        self,
+        api: impl Api,
+        options: LockOptions,
+        through_outages: bool,
+    ) -> Result<(), Failure> {
+        let policy = if through_outages { Policy::CAMPAIGN } else { Policy::default() };
+        let report = |progress: Result<&LockProgress, &Error>| {
+            if through_outages && let Err(error) = progress {
+                tracing::warn!(%error, "cannot campaign: trying again");
+            }
         };
-        let lock = match acquired {
+        let lock = match acquire(&api, options, policy, self.signals.stop.cancelled(), report).boxed().await {
+            Ok(lock) => lock,
             Err(_) if self.signals.stop.is_cancelled() => return Ok(()),
-            acquired => acquired?,
+            Err(Miss::Busy | Miss::Unanswered) => return Err(Failure::NotAcquired),
+            Err(miss) => return Err(Failure::Request(miss.into())),
         };
         let tenure = lock.tenure();
         self.publish((lock.lease(), Some(lock.guard())), move || (tenure.remaining(), tenure.loss()));
         lock.tenure().run(self.until_unwanted()).await;
         self.withdraw();
-        lock.release().await
+        Ok(lock.release().await?)
     }
 
-    pub async fn lease(self, api: impl Api, ttl: Duration) -> Result<(), Error> {
+    pub async fn lease(self, api: impl Api, ttl: Duration) -> Result<(), Failure> {
         let lease = Arc::new(KeptLease::grant(&api, ttl, CallOptions::default()).await?);
         lease.hold().await?;
         let published = lease.clone();
@@ -186,7 +194,13 @@ impl Keeper {
         Ok(())
     }
 
-    pub async fn register(self, api: impl Api, key: Bytes, value: Bytes, ttl: Duration) -> Result<(), Error> {
+    pub async fn register(
+        self,
+        api: impl Api,
+        key: Bytes,
+        value: Bytes,
+        ttl: Duration,
+    ) -> Result<(), Failure> {
         let registration = Arc::new(RegisterRequest::new(&api, key, value).ttl(ttl).await?);
         let published = registration.clone();
         self.publish((0, None), move || (if published.is_registered() { ttl } else { Duration::ZERO }, None));
@@ -227,11 +241,5 @@ impl Keeper {
             () = released => {}
             () = stalled => tracing::warn!("giving up a lock or lease: its progress_timeout has passed"),
         }
-    }
-}
-
-fn log_failure(progress: Result<&LockProgress, &Error>) {
-    if let Err(error) = progress {
-        tracing::warn!(%error, "cannot campaign: trying again");
     }
 }

@@ -10,10 +10,10 @@ use quorate::{
     Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Node, Op, Put, Range, Revision, Server, TlsFiles, Txn,
     Watch, WatchApi, WatchStream, WatchUpdate,
     cli::config_from_json,
-    recipes::{LockOptions, Recipes, election},
+    recipes::{LockOptions, Recipes, election, leave},
     requests::PutRequest,
 };
-use tokio::time::timeout;
+use tokio::time::Instant;
 
 use crate::{
     arguments::{Arg, Seconds},
@@ -23,7 +23,7 @@ use crate::{
     fork::{ProcessLocal, claim_storage_engine},
     hold::Hold,
     open,
-    worker::{GRACE, Worker},
+    worker::Worker,
 };
 
 #[derive(Clone)]
@@ -64,7 +64,7 @@ async fn close(opened: Arc<Mutex<Opened>>) -> Result<(), Error> {
         (Some(Backend::Member(node)), None) => node.shutdown().await,
         (Some(Backend::Client(client)), None) => {
             // A session that stays open expires by itself.
-            let _ = timeout(GRACE, client.close_session()).await;
+            leave(Instant::now(), client.close_session()).await;
             Ok(())
         }
         (None, None) => Ok(()),

@@ -49,6 +49,18 @@ def test_without_answers_a_write_is_unknown_and_a_lock_is_lost(quorate_cluster):
         lock.sleep()
 
 
+@pytest.mark.parametrize("fault", ["kill", "pause"])
+def test_a_wait_ends_on_time_in_an_outage(quorate_cluster, fault):
+    store = quorate_cluster.connect()
+    store.put("key", "value")
+    for member in (1, 2, 3):
+        getattr(quorate_cluster, fault)(member)
+    began = time.monotonic()
+    with pytest.raises(quorate.UnknownOutcome if fault == "pause" else (quorate.Unavailable, quorate.UnknownOutcome)):
+        store.lock("ledger", wait=2).acquire()
+    assert time.monotonic() - began < 3
+
+
 def test_a_cluster_ends_with_a_killed_test(python):
     source = "from quorate.testing import Cluster; it = Cluster(); input(it.env['QUORATE_CLUSTER_DIR'] + '\\n')"
     test = python(source, os.environ)

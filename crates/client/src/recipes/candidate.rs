@@ -5,7 +5,6 @@ use std::{
     future::Future,
     ops::ControlFlow,
     pin::{Pin, pin},
-    time::Duration,
 };
 
 use futures::{
@@ -13,12 +12,17 @@ use futures::{
     future::{Fuse, FusedFuture},
 };
 use quorate_types::{Error, LockMode, LockProgress, WorkError};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-use super::{LockGuard, LockOptions, Recipes, Tenure, backoff::Backoff, lock::THE_LOCK};
+use super::{
+    LockGuard, LockOptions, Tenure,
+    acquire::{Miss, Policy, acquire},
+    backoff::Backoff,
+    lock::THE_LOCK,
+};
 use crate::api::Api;
 
-/// Implements [`Recipes::lead_until`].
+/// Implements [`Recipes::lead_until`](super::Recipes::lead_until).
 pub(super) async fn lead<A: Api, T, W: Future<Output = Result<T, Error>>>(
     api: &A,
     options: LockOptions,
@@ -118,36 +122,19 @@ fn log_failure(progress: Result<&LockProgress, &Error>) {
     }
 }
 
-/// Acquires a lock like [`Recipes::lock_until`], but starts over after each error that can heal. `report`
+/// Acquires a lock like [`Recipes::lock_until`](super::Recipes::lock_until), but starts over after each error that can heal. `report`
 /// receives those errors, and the progress in the queue. `options.wait` limits all attempts together.
 ///
 /// # Errors
 /// `Deadline` if `options.wait` passes or `stop` resolves; any error that cannot heal.
 pub async fn lock_through_outages<A: Api>(
     api: &A,
-    mut options: LockOptions,
+    options: LockOptions,
     stop: impl Future<Output = ()> + Send,
-    mut report: impl FnMut(Result<&LockProgress, &Error>) + Send,
+    report: impl FnMut(Result<&LockProgress, &Error>) + Send,
 ) -> Result<LockGuard<A>, Error> {
-    let timed_out = sleep(options.wait.take().unwrap_or(Duration::MAX));
-    let give_up = async {
-        tokio::select! {
-            () = stop => {}
-            () = timed_out => {}
-        }
-    };
-    let mut give_up = pin!(give_up.fuse());
-    let mut backoff = Backoff::default();
-    loop {
-        let error = match api.lock_until(options.clone(), &mut give_up, |progress| report(Ok(progress))).await
-        {
-            Err(error) if !give_up.is_terminated() && error.can_heal(api.fails_over()) => error,
-            result => return result,
-        };
-        report(Err(&error));
-        tokio::select! {
-            () = backoff.pause(api, &error) => {}
-            () = &mut give_up => return Err(Error::deadline(THE_LOCK)),
-        }
-    }
+    acquire(api, options, Policy::CAMPAIGN, stop, report).await.map_err(|miss| match miss {
+        Miss::KeptOut(_) => Error::deadline(THE_LOCK),
+        miss => miss.into(),
+    })
 }

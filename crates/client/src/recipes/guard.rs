@@ -5,24 +5,20 @@ use std::{
     fmt,
     future::{Future, pending},
     ops::Deref,
-    pin::pin,
     time::Duration,
 };
 
 use bytes::Bytes;
 use quorate_types::{Acquire, CallOptions, Error, Guard, Held, LeaseId, LockMode, LockProgress, Revision};
-use tokio::time::{Instant, timeout};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
     Loss, Tenure,
-    arrival::{Arrival, arrive},
-    backoff::Backoff,
+    acquire::{Policy, acquire},
     candidate,
     election::{self, LeaderStream},
-    entry::OwnEntry,
     keeper::KeptLease,
-    lock::{self, CleanUp, Waiter},
+    lock::{self, CleanUp},
 };
 use crate::api::{Api, AsyncResult};
 
@@ -46,6 +42,7 @@ pub struct LockOptions {
     /// Default: 10 s.
     pub ttl: Duration,
     /// How long to wait for the lock, also during an outage. `None` waits forever, once the call has joined the queue.
+    /// The call returns at most a second later. Zero makes a single attempt, like [`Recipes::try_lock`].
     pub wait: Option<Duration>,
     /// A value that describes the holder. Shown when the lock is inspected, and to observers of an
     /// election.
@@ -95,9 +92,9 @@ pub trait Recipes: Api {
         self.lock_until(options, pending(), |_| {})
     }
 
-    /// Acquires a lock like [`Recipes::lock_with`], passes each update from [`Waiter::next`] to
+    /// Acquires a lock like [`Recipes::lock_with`], passes each update from [`Waiter::next`](lock::Waiter::next) to
     /// `on_progress`, and gives up when `stop` resolves. In that case it leaves the queue before returning,
-    /// unless the cluster does not answer.
+    /// unless the cluster does not respond within 750 ms.
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -117,47 +114,9 @@ pub trait Recipes: Api {
         stop: impl Future<Output = ()> + Send,
         mut on_progress: impl FnMut(&LockProgress) + Send,
     ) -> impl AsyncResult<LockGuard<Self>> {
-        async move {
-            let (began, mut stop, mut backoff) = (Instant::now(), pin!(stop), Backoff::default());
-            let time_left = || options.wait.map(|wait| wait.saturating_sub(began.elapsed()));
-            let late = || Error::deadline(lock::THE_LOCK);
-            let Arrival { lease, acquire, written } = loop {
-                let error = match arrive(self, options.clone()).await {
-                    Err(error)
-                        if error.is_outage(self.fails_over()) && time_left() > Some(Duration::ZERO) =>
-                    {
-                        error
-                    }
-                    arrival => break arrival?,
-                };
-                tokio::select! {
-                    () = backoff.pause(self, &error) => {}
-                    () = &mut stop => return Err(late()),
-                }
-            };
-            let acquired = async {
-                let mut waiter = match written {
-                    Some(answer) => Waiter::new(self, OwnEntry::written(self, acquire, answer)),
-                    None => lock::acquire_with(self, acquire, CleanUp::Lease, CallOptions::default()).await?,
-                };
-                tokio::select! {
-                    held = granted(&mut waiter, &mut on_progress) => held,
-                    () = lease.ended() => Err(Error::LeaseNotFound(lease.id())),
-                }
-            };
-            let result = tokio::select! {
-                biased;
-                held = timeout(time_left().unwrap_or(Duration::MAX), acquired) => held.unwrap_or_else(|_| Err(late())),
-                () = stop => Err(late()),
-            };
-            match result {
-                Ok(held) => LockGuard::new(lease, held).await,
-                Err(error) => {
-                    lease.end().await;
-                    Err(error)
-                }
-            }
-        }
+        let report =
+            move |progress: Result<&LockProgress, &Error>| progress.into_iter().for_each(&mut on_progress);
+        async move { Ok(acquire(self, options, Policy::default(), stop, report).await?) }
     }
 
     /// Acquires a lock if it is free, without waiting. Returns `None` if it is not. Ignores
@@ -182,7 +141,7 @@ pub trait Recipes: Api {
             let LockOptions { name, mode, value, .. } = options;
             let acquire = Acquire { name, session: lease.id(), mode, value };
             match lock::try_acquire_with(self, acquire, CleanUp::Lease, CallOptions::default()).await? {
-                (_, Some(held)) => LockGuard::new(lease, held).await.map(Some),
+                (_, Some(held)) => lease.hold().await.map(|()| Some(LockGuard::new(lease, held))),
                 (_, None) => {
                     lease.end().await;
                     Ok(None)
@@ -330,20 +289,6 @@ pub trait Recipes: Api {
 
 impl<A: Api> Recipes for A {}
 
-/// Waits until the lock is granted, reporting progress along the way.
-async fn granted<A: Api>(
-    waiter: &mut Waiter<A>,
-    on_progress: &mut (impl FnMut(&LockProgress) + Send),
-) -> Result<Held, Error> {
-    loop {
-        let progress = waiter.next().await?;
-        on_progress(&progress);
-        if let LockProgress::Granted(held) = progress {
-            return Ok(held);
-        }
-    }
-}
-
 /// A lock that was granted. Dropping it releases the lock in the background.
 ///
 /// The lock is held until its lease ends or its key is deleted. The process can be paused at any moment, so even
@@ -371,11 +316,11 @@ pub struct LockGuard<A: Api> {
 }
 
 impl<A: Api> LockGuard<A> {
-    async fn new(lease: KeptLease<A>, held: Held) -> Result<LockGuard<A>, Error> {
+    /// [`KeptLease::hold`] must have succeeded for `lease`.
+    pub(super) fn new(lease: KeptLease<A>, held: Held) -> LockGuard<A> {
         lease.share().owner_key.get_or_init(|| held.owner_key.clone());
-        lease.hold().await?;
         let follower = AbortOnDropHandle::new(tokio::spawn(lease.share().follow_entry(held.guard())));
-        Ok(LockGuard { follower, lease, held })
+        LockGuard { follower, lease, held }
     }
 
     /// The fencing token. Later holders of the lock have larger ones.

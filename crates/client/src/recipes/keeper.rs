@@ -26,7 +26,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use super::{Loss, own_key::entry_gone};
+use super::{Loss, leaving::LEAVING_TIME_MAX, own_key::entry_gone};
 use crate::{api::Api, env::Moment};
 
 /// The safety margin for clock drift is the time to live divided by this number (5%).
@@ -52,8 +52,6 @@ const INVESTIGATION_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// The number of attempts to revoke an unused lease. If all fail, the lease is left to expire.
 const REVOKE_ATTEMPTS: u32 = 3;
-/// After this time, [`KeptLease::end`] leaves further attempts to the background.
-const REVOKE_PATIENCE: Duration = Duration::from_secs(1);
 
 /// A lease that is kept alive until it is dropped. Dropping it revokes the lease in the background.
 ///
@@ -148,7 +146,9 @@ impl<A: Api> KeptLease<A> {
     /// # Ok(()) }
     /// ```
     pub fn keep(api: &A, granted: Granted, sent: Moment) -> KeptLease<A> {
-        KeptLease::requested(api, granted, sent).kept_from(sent)
+        let mut lease = KeptLease::requested(api, granted, sent);
+        lease.start_renewals(sent);
+        lease
     }
 
     /// Takes charge of a lease whose grant is on its way. It is revoked if it is dropped, but not kept alive yet.
@@ -175,10 +175,9 @@ impl<A: Api> KeptLease<A> {
     }
 
     /// Starts the keep-alives of a lease that was requested at `sent`.
-    pub(super) fn kept_from(mut self, sent: Moment) -> KeptLease<A> {
+    pub(super) fn start_renewals(&mut self, sent: Moment) {
         self.tasks =
             Some(AbortOnDropHandle::new(self.runtime.spawn(keep_until_lost(self.shared.clone(), sent))));
-        self
     }
 
     /// The id of the lease.
@@ -270,12 +269,17 @@ impl<A: Api> KeptLease<A> {
     /// lease.end().await;
     /// # Ok(()) }
     /// ```
-    pub async fn end(mut self) {
+    pub async fn end(self) {
+        self.revoke().await;
+    }
+
+    /// Implements [`KeptLease::end`]. Returns whether the cluster has confirmed that the lease is gone.
+    pub(super) async fn revoke(mut self) -> bool {
         self.shared.lost.cancel();
-        if revoke(self.shared.clone(), REVOKE_PATIENCE).await {
-            // Only now, so that the lease is still revoked if this future is dropped early.
-            self.disarm();
-        }
+        let is_gone = revoke(self.shared.clone(), LEAVING_TIME_MAX).await;
+        // If this future is dropped before this line, the lease is revoked in the background.
+        self.revoke_on_drop = !is_gone;
+        is_gone
     }
 
     pub(super) fn api(&self) -> &A {

@@ -4,7 +4,7 @@
 //! - [`lock`] and [`election`]: the operations on that queue, for callers that manage their own
 //!   leases.
 //! - `entry` and `waiter`: how a call joins the queue, waits in it, and leaves it.
-//! - `arrival`: the first write of a lock that has a lease of its own.
+//! - `acquire`: the wait for a lock that has a lease of its own. `leaving`: how long a caller that gives up still waits.
 //! - [`once`]: a job that runs once per period.
 //! - `keeper`: leases that are kept alive in the background. `loss`: why one has ended.
 //! - `own_key`: how every holder learns that its key is gone.
@@ -19,13 +19,15 @@
 //! An operation that can fail before its first request begins with `consume_budget`, so that a loop of such
 //! failures still yields to the tasks of an embedded member.
 
-mod arrival;
+#[doc(hidden)]
+pub mod acquire;
 pub(crate) mod backoff;
 pub(crate) mod candidate;
 pub mod election;
 mod entry;
 mod guard;
 mod keeper;
+mod leaving;
 pub mod lock;
 mod loss;
 pub mod once;
@@ -41,6 +43,8 @@ mod waiter;
 pub use self::candidate::lock_through_outages;
 pub use self::guard::{Leadership, LockGuard, LockOptions, Recipes};
 pub use self::keeper::KeptLease;
+#[doc(hidden)]
+pub use self::leaving::leave;
 pub use self::loss::Loss;
 pub use self::registration::Registration;
 pub use self::tenure::Tenure;

@@ -1,17 +1,15 @@
 //! Waits for a lock, and stays out of its queue while the service is unhealthy.
 
-use std::{pin::pin, time::Duration};
+use std::time::Duration;
 
-use futures::{FutureExt, future::FusedFuture};
 use quorate_client::{
     Client,
     recipes::{
-        LockGuard, LockOptions, Recipes,
-        lock::{THE_LOCK, inspect},
-        lock_through_outages,
+        LockGuard, LockOptions,
+        acquire::{Miss, Policy, acquire},
     },
 };
-use quorate_types::{CallOptions, Error, LockProgress};
+use quorate_types::{Error, LockProgress};
 use tokio::time::{Instant, timeout};
 
 use super::health::{Health, unhealthy};
@@ -35,10 +33,9 @@ pub(super) struct Request<'a, 'h> {
     pub signals: &'a mut Signals,
     /// The check that must pass first.
     pub health: Option<&'a mut Health<'h>>,
-    /// Whether to keep trying if the cluster is down from the start. Later outages never end the wait.
-    pub waits_for_cluster: bool,
-    /// Whether the cluster must still answer when the wait ends, for the lock to count as busy.
-    pub confirms_busy: bool,
+    pub policy: Policy,
+    /// Is set to the moment at which the wait ended, if leaving the queue may have used up the time for an exit.
+    pub gave_up_at: &'a mut Option<Instant>,
 }
 
 impl Request<'_, '_> {
@@ -76,84 +73,39 @@ impl Request<'_, '_> {
     /// Waits in the queue, or makes a single attempt if `wait` is zero. Leaves the queue and returns `None` if
     /// the service becomes unhealthy.
     async fn queue(&mut self, wait: Option<Duration>) -> Result<Option<LockGuard<Client>>, Missed> {
-        let (client, options) = (self.client, LockOptions { wait, ..self.options.clone() });
-        if wait == Some(Duration::ZERO) {
-            let guard = client.try_lock(options).await.map_err(|error| Missed::Failed(error.into()))?;
-            return guard.map(Some).ok_or(Missed::Busy);
-        }
-        let (mut reporter, mut stopped_with) = (Reporter::default(), None);
+        let (began, options) = (Instant::now(), LockOptions { wait, ..self.options.clone() });
+        let (mut signal, mut last_reason) = (None, None);
         let stop = async {
-            stopped_with = Some(tokio::select! {
-                signal = self.signals.next() => Err(Missed::Interrupted(signal)),
-                () = unhealthy(self.health.as_deref_mut()) => Ok(None),
-            });
-        };
-        let acquired = async {
-            let mut stop = pin!(stop.fuse());
-            if !self.waits_for_cluster {
-                match client
-                    .lock_until(options.clone(), &mut stop, |progress| reporter.report(Ok(progress)))
-                    .await
-                {
-                    Err(error) if reporter.has_joined && !stop.is_terminated() => {
-                        reporter.report(Err(&error))
-                    }
-                    outcome => return outcome,
-                }
+            tokio::select! {
+                name = self.signals.next() => (signal, *self.gave_up_at) = (Some(name), Some(Instant::now())),
+                () = unhealthy(self.health.as_deref_mut()) => {}
             }
-            lock_through_outages(client, options, stop, |progress| reporter.report(progress)).await
         };
-        match acquired.await {
-            Ok(guard) => Ok(Some(guard)),
-            Err(Error::Deadline { waiting_for, .. }) if waiting_for == THE_LOCK => match stopped_with {
-                Some(outcome) => outcome,
-                None if reporter.is_queued => Err(self.busy_unless_silent().await),
-                None => {
-                    Err(reporter.last_error.map_or(Missed::Unanswered, |error| Missed::Failed(error.into())))
-                }
-            },
-            Err(error) => Err(Missed::Failed(error.into())),
+        let report = |progress: Result<&LockProgress, &Error>| print_progress(progress, &mut last_reason);
+        let miss = match acquire(self.client, options, self.policy, stop, report).await {
+            Ok(guard) => return Ok(Some(guard)),
+            Err(miss) => miss,
+        };
+        if let Miss::Unanswered | Miss::KeptOut(_) = miss {
+            *self.gave_up_at = wait.map(|wait| began + wait);
         }
-    }
-
-    /// Explains a wait that ended in the queue. A waiter hears nothing during an outage, just as behind a holder.
-    async fn busy_unless_silent(&mut self) -> Missed {
-        if !self.confirms_busy {
-            return Missed::Busy;
-        }
-        tokio::select! {
-            answer = inspect(self.client, &self.options.name, CallOptions::default()) => {
-                answer.map_or(Missed::Unanswered, |_| Missed::Busy)
-            }
-            signal = self.signals.next() => Missed::Interrupted(signal),
+        match miss {
+            Miss::Stopped { .. } => signal.map_or(Ok(None), |signal| Err(Missed::Interrupted(signal))),
+            Miss::Busy => Err(Missed::Busy),
+            Miss::Unanswered => Err(Missed::Unanswered),
+            Miss::KeptOut(error) | Miss::Failed(error) => Err(Missed::Failed(error.into())),
         }
     }
 }
 
-/// Prints the progress of a wait.
-#[derive(Default)]
-struct Reporter {
-    /// Whether the last news was that other clients are ahead.
-    is_queued: bool,
-    /// Whether the client has ever been in the queue.
-    has_joined: bool,
-    /// The error that keeps the client out of the queue. An error that repeats is printed once.
-    last_error: Option<Error>,
-}
-
-impl Reporter {
-    fn report(&mut self, progress: Result<&LockProgress, &Error>) {
-        match progress {
-            Ok(LockProgress::Queued { position, .. }) => {
-                note(format_args!("waiting for the lock, {position} ahead"))
-            }
-            Err(error) if self.last_error.as_ref().map(Error::reason) != Some(error.reason()) => {
-                note(format_args!("{error}; trying again"))
-            }
-            Ok(LockProgress::Granted(_)) | Err(_) => {}
+/// Prints the progress of a wait. An error is not printed again while it repeats `last_reason`.
+fn print_progress(progress: Result<&LockProgress, &Error>, last_reason: &mut Option<&'static str>) {
+    match progress {
+        Ok(LockProgress::Queued { position, .. }) => {
+            note(format_args!("waiting for the lock, {position} ahead"))
         }
-        self.is_queued = matches!(progress, Ok(LockProgress::Queued { .. }));
-        self.has_joined |= progress.is_ok();
-        self.last_error = progress.err().cloned();
+        Err(error) if *last_reason != Some(error.reason()) => note(format_args!("{error}; trying again")),
+        Ok(LockProgress::Granted(_)) | Err(_) => {}
     }
+    *last_reason = progress.err().map(Error::reason);
 }

@@ -7,13 +7,15 @@ use quorate_client::{
     Client,
     recipes::{
         LockGuard, LockOptions,
+        acquire::Policy,
+        leave,
         lock::inspect,
         once::{Due, Turn},
     },
 };
 use quorate_platform::CtrlC;
 use quorate_types::{CallOptions, Error, Guard, Held};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{
     acquire::{Missed, Request},
@@ -36,8 +38,6 @@ use crate::{
 
 /// The pause between a loss and the next campaign. It bounds how often the command is restarted.
 const CAMPAIGN_PAUSE: Duration = Duration::from_millis(250);
-/// How long the exit waits for the session to close. A session that stays open only expires later.
-const CLOSING_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A command is terminated at 70 % of the time to live. With this many renewals, it outlasts an outage of half the
 /// time to live, and the election that follows.
@@ -58,7 +58,16 @@ pub(super) async fn hold(
     // Handlers run in the order of their registration, so Ctrl-C is recorded before anything reacts to it.
     let mut ctrl_c = CtrlC::listen()?;
     let signals = Signals::all_but(&args.forward_signal)?;
-    let mut holder = Holder { context, options, args: &args, signals, service, turn, took_ctrl_c: false };
+    let mut holder = Holder {
+        context,
+        options,
+        args: &args,
+        signals,
+        service,
+        turn,
+        took_ctrl_c: false,
+        gave_up_at: None,
+    };
     let outcome = holder.run().await;
     let took_ctrl_c = holder.took_ctrl_c;
     holder.close().await;
@@ -85,6 +94,8 @@ struct Holder<'a, 'c> {
     turn: Option<Turn>,
     /// Whether Ctrl-C has reached only the command.
     took_ctrl_c: bool,
+    /// When the wait for the lock was given up. The time for closing the session counts from then.
+    gave_up_at: Option<Instant>,
 }
 
 impl<'a> Holder<'a, '_> {
@@ -127,8 +138,8 @@ impl<'a> Holder<'a, '_> {
 
     fn request(&mut self) -> Request<'_, 'a> {
         Request {
-            waits_for_cluster: self.campaigns_again() || self.options.wait.is_some(),
-            confirms_busy: self.confirms_busy(),
+            policy: Policy { waits_for_cluster: self.campaigns_again(), queues_again: true },
+            gave_up_at: &mut self.gave_up_at,
             client: &self.context.client,
             options: &self.options,
             signals: &mut self.signals,
@@ -276,11 +287,9 @@ impl<'a> Holder<'a, '_> {
         if let Some(health) = self.service.health {
             health.close().await;
         }
+        // A session that stays open expires by itself.
         tokio::select! {
-            closed = self.context.client.close_session() => if let Err(error) = closed {
-                tracing::debug!(%error, "cannot close the session: it will expire");
-            },
-            () = sleep(CLOSING_TIME_MAX) => {}
+            _ = leave(self.gave_up_at.unwrap_or_else(Instant::now), self.context.client.close_session()) => {}
             _ = self.signals.next() => {}
         }
     }

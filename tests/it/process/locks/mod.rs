@@ -6,6 +6,7 @@ pub mod calls;
 mod candidate;
 mod command;
 mod counter;
+mod deadline;
 mod ends;
 mod handover;
 mod health;

@@ -18,7 +18,7 @@ use quorate_types::{CallOptions, Error, KeyRange, Level, LockMode, Put, Range, e
 use self::period::Period;
 pub use self::period::{MONTH, YEAR};
 pub use self::record::{LastRun, RunState};
-use super::{LockOptions, Recipes, Tenure, backoff::Backoff, lock::check_name};
+use super::{LockOptions, Recipes, Tenure, backoff::Backoff, leaving::call_timeout, lock::check_name};
 use crate::api::Api;
 
 /// A success that lies this far in the future, and more than a period, shows that a clock is wrong.
@@ -76,7 +76,11 @@ impl Turn {
     /// # Errors
     /// Those of [`last_run`]. `Invalid` if a clock is so wrong that the job would be skipped for several periods.
     pub async fn is_due<A: Api>(&self, api: &A) -> Result<Due, Error> {
-        let last = last_run(api, &self.name, CallOptions::default()).await?;
+        self.is_due_within(api, None).await
+    }
+
+    async fn is_due_within<A: Api>(&self, api: &A, timeout: Option<Duration>) -> Result<Due, Error> {
+        let last = last_run(api, &self.name, CallOptions { timeout, ..CallOptions::default() }).await?;
         let Some((success, run)) = last.as_ref().and_then(|run| Some((run.last_success?, run))) else {
             return Ok(Due::Yes(last));
         };
@@ -104,7 +108,7 @@ impl Turn {
         wait: &mut Option<Duration>,
     ) -> Result<Option<LastRun>, Error> {
         let began = api.env().now();
-        let due = self.is_due(api).await;
+        let due = self.is_due_within(api, call_timeout(api, wait.filter(|wait| !wait.is_zero()))).await;
         *wait = wait.map(|wait| wait.saturating_sub(api.env().now().since(began)));
         match due {
             Ok(Due::No(run)) => Ok(Some(run)),

@@ -4,6 +4,7 @@
 //! before you commit it.
 
 mod cluster;
+mod decision;
 mod errors;
 mod timelines;
 

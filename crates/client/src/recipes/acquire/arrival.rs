@@ -1,0 +1,80 @@
+//! The first write of a lock that has a lease of its own. It grants the lease, joins the queue, and finds out
+//! whether the queue was empty, all in one round of replication.
+
+use std::time::Duration;
+
+use quorate_types::{
+    Acquire, CallOptions, Error, Grant, Granted, LeaseId, LockKey, Op, Put, Txn, TxnResult, WriteAnswer,
+};
+use tokio::task::coop::consume_budget;
+
+use crate::{
+    api::Api,
+    recipes::{
+        KeptLease, LockOptions,
+        entry::{OwnEntry, queue_is_empty},
+        leaving::call_timeout,
+        lock::{self, CleanUp, Waiter},
+    },
+};
+
+/// The number of random bits in the id of a lease. The ids that the cluster generates are larger.
+const ID_BITS: u32 = 52;
+
+pub(super) struct Arrival {
+    acquire: Acquire,
+    /// The answer to the write that created the entry. `None` if the caller has yet to join the queue.
+    written: Option<WriteAnswer<TxnResult>>,
+}
+
+impl Arrival {
+    pub async fn into_waiter<A: Api>(self, api: &A) -> Result<Waiter<A>, Error> {
+        match self.written {
+            Some(answer) => Ok(Waiter::new(api, OwnEntry::written(api, self.acquire, answer))),
+            None => lock::acquire_with(api, self.acquire, CleanUp::Lease, CallOptions::default()).await,
+        }
+    }
+}
+
+/// Grants a lease and joins the lock's queue. While the lease may exist, it is in `lease`, so that the caller can revoke
+/// it even after an error, or after dropping this future.
+pub(super) async fn arrive<A: Api>(
+    api: &A,
+    options: &LockOptions,
+    time_left: Option<Duration>,
+    lease: &mut Option<KeptLease<A>>,
+) -> Result<Arrival, Error> {
+    consume_budget().await;
+    let LockOptions { name, mode, ttl, value, .. } = options.clone();
+    let id: LeaseId = (api.env().random() >> (LeaseId::BITS - ID_BITS)).max(1);
+    let acquire = Acquire { name, session: id, mode, value };
+    lock::check(&acquire, api.lock_permits_max())?;
+    let put =
+        Put { key: LockKey::requested_by(&acquire), value: acquire.value.clone(), lease: id, prev_kv: false };
+    let txn = Txn {
+        compares: vec![queue_is_empty(&acquire.name)],
+        then_ops: vec![Op::Put(put.clone())],
+        else_ops: vec![Op::Put(put)],
+    };
+    let sent = api.env().now();
+    // The cluster stores whole milliseconds.
+    let stored_ttl = ttl - Duration::from_nanos((ttl.subsec_nanos() % 1_000_000).into());
+    let requested = lease.insert(KeptLease::requested(api, Granted { id, ttl: stored_ttl }, sent));
+    let timeout = call_timeout(api, time_left);
+    match api.leased_txn_within(Grant { id, ttl, session: false }, txn, timeout).await {
+        Ok(answer) => {
+            requested.start_renewals(sent);
+            return Ok(Arrival { acquire, written: Some(answer) });
+        }
+        Err(error) if error.maybe_committed() => return Err(error),
+        Err(error) if error.is_temporary(api.fails_over()) => {
+            requested.disarm();
+            *lease = None;
+            return Err(error);
+        }
+        Err(_) => *lease = None,
+    }
+    // Separate writes work with every member, and each reports its own error.
+    let granted = KeptLease::grant(api, ttl, CallOptions { timeout, ..CallOptions::default() }).await?;
+    Ok(Arrival { acquire: Acquire { session: lease.insert(granted).id(), ..acquire }, written: None })
+}

@@ -1,0 +1,137 @@
+//! Decides whether a wait for a lock continues. Nothing here reads a clock or sends a request.
+
+use quorate_types::Error;
+
+use crate::recipes::lock::THE_LOCK;
+
+/// Which errors a wait for a lock outlasts. An outage that begins while the caller is queued never ends the wait.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Policy {
+    /// Whether to keep trying if the cluster is down from the start. A wait with a time limit always does.
+    pub waits_for_cluster: bool,
+    /// Whether to start over with a new lease after any error that can heal, such as the loss of the old lease.
+    pub queues_again: bool,
+}
+
+impl Policy {
+    /// The policy of a candidate that stays in an election.
+    pub const CAMPAIGN: Policy = Policy { waits_for_cluster: true, queues_again: true };
+}
+
+/// Why a lock was not acquired.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Miss {
+    /// Other clients were ahead when the time was up, and the cluster still responded.
+    Busy,
+    /// The time was up, and the cluster did not say whether the lock is free.
+    Unanswered,
+    /// The time was up while this error kept the caller out of the queue.
+    KeptOut(Error),
+    /// The caller stopped the wait.
+    Stopped {
+        /// Whether the write that joins the queue had an unknown outcome.
+        maybe_committed: bool,
+    },
+    /// The policy does not outlast this error.
+    Failed(Error),
+}
+
+impl From<Miss> for Error {
+    fn from(miss: Miss) -> Error {
+        match miss {
+            Miss::Busy | Miss::Unanswered => Error::deadline(THE_LOCK),
+            Miss::Stopped { maybe_committed } => {
+                Error::Deadline { waiting_for: THE_LOCK.into(), maybe_committed }
+            }
+            Miss::KeptOut(error) | Miss::Failed(error) => error,
+        }
+    }
+}
+
+/// What ends a wait from outside.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum End {
+    TimeUp,
+    Stopped,
+}
+
+/// Something that happens during a wait.
+pub(crate) enum Event {
+    /// The caller has read the queue, and other clients are ahead.
+    Queued,
+    Failed(Error),
+    /// The cluster has confirmed that the lease of the attempt is gone, and its entry with it.
+    Left,
+    /// The pause after a failed attempt is over.
+    Paused,
+    Ended(End),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// Join the queue with a new lease, and wait there.
+    Join,
+    /// Back off after this error.
+    Pause(Error),
+    GiveUp(Miss),
+}
+
+/// What is known about a wait.
+#[derive(Default)]
+pub(crate) struct Record {
+    policy: Policy,
+    fails_over: bool,
+    /// Whether any attempt has been queued.
+    was_queued: bool,
+    /// The latest attempt.
+    attempt: Attempt,
+    end: Option<End>,
+}
+
+#[derive(Default)]
+struct Attempt {
+    is_queued: bool,
+    has_left: bool,
+    error: Option<Error>,
+}
+
+impl Record {
+    pub fn new(policy: Policy, fails_over: bool) -> Record {
+        Record { policy, fails_over, ..Record::default() }
+    }
+
+    pub fn note(&mut self, event: Event) {
+        match event {
+            Event::Queued => (self.was_queued, self.attempt.is_queued) = (true, true),
+            Event::Failed(error) => self.attempt.error = Some(error),
+            Event::Left => self.attempt.has_left = true,
+            Event::Paused => self.attempt = Attempt::default(),
+            Event::Ended(end) => self.end = Some(end),
+        }
+    }
+
+    pub fn next_step(&self) -> Step {
+        let Attempt { is_queued, has_left, error } = &self.attempt;
+        Step::GiveUp(match (self.end, error.clone()) {
+            (Some(End::Stopped), error) => {
+                Miss::Stopped { maybe_committed: error.is_some_and(|error| error.maybe_committed()) }
+            }
+            (_, Some(error)) if !self.outlasts(&error) => Miss::Failed(error),
+            (None, None) => return Step::Join,
+            (None, Some(error)) => return Step::Pause(error),
+            (Some(End::TimeUp), Some(error)) => Miss::KeptOut(error),
+            // An outage is as silent as a holder that keeps the lock. Only a response tells them apart.
+            (Some(End::TimeUp), None) if *is_queued && *has_left => Miss::Busy,
+            (Some(End::TimeUp), None) => Miss::Unanswered,
+        })
+    }
+
+    fn outlasts(&self, error: &Error) -> bool {
+        let Policy { waits_for_cluster, queues_again } = self.policy;
+        if queues_again {
+            (waits_for_cluster || self.was_queued) && error.can_heal(self.fails_over)
+        } else {
+            waits_for_cluster && !self.was_queued && error.is_outage(self.fails_over)
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The wait for a lock that has a lease of its own, for Rust, Python and the command line.
+//!
+//! An *attempt* grants a lease, joins the queue and waits there. `arrival` makes its first write. If the attempt fails,
+//! its lease is revoked, and `decision` says whether another attempt follows.
+
+mod arrival;
+pub(super) mod decision;
+
+use std::{future::Future, pin::pin, time::Duration};
+
+use futures::{FutureExt, future::Shared};
+use quorate_types::{Error, Held, LockProgress};
+use tokio::time::{Instant, sleep};
+
+pub use self::decision::{Miss, Policy};
+use self::{
+    arrival::arrive,
+    decision::{End, Event, Record, Step},
+};
+use super::{KeptLease, LockGuard, LockOptions, Recipes, backoff::Backoff, leaving::leave};
+use crate::api::Api;
+
+/// Waits for a lock until `options.wait` has passed or `stop` resolves, and then [leaves](leave) the queue. `report`
+/// receives the progress in the queue, and each error that is followed by another attempt.
+///
+/// A `wait` of zero makes a single attempt, whose calls have the usual timeout.
+///
+/// # Errors
+/// Says why the lock was not acquired. The caller's entry, if it still exists, is no longer renewed.
+pub async fn acquire<A: Api>(
+    api: &A,
+    options: LockOptions,
+    mut policy: Policy,
+    stop: impl Future<Output = ()> + Send,
+    mut report: impl FnMut(Result<&LockProgress, &Error>) + Send,
+) -> Result<LockGuard<A>, Miss> {
+    if options.wait == Some(Duration::ZERO) {
+        let guard = api.try_lock(options).boxed().await.map_err(Miss::Failed)?.ok_or(Miss::Busy)?;
+        report(Ok(&LockProgress::Granted(guard.held().clone())));
+        return Ok(guard);
+    }
+    policy.waits_for_cluster |= options.wait.is_some();
+    let (began, time_up) = (Instant::now(), sleep(options.wait.unwrap_or(Duration::MAX)));
+    let end = async {
+        let deadline = time_up.deadline();
+        tokio::select! {
+            biased;
+            () = stop => (End::Stopped, Instant::now().min(deadline)),
+            () = time_up => (End::TimeUp, deadline),
+        }
+    };
+    let record = Record::new(policy, api.fails_over());
+    let mut wait = Wait { api, options, began, end: end.shared(), record, report };
+    let mut backoff = Backoff::default();
+    loop {
+        match wait.record.next_step() {
+            Step::Join => {
+                if let Some(guard) = wait.attempt().await {
+                    return Ok(guard);
+                }
+            }
+            Step::Pause(error) => {
+                (wait.report)(Err(&error));
+                let event = tokio::select! {
+                    biased;
+                    (end, _) = wait.end.clone() => Event::Ended(end),
+                    () = backoff.pause(api, &error) => Event::Paused,
+                };
+                wait.record.note(event);
+            }
+            Step::GiveUp(miss) => return Err(miss),
+        }
+    }
+}
+
+struct Wait<'a, A, E: Future, R> {
+    api: &'a A,
+    options: LockOptions,
+    began: Instant,
+    /// Resolves to what has ended the wait, and when.
+    end: Shared<E>,
+    record: Record,
+    report: R,
+}
+
+impl<A, E, R> Wait<'_, A, E, R>
+where
+    A: Api,
+    E: Future<Output = (End, Instant)>,
+    R: FnMut(Result<&LockProgress, &Error>),
+{
+    /// Makes one attempt. Unless it gets the lock, it leaves the queue, and records what has happened.
+    async fn attempt(&mut self) -> Option<LockGuard<A>> {
+        let mut lease = None;
+        match self.join_and_wait(&mut lease).await {
+            Ok(Some(held)) => return lease.map(|lease| LockGuard::new(lease, held)),
+            Ok(None) => {}
+            Err(error) => self.record.note(Event::Failed(error)),
+        }
+        let ended = self.end.clone().now_or_never();
+        if let Some((end, _)) = ended {
+            self.record.note(Event::Ended(end));
+        }
+        if let Some(lease) = lease
+            && leave(ended.map_or_else(Instant::now, |(_, at)| at), lease.revoke()).await == Some(true)
+        {
+            self.record.note(Event::Left);
+        }
+        None
+    }
+
+    /// Returns `None` if the wait ends first. The attempt's lease is put into `lease` as soon as it may exist.
+    async fn join_and_wait(&mut self, lease: &mut Option<KeptLease<A>>) -> Result<Option<Held>, Error> {
+        let (end, time_left) =
+            (self.end.clone(), self.options.wait.map(|wait| wait.saturating_sub(self.began.elapsed())));
+        let arrival = {
+            let mut arrival = pin!(arrive(self.api, &self.options, time_left, lease));
+            tokio::select! {
+                biased;
+                arrival = &mut arrival => arrival?,
+                // The write may finish first, because a revocation could overtake it and leave its entry behind.
+                (_, at) = end.clone() => leave(at, arrival).await.ok_or_else(unanswered_write)??,
+            }
+        };
+        let (Some(lease), None | Some((End::TimeUp, _))) = (&*lease, end.peek()) else { return Ok(None) };
+        let granted = async {
+            let mut waiter = arrival.into_waiter(self.api).await?;
+            loop {
+                let progress = waiter.next().await?;
+                (self.report)(Ok(&progress));
+                match progress {
+                    LockProgress::Granted(held) => return lease.hold().await.map(|()| Some(held)),
+                    LockProgress::Queued { .. } => self.record.note(Event::Queued),
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            held = granted => held,
+            () = lease.ended() => Err(Error::LeaseNotFound(lease.id())),
+            _ = end => Ok(None),
+        }
+    }
+}
+
+fn unanswered_write() -> Error {
+    Error::Deadline { waiting_for: "an entry in the lock's queue".into(), maybe_committed: true }
+}
