@@ -4,6 +4,7 @@ use std::{future::pending, marker::PhantomData, time::Duration};
 
 use bytes::Bytes;
 use quorate_types::{Error, LockMode, WorkError};
+use tokio::sync::Mutex;
 
 use super::Answer;
 use crate::{
@@ -155,7 +156,10 @@ impl<A: Api> ElectRequest<'_, A> {
         stop: impl Future<Output = ()> + Send,
         work: impl AsyncFnMut(Tenure<A>) -> Result<T, E>,
     ) -> Result<Option<T>, E> {
-        candidate::run(self.api, self.lock, stop, work).await
+        // The loop's futures cannot borrow from its closure, so they borrow `work` through a mutex. Only one exists at a time.
+        let work = &Mutex::new(work);
+        candidate::lead(self.api, self.lock, stop, |tenure| async move { (*work.lock().await)(tenure).await })
+            .await
     }
 
     /// Stays in the election: runs `work` whenever this process is the leader, drops it when the leadership
