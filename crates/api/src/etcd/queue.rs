@@ -1,31 +1,29 @@
 //! Wait queues for locks and elections. Keys have the layout that etcd's own clients use: the name,
 //! a slash, and the lease id in hexadecimal. The oldest entry holds the lock, and its create
 //! revision is the fencing token.
+//!
+//! An entry waits like one of Quorate's own locks. It joins in its own way, because etcd's clients expect the revisions
+//! that etcd's writes produce.
 
-use std::{future::Future, mem, time::Duration};
+use std::{future::Future, time::Duration};
 
 use bytes::Bytes;
-use futures::{StreamExt, stream};
 use quorate_client::{
-    api::{KvApi, LeaseApi, WatchApi},
-    recipes::lock::EntryClaim,
+    api::KvApi,
+    recipes::{
+        lock::EntryClaim,
+        queue_watcher::{BlockedBy, QueueWatcher, Standing, WatchedEntry},
+    },
 };
 use quorate_node::Node;
 use quorate_types::{
     CallOptions, Compare, CompareTarget, Error, Grant, Guard, Header, KeyRange, KeyValue, LeaseId, Level, Op,
-    OpResult, Operator, Put, Range, Revision, SortBy, Txn, TxnResult, Watch, WatchUpdate,
+    OpResult, Operator, Put, Range, Revision, SortBy, Txn, TxnResult,
 };
-use tokio::{
-    runtime::Handle,
-    time::{sleep, timeout},
-};
+use tokio::{runtime::Handle, time::sleep};
 
 /// The TTL of the lease granted to a client that has no lease of its own.
 const LEASE_TTL: Duration = Duration::from_secs(60);
-
-/// How often a waiter polls the entry ahead of it. A watch alone is not enough, because a partitioned member
-/// does not learn of deletions.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The delay after a failed attempt. The usual cause is a leader change.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -60,7 +58,7 @@ pub fn is_entry(key: Bytes, revision: Revision) -> Compare {
 /// unless another call relies on it.
 pub struct Entry {
     node: Node,
-    keys: KeyRange,
+    name: Bytes,
     pub key: Bytes,
     pub lease: LeaseId,
     /// The create revision.
@@ -77,9 +75,8 @@ pub struct Entry {
     is_shared: bool,
     /// Whether the queue was empty. The write that created the entry has then claimed the grant too.
     found_free: bool,
-    /// The level of the next read of the queue. After this call's own write or a deletion, it needs no quorum: any state
-    /// that includes that change existed at some moment during the call.
-    next_read: Level,
+    /// The revision of this call's write, or 0 if the response was stored for an earlier call.
+    written_at: Revision,
     runtime: Handle,
 }
 
@@ -116,14 +113,11 @@ impl Entry {
         };
         // A stored response says nothing about the queue as it is now.
         let found_free = answer.result.succeeded && !answer.write.deduplicated;
-        let next_read = match answer.write.deduplicated {
-            true => Level::Linearizable,
-            false => Level::Session { min_revision: answer.header.revision },
-        };
+        let written_at = if answer.write.deduplicated { 0 } else { answer.header.revision };
         let old = found_pair(answer.result);
         Ok(Entry {
             node: node.without_failover(),
-            keys: keys(name),
+            name: Bytes::copy_from_slice(name),
             key,
             lease,
             created: old.as_ref().map_or(answer.header.revision, |old| old.create_revision),
@@ -132,7 +126,7 @@ impl Entry {
             claim,
             is_shared,
             found_free,
-            next_read,
+            written_at,
             old_value: old.map(|old| old.value),
             runtime: Handle::current(),
         })
@@ -155,103 +149,41 @@ impl Entry {
     /// # Errors
     /// [`Error::LeaseNotFound`] if the lease has ended, and [`Error::LockLost`] if only the entry was deleted.
     pub async fn wait(&mut self) -> Result<Header, Error> {
-        loop {
-            match self.advance().await {
-                Ok(Some(granted)) => return Ok(granted),
-                Ok(None) => {}
-                Err(lost @ Error::LockLost { .. }) => {
-                    self.is_waiting = false;
-                    let lease = self.node.time_to_live(self.lease, None, CallOptions::default()).await;
-                    return Err(lease
-                        .err()
-                        .filter(|error| matches!(error, Error::LeaseNotFound(_)))
-                        .unwrap_or(lost));
-                }
-                Err(error @ (Error::ShuttingDown | Error::Stopped(_))) => return Err(error),
-                Err(error) if is_temporary(&error) || error.maybe_committed() => sleep(RETRY_PAUSE).await,
+        let granted = if self.found_free { Ok(self.header.clone()) } else { self.wait_and_confirm().await };
+        match granted {
+            Ok(_) => self.claim.take().into_iter().for_each(EntryClaim::keep),
+            Err(Error::LockLost { .. } | Error::LeaseNotFound(_)) => {}
+            Err(_) => return granted,
+        }
+        self.is_waiting = false;
+        granted
+    }
+
+    /// Waits until no older key is left, and then claims the grant.
+    async fn wait_and_confirm(&mut self) -> Result<Header, Error> {
+        let mut watcher = self.watcher();
+        let header = loop {
+            if let Standing { header, position: None } = watcher.next().await? {
+                break header;
+            }
+        };
+        while let Some(claim) = &mut self.claim {
+            let guards = vec![Guard { owner_key: self.key.clone(), fencing_token: self.created }];
+            match claim.confirm(Txn::default(), CallOptions { guards, ..CallOptions::default() }).await {
+                Ok(_) => break,
+                Err(Error::LockLost { .. }) => return Err(watcher.why_deleted().await),
+                Err(error) if may_succeed_later(&error) => sleep(RETRY_PAUSE).await,
                 Err(error) => return Err(error),
             }
         }
+        Ok(header)
     }
 
-    /// Takes the lock if this entry is the oldest. Otherwise waits until that may have changed.
-    async fn advance(&mut self) -> Result<Option<Header>, Error> {
-        if self.found_free {
-            return Ok(Some(self.granted(self.header.clone())));
-        }
-        let level = mem::replace(&mut self.next_read, Level::Linearizable);
-        let (header, blocker) = self.blocker(level).await?;
-        if let Some(blocker) = blocker {
-            self.next_read = self.wait_for_deletion(blocker, header.revision, POLL_INTERVAL).await?;
-            return Ok(None);
-        }
-        if let Some(claim) = &mut self.claim {
-            let guards = vec![Guard { owner_key: self.key.clone(), fencing_token: self.created }];
-            claim.confirm(Txn::default(), CallOptions { guards, ..CallOptions::default() }).await?;
-        }
-        Ok(Some(self.granted(header)))
-    }
-
-    /// Leaves the entry to the client.
-    fn granted(&mut self, header: Header) -> Header {
-        self.claim.take().into_iter().for_each(EntryClaim::keep);
-        self.is_waiting = false;
-        header
-    }
-
-    /// Returns the entry before this one, or `None` if this one is the oldest.
-    async fn blocker(&self, level: Level) -> Result<(Header, Option<Bytes>), Error> {
-        let range = Range {
-            limit: 2,
-            sort_by: SortBy::CreateRevision,
-            descending: true,
-            keys_only: true,
-            max_create_revision: self.created,
-            ..Range::new(self.keys.clone())
-        };
-        let read = self.node.range_with(range, level.into(), CallOptions::default());
-        let answer = read.await?;
-        let mut newest = answer.result.kvs.into_iter().map(|kv| kv.key);
-        if newest.next().is_none_or(|key| key != self.key) {
-            return Err(Error::LockLost {
-                owner_key: self.key.clone(),
-                token: self.created,
-                current_token: 0,
-            });
-        }
-        Ok((answer.header, newest.next()))
-    }
-
-    /// Waits until `blocker` or this entry is deleted. Each poll reads only `blocker`: if every waiter read
-    /// the whole queue, the total work would be quadratic in the queue's length. Returns the level of the next read.
-    async fn wait_for_deletion(
-        &self,
-        blocker: Bytes,
-        after: Revision,
-        poll_interval: Duration,
-    ) -> Result<Level, Error> {
-        let watch = |key: &Bytes| {
-            let keys = KeyRange::key(key.clone());
-            self.node.watch_with(Watch { start_revision: after + 1, no_put: true, ..Watch::new(keys) })
-        };
-        let mut deletions = stream::select(watch(&blocker).await?, watch(&self.key).await?);
-        loop {
-            match timeout(poll_interval, deletions.next()).await {
-                Ok(Some(Ok(WatchUpdate::Events { header, .. }))) => {
-                    return Ok(Level::Session { min_revision: header.revision });
-                }
-                Ok(None) => return Ok(Level::Linearizable),
-                Ok(Some(Err(error))) => return Err(error),
-                Ok(Some(Ok(_))) => continue,
-                Err(_) => {}
-            }
-            let range = Range { count_only: true, ..Range::new(KeyRange::key(blocker.clone())) };
-            match self.node.range_with(range, Level::Linearizable.into(), CallOptions::default()).await {
-                Ok(answer) if answer.result.count == 0 => return Ok(Level::Linearizable),
-                Err(error) if !is_temporary(&error) => return Err(error),
-                _ => {}
-            }
-        }
+    fn watcher(&self) -> QueueWatcher<Node> {
+        let (name, key) = (self.name.clone(), self.key.clone());
+        let entry =
+            WatchedEntry { name, key, token: self.created, lease: self.lease, blocked_by: BlockedBy::AnyKey };
+        QueueWatcher::new(&self.node, entry, self.written_at)
     }
 
     /// Deletes an entry that has no claim, unless it is at the head of the queue and a retry could be using it.
@@ -262,7 +194,7 @@ impl Entry {
         let compares = vec![is_entry(key.clone(), self.created)];
         let delete = Txn { compares, then_ops: vec![Op::delete(key)], else_ops: Vec::new() };
         let target = CompareTarget::CreateRevision(self.created - 1);
-        let is_oldest = Compare { keys: self.keys.clone(), operator: Operator::Greater, target };
+        let is_oldest = Compare { keys: keys(&self.name), operator: Operator::Greater, target };
         let txn = match self.is_shared {
             true => Txn { compares: vec![is_oldest], then_ops: Vec::new(), else_ops: vec![Op::Txn(delete)] },
             false => delete,
@@ -292,9 +224,7 @@ where
 {
     for attempt in 1..DELETE_ATTEMPTS {
         let Err(error) = delete().await else { return Ok(()) };
-        let is_stopping = matches!(error, Error::ShuttingDown | Error::Stopped(_));
-        let may_succeed = is_temporary(&error) || error.maybe_committed();
-        if is_stopping || !may_succeed {
+        if !may_succeed_later(&error) {
             return Err(error);
         }
         sleep(RETRY_PAUSE * attempt).await;
@@ -310,10 +240,9 @@ impl Drop for Entry {
     }
 }
 
-/// Returns whether a request that failed with this error can succeed later.
-fn is_temporary(error: &Error) -> bool {
-    error.retryable()
-        || matches!(error, Error::Deadline { .. } | Error::WaitTimeout { .. } | Error::Compacted { .. })
+/// Whether to repeat a write that does no harm if it is applied twice. A member cannot fail over.
+fn may_succeed_later(error: &Error) -> bool {
+    error.is_temporary(false) || error.maybe_committed()
 }
 
 async fn new_lease(node: &Node, options: CallOptions) -> Result<LeaseId, Error> {
@@ -326,6 +255,7 @@ mod tests {
     use quorate_config::Config;
     use quorate_platform::ports;
     use quorate_types::SessionSeq;
+    use tokio::time::timeout;
 
     use super::*;
 
@@ -345,12 +275,13 @@ mod tests {
         let (abandoned, other) = (enter(lease().await).await, enter(lease().await).await);
         enter(abandoned.lease).await.wait().await.expect("the retry gets the lock");
         abandoned.deletion().await;
-        assert_eq!(other.blocker(Level::Linearizable).await.unwrap().1.as_ref(), Some(&abandoned.key));
-        other.deletion().await;
-        assert!(
-            matches!(other.blocker(Level::Linearizable).await, Err(Error::LockLost { .. })),
-            "the waiter left"
+        assert_eq!(
+            first(&node, &keys(b"m"), CallOptions::default()).await.unwrap().1.unwrap().key,
+            abandoned.key
         );
+        assert_eq!(other.watcher().next().await.unwrap().position, Some(1));
+        other.deletion().await;
+        assert!(matches!(other.watcher().next().await, Err(Error::LockLost { .. })), "the waiter left");
     }
 
     #[tokio::test(start_paused = true)]
@@ -380,10 +311,25 @@ mod tests {
         let (_dir, node) = start().await;
         let enter = || Entry::enter(node.clone(), b"m", 0, "".into(), CallOptions::default());
         let (holder, waiter) = (enter().await.unwrap(), enter().await.unwrap());
-        let interval = Duration::from_millis(1);
-        let mut waiting = Box::pin(waiter.wait_for_deletion(holder.key.clone(), waiter.created, interval));
-        timeout(50 * interval, &mut waiting).await.expect_err("the holder is still there");
+        let mut watcher = waiter.watcher();
+        assert_eq!(watcher.next().await.unwrap().position, Some(1));
+        let mut waiting = Box::pin(watcher.next());
+        assert!(timeout(Duration::from_millis(50), &mut waiting).await.is_err(), "the holder is still there");
         holder.deletion().await;
-        waiting.await.expect("the holder has left");
+        assert_eq!(waiting.await.expect("the holder has left").position, None);
+    }
+
+    #[tokio::test]
+    async fn any_older_key_under_the_name_blocks_a_waiter_until_it_is_deleted() {
+        let (_dir, node) = start().await;
+        // The key sorts before all keys that can be entries of Quorate's own locks.
+        node.put("m/!data", "").await.unwrap();
+        let waiter = Entry::enter(node.clone(), b"m", 0, "".into(), CallOptions::default()).await.unwrap();
+        let mut watcher = waiter.watcher();
+        assert_eq!(watcher.next().await.unwrap().position, Some(1));
+        node.delete("m/!data").await.unwrap();
+        let woken =
+            timeout(Duration::from_secs(4), watcher.next()).await.expect("the watch wakes it before a poll");
+        assert_eq!(woken.unwrap().position, None);
     }
 }

@@ -3,7 +3,7 @@
 //! - `queue`: the order of holders and waiters, and the rules that decide who holds a lock.
 //! - [`lock`] and [`election`]: the operations on that queue, for callers that manage their own
 //!   leases.
-//! - `entry` and `waiter`: how a call joins the queue, waits in it, and leaves it.
+//! - `entry`: how a call joins the queue and leaves it. `queue_watcher`: how it waits there. `waiter` combines the two.
 //! - `acquire`: the wait for a lock that has a lease of its own. `leaving`: how long a caller that gives up still waits.
 //! - [`once`]: a job that runs once per period.
 //! - `keeper`: leases that are kept alive in the background. `loss`: why one has ended.
@@ -33,6 +33,8 @@ mod loss;
 pub mod once;
 mod own_key;
 mod queue;
+#[doc(hidden)]
+pub mod queue_watcher;
 mod registration;
 mod tenure;
 #[cfg(test)]

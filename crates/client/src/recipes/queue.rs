@@ -45,12 +45,30 @@ pub(super) struct Query {
     pub value_bytes_max: Option<usize>,
     /// Reads only the newest entries, about this many.
     pub newest: Option<u64>,
+    /// Whether every key under `<name>/` counts as an exclusive entry, as it does for etcd's clients.
+    pub any_key: bool,
 }
 
 impl Query {
     /// Selects all entries at the newest revision, without values.
     pub fn new(name: &Bytes) -> Query {
         Query { name: name.clone(), ..Query::default() }
+    }
+
+    fn keys(&self) -> KeyRange {
+        if self.any_key {
+            KeyRange::prefix([&self.name, &b"/"[..]].concat())
+        } else {
+            LockKey::queue(&self.name)
+        }
+    }
+
+    fn decode(&self, kv: KeyValue) -> Option<Entry> {
+        if self.any_key {
+            Some(Entry { mode: LockMode::Exclusive, kv })
+        } else {
+            Entry::decode(&self.name, kv)
+        }
     }
 
     fn is_satisfied_by(&self, entries: &[Entry]) -> bool {
@@ -117,7 +135,7 @@ async fn read_once<A: KvApi>(api: &A, query: &Query, options: &CallOptions) -> R
         limit: query.newest.unwrap_or(0),
         keys_only: !query.values,
         max_create_revision: query.created_until,
-        ..Range::new(LockKey::queue(&query.name))
+        ..Range::new(query.keys())
     };
     let level = match query.min_revision {
         0 => Level::Linearizable,
@@ -129,12 +147,12 @@ async fn read_once<A: KvApi>(api: &A, query: &Query, options: &CallOptions) -> R
         let mut newest = answer.result.kvs;
         queue.skipped = answer.result.count - newest.len() as u64;
         newest.sort_by(|a, b| (a.create_revision, &a.key).cmp(&(b.create_revision, &b.key)));
-        queue.add_page(&query.name, newest);
+        queue.add_page(query, newest);
         return Ok(queue);
     }
     loop {
         let last = answer.result.kvs.last().map(|kv| kv.create_revision);
-        queue.add_page(&query.name, answer.result.kvs);
+        queue.add_page(query, answer.result.kvs);
         queue.more = answer.result.more;
         match last.filter(|_| queue.more && !query.is_satisfied_by(&queue.entries)) {
             None => return Ok(queue),
@@ -181,8 +199,8 @@ pub(super) async fn first<A: KvApi>(
 impl Queue {
     /// Appends a page, skipping duplicates. Several keys can share a create revision, so each page starts at
     /// the last create revision of the previous page and may repeat some of its keys.
-    fn add_page(&mut self, name: &[u8], kvs: Vec<KeyValue>) {
-        for entry in kvs.into_iter().filter_map(|kv| Entry::decode(name, kv)) {
+    fn add_page(&mut self, query: &Query, kvs: Vec<KeyValue>) {
+        for entry in kvs.into_iter().filter_map(|kv| query.decode(kv)) {
             let created = entry.kv.create_revision;
             let mut overlap = self.entries.iter().rev().take_while(|seen| seen.kv.create_revision == created);
             if !overlap.any(|seen| seen.kv.key == entry.kv.key) {

@@ -2,14 +2,23 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use goldenscript::{Argument, Command};
+use quorate_types::{CallOptions, Error, Op, Txn};
 use tokio::{
     runtime::Builder,
     time::{Instant, sleep},
 };
 
 use super::cluster::Cluster;
-use crate::recipes::{LockOptions, Recipes};
+use crate::{
+    api::KvApi,
+    recipes::{
+        LockOptions, Recipes,
+        queue_watcher::{BlockedBy, QueueWatcher, WatchedEntry},
+    },
+    requests::ElectRequest,
+};
 
 fn duration(text: &str) -> Duration {
     humantime::parse_duration(text).expect("a duration")
@@ -51,4 +60,31 @@ fn timelines() {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         runtime.expect("a runtime").block_on(play(command))
     });
+}
+
+/// The stand-in's watches stay silent, so only a poll can notice that the holder has left.
+#[tokio::test(start_paused = true)]
+async fn a_waiter_of_etcd_polls_its_blocker_and_reads_the_queue_again_only_after_a_deletion() {
+    let cluster = Cluster::new(vec![(Duration::ZERO, "busy".into()), (duration("1m"), "free".into())]);
+    let (began, key) = (Instant::now(), Bytes::from("job/7"));
+    let join = Txn { then_ops: vec![Op::put(key.clone(), "")], ..Txn::default() };
+    cluster.txn_with(join, CallOptions::default()).await.expect("an entry");
+    let entry = WatchedEntry { name: "job".into(), key, token: 2, lease: 7, blocked_by: BlockedBy::AnyKey };
+    let mut watcher = QueueWatcher::new(&cluster, entry, 2);
+    // Each call reads the queue once.
+    assert_eq!(watcher.next().await.expect("a position").position, Some(1));
+    assert_eq!(watcher.next().await.expect("the lock").position, None);
+    assert!(began.elapsed() < duration("66s"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_candidate_whose_work_changes_its_own_state_can_be_spawned() {
+    let cluster = Cluster::new(vec![(Duration::ZERO, "free".into())]);
+    let mut terms = 0;
+    let work = async move |_| {
+        terms += 1;
+        if terms < 3 { Err(Error::NoQuorum) } else { Ok(terms) }
+    };
+    let candidate = tokio::spawn(async move { ElectRequest::new(&cluster, "job".into()).run(work).await });
+    assert_eq!(candidate.await.expect("no panic"), Ok(3));
 }
