@@ -8,7 +8,7 @@ use quorate::{
     Operator, Put, Range, recipes::LockOptions,
 };
 
-use crate::{answers::class, failure::invalid};
+use crate::{answers::class, error::invalid};
 
 /// The longest time. It exceeds any lease, and can still be added to a clock's reading.
 const SECONDS_MAX: f64 = 1e10;

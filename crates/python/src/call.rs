@@ -14,14 +14,14 @@ use futures::{FutureExt, TryFutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use pyo3::prelude::*;
 
-use crate::{answers::Answer, arguments::Seconds, failure::Failure, fork::ProcessLocal};
+use crate::{answers::Answer, arguments::Seconds, error::CallError, fork::ProcessLocal};
 
 /// How often a blocked thread lets Python run its signal handlers.
 const SIGNAL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Creates the Python object for an answer.
 type Conversion = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
-type Pending = BoxFuture<'static, Result<Conversion, Failure>>;
+type Pending = BoxFuture<'static, Result<Conversion, CallError>>;
 
 /// `None` while there is no answer. The tuple tells an answer of `None` from that.
 type Polled = Option<(Py<PyAny>,)>;
@@ -32,7 +32,7 @@ pub struct Call(ProcessLocal<Mutex<Option<Pending>>>);
 
 impl Call {
     /// `future` is polled outside of any runtime, with the GIL. It may only wait for a task or a channel.
-    pub fn new(future: impl Future<Output = Result<impl Answer, Failure>> + Send + 'static) -> Call {
+    pub fn new(future: impl Future<Output = Result<impl Answer, CallError>> + Send + 'static) -> Call {
         let pending = future.map_ok(|answer| -> Conversion { Box::new(|py| answer.into_python(py)) });
         Call(ProcessLocal::new(Mutex::new(Some(pending.boxed()))))
     }
@@ -40,7 +40,7 @@ impl Call {
     fn poll_with(&self, py: Python<'_>, waker: &Waker) -> PyResult<Polled> {
         let slot = self.0.get()?;
         let pending = slot.lock().take();
-        let mut pending = pending.ok_or(Failure::Closed)?;
+        let mut pending = pending.ok_or(CallError::Closed)?;
         match pending.poll_unpin(&mut Context::from_waker(waker)) {
             Poll::Ready(conversion) => Ok(Some((conversion?(py)?,))),
             Poll::Pending => {

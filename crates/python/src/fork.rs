@@ -2,7 +2,7 @@
 
 use std::{mem, process, sync::OnceLock};
 
-use crate::failure::Failure;
+use crate::error::CallError;
 
 /// A value that a forked child neither uses nor drops.
 ///
@@ -18,8 +18,8 @@ impl<T> ProcessLocal<T> {
         ProcessLocal { pid: process::id(), value: Some(value) }
     }
 
-    pub fn get(&self) -> Result<&T, Failure> {
-        self.value.as_ref().filter(|_| self.pid == process::id()).ok_or(Failure::Forked)
+    pub fn get(&self) -> Result<&T, CallError> {
+        self.value.as_ref().filter(|_| self.pid == process::id()).ok_or(CallError::Forked)
     }
 }
 
@@ -33,7 +33,7 @@ impl<T> Drop for ProcessLocal<T> {
 
 /// Fails in the child of a process that has started a member. sled's global pool would wait there for threads that
 /// only the parent has.
-pub fn claim_storage_engine() -> Result<(), Failure> {
+pub fn claim_storage_engine() -> Result<(), CallError> {
     static OWNER: OnceLock<u32> = OnceLock::new();
-    if *OWNER.get_or_init(process::id) == process::id() { Ok(()) } else { Err(Failure::MemberAfterFork) }
+    if *OWNER.get_or_init(process::id) == process::id() { Ok(()) } else { Err(CallError::MemberAfterFork) }
 }

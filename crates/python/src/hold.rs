@@ -20,7 +20,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::{answers::Answer, call::Call, failure::Failure, fork::ProcessLocal, worker::Worker};
+use crate::{answers::Answer, call::Call, error::CallError, fork::ProcessLocal, worker::Worker};
 
 /// The lease, and the guard if it is that of a lock.
 type Grant = (LeaseId, Option<Guard>);
@@ -35,7 +35,7 @@ struct State {
     standing: Option<Box<dyn Fn() -> Standing + Send + Sync>>,
     /// Why the grant is no longer kept.
     cause: Option<String>,
-    outcome: Option<Result<(), Failure>>,
+    outcome: Option<Result<(), CallError>>,
 }
 
 /// Python's handle for the task.
@@ -81,7 +81,7 @@ impl Hold {
     pub fn start(
         worker: &Worker,
         progress_timeout: Option<Duration>,
-        task: impl FnOnce(Keeper) -> BoxFuture<'static, Result<(), Failure>>,
+        task: impl FnOnce(Keeper) -> BoxFuture<'static, Result<(), CallError>>,
     ) -> Hold {
         let (state, observed) = watch::channel(State::default());
         let signals = Signals {
@@ -101,11 +101,11 @@ impl Hold {
     }
 
     /// Returns a call that waits until `check` finds its answer in the state.
-    fn when<T: Answer>(&self, check: fn(&State) -> Option<Result<T, Failure>>) -> PyResult<Call> {
+    fn when<T: Answer>(&self, check: fn(&State) -> Option<Result<T, CallError>>) -> PyResult<Call> {
         let mut state = self.0.get()?.1.clone();
         Ok(Call::new(async move {
             let found = state.wait_for(|state| check(state).is_some()).await;
-            found.ok().and_then(|state| check(&state)).ok_or(Failure::Closed)?
+            found.ok().and_then(|state| check(&state)).ok_or(CallError::Closed)?
         }))
     }
 }
@@ -163,7 +163,7 @@ impl Keeper {
         api: impl Api,
         options: LockOptions,
         through_outages: bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CallError> {
         let policy = if through_outages { Policy::CAMPAIGN } else { Policy::default() };
         let report = |progress: Result<&LockProgress, &Error>| {
             if through_outages && let Err(error) = progress {
@@ -173,8 +173,8 @@ impl Keeper {
         let lock = match acquire(&api, options, policy, self.signals.stop.cancelled(), report).boxed().await {
             Ok(lock) => lock,
             Err(_) if self.signals.stop.is_cancelled() => return Ok(()),
-            Err(Miss::Busy | Miss::Unanswered) => return Err(Failure::NotAcquired),
-            Err(miss) => return Err(Failure::Request(miss.into())),
+            Err(Miss::Busy | Miss::Unanswered) => return Err(CallError::NotAcquired),
+            Err(miss) => return Err(CallError::Request(miss.into())),
         };
         let tenure = lock.tenure();
         self.publish((lock.lease(), Some(lock.guard())), move || (tenure.remaining(), tenure.loss()));
@@ -183,7 +183,7 @@ impl Keeper {
         Ok(lock.release().await?)
     }
 
-    pub async fn lease(self, api: impl Api, ttl: Duration) -> Result<(), Failure> {
+    pub async fn lease(self, api: impl Api, ttl: Duration) -> Result<(), CallError> {
         let lease = Arc::new(KeptLease::grant(&api, ttl, CallOptions::default()).await?);
         lease.hold().await?;
         let published = lease.clone();
@@ -200,7 +200,7 @@ impl Keeper {
         key: Bytes,
         value: Bytes,
         ttl: Duration,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CallError> {
         let registration = Arc::new(RegisterRequest::new(&api, key, value).ttl(ttl).await?);
         let published = registration.clone();
         self.publish((0, None), move || (if published.is_registered() { ttl } else { Duration::ZERO }, None));

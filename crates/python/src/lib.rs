@@ -11,7 +11,7 @@
 mod answers;
 mod arguments;
 mod call;
-mod failure;
+mod error;
 mod feed;
 mod fork;
 mod hold;

@@ -16,7 +16,7 @@ use tracing::{
 };
 use tracing_subscriber::filter::Targets;
 
-use crate::{failure::invalid, feed::Feed};
+use crate::{error::invalid, feed::Feed};
 
 /// Further lines are dropped while Python is busy.
 const QUEUED_MAX: usize = 4096;

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use crate::{
     arguments::{Arg, Seconds},
     call::Call,
-    failure::{Failure, invalid},
+    error::{CallError, invalid},
     feed::Feed,
     fork::{ProcessLocal, claim_storage_engine},
     hold::Hold,
@@ -76,13 +76,13 @@ async fn close(opened: Arc<Mutex<Opened>>) -> Result<(), Error> {
 pub struct Store(ProcessLocal<(Arc<Worker>, Arc<Mutex<Opened>>)>);
 
 impl Store {
-    fn backend(&self) -> Result<(&Arc<Worker>, Backend), Failure> {
+    fn backend(&self) -> Result<(&Arc<Worker>, Backend), CallError> {
         let (worker, opened) = self.0.get()?;
         let backend = opened.lock().backend.clone().filter(|_| !worker.closing().is_cancelled());
-        Ok((worker, backend.ok_or(Failure::Closed)?))
+        Ok((worker, backend.ok_or(CallError::Closed)?))
     }
 
-    fn member(&self) -> Result<(&Arc<Worker>, Node), Failure> {
+    fn member(&self) -> Result<(&Arc<Worker>, Node), CallError> {
         match self.backend()? {
             (worker, Backend::Member(node)) => Ok((worker, node)),
             _ => Err(invalid("a client is not a member")),
@@ -121,7 +121,7 @@ impl Store {
         let tls = tls.map(|(ca, cert, key)| TlsFiles { ca, cert, key });
         let _runtime = worker.enter();
         let builder = ClientBuilder::new(endpoints).timeout(timeout.0).tls(tls).credentials(credentials);
-        let client = builder.pipeline_above(0).build().map_err(Failure::from)?;
+        let client = builder.pipeline_above(0).build().map_err(CallError::from)?;
         opened.lock().backend = Some(Backend::Client(client));
         Ok(requests)
     }

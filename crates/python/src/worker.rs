@@ -18,7 +18,7 @@ use tokio_util::{
     task::{AbortOnDropHandle, TaskTracker},
 };
 
-use crate::{answers::Answer, call::Call, failure::Failure};
+use crate::{answers::Answer, call::Call, error::CallError};
 
 /// How long each step of closing may take, so that an unreachable cluster cannot keep a program from exiting.
 pub const GRACE: Duration = Duration::from_secs(2);
@@ -85,7 +85,7 @@ impl Worker {
     pub fn read(&self, request: BoxFuture<'static, Result<impl Answer, Error>>) -> Call {
         let request = self.closing().clone().run_until_cancelled_owned(request);
         let task = AbortOnDropHandle::new(self.spawn(request.boxed()));
-        Call::new(async { Ok(task.await.ok().flatten().ok_or(Failure::Closed)??) })
+        Call::new(async { Ok(task.await.ok().flatten().ok_or(CallError::Closed)??) })
     }
 
     /// Runs a write. Closing the worker gives it [`GRACE`] to finish.

@@ -40,14 +40,15 @@ const CHECKS_PER_TTL: u32 = 40;
 /// The longest time between two clock checks.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
-/// The keep-alives per time to live. An outage can begin just before one, so more of them outlast longer outages.
+/// The keep-alives per time to live. An outage can begin just before a keep-alive is due, so the more often a lease is
+/// renewed, the longer the outage that it survives.
 const RENEWALS_PER_TTL: u32 = 3;
 const RENEWALS_PER_TTL_WHILE_HELD: u32 = 5;
 
 /// A holder follows its key from its first keep-alive on, and after this time at the latest.
 const FOLLOW_DELAY_MAX: Duration = Duration::from_secs(2);
 
-/// How long the exact cause of a loss is worth waiting for.
+/// How long a holder whose key is gone waits to learn whether its lease has ended too.
 const INVESTIGATION_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// The number of attempts to revoke an unused lease. If all fail, the lease is left to expire.
@@ -102,7 +103,7 @@ struct Trust {
     deadline: Moment,
     /// Whether the caller relies on the lease: see [`KeptLease::hold`].
     held: bool,
-    /// Whether the caller is ending the lease, which then is no loss.
+    /// Whether the caller is releasing the lease. Its end is then not reported as a loss.
     is_releasing: bool,
     /// Why the latest keep-alive has failed.
     error: Option<Error>,
@@ -353,7 +354,8 @@ impl<A: Api> SharedLease<A> {
         self.remaining().is_zero().then(|| self.trust.lock().loss.clone()).flatten()
     }
 
-    /// Marks the lease as lost once the entry of `guard` is gone. A short lock ends before this sends any request.
+    /// Marks the lease as lost once the entry of `guard` is gone. It starts after a delay, so that a lock that is held
+    /// only briefly costs no read and no watch.
     pub async fn follow_entry(self: Arc<Self>, guard: Guard) {
         let follow = async {
             let delay = (self.ttl / RENEWALS_PER_TTL_WHILE_HELD).min(FOLLOW_DELAY_MAX);

@@ -116,7 +116,8 @@ impl<A: Api> Keeper<A> {
         }
     }
 
-    /// Even a refusal can pass, for example when an operator restores a permission.
+    /// Puts the key if it is missing. Retries after every error, because even a refusal can end, for example when an
+    /// operator restores a permission.
     async fn put_again(&mut self) {
         let (mut backoff, mut logged) = (Backoff::default(), None);
         loop {

@@ -12,7 +12,7 @@ use quorate_client::{
 use quorate_types::{Error, LockProgress};
 use tokio::time::{Instant, timeout};
 
-use super::health::{Health, unhealthy};
+use super::health::{HealthCheck, unhealthy};
 use crate::{Failure, note, signals::Signals};
 
 /// Why a lock was not acquired.
@@ -32,7 +32,7 @@ pub(super) struct Request<'a, 'h> {
     pub options: &'a LockOptions,
     pub signals: &'a mut Signals,
     /// The check that must pass first.
-    pub health: Option<&'a mut Health<'h>>,
+    pub health: Option<&'a mut HealthCheck<'h>>,
     pub policy: Policy,
     /// Is set to the moment at which the wait ended, if leaving the queue may have used up the time for an exit.
     pub gave_up_at: &'a mut Option<Instant>,

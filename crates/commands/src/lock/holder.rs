@@ -10,7 +10,7 @@ use quorate_client::{
         acquire::Policy,
         leave,
         lock::inspect,
-        once::{Due, Turn},
+        once::{Due, JobAttempt},
     },
 };
 use quorate_platform::CtrlC;
@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     acquire::{Missed, Request},
-    health::{Health, unhealthy},
+    health::{HealthCheck, unhealthy},
     http::LeaderEndpoint,
     job::{
         self, Exit, Interruption,
@@ -43,18 +43,18 @@ const CAMPAIGN_PAUSE: Duration = Duration::from_millis(250);
 /// time to live, and the election that follows.
 const RENEWALS_PER_TTL: u32 = 20;
 
-/// How long the name of a busy lock's holder is worth waiting for.
+/// The timeout of the read that finds out who holds a busy lock. The holder is only named in a message.
 const INSPECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Runs `lock` or `elect`. With a `turn`, the command runs only if it is due.
+/// Runs `lock` or `elect`. With an `attempt`, the command runs only if it is due.
 pub(super) async fn hold(
     context: &mut Context<'_>,
     options: LockOptions,
     args: HoldArgs,
     endpoint: Option<LeaderEndpoint>,
-    turn: Option<Turn>,
+    attempt: Option<JobAttempt>,
 ) -> Result<ExitCode, Failure> {
-    let service = Service { health: Health::new(&args), endpoint };
+    let service = Service { health: HealthCheck::new(&args), endpoint };
     // Handlers run in the order of their registration, so Ctrl-C is recorded before anything reacts to it.
     let mut ctrl_c = CtrlC::listen()?;
     let signals = Signals::all_but(&args.forward_signal)?;
@@ -64,7 +64,7 @@ pub(super) async fn hold(
         args: &args,
         signals,
         service,
-        turn,
+        attempt,
         took_ctrl_c: false,
         gave_up_at: None,
     };
@@ -91,7 +91,7 @@ struct Holder<'a, 'c> {
     args: &'a HoldArgs,
     signals: Signals,
     service: Service<'a>,
-    turn: Option<Turn>,
+    attempt: Option<JobAttempt>,
     /// Whether Ctrl-C has reached only the command.
     took_ctrl_c: bool,
     /// When the wait for the lock was given up. The time for closing the session counts from then.
@@ -100,10 +100,11 @@ struct Holder<'a, 'c> {
 
 impl<'a> Holder<'a, '_> {
     async fn run(&mut self) -> Result<ExitCode, Failure> {
-        // A listener of its own remembers a signal that `self.signals` has spent on hurrying a command's end.
+        // `self.signals` consumes a signal that arrives while the command is being stopped. This second listener
+        // still sees that signal afterwards, so the process exits instead of campaigning again.
         let mut told_to_stop = Signals::all_but(&self.args.forward_signal)?;
-        if let Some(turn) = &self.turn
-            && let Some(run) = turn.done_already(&self.context.client, &mut self.options.wait).await?
+        if let Some(attempt) = &self.attempt
+            && let Some(run) = attempt.done_already(&self.context.client, &mut self.options.wait).await?
         {
             last_run::report_skip(&run);
             return Ok(ExitCode::SUCCESS);
@@ -133,7 +134,7 @@ impl<'a> Holder<'a, '_> {
 
     /// Whether the exit code can say that another client has the lock, which the caller may take as a success.
     fn confirms_busy(&self) -> bool {
-        self.args.busy_exit_code.is_some() || self.turn.is_some()
+        self.args.busy_exit_code.is_some() || self.attempt.is_some()
     }
 
     fn request(&mut self) -> Request<'_, 'a> {
@@ -150,20 +151,20 @@ impl<'a> Holder<'a, '_> {
     /// Says why the lock was not acquired, and returns the exit code.
     async fn report(&self, missed: Missed) -> Result<ExitCode, Failure> {
         let busy_code = self.args.busy_exit_code.map(ExitCode::from);
-        match (missed, &self.turn) {
+        match (missed, &self.attempt) {
             (Missed::Failed(failure), _) => Err(failure),
             (Missed::Interrupted(signal), _) => {
                 note(format_args!("interrupted by {signal} while waiting for the lock"));
                 // A signal is the regular way to stop a standby.
                 Ok(success_if(self.campaigns_again()))
             }
-            // An outage must not pass for a busy lock.
+            // The caller may take a busy lock as a success, so an outage must be reported as an error.
             (Missed::Unanswered, _) if self.confirms_busy() => {
                 Err(Error::deadline("the cluster to say whether the lock is free").into())
             }
-            (Missed::Busy, Some(turn)) => {
+            (Missed::Busy, Some(attempt)) => {
                 let is_covered =
-                    last_run::report_busy(&self.context.client, &self.options.name, turn).await?;
+                    last_run::report_busy(&self.context.client, &self.options.name, attempt).await?;
                 Ok(busy_code.filter(|code| *code != ExitCode::SUCCESS).unwrap_or(success_if(is_covered)))
             }
             (missed @ (Missed::Busy | Missed::Unanswered), _) => {
@@ -204,7 +205,7 @@ impl<'a> Holder<'a, '_> {
             (_, Err(lost @ Error::LockLost { .. }), _) => End::Lost(Failure::lock_lost(&lost)),
             (Exit::Unhealthy, _, Some(health)) => End::Lost(health.failure()),
             (Exit::LockLost | Exit::Unhealthy, released, _) => {
-                // What refuses the release has refused the renewals too.
+                // If the user may not release the lock, the renewals failed for the same reason.
                 if let Some(error) = released.err().filter(|error| error.refusal().is_some()) {
                     note(format_args!("cannot renew the lock: {error}"));
                 }
@@ -231,10 +232,10 @@ impl<'a> Holder<'a, '_> {
 
     /// Runs the command. With `--once-per`, records the run, or skips it if another host has just succeeded.
     async fn run_if_due(&mut self, guard: &LockGuard<Client>) -> Result<Exit, Failure> {
-        let Some(turn) = self.turn.take() else { return self.run_command(guard).await };
+        let Some(attempt) = self.attempt.take() else { return self.run_command(guard).await };
         let tenure = guard.tenure();
-        let run = match turn.is_due(&self.context.client).await? {
-            Due::Yes(last) => turn.start(&tenure, last).await?,
+        let run = match attempt.is_due(&self.context.client).await? {
+            Due::Yes(last) => attempt.start(&tenure, last).await?,
             Due::No(run) => {
                 last_run::report_skip(&run);
                 return Ok(Exit::Code(0));
@@ -244,7 +245,7 @@ impl<'a> Holder<'a, '_> {
         // A command that exits with 0 on SIGTERM has not done its work.
         let succeeded = matches!(exit, Ok(Exit::Code(0)));
         if succeeded || guard.is_held() {
-            let recorded = turn.finish(&tenure, run, succeeded).await;
+            let recorded = attempt.finish(&tenure, run, succeeded).await;
             if let Some(error) = recorded.err().filter(|_| succeeded) {
                 let why = format!(
                     "the command succeeded, but it may run again, because that was not recorded: {error}"
@@ -297,7 +298,7 @@ impl<'a> Holder<'a, '_> {
 
 /// The service that the lock is held for: how it is checked, and where its leadership is announced.
 struct Service<'a> {
-    health: Option<Health<'a>>,
+    health: Option<HealthCheck<'a>>,
     endpoint: Option<LeaderEndpoint>,
 }
 

@@ -7,7 +7,7 @@ use quorate_client::{
     Client,
     recipes::{
         lock::inspect,
-        once::{Due, LastRun, RunState, Turn},
+        once::{Due, JobAttempt, LastRun, RunState},
     },
 };
 use quorate_types::CallOptions;
@@ -19,7 +19,8 @@ use crate::{
     output::{self, BytesField},
 };
 
-/// A runner records its start just after it gets the lock. A holder without a record after this many reads is no runner.
+/// A host records its run just after it gets the lock. If no record appears within this many reads, the holder is not
+/// running the job.
 const RECORD_READS_MAX: u32 = 20;
 const RECORD_READ_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -65,11 +66,15 @@ pub(super) fn report_skip(run: &LastRun) {
 
 /// Says why the lock was busy. Returns whether another host is running the command, or has succeeded.
 /// Fails if the holder is the job of an earlier period.
-pub(super) async fn report_busy(client: &Client, name: &Bytes, turn: &Turn) -> Result<bool, Failure> {
+pub(super) async fn report_busy(
+    client: &Client,
+    name: &Bytes,
+    attempt: &JobAttempt,
+) -> Result<bool, Failure> {
     let queue = inspect(client, name, CallOptions::default()).await?.entries;
     let holder = queue.first().map(|holder| holder.kv.create_revision);
     for _ in 0..RECORD_READS_MAX {
-        match turn.is_due(client).await? {
+        match attempt.is_due(client).await? {
             Due::No(run) => {
                 report_skip(&run);
                 return Ok(true);
@@ -77,7 +82,7 @@ pub(super) async fn report_busy(client: &Client, name: &Bytes, turn: &Turn) -> R
             Due::Yes(Some(run))
                 if run.state == RunState::Started && holder.is_some_and(|token| run.token >= token) =>
             {
-                if turn.is_after(&run) {
+                if attempt.is_after(&run) {
                     let why = "the command has not run in this period, because that of an earlier period still holds the lock";
                     return Err(Failure::new(3, format!("{why} ({})", line(&run, true))));
                 }

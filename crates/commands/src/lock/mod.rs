@@ -16,7 +16,7 @@ use std::{ffi::OsString, io, os::unix::ffi::OsStringExt, process::ExitCode};
 use futures::StreamExt;
 use quorate_client::recipes::{
     LockOptions, election, lock,
-    once::{self, Turn},
+    once::{self, JobAttempt},
 };
 use quorate_types::{ElectionLeader, Error, LockEntry, LockMode, LockState, Revision};
 
@@ -48,8 +48,8 @@ pub(super) async fn lock(context: &mut Context<'_>, args: LockArgs) -> Result<Ex
     let value = args.value.or_else(|| nix::unistd::gethostname().ok());
     // clap requires a name unless there is a subcommand.
     let options = options(args.name.unwrap_or_default(), mode, value.unwrap_or_default(), &args.hold);
-    let turn = args.once_per.map(|period| Turn::begin(&options, period)).transpose()?;
-    hold(context, options, args.hold, None, turn).await
+    let attempt = args.once_per.map(|period| JobAttempt::begin(&options, period)).transpose()?;
+    hold(context, options, args.hold, None, attempt).await
 }
 
 pub(super) async fn elect(context: &mut Context<'_>, args: ElectArgs) -> Result<ExitCode, Failure> {

@@ -24,7 +24,7 @@ use crate::api::Api;
 /// A success that lies this far in the future, and more than a period, shows that a clock is wrong.
 const SKEW_MAX: TimeDelta = TimeDelta::minutes(15);
 
-/// A try that begins just before the end of its period still gets this long for the lock.
+/// An attempt that begins just before the end of its period may still wait this long for the lock.
 const WAIT_MIN: Duration = Duration::from_secs(2);
 
 /// Reads the last run of the job `name`. Returns `None` if it has never run.
@@ -49,14 +49,17 @@ fn now() -> DateTime<FixedOffset> {
     Local::now().fixed_offset()
 }
 
-/// One machine's try to run the job, for the period in which the try began.
+/// One machine's attempt to run the job. It belongs to the period in which it began.
 #[doc(hidden)]
-pub struct Turn {
+pub struct JobAttempt {
     name: Bytes,
     value: Bytes,
     period: Period,
     began: DateTime<FixedOffset>,
 }
+
+#[doc(hidden)]
+pub type Turn = JobAttempt;
 
 /// Whether the job has yet to succeed in a period.
 #[doc(hidden)]
@@ -65,12 +68,12 @@ pub enum Due {
     No(LastRun),
 }
 
-impl Turn {
+impl JobAttempt {
     /// # Errors
     /// `Invalid` unless the period is a whole number of seconds, and at least one.
-    pub fn begin(options: &LockOptions, period: Duration) -> Result<Turn, Error> {
+    pub fn begin(options: &LockOptions, period: Duration) -> Result<JobAttempt, Error> {
         let (name, value) = (options.name.clone(), options.value.clone());
-        Ok(Turn { name, value, period: Period::new(period)?, began: now() })
+        Ok(JobAttempt { name, value, period: Period::new(period)?, began: now() })
     }
 
     /// # Errors
@@ -96,12 +99,14 @@ impl Turn {
         Ok(if is_done { Due::No(run.clone()) } else { Due::Yes(last) })
     }
 
-    /// Returns the run that has succeeded in this period, so that the caller need not wait for the lock. The time that
-    /// this takes is deducted from `wait`. If some is left during an outage, the question is left until the lock is held.
-    /// `wait` is also cut to the end of the period.
+    /// Checks, before the caller waits for the lock, whether the job has already succeeded in this period. Returns that
+    /// run if it has.
+    ///
+    /// Otherwise this shortens `wait` by the time that the check took, and so that it ends with the period. An outage
+    /// is no error while some of `wait` remains, because the caller checks again once it holds the lock.
     ///
     /// # Errors
-    /// Those of [`Turn::is_due`].
+    /// Those of [`JobAttempt::is_due`].
     pub async fn done_already<A: Api>(
         &self,
         api: &A,
@@ -120,18 +125,19 @@ impl Turn {
         }
     }
 
-    /// How much longer this try may start the job.
+    /// How much longer this attempt may start the job.
     fn time_left(&self) -> Duration {
         let elapsed = (now() - self.began).to_std().unwrap_or_default();
         self.period.rest_after(self.began).max(WAIT_MIN).saturating_sub(elapsed)
     }
 
-    /// Whether `run` started before this try's period.
+    /// Whether `run` started before the period of this attempt.
     pub fn is_after(&self, run: &LastRun) -> bool {
         self.period.number_of(run.started) < self.period.number_of(self.began)
     }
 
-    /// Records that the job starts under `tenure`. `last` is what [`Turn::is_due`] has found under it.
+    /// Records that the job starts under `tenure`. `last` is the previous run, as [`JobAttempt::is_due`] read it while
+    /// the lock was held.
     ///
     /// # Errors
     /// `LockLost`, or a refusal of the write. `Deadline` if the period is over.
@@ -140,7 +146,8 @@ impl Turn {
             return Err(Error::deadline("the lock until the period was over"));
         }
         let last_success = last.and_then(|last| last.last_success);
-        // Other machines tell the run's period by its start, which `WAIT_MIN` can push into the next one.
+        // Other machines derive the period of a run from its start time. Because of `WAIT_MIN`, the job can start just
+        // after its period has ended. The record then shows when the attempt began, which lies in the right period.
         let started =
             Some(now()).filter(|now| self.period.number_of(*now) == self.period.number_of(self.began));
         let run =
@@ -151,7 +158,7 @@ impl Turn {
     /// Records how the job has ended.
     ///
     /// # Errors
-    /// The same as for [`Turn::start`].
+    /// The same as for [`JobAttempt::start`].
     pub async fn finish<A: Api>(
         &self,
         tenure: &Tenure<A>,
@@ -188,18 +195,18 @@ pub(crate) async fn run<A: Api, T, E: From<Error>, W: Future<Output = Result<T, 
     if options.mode != LockMode::Exclusive {
         return Err(Error::Invalid(format!("once_per needs an exclusive lock, not {}", options.mode)).into());
     }
-    let turn = Turn::begin(&options, period)?;
-    if turn.done_already(api, &mut options.wait).await?.is_some() {
+    let attempt = JobAttempt::begin(&options, period)?;
+    if attempt.done_already(api, &mut options.wait).await?.is_some() {
         return Ok(None);
     }
     let guard = api.lock_with(options).await?;
     let tenure = guard.tenure();
     let outcome = async {
-        let Due::Yes(last) = turn.is_due(api).await? else { return Ok(None) };
-        let run = turn.start(&tenure, last).await?;
+        let Due::Yes(last) = attempt.is_due(api).await? else { return Ok(None) };
+        let run = attempt.start(&tenure, last).await?;
         let output =
             tenure.run(async { work(tenure.clone()).await }).await.ok_or_else(|| tenure.lost_error())?;
-        let recorded = turn.finish(&tenure, run, output.is_ok()).await;
+        let recorded = attempt.finish(&tenure, run, output.is_ok()).await;
         let output = output?;
         Ok(recorded.map(|()| Some(output))?)
     };

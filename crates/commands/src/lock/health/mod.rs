@@ -1,6 +1,6 @@
 //! The health of the service that a lock is held for, according to `--health`.
 //!
-//! Checks run only while one of the methods of [`Health`] is awaited. Dropping such a future kills the check
+//! Checks run only while one of the methods of [`HealthCheck`] is awaited. Dropping such a future kills the check
 //! in progress, which then counts neither as passed nor as failed.
 
 mod check;
@@ -22,7 +22,7 @@ use crate::{
 const KILL_WAIT: Duration = Duration::from_secs(2);
 
 /// A health check and its latest results.
-pub(super) struct Health<'a> {
+pub(super) struct HealthCheck<'a> {
     check: &'a str,
     args: &'a HealthArgs,
     /// Whether the service runs without the lock. Otherwise it is the command, and cannot be checked earlier.
@@ -36,10 +36,10 @@ pub(super) struct Health<'a> {
     last_failure: String,
 }
 
-impl<'a> Health<'a> {
+impl<'a> HealthCheck<'a> {
     /// Returns `None` without `--health`.
-    pub fn new(hold: &'a HoldArgs) -> Option<Health<'a>> {
-        Some(Health {
+    pub fn new(hold: &'a HoldArgs) -> Option<HealthCheck<'a>> {
+        Some(HealthCheck {
             check: hold.health.health.as_deref()?,
             args: &hold.health,
             is_external: hold.health.health_external || hold.command.is_empty(),
@@ -119,7 +119,7 @@ impl<'a> Health<'a> {
 }
 
 /// Resolves when the service is unhealthy, and so never if there is no check.
-pub(super) async fn unhealthy(health: Option<&mut Health<'_>>) {
+pub(super) async fn unhealthy(health: Option<&mut HealthCheck<'_>>) {
     match health {
         Some(health) => health.failed().await,
         None => std::future::pending().await,

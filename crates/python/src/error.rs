@@ -5,7 +5,7 @@ use quorate::Error;
 
 /// Why a call has failed. Only Python's threads may turn it into a `PyErr`, because that takes the GIL.
 #[derive(Clone)]
-pub enum Failure {
+pub enum CallError {
     Request(Error),
     NotAcquired,
     Closed,
@@ -13,34 +13,34 @@ pub enum Failure {
     MemberAfterFork,
 }
 
-pub fn invalid(why: impl ToString) -> Failure {
+pub fn invalid(why: impl ToString) -> CallError {
     Error::Invalid(why.to_string()).into()
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
-        Failure::Request(error)
+impl From<Error> for CallError {
+    fn from(error: Error) -> CallError {
+        CallError::Request(error)
     }
 }
 
-impl From<Failure> for PyErr {
-    fn from(failure: Failure) -> PyErr {
+impl From<CallError> for PyErr {
+    fn from(error: CallError) -> PyErr {
         let certain = |reason, message: &str| (reason, message.to_owned(), false, false);
-        let details = match failure {
-            Failure::Closed => certain("closed", "the store is closed"),
-            Failure::Forked => certain(
+        let details = match error {
+            CallError::Closed => certain("closed", "the store is closed"),
+            CallError::Forked => certain(
                 "forked",
                 "this handle belongs to the parent process: only a client can be used after a fork",
             ),
-            Failure::MemberAfterFork => certain(
+            CallError::MemberAfterFork => certain(
                 "forked",
                 "a process that has started a member cannot fork a child that starts one: fork earlier, or use \
                  multiprocessing's start method \"spawn\"",
             ),
-            Failure::NotAcquired => {
+            CallError::NotAcquired => {
                 certain("not_acquired", "the lock was not acquired within the time that `wait` allows")
             }
-            Failure::Request(error) => {
+            CallError::Request(error) => {
                 (error.reason(), error.to_string(), error.retryable(), error.maybe_committed())
             }
         };
