@@ -132,6 +132,10 @@ impl Api for Node {
         self.inner.confirm_ready()
     }
 
+    fn leased_txn(&self, grant: Grant, txn: Txn) -> impl AsyncResult<WriteAnswer<TxnResult>> {
+        self.inner.leased_txn(grant, txn)
+    }
+
     fn leased_txn_within(
         &self,
         grant: Grant,
