@@ -55,9 +55,17 @@ impl Reads {
             false => Err(Error::NotReady("it is applying its log after a restart".to_owned())),
         }
     }
+
+    /// Whether this member has joined to vote, and does not count toward every quorum yet.
+    fn awaits_vote(&self) -> bool {
+        let (id, membership) = (self.base.config.id, self.leadership.membership());
+        membership.get_node(&id).is_some_and(|own| !own.is_replica)
+            && !membership.get_joint_config().iter().all(|voters| voters.contains(&id))
+    }
 }
 
-/// Declares this member ready once it has applied a position that a quorum confirmed.
+/// Declares this member ready once it has applied a position that a quorum confirmed. A new voter must also have its
+/// vote, because a rollout stops the next member as soon as this one is ready.
 pub async fn become_ready(reads: Arc<Reads>, bootstrap: Arc<Bootstrap>) {
     loop {
         if let Ok(LogId { index, .. }) = reads.read_index.by_quorum.join("").await {
@@ -66,6 +74,9 @@ pub async fn become_ready(reads: Arc<Reads>, bootstrap: Arc<Bootstrap>) {
                 {
                     // This is harmless: after the next start, local reads wait for a quorum again.
                     warn!(%error, "cannot record that this member has caught up");
+                }
+                while reads.awaits_vote() {
+                    sleep(reads.base.config.heartbeat).await;
                 }
                 reads.base.lifecycle.set_ready();
                 info!(index, "member is ready");
