@@ -19,9 +19,10 @@
 
 mod discovery;
 pub mod machine;
+mod replica;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt::Debug,
     io::{self, ErrorKind},
     path::PathBuf,
@@ -86,6 +87,12 @@ pub struct Config {
     pub id: NodeId,
     /// Directory for the log, state, snapshots and identity. Created if missing.
     pub data_dir: PathBuf,
+    /// The peer addresses of all replicas, this one's included. With this list, a replica needs no `id`, `members` or
+    /// `join`: it bootstraps the cluster with the others, joins it, or replaces the member whose disk it has lost. See
+    /// [`Config::replica`].
+    pub peers: Vec<String>,
+    /// How many of the `peers` vote. The others are read replicas. Default: 5.
+    pub voters_max: usize,
     /// The founding members and their addresses. Must be the same on all of them. Empty for a member
     /// that joins a cluster.
     pub members: BTreeMap<NodeId, MemberAddr>,
@@ -246,6 +253,8 @@ impl Default for Config {
             data_dir: PathBuf::new(),
             members: BTreeMap::new(),
             join: Vec::new(),
+            peers: Vec::new(),
+            voters_max: 5,
             learner: false,
             replace: 0,
             advertise_peer: String::new(),
@@ -327,6 +336,10 @@ impl Config {
         if !self.join.is_empty() && self.join.iter().all(|list| Address::split_list(list).next().is_none()) {
             return Err(blame_setting("join is set, but names no address"));
         }
+        if !self.peers.is_empty() && self.peers.iter().all(|list| Address::split_list(list).next().is_none())
+        {
+            return Err(blame_setting("peers is set, but names no address"));
+        }
         self.check_tls()
             .and_then(|()| self.check_addresses(|role| role != Role::Other))
             .and_then(|()| self.clone().with_plain_addresses().check_members())
@@ -345,11 +358,17 @@ impl Config {
         if self.data_dir.as_os_str().is_empty() {
             return Err("data_dir is empty".into());
         }
+        if !self.peers.is_empty() {
+            return self.check_peers();
+        }
         if !self.join.is_empty() {
             return self.check_join();
         }
         if self.id == 0 {
-            return Err("id is 0: give each member a positive id, or list existing members in join".into());
+            return Err(
+                "id is 0: give each member a positive id, or list existing members in join, or all in peers"
+                    .into(),
+            );
         }
         if !self.members.contains_key(&self.id) {
             let ids: Vec<_> = self.members.keys().collect();
@@ -511,6 +530,7 @@ impl Config {
     /// Checks lower bounds. Below them, a timer would fire constantly, or the engine's cache would thrash.
     fn check_minimums(&self) -> Result<(), String> {
         let ms = Duration::from_millis;
+        at_least("voters_max", self.voters_max, 1)?;
         at_least("heartbeat", self.heartbeat, ms(10))?;
         at_least("staleness_interval", self.staleness_interval, ms(10))?;
         at_least("default_timeout", self.default_timeout, ms(1))?;
@@ -707,14 +727,18 @@ impl Config {
         let join = self.join.iter().flat_map(|list| Address::split_list(list));
         let join = join.filter(|address| !address.starts_with("srv:"));
         all.extend(join.map(|address| ("join".to_owned(), address, Port::Peer, Role::Other)));
+        let peers = self.peers.iter().flat_map(|list| Address::split_list(list));
+        all.extend(peers.map(|address| ("peers".to_owned(), address, Port::Peer, Role::Dials)));
         all
     }
 
-    /// Rewrites each address as `host:port`, the form that is stored and compared.
+    /// Rewrites each address as `host:port`, the form that is stored and compared, and sorts `peers`.
     #[doc(hidden)]
     pub fn with_plain_addresses(mut self) -> Config {
         let join = self.join.iter().flat_map(|list| Address::split_list(list));
         self.join = join.map(Address::tidy).collect();
+        let peers = self.peers.iter().flat_map(|list| Address::split_list(list));
+        self.peers = peers.map(Address::tidy).collect::<BTreeSet<_>>().into_iter().collect();
         let members = self.members.values_mut().flat_map(|addr| [&mut addr.peer, &mut addr.client]);
         let advertised = [&mut self.advertise_peer, &mut self.advertise_client];
         for address in members.chain(advertised).chain(self.peer_dial.values_mut()) {

@@ -71,6 +71,15 @@ pub struct ConfigFlags {
     /// Directory for log, state, snapshots and identity.
     #[arg(long, env = "QUORATE_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
+    /// The peer addresses of all replicas, the same on each. With --advertise-peer, it replaces --id, --member and
+    /// --join: the replica bootstraps the cluster, joins it, or comes back after a lost disk
+    #[arg(long, env = "QUORATE_PEERS", value_name = "HOST:PEER_PORT,…")]
+    #[arg(conflicts_with_all = ["id", "members", "join"])]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    peers: Vec<String>,
+    /// How many of the --peers vote. The others are read replicas [default: 5]
+    #[arg(long, env = "QUORATE_VOTERS_MAX", value_name = "COUNT")]
+    voters_max: Option<u64>,
     /// A bootstrap member, as ID=PEER[,CLIENT] with host:port addresses. Repeat for each member,
     /// with the same list on all of them; in the variable, separate members with semicolons. Replaces
     /// all members in the file.
@@ -478,7 +487,9 @@ impl ConfigArgs {
             let standalone = Config::standalone(STANDALONE_DIR);
             let standalone = toml::to_string(&standalone).map_err(|error| fail(&error))?;
             let mut defaults: toml::Table = toml::from_str(&standalone).map_err(|error| fail(&error))?;
-            let founds = !table.contains_key("join");
+            let has_peers =
+                table.get("peers").is_some_and(|peers| peers.as_array().is_none_or(|all| !all.is_empty()));
+            let founds = !table.contains_key("join") && !has_peers;
             defaults.retain(|field, _| field == "data_dir" || founds && ["id", "members"].contains(&field));
             overlay(&mut defaults, table);
             table = defaults;
@@ -547,10 +558,12 @@ fn complete(config: &mut Config, has_value_limit: bool) {
     if !has_value_limit {
         fit_value_into_request(&mut config.limits);
     }
-    let join: Vec<_> =
-        config.join.iter().flat_map(|list| Address::split_list(list)).map(str::to_owned).collect();
-    if !join.is_empty() {
-        config.join = join;
+    for addresses in [&mut config.join, &mut config.peers] {
+        let split: Vec<_> =
+            addresses.iter().flat_map(|list| Address::split_list(list)).map(str::to_owned).collect();
+        if !split.is_empty() {
+            *addresses = split;
+        }
     }
 }
 
