@@ -104,7 +104,10 @@ pub use quorate_types::{
 #[doc(inline)]
 pub use self::{
     metrics::Metrics,
-    node::{Node, ScheduledBackups, ScopedNode, Sickness, SicknessCause, StateHash, Status, TimeoutAdvice},
+    node::{
+        Node, ScheduledBackups, ScopedNode, Sickness, SicknessCause, StartCause, StartError, StateHash,
+        Status, TimeoutAdvice,
+    },
     server::{Server, ServerError, run as serve},
 };
 

@@ -8,6 +8,7 @@ mod data;
 mod hooks;
 mod scoped;
 mod traits;
+mod unattended;
 
 use std::{fmt, sync::Arc};
 
@@ -16,11 +17,12 @@ use quorate_client::env::Env;
 use quorate_config::Config;
 pub use quorate_node::{
     Disks, FreeSpace, LOG_FORMAT, Load, Origin, QueueLoad, RestorePoint, RestoredCluster, RevisionLimit,
-    ScheduledBackups, Sickness, SicknessCause, StateHash, Status, Stores, Survivor, TimeoutAdvice,
-    WatchOutputs, inspect_backup, reset_root_password, restore,
+    ScheduledBackups, Sickness, SicknessCause, StartCause, StartError, StateHash, Status, Stores, Survivor,
+    TimeoutAdvice, WatchOutputs, inspect_backup, reset_root_password, restore,
 };
 use quorate_types::{Error, Header, Limits, NodeId};
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 pub use self::scoped::ScopedNode;
 
@@ -60,26 +62,46 @@ impl Node {
     /// program runs several of them, it must start them concurrently. Founding takes seven heartbeat
     /// intervals, in which the founder makes sure that no existing cluster counts it as a member.
     ///
+    /// You can cancel this call, for example with a timeout, and then repeat it.
+    ///
     /// ```no_run
     /// # async fn example() -> Result<(), quorate::Error> {
     /// use quorate::{Config, Node};
     ///
-    /// let config = Config {
-    ///     data_dir: "data".into(),
-    ///     join: vec!["10.0.0.1:7501".into()],
-    ///     advertise_peer: "10.0.0.4:7501".into(),
-    ///     ..Config::default()
-    /// };
+    /// let config = Config::replica("data", "app1:7501", ["app1:7501", "app2:7501", "app3:7501"]);
     /// let node = Node::start(config).await?;
     /// # Ok(()) }
     /// ```
     ///
     /// # Errors
     /// [`Error::Invalid`] if the configuration, the data directory, its disk or an address cannot
-    /// be used. The message gives the reason.
+    /// be used. The message gives the reason. [`Node::try_start`] gives it as a type.
     pub async fn start(config: Config) -> Result<Node, Error> {
-        scoped::await_stopping(config.shutdown_timeout).await;
-        Ok(Node { inner: quorate_node::Node::start(config).await? })
+        Ok(Node::try_start(config).await?)
+    }
+
+    /// Like [`Node::start`], for a program that treats some causes of a failure differently.
+    ///
+    /// ```no_run
+    /// # async fn example(config: quorate::Config) -> Result<(), quorate::Error> {
+    /// match quorate::Node::try_start(config).await {
+    ///     Err(failed) if failed.cause() == quorate::StartCause::DataDirInUse => println!("already running"),
+    ///     started => started?.ready().await?,
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`StartCause`].
+    pub async fn try_start(config: Config) -> Result<Node, StartError> {
+        unattended::await_all(config.shutdown_timeout).await;
+        quorate_node::warn_about_plaintext(&config.clone().with_plain_addresses());
+        let abandoned = CancellationToken::new();
+        let _on_drop = abandoned.clone().drop_guard();
+        let starting = quorate_node::Node::start_on(Arc::new(Disks), Env::real(), config, abandoned);
+        // A member that has started, but that nobody waits for, shuts down again.
+        let started = unattended::complete(starting.map_ok(|inner| Node { inner }.scoped())).await;
+        Ok(started.ok_or(Error::ShuttingDown)??.unscoped())
     }
 
     /// Starts a member with injected storage, clock, network and source of random numbers. Its
@@ -90,7 +112,8 @@ impl Node {
         env: Env,
         config: Config,
     ) -> BoxFuture<'static, Result<Node, Error>> {
-        quorate_node::Node::start_on(stores, env, config).map_ok(|inner| Node { inner }).boxed()
+        let starting = quorate_node::Node::start_on(stores, env, config, CancellationToken::new());
+        starting.map_ok(|inner| Node { inner }).err_into().boxed()
     }
 
     /// This member's id.
@@ -191,7 +214,7 @@ impl Node {
     }
 
     /// Hands leadership over, completes running requests, syncs the disk, and stops. Takes at most
-    /// [`Config::shutdown_timeout`](quorate_config::Config::shutdown_timeout).
+    /// [`Config::shutdown_timeout`](quorate_config::Config::shutdown_timeout). If you cancel this call, the shutdown goes on.
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
@@ -204,6 +227,24 @@ impl Node {
     /// [`Error::Stopped`] if Raft or the log did not close cleanly, or the disk was not synced in time.
     /// Acknowledged writes are safe, and the member recovers at its next start.
     pub async fn shutdown(&self) -> Result<(), Error> {
-        self.inner.shutdown().await
+        let node = self.inner.clone();
+        unattended::complete(async move { node.shutdown().await }).await.unwrap_or(Err(Error::ShuttingDown))
+    }
+
+    /// Leaves the cluster for good, and shuts down. Call it instead of [`Node::shutdown`] on a replica that will not
+    /// run again, so that it no longer counts toward the quorum.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node, is_scaling_down: bool) -> Result<(), quorate::Error> {
+    /// if is_scaling_down { node.leave().await } else { node.shutdown().await }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if this member is the only voter. [`Error::ChangeRefused`] if the others would have no quorum.
+    /// After these and the other errors of [`Node::change_members`], the member keeps running.
+    pub async fn leave(&self) -> Result<(), Error> {
+        self.inner.remove_itself().await?;
+        self.shutdown().await
     }
 }

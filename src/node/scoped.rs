@@ -1,21 +1,11 @@
 //! A member that stops at the end of a scope.
 
-use std::{ops::Deref, sync::LazyLock, time::Duration};
+use std::ops::Deref;
 
 use quorate_types::Error;
-use tokio::{runtime::Handle, time::timeout};
-use tokio_util::task::TaskTracker;
+use tokio::runtime::Handle;
 
-use super::Node;
-
-/// The shutdowns of members whose scope has ended.
-static STOPPING: LazyLock<TaskTracker> = LazyLock::new(TaskTracker::new);
-
-/// Waits for those shutdowns, which free data directories and ports.
-pub(super) async fn await_stopping(limit: Duration) {
-    STOPPING.close();
-    let _ = timeout(limit, STOPPING.wait()).await;
-}
+use super::{Node, unattended};
 
 /// A [`Node`] that shuts down in the background when this value is dropped, as after an early `?`. A later
 /// [`Node::start`] waits for that.
@@ -46,6 +36,13 @@ impl Node {
 }
 
 impl ScopedNode {
+    /// Lets the member run on after the scope.
+    pub(super) fn unscoped(mut self) -> Node {
+        let node = Node::clone(&self);
+        self.node = None;
+        node
+    }
+
     /// Shuts the member down now. Call this before the process exits, which would cut a background shutdown short.
     ///
     /// # Errors
@@ -73,6 +70,6 @@ impl Drop for ScopedNode {
                 tracing::warn!(%error, "a member did not shut down cleanly");
             }
         };
-        STOPPING.spawn_on(shutdown, &self.runtime);
+        unattended::spawn(shutdown, &self.runtime);
     }
 }

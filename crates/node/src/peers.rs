@@ -1,27 +1,33 @@
 //! Handles calls from other members. Read index requests are handled in `read::index`.
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
+use futures::FutureExt;
+use quorate_client::env::Env;
 use quorate_client::pb::{
     convert::member_change,
     v1::{ChangeMembersRequest, ChangeMembersResponse},
 };
+use quorate_config::{Config, explain_listening};
 use quorate_raft::{
     codec::log_id,
     peer_clients::LeaseTime,
-    service::LeaderHandler,
+    service::{self, BootstrapHandler, LeaderHandler, PeerContext, PeerService, Refusals},
     types::RaftLogId,
     wire::{CompareRequest, Fingerprint, JoinReply, JoinRequest, LeaseRequest, ProposeRequest},
 };
 use quorate_store::state::{Applied, Caller};
 use quorate_telemetry::{debug, warn};
-use quorate_types::{CallOptions, Error, NodeId};
+use quorate_transport::{Acceptor, Connections};
+use quorate_types::{CallOptions, ClusterId, Error, NodeId};
 
 use super::{
-    Inner,
+    Inner, StartCause, StartError,
     admission::Origin,
     call::Call,
     data_dir::crash_recovery::{RecoverError, end_of_log},
+    lifecycle::Lifecycle,
+    listeners,
 };
 
 /// A handle to the node for serving peer calls. The reference is weak because the listener may
@@ -117,5 +123,35 @@ impl LeaderHandler for NodeHandler {
         debug!(request_id = %call.request_id, ?request, "received a lease request");
         node.leadership.check_is_leader()?;
         node.leases.lease_time_here(request, &Call { caller, ..call }).await
+    }
+}
+
+/// A peer port that is not open yet.
+pub struct PeerPort<'a> {
+    pub config: &'a Config,
+    pub env: &'a Env,
+    pub tls: Option<Arc<Acceptor>>,
+    pub lifecycle: &'a Lifecycle,
+}
+
+impl PeerPort<'_> {
+    /// Serves the port until the lifecycle stops. Only `bootstrap` answers until `context` is set.
+    pub async fn open(
+        self,
+        bootstrap: Arc<impl BootstrapHandler>,
+        cluster_id: Arc<OnceLock<ClusterId>>,
+        context: Arc<OnceLock<PeerContext<NodeHandler>>>,
+    ) -> Result<Arc<Connections>, StartError> {
+        let PeerPort { config, env, tls, lifecycle } = self;
+        let listening = listeners::listen_for_peers(config, env).await.map_err(|error| {
+            let (addr, why) = (listeners::peer_listener(config), explain_listening(error, "listen_peer"));
+            StartCause::Address.of(Error::Invalid(format!("cannot listen for peers on {addr}: {why}")))
+        })?;
+        let (me, env, refusals, stop) = (config.id, env.clone(), Refusals::default(), lifecycle.stopping());
+        let service = PeerService { me, cluster_id, env, bootstrap, context, refusals, tls, stop };
+        let connections = Connections::new(&service::LIMITS);
+        let serving = service.serve(connections.clone(), listening.incoming);
+        lifecycle.spawn_last("peer listener", serving.map(|()| Some("it stopped".to_owned())));
+        Ok(connections)
     }
 }

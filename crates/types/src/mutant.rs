@@ -143,6 +143,12 @@ pub enum Mutant {
     CallerUnchecked,
     /// A member follows a peer to a new address, although that peer may still run at its old one.
     MoveUnchecked,
+    /// A replica without data takes its silent peers for empty, and bootstraps a cluster without them.
+    SilenceIsEmpty,
+    /// A replica without data takes a cluster without a quorum for none.
+    LossHidden,
+    /// A process replaces the member whose address it claims, although that member still answers there.
+    ClaimUnchecked,
 }
 
 impl Mutant {

@@ -36,7 +36,7 @@ use super::{
     join::at,
     wiped::Strangers,
 };
-use crate::lifecycle::Lifecycle;
+use crate::{StartCause, StartError, lifecycle::Lifecycle};
 
 /// The delay between attempts to reach the other members.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -69,11 +69,13 @@ pub struct Bootstrap {
 
 impl Bootstrap {
     /// Reads the identity from the data directory, if there is one.
-    pub fn open(config: &Config, dir: Arc<DataDir>) -> Result<Bootstrap, Error> {
+    pub fn open(config: &Config, dir: Arc<DataDir>) -> Result<Bootstrap, StartError> {
         let identity = dir.identity(config)?;
         let strangers = Strangers::new(dir.clone());
         if is_founder(config) || identity.is_some() {
-            strangers.refuse_recorded(identity.as_ref().map_or(0, |own| own.cluster_id))?;
+            strangers
+                .refuse_recorded(identity.as_ref().map_or(0, |own| own.cluster_id))
+                .map_err(lost_data)?;
         }
         let cluster_id = identity.as_ref().map_or_else(OnceLock::new, |own| own.cluster_id.into());
         let configured = config.members.iter().map(|(id, addr)| (*id, addr.peer.clone()));
@@ -223,9 +225,9 @@ impl Bootstrap {
     /// # Errors
     /// Fails if this member has no identity, but its cluster already exists: the member has lost
     /// its data.
-    pub async fn join_cluster(&self, env: &Env, format_min: u32) -> Result<ClusterId, Error> {
+    pub async fn join_cluster(&self, env: &Env, format_min: u32) -> Result<ClusterId, StartError> {
         if self.identity().is_some_and(|own| own.initialized || !is_founder(&self.config)) {
-            return self.joined_cluster();
+            return Ok(self.joined_cluster()?);
         }
         let peer_clients = PeerClients::new(self.config.id, 0, env.net(), self.config.peer_dial.clone());
         let mut attempts = 0;
@@ -308,12 +310,12 @@ impl Bootstrap {
 
     /// Fails if the peers show that this member has lost its data. Returns the members that did not
     /// answer.
-    async fn check_peers(&self, peer_clients: &PeerClients) -> Result<Vec<NodeId>, Error> {
+    async fn check_peers(&self, peer_clients: &PeerClients) -> Result<Vec<NodeId>, StartError> {
         let (missing, present) = self.identify_all(peer_clients).await;
         // Skip the check if the founder has enrolled this member in the meantime, because the peers are then
         // expected to start Raft.
         if self.joined_cluster().is_err() {
-            self.refuse_existing_cluster(&present)?;
+            self.refuse_existing_cluster(&present).map_err(lost_data)?;
         }
         Ok(missing)
     }
@@ -325,24 +327,26 @@ impl Bootstrap {
         peer_clients: &PeerClients,
         env: &Env,
         format_min: u32,
-    ) -> Result<Vec<NodeId>, Error> {
+    ) -> Result<Vec<NodeId>, StartError> {
         let (missing, present) = self.identify_all(peer_clients).await;
         if self.has_started_raft(&present) {
             self.record_initialized()?;
             return Ok(Vec::new());
         }
-        self.refuse_existing_cluster(&present)?;
+        self.refuse_existing_cluster(&present).map_err(lost_data)?;
         if !missing.is_empty() {
             return Ok(missing);
         }
         match self.identity() {
-            None => self.strangers.listen_before_founding(self.config.heartbeat).await?,
-            Some(_) => self.strangers.listen_before_restoring(self.config.heartbeat).await?,
+            None => self.strangers.listen_before_founding(self.config.heartbeat).await.map_err(lost_data)?,
+            Some(_) => {
+                self.strangers.listen_before_restoring(self.config.heartbeat).await.map_err(lost_data)?
+            }
         }
         let format = present.iter().map(|peer| peer.format).fold(LOG_FORMAT, u32::min);
         if format < format_min {
             let why = "a founding member runs an older version, which cannot read the restored data: upgrade it first";
-            return Err(Error::Invalid(why.to_owned()));
+            return Err(Error::Invalid(why.to_owned()).into());
         }
         self.format.store(format, Ordering::Relaxed);
         let mut ids: Vec<ClusterId> =
@@ -353,7 +357,11 @@ impl Bootstrap {
             [] => env.random().max(1),
             // Reuse the id chosen by an earlier attempt that was interrupted.
             [one] => one,
-            _ => return Err(Error::WrongCluster(format!("the founding members belong to clusters {ids:?}"))),
+            _ => {
+                return Err(
+                    Error::WrongCluster(format!("the founding members belong to clusters {ids:?}")).into()
+                );
+            }
         };
         let members = self.founding_members();
         for (id, peer) in members.iter().filter(|(id, _)| **id != self.config.id) {
@@ -410,6 +418,30 @@ pub fn founding_members(config: &Config) -> BTreeMap<NodeId, Peer> {
     config.members.iter().map(|(id, addr)| (*id, peer(addr))).collect()
 }
 
+/// Checks that the founder bootstraps the cluster that `config` describes.
+pub fn check_founders(
+    config: &Config,
+    cluster_id: ClusterId,
+    members: &BTreeMap<NodeId, Peer>,
+) -> Result<(), Error> {
+    if cluster_id == 0 {
+        return Err(Error::Invalid("0 is not a valid cluster id".to_owned()));
+    }
+    if *members != founding_members(config) {
+        return Err(Error::WrongCluster(format!(
+            "member {} is configured with members {}, but the founder has {}: give all the same list",
+            config.id,
+            listed(&founding_members(config)),
+            listed(members)
+        )));
+    }
+    Ok(())
+}
+
+fn lost_data(error: Error) -> StartError {
+    StartCause::LostData.of(error)
+}
+
 fn listed(members: &BTreeMap<NodeId, Peer>) -> String {
     let entry = |(id, peer): (&NodeId, &Peer)| format!("{id}={},{}", peer.peer_addr, peer.client_addr);
     members.iter().map(entry).collect::<Vec<_>>().join(";")
@@ -421,7 +453,12 @@ pub async fn identify(peer_clients: &PeerClients, id: NodeId, addr: &str) -> Opt
     try_identify(peer_clients, id, addr).await.ok()
 }
 
-async fn try_identify(peer_clients: &PeerClients, id: NodeId, addr: &str) -> Result<IdentifyReply, Error> {
+/// Like [`identify`], but says why there is no answer.
+pub async fn try_identify(
+    peer_clients: &PeerClients,
+    id: NodeId,
+    addr: &str,
+) -> Result<IdentifyReply, Error> {
     let mut client = peer_clients.to(id, addr).map_err(Error::Invalid)?;
     let late = |_| Err(Error::deadline(format!("an answer from {addr}")));
     timeout(REQUEST_TIMEOUT, client.identify()).await.unwrap_or_else(late).map_err(|error| at(addr, error))
@@ -430,10 +467,13 @@ async fn try_identify(peer_clients: &PeerClients, id: NodeId, addr: &str) -> Res
 impl BootstrapHandler for Bootstrap {
     fn identify(&self) -> IdentifyReply {
         let identity = self.identity();
+        let initialized = identity.as_ref().is_some_and(|own| own.initialized);
         IdentifyReply {
             member_id: self.config.id,
             cluster_id: identity.as_ref().map_or(0, |own| own.cluster_id),
-            initialized: identity.is_some_and(|own| own.initialized),
+            initialized,
+            peers: self.config.peers.clone(),
+            is_vacant: !initialized && self.config.members == self.config.founding_peers(),
             process: self.process,
             format: LOG_FORMAT,
             index_bytes_max: self.config.index_bytes_max,
@@ -442,17 +482,7 @@ impl BootstrapHandler for Bootstrap {
     }
 
     fn found(&self, cluster_id: ClusterId, members: BTreeMap<NodeId, Peer>) -> Result<(), Error> {
-        if cluster_id == 0 {
-            return Err(Error::Invalid("0 is not a valid cluster id".to_owned()));
-        }
-        if members != self.founding_members() {
-            return Err(Error::WrongCluster(format!(
-                "member {} is configured with members {}, but the founder has {}: give all the same list",
-                self.config.id,
-                listed(&self.founding_members()),
-                listed(&members)
-            )));
-        }
+        check_founders(&self.config, cluster_id, &members)?;
         self.adopt(cluster_id)
     }
 

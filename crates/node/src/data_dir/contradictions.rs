@@ -50,10 +50,10 @@ pub struct Stored {
     pub founders: BTreeSet<NodeId>,
 }
 
-/// An entry of `members` or `join`.
+/// An entry of `members`, `join` or `peers`.
 struct Listed {
     setting: &'static str,
-    /// The member's id, or 0 in `join`.
+    /// The member's id, or 0 in `join` and `peers`.
     id: NodeId,
     addr: String,
 }
@@ -100,7 +100,7 @@ impl Stored {
                     self.identity.cluster_id,
                     self.members.keys().collect::<Vec<_>>()
                 )));
-            } else {
+            } else if entry.setting != "peers" {
                 let Listed { setting, addr, .. } = entry;
                 warn!(setting, addr, "no member of this cluster is known at a configured address");
             }
@@ -133,7 +133,7 @@ impl Stored {
             None if *id != 0 && !self.has_had(*id) => {
                 Some(format!("`members` names member {id}, which this cluster has never had"))
             }
-            None if *id == 0 && was_always_alone => {
+            None if *setting == "join" && was_always_alone => {
                 Some(format!("`join` names {addr}, and this cluster has never had a second member"))
             }
             None => None,
@@ -147,7 +147,8 @@ fn listed(config: &Config) -> impl Iterator<Item = Listed> {
     let members = config.members.iter().filter(|(id, _)| **id != config.id);
     let members = members.map(|(id, addr)| Listed { setting: "members", id: *id, addr: addr.peer.clone() });
     let join = config.join.iter().filter(move |addr| **addr != own);
-    members.chain(join.map(|addr| Listed { setting: "join", id: 0, addr: addr.clone() }))
+    let setting = if config.peers.is_empty() { "join" } else { "peers" };
+    members.chain(join.map(move |addr| Listed { setting, id: 0, addr: addr.clone() }))
 }
 
 /// Returns the running clusters whose members answer for an entry. A name in `join` can stand for several

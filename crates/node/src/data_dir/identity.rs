@@ -29,6 +29,7 @@ use super::{
     permissions,
     stores::{FreeSpace, Stores},
 };
+use crate::{StartCause, StartError};
 
 /// The newest format of the data directory that this version reads. All formats have the same layout. A higher number
 /// keeps out the versions that would overlook something.
@@ -50,7 +51,7 @@ const JOIN_KEY: &str = "join.key";
 const RESTORING: &str = "restoring";
 /// The files that an unused directory may contain: leftovers from an interrupted startup or recovery, and the
 /// file system's `lost+found`.
-const HARMLESS: [&str; 10] = [
+const HARMLESS: [&str; 11] = [
     LOCK,
     RESTORING,
     JOIN_KEY,
@@ -60,12 +61,15 @@ const HARMLESS: [&str; 10] = [
     "former-cluster.tmp",
     "lost+found",
     SET_ASIDE,
+    REMOVED,
     RECOVERY,
 ];
 /// The file that records that this directory has replaced the lost data of a member (see `wiped`).
 pub const FORMER_CLUSTER: &str = "former-cluster";
 /// The subdirectory for the data that a member had before a disaster recovery.
 const SET_ASIDE: &str = "before-recovery";
+/// The subdirectory for the data that a replica had when it last left its cluster.
+const REMOVED: &str = "before-removal";
 /// The subdirectory for the temporary files of a disaster recovery.
 pub const RECOVERY: &str = "recovery";
 /// The operating system's messages for a full disk and an exhausted quota. Errors are matched by text because
@@ -191,7 +195,7 @@ impl Drop for DataDir {
 
 impl DataDir {
     /// Creates the directory if it does not exist, locks it, and makes it private to its owner.
-    pub fn open(config: &Config, stores: Arc<dyn Stores>) -> Result<DataDir, Error> {
+    pub fn open(config: &Config, stores: Arc<dyn Stores>) -> Result<DataDir, StartError> {
         let path = config.data_dir.clone();
         super::settings::warn_about_unspecified_address(config);
         let fail = |what: &str, error: io::Error| {
@@ -212,14 +216,15 @@ impl DataDir {
             .map_err(|e| fail("cannot write to data directory", e))?;
         let canonical = path.canonicalize().unwrap_or_else(|_| path.clone());
         let lock = FileLock::new(lock).map_err(|error| match error {
-            TryLockError::WouldBlock if LOCKED.lock().contains(&canonical) => Error::Invalid(format!(
-                "data directory {} is in use by a member in this process: shut that member down, and drop all its handles",
-                path.display()
-            )),
             TryLockError::WouldBlock => {
-                Error::Invalid(format!("data directory {} is in use by another process", path.display()))
+                let user = match LOCKED.lock().contains(&canonical) {
+                    true => "a member in this process: shut that member down, and drop all its handles",
+                    false => "another process",
+                };
+                let why = format!("data directory {} is in use by {user}", path.display());
+                StartCause::DataDirInUse.of(Error::Invalid(why))
             }
-            TryLockError::Error(error) => fail("cannot lock data directory", error),
+            TryLockError::Error(error) => fail("cannot lock data directory", error).into(),
         })?;
         permissions::make_private(&path);
         LOCKED.lock().push(canonical.clone());
@@ -320,6 +325,39 @@ impl DataDir {
     pub fn remove_incomplete(&self) -> io::Result<()> {
         ignore_not_found(fs::remove_file(self.join(IDENTITY)))?;
         DATA.iter().try_for_each(|name| remove_dir(&self.join(name)))
+    }
+
+    /// Gives a member that has never run Raft an identity. Whatever it has stored under another one is removed.
+    pub fn enrol(&self, identity: &Identity) -> Result<(), Error> {
+        let ids = |own: &Identity| (own.cluster_id, own.node_id);
+        if self.stored_identity()?.is_some_and(|former| ids(&former) == ids(identity)) {
+            return Ok(());
+        }
+        self.forget_enrolment()?;
+        self.save_identity(identity)
+    }
+
+    /// Empties the directory of a member that has never run Raft. The identity goes last, because data without one
+    /// counts as damage.
+    pub fn forget_enrolment(&self) -> Result<(), Error> {
+        let removed = DATA.iter().try_for_each(|name| remove_dir(&self.join(name)));
+        removed
+            .and_then(|()| self.remove_incomplete())
+            .map_err(|error| Error::Invalid(self.explain(format!("cannot remove old data: {error}"))))
+    }
+
+    /// Moves the data of a removed member to a subdirectory, in place of any earlier data there. Returns its path. The
+    /// identity goes last, so that the next start completes an interrupted move.
+    pub fn set_aside_removed(&self) -> Result<PathBuf, Error> {
+        let target = self.join(REMOVED);
+        let moved = fs::create_dir_all(&target)
+            .and_then(|()| move_all(DATA.into_iter(), &self.path, &target))
+            .and_then(|()| File::open(&self.path)?.sync_all())
+            .and_then(|()| fs::rename(self.join(IDENTITY), target.join(IDENTITY)));
+        let failed = |error| {
+            Error::Invalid(self.explain(format!("cannot move data to {}: {error}", target.display())))
+        };
+        moved.map_err(failed).map(|()| target.clone())
     }
 
     /// Removes what an interrupted restore has left.

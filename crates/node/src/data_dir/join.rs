@@ -72,14 +72,9 @@ pub async fn join_if_needed(config: Config, dir: &DataDir, env: &Env) -> Result<
         },
     };
     let config = with_id(member_id);
-    if former.is_none_or(|former| (former.cluster_id, former.node_id) != (cluster_id, member_id)) {
-        // The member may have been removed before it received any entries. Its log then belongs to the old
-        // id.
-        dir.remove_incomplete()
-            .map_err(|error| Error::Invalid(format!("cannot remove old data: {error}")))?;
-        dir.save_identity(&Identity::new(&config, cluster_id))?;
-        info!(id = member_id, cluster_id, "joined the cluster");
-    }
+    // The member may have been removed before it received any entries. It then gets another id.
+    dir.enrol(&Identity::new(&config, cluster_id))?;
+    info!(id = member_id, cluster_id, "joined the cluster");
     Ok(config)
 }
 
@@ -93,7 +88,7 @@ async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, E
         replaces: config.replace,
         key,
         format: LOG_FORMAT,
-        member_id: 0,
+        ..JoinRequest::default()
     };
     let peers = PeerClients::anonymous(env.net(), BTreeMap::new());
     let mut rounds = 0;

@@ -6,6 +6,7 @@
 //! | empty, and the cluster is new | `bootstrap` |
 //! | empty, and the member joins a cluster | `join` |
 //! | empty, because the disk was lost | `wiped` for a founder, `bootstrap` for the others |
+//! | any of these, and the setting `peers` leaves the choice to the member | `replica` |
 //! | this member's, after a stop or a crash | `crash_recovery` |
 //! | a copy of a running member's | `copies` |
 //! | another cluster's | `contradictions` |
@@ -24,6 +25,7 @@ pub mod identity;
 pub mod join;
 mod permissions;
 pub mod presence;
+pub mod replica;
 pub mod restore_backup;
 pub mod settings;
 pub mod stores;

@@ -56,7 +56,7 @@ impl Strangers {
 
     /// Notes a call from another cluster.
     pub fn note(&self, call: Envelope) {
-        if Mutant::WipedFounderServes.is_on() {
+        if Mutant::WipedFounderServes.is_on() || Mutant::LossHidden.is_on() {
             return;
         }
         let earlier = self.last.send_replace(Some(call));

@@ -11,6 +11,7 @@
 mod addresses;
 mod moves;
 mod plan;
+mod replicas;
 mod upkeep;
 mod warnings;
 
@@ -133,6 +134,7 @@ impl MembershipChanges {
             return self.hand_over_to(*to, call).await;
         }
         if plan.change.is_some() {
+            self.check_demotion_lasts(change)?;
             self.check_space(purpose(change))?;
         }
         self.check_versions(*change == MemberChange::Upgrade).await?;
@@ -171,7 +173,8 @@ impl MembershipChanges {
     /// Assigns an id to a new member, or records the new addresses of an existing one. If another member
     /// is the leader, returns only the leader's address.
     pub async fn join_member(&self, request: JoinRequest) -> Result<JoinReply, Error> {
-        let JoinRequest { peer_addr, client_addr, is_replica, replaces, key, format, member_id } = request;
+        let JoinRequest { peer_addr, client_addr, is_replica, replaces, key, format, member_id, process } =
+            request;
         // A member of an earlier release sends its addresses as they were typed.
         let (peer_addr, client_addr) = (Address::tidy(&peer_addr), Address::tidy(&client_addr));
         let known =
@@ -190,11 +193,17 @@ impl MembershipChanges {
             Leader::Unknown => return redirect(String::new()),
         }
         let member = NewMember { peer_addr, client_addr, is_replica, replaces };
+        if process != 0 {
+            self.check_claim(&member.peer_addr, key, process).await?;
+        }
         let _changing = self.members.begin_change().ok_or_else(in_progress)?;
-        let plan = self.current(|current| match member_id {
-            0 => current.join(&member, key, format),
-            id => current.announce(id, [&member.peer_addr, &member.client_addr]),
-        })?;
+        let plan = match (member_id, process) {
+            (0, 0) => self.current(|current| current.join(&member, key, format))?,
+            (0, _) => self.plan_admission(&member, key, format).await?,
+            (id, _) => {
+                self.current(|current| current.announce(id, [&member.peer_addr, &member.client_addr]))?
+            }
+        };
         let id = plan.id;
         if plan.change.is_some() {
             self.check_space(Purpose::Follow)?;

@@ -31,6 +31,14 @@ pub struct Plan {
     pub based_on: Option<RaftLogId>,
 }
 
+/// The next step toward admitting a replica.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Admit {
+    Join(Plan),
+    /// The replica asks again after this removal.
+    RemoveFirst(Plan),
+}
+
 /// The members before the change.
 pub struct Current<'a> {
     pub membership: &'a Membership,
@@ -90,10 +98,8 @@ impl Current<'_> {
             self.check_unused(*id, [&member.peer_addr, &member.client_addr])?;
             return self.announce(*id, [&member.peer_addr, &member.client_addr]);
         }
-        let is_expected = |peer: &Peer| {
-            peer.joined == Joined::Expected && Address::tidy(&peer.peer_addr) == member.peer_addr
-        };
-        let Some((id, peer)) = self.membership.nodes().find(|(_, peer)| is_expected(peer)) else {
+        let expected = self.membership.nodes().find(|(_, peer)| is_expected_at(peer, &member.peer_addr));
+        let Some((id, peer)) = expected else {
             return self.add(member, joined);
         };
         let contradicts =
@@ -107,6 +113,39 @@ impl Current<'_> {
         check_syntax(&member.peer_addr, &member.client_addr)?;
         let NewMember { peer_addr, client_addr, .. } = member.clone();
         Ok(self.set(*id, Peer { joined, peer_addr, client_addr, ..peer.clone() }))
+    }
+
+    /// Plans the next step for a replica that leaves its role to the cluster. It replaces the voter at its address, and
+    /// otherwise votes if there is a vacancy. A member without a vote at its address is removed first.
+    pub fn admit(
+        &self,
+        mut member: NewMember,
+        key: u64,
+        format: u32,
+        voters_max: usize,
+    ) -> Result<Admit, Error> {
+        let former: Vec<_> = self.former_members(&member.peer_addr, key).collect();
+        let voters = self.voters();
+        if let Some(learner) = former.iter().find(|id| !voters.contains(id)) {
+            return self.remove(*learner).map(Admit::RemoveFirst);
+        }
+        member.replaces = former.first().copied().unwrap_or(0);
+        let is_expected = self.membership.nodes().any(|(_, peer)| is_expected_at(peer, &member.peer_addr));
+        if is_expected {
+            // `quorate member add` has chosen the role.
+            member.replaces = 0;
+        }
+        member.is_replica = !is_expected && member.replaces == 0 && !has_vacancy(self.membership, voters_max);
+        self.join(&member, key, format).map(Admit::Join)
+    }
+
+    /// Returns the members that have run at an address, with another data directory than the one that `key` identifies.
+    pub fn former_members(&self, peer_addr: &str, key: u64) -> impl Iterator<Item = NodeId> {
+        let is_former = move |peer: &Peer| {
+            Address::tidy(&peer.peer_addr) == peer_addr
+                && ![Joined::With(key), Joined::Expected].contains(&peer.joined)
+        };
+        self.membership.nodes().filter(move |(_, peer)| is_former(peer)).map(|(id, _)| *id)
     }
 
     fn add(&self, member: &NewMember, joined: Joined) -> Result<Plan, Error> {
@@ -247,6 +286,18 @@ impl Current<'_> {
     }
 }
 
+/// Whether there are fewer than `voters_max` voters, with those that are still catching up.
+pub fn has_vacancy(membership: &Membership, voters_max: usize) -> bool {
+    let is_coming =
+        |id: &NodeId| membership.get_node(id).is_some_and(|peer| !peer.is_replica && peer.replaces == 0);
+    membership.voter_ids().count() + membership.non_write_voter_ids().filter(is_coming).count() < voters_max
+}
+
+/// Whether `quorate member add` has registered this member at `peer_addr`, and nobody has joined as it yet.
+fn is_expected_at(peer: &Peer, peer_addr: &str) -> bool {
+    peer.joined == Joined::Expected && Address::tidy(&peer.peer_addr) == peer_addr
+}
+
 /// Checks the syntax of a member's peer and client addresses. Only the client address may be empty.
 pub fn check_syntax(peer_addr: &str, client_addr: &str) -> Result<(), Error> {
     let longest = peer_addr.len().max(client_addr.len());
@@ -293,6 +344,24 @@ mod tests {
         assert!(taken.to_string().contains("--replace 2"), "{taken}");
         let replacing = NewMember { replaces: 2, ..new_member(2) };
         assert_eq!(current.plan(&MemberChange::Add(replacing)).map(|plan| plan.id), Ok(8));
+    }
+
+    #[test]
+    fn a_replica_gets_its_role_from_its_address_and_the_number_of_voters() {
+        let membership = four_members();
+        let current = Current { membership: &membership, log_id: None, highest_id: 4 };
+        let added = |address, voters_max| match current.admit(new_member(address), 77, LOG_FORMAT, voters_max)
+        {
+            Ok(Admit::Join(Plan { change: Some(ChangeMembers::AddNodes(added)), .. })) => {
+                (added[&5].replaces, added[&5].is_replica)
+            }
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(added(9, 5), (0, false));
+        assert_eq!(added(9, 4), (0, true), "the learner that is catching up takes the last vote");
+        assert_eq!(added(2, 3), (2, false));
+        let at_learner = current.admit(new_member(4), 77, LOG_FORMAT, 5);
+        assert!(matches!(at_learner, Ok(Admit::RemoveFirst(Plan { id: 4, .. }))), "{at_learner:?}");
     }
 
     #[test]

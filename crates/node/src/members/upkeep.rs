@@ -67,9 +67,8 @@ impl MembershipChanges {
         }
         let metrics = self.raft.metrics().borrow_watched().clone();
         let is_promotable = |id: &NodeId| {
-            let is_replica = membership.get_node(id).is_none_or(|peer| peer.is_replica);
             let matched = metrics.replication.as_ref().and_then(|matched| *matched.get(id)?);
-            !is_replica
+            membership.get_node(id).is_some_and(|peer| self.deserves_vote(membership, peer))
                 && matched.map(|at| at.index()) >= committed
                 && self.leadership.is_caught_up(&metrics, *id, self.leadership.timeouts().answer())
         };

@@ -1,6 +1,7 @@
 //! Starts a member: identity, bootstrap, recovery and Raft. `handles` opens what Raft and the member share, and `parts`
 //! lists the member's parts with their background tasks.
 
+mod error;
 mod handles;
 mod parts;
 
@@ -16,14 +17,14 @@ use futures::{FutureExt, future::BoxFuture};
 use openraft::errors::{InitializeError, RaftError};
 use quorate_audit::AuditLog;
 use quorate_client::env::{Env, blocking, is_simulated};
-use quorate_config::{Config, blame_setting, explain_listening};
+use quorate_config::{Config, blame_setting};
 use quorate_raft::{
     format::LOG_FORMAT,
     log_store::LogStore,
     members::Members,
     network::Network,
     runtime::reporting_panics,
-    service::{self, PeerContext, PeerService, Refusals},
+    service::PeerContext,
     settings::settings,
     snapshots::SnapshotStore,
     state_machine::Applier,
@@ -39,7 +40,9 @@ use quorate_telemetry::{
 use quorate_transport::{Acceptor, Connections};
 use quorate_types::{ClusterId, Error, NodeId, mutant::Mutant};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
+pub use self::error::{StartCause, StartError};
 use self::handles::Handles;
 use super::{
     Node,
@@ -49,79 +52,102 @@ use super::{
         contradictions::Stored,
         crash_recovery::{RecoverError, RecoveredState, recover, refuse_first_release_peers},
         identity::{DataDir, NO_SPACE},
-        join,
+        join, replica,
         settings::admit,
         stores::{Disks, Stores},
     },
     lifecycle::Lifecycle,
-    listeners::{self, peer_listener, warn_about_plaintext},
-    peers::NodeHandler,
+    listeners,
+    peers::{NodeHandler, PeerPort},
 };
 
 impl Node {
-    /// Starts a member: recovers its data directory, listens for peers and joins the cluster.
-    pub async fn start(config: Config) -> Result<Node, Error> {
-        warn_about_plaintext(&config.clone().with_plain_addresses());
-        Node::start_on(Arc::new(Disks), Env::real(), config).await
+    /// Starts a member on this machine's disks and network. For tests, which do not cancel it.
+    pub async fn start(config: Config) -> Result<Node, StartError> {
+        Node::start_on(Arc::new(Disks), Env::real(), config, CancellationToken::new()).await
     }
 
     /// Starts a member with injected storage, clock, network and source of random numbers. Its
     /// identity and snapshots are always files in the data directory.
+    ///
+    /// Do not drop the future before it ends. Cancel `abandoned` instead, which ends every wait for other members.
     pub fn start_on(
         stores: Arc<dyn Stores>,
         env: Env,
         config: Config,
-    ) -> BoxFuture<'static, Result<Node, Error>> {
+        abandoned: CancellationToken,
+    ) -> BoxFuture<'static, Result<Node, StartError>> {
         // Without the box, every crate that starts a member would compile Raft and the peer service again.
-        Box::pin(Node::open_and_start(stores, env, config))
+        Box::pin(async move {
+            let config = admit(config)?;
+            let (env, tls) = tls::secure(env, &config).map_err(blame_setting)?;
+            let dir = Arc::new(DataDir::open(&config, stores.clone())?);
+            let opened = Opened { stores, env, tls, dir, abandoned };
+            match opened.start(&config).await {
+                // The member has just learned this. A replica sets its data aside, and joins again.
+                Err(failed) if failed.cause() == StartCause::Removed && !config.peers.is_empty() => {
+                    opened.start(&config).await
+                }
+                started => started,
+            }
+        })
+    }
+}
+
+/// A member that has locked its data directory.
+struct Opened {
+    stores: Arc<dyn Stores>,
+    env: Env,
+    tls: Option<Arc<Acceptor>>,
+    dir: Arc<DataDir>,
+    abandoned: CancellationToken,
+}
+
+impl Opened {
+    /// Starts the member. After a failure, none of its tasks is left.
+    async fn start(&self, config: &Config) -> Result<Node, StartError> {
+        let lobby = Lifecycle::default();
+        let placed = self.abandoned.run_until_cancelled(self.find_place(config, &lobby)).await;
+        lobby.stop();
+        lobby.stopped().await;
+        let lifecycle = Lifecycle::default();
+        let started = self.start_as(placed.ok_or(Error::ShuttingDown)??, &lifecycle).await;
+        if started.is_err() {
+            lifecycle.stop();
+            lifecycle.stopped().await;
+        }
+        started
     }
 
-    async fn open_and_start(stores: Arc<dyn Stores>, env: Env, config: Config) -> Result<Node, Error> {
-        let config = admit(config)?;
-        let (env, tls) = tls::secure(env, &config).map_err(blame_setting)?;
-        let dir = Arc::new(DataDir::open(&config, stores.clone())?);
-        let config = join::join_if_needed(config, &dir, &env).await?;
+    /// Returns the settings with the member's id, for which it may have to ask the cluster.
+    async fn find_place(&self, config: &Config, lobby: &Lifecycle) -> Result<Config, StartError> {
+        match config.peers.is_empty() {
+            true => Ok(join::join_if_needed(config.clone(), &self.dir, &self.env).await?),
+            false => replica::find_place(config, &self.dir, &self.env, self.tls.clone(), lobby).await,
+        }
+    }
+
+    async fn start_as(&self, config: Config, lifecycle: &Lifecycle) -> Result<Node, StartError> {
         let audit_log = open_audit_log(&config)?;
-        let bootstrap = Arc::new(Bootstrap::open(&config, dir.clone())?);
-        let lifecycle = Lifecycle::default();
+        let bootstrap = Arc::new(Bootstrap::open(&config, self.dir.clone())?);
         let context = Arc::new(OnceLock::new());
-        let addr = peer_listener(&config);
-        let listening = listeners::listen_for_peers(&config, &env).await;
-        let listening = listening
-            .map_err(|e| explain_listening(e, "listen_peer"))
-            .map_err(|e| Error::Invalid(format!("cannot listen for peers on {addr}: {e}")))?;
+        let port = PeerPort { config: &config, env: &self.env, tls: self.tls.clone(), lifecycle };
+        let peer_connections = port.open(bootstrap.clone(), bootstrap.cluster_id(), context.clone()).await?;
         if !is_simulated() {
             lifecycle.spawn_finite("listen addresses", listeners::warn_if_unreachable(config.clone()));
         }
-        let service = PeerService {
-            me: config.id,
-            cluster_id: bootstrap.cluster_id(),
-            env: env.clone(),
-            bootstrap: bootstrap.clone(),
-            context: context.clone(),
-            refusals: Refusals::default(),
-            tls: tls.clone(),
-            stop: lifecycle.stopping(),
-        };
-        let peer_connections = Connections::new(&service::LIMITS);
-        let serving = service.serve(peer_connections.clone(), listening.incoming);
-        lifecycle.spawn_last("peer listener", serving.map(|()| Some("it stopped".to_owned())));
         let starting = Starting {
-            stores,
-            env,
+            stores: self.stores.clone(),
+            env: self.env.clone(),
             config,
-            dir,
+            dir: self.dir.clone(),
             bootstrap,
             audit_log,
-            peer_tls: tls,
+            peer_tls: self.tls.clone(),
             peer_connections,
             lifecycle: lifecycle.clone(),
         };
-        let node = starting.start_raft(&context).await;
-        if node.is_err() {
-            lifecycle.stop();
-        }
-        node
+        starting.start_raft(&context, &self.abandoned).await
     }
 }
 
@@ -139,14 +165,19 @@ struct Starting {
 }
 
 impl Starting {
-    async fn start_raft(self, context: &OnceLock<PeerContext<NodeHandler>>) -> Result<Node, Error> {
+    async fn start_raft(
+        self,
+        context: &OnceLock<PeerContext<NodeHandler>>,
+        abandoned: &CancellationToken,
+    ) -> Result<Node, StartError> {
         let format_min = if self.check_restored_members()? { LOG_FORMAT } else { 0 };
         let cluster_id = tokio::select! {
             joined = self.bootstrap.join_cluster(&self.env, format_min) => joined?,
-            reason = self.lifecycle.failure() => return Err(Error::Stopped(reason)),
+            reason = self.lifecycle.failure() => return Err(Error::Stopped(reason).into()),
+            () = abandoned.cancelled() => return Err(Error::ShuttingDown.into()),
         };
         refuse_first_release_peers(&self.config, &self.dir, &self.env).await?;
-        let recovered = self.recover().await?;
+        let recovered = self.recover().await.map_err(|error| StartCause::Recovery.of(error))?;
         let has_voted = recovered.log.state().vote.is_some();
         if has_voted {
             // An earlier run may have stopped after its first vote but before recording that Raft had
@@ -154,7 +185,14 @@ impl Starting {
             self.bootstrap.record_initialized()?;
         }
         let (handles, applier) = Handles::open(self.base(cluster_id), &self.bootstrap, recovered)?;
-        self.bootstrap.refuse_copy(&self.env, &handles.members, &handles.peer_clients).await?;
+        let is_original =
+            self.bootstrap.refuse_copy(&self.env, &handles.members, &handles.peer_clients).await;
+        // The peers' answers to that check also tell a member that it was removed while it was down.
+        if *handles.peer_clients.removal().borrow() {
+            self.bootstrap.record_removed()?;
+            return Err(Error::Removed(self.config.id).into());
+        }
+        is_original.map_err(|error| StartCause::Copy.of(error))?;
         // The promise must be on disk before Raft starts and sends it to a leader.
         let promise = self.bootstrap.record_promise()?;
         let raft = self.run_raft(has_voted, handles.network(), handles.log.clone(), applier).await?;
@@ -218,18 +256,18 @@ impl Starting {
         raft: &Raft<Applier>,
         members: &Members,
         log: &LogStore,
-    ) -> Result<(), Error> {
+    ) -> Result<(), StartError> {
         let newest =
             raft.with_raft_state(|state| StoredMembership::clone(state.membership_state.effective()));
         let membership = newest.await.map_err(|fatal| Error::Invalid(format!("raft: {fatal}")))?;
         let Some(identity) = self.bootstrap.identity() else { return Ok(()) };
         let stored = Stored::new(identity, &membership, members.highest_id(), log);
         match stored.check(&self.config, &self.env).await {
-            Ok(confirmed) => self.bootstrap.record_history(stored.founders, confirmed),
+            Ok(confirmed) => Ok(self.bootstrap.record_history(stored.founders, confirmed)?),
             Err(error) => {
                 // The refusal matters more than a failure to stop cleanly.
                 let _ = raft.shutdown().await;
-                Err(error)
+                Err(StartCause::OtherCluster.of(error))
             }
         }
     }

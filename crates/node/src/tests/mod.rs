@@ -95,7 +95,9 @@ impl Cluster {
         };
         let disk = |id: &NodeId| (*id, Arc::new(TestDisk(Mutex::new(FreeSpace::UNLIMITED))));
         let disks: BTreeMap<_, _> = members.keys().map(disk).collect();
-        let start = |(id, disk): (_, &Arc<TestDisk>)| Node::start_on(disk.clone(), Env::real(), config(id));
+        let start = |(id, disk): (_, &Arc<TestDisk>)| {
+            Node::start_on(disk.clone(), Env::real(), config(id), Default::default())
+        };
         let nodes = futures::future::try_join_all(disks.iter().map(start)).await.expect("a new cluster");
         // The founder's first campaign can come before its peers run, and its next only after an election timeout.
         nodes[0].campaign_without_pre_vote().await;
@@ -130,8 +132,8 @@ impl Cluster {
 async fn start_when_unlocked(stores: Arc<dyn Stores>, config: Config) -> Node {
     let starting = async {
         loop {
-            match Node::start_on(stores.clone(), Env::real(), config.clone()).await {
-                Err(error) if error.to_string().contains("in use") => {
+            match Node::start_on(stores.clone(), Env::real(), config.clone(), Default::default()).await {
+                Err(error) if error.cause() == crate::StartCause::DataDirInUse => {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
                 started => break started.expect("the member starts"),

@@ -749,6 +749,10 @@ pub struct JoinRequest {
     /// The sender's id, if it is already a member.
     #[prost(uint64, tag = "7")]
     pub member_id: u64,
+    /// Set by a replica with the setting `peers`: the number of its process, as in IdentifyReply. The leader then chooses
+    /// its role, and whom it replaces. Releases before 0.1.3 ignore it.
+    #[prost(uint64, tag = "8")]
+    pub process: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinReply {
@@ -782,7 +786,7 @@ pub struct LocateReply {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentifyRequest {}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentifyReply {
     #[prost(uint64, tag = "1")]
     pub member_id: u64,
@@ -807,6 +811,12 @@ pub struct IdentifyReply {
     /// Whether the member's disk has room for its files to grow and to be rewritten. False before 0.1.3.
     #[prost(bool, tag = "8")]
     pub has_disk_room: bool,
+    /// The member's setting `peers`, sorted.
+    #[prost(string, repeated, tag = "9")]
+    pub peers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the process has no data, and would bootstrap a cluster with its `peers`.
+    #[prost(bool, tag = "10")]
+    pub is_vacant: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FoundRequest {

@@ -1,0 +1,108 @@
+//! The cluster's side of the setting `peers`: it admits replicas, gives them votes, and lets them leave
+//! (docs/adr/0035-replicas.md).
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorate_raft::{
+    peer_clients::PeerClients,
+    space::Purpose,
+    types::{Membership, Peer},
+};
+use quorate_telemetry::info;
+use quorate_types::{CallOptions, Error, MemberChange, NewMember, mutant::Mutant};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    JOIN_TIMEOUT, MembershipChanges, in_progress,
+    plan::{Admit, Plan, has_vacancy},
+};
+use crate::{
+    Node,
+    data_dir::bootstrap::{identify, try_identify},
+};
+
+/// The pause before a member asks again to be removed.
+const LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Node {
+    /// Removes this member from its cluster. Repeats the request for up to `default_timeout`, for example while another
+    /// member leaves.
+    pub async fn remove_itself(&self) -> Result<(), Error> {
+        let (id, deadline) = (self.id(), Instant::now() + self.config().default_timeout);
+        loop {
+            let removed = match self.inner.base.lifecycle.is_ready() {
+                true => self.change_members(MemberChange::Remove(id), false, CallOptions::default()).await,
+                // It may still be replacing a member, which would then stay behind.
+                false => Err(Error::NotReady("it cannot leave its cluster yet".to_owned())),
+            };
+            // The answer can be lost, because nobody talks to a removed member.
+            if removed.is_ok() || self.is_removed() || *self.inner.changes.peer_clients.removal().borrow() {
+                return self.inner.bootstrap.record_removed();
+            }
+            if matches!(removed, Err(Error::Invalid(_) | Error::ShuttingDown)) || Instant::now() >= deadline {
+                return removed.map(drop);
+            }
+            sleep(LEAVE_RETRY_INTERVAL).await;
+        }
+    }
+}
+
+impl MembershipChanges {
+    /// Fails unless `peer_addr` leads to the replica's process, and no longer to a member.
+    pub(super) async fn check_claim(&self, peer_addr: &str, key: u64, process: u64) -> Result<(), Error> {
+        if Mutant::ClaimUnchecked.is_on() {
+            return Ok(());
+        }
+        // An open connection still leads to the old member after its name has been given to another machine.
+        let former: Vec<_> = self.current(|current| Ok(current.former_members(peer_addr, key).collect()))?;
+        let at_former = join_all(former.iter().map(|id| identify(&self.peer_clients, *id, peer_addr)));
+        let anonymous = PeerClients::anonymous(self.base.env.net(), [].into());
+        let (at_former, at_address) = tokio::join!(at_former, try_identify(&anonymous, 0, peer_addr));
+        let found =
+            at_address.map_err(|why| Error::ChangeRefused(format!("the leader cannot reach it: {why}")))?;
+        match at_former.into_iter().flatten().chain([found]).all(|answer| answer.process == process) {
+            true => Ok(()),
+            false => Err(Error::ChangeRefused(format!("another process answers at {peer_addr}"))),
+        }
+    }
+
+    /// Plans the join of a replica, or makes room for it and tells it to ask again.
+    pub(super) async fn plan_admission(
+        &self,
+        member: &NewMember,
+        key: u64,
+        format: u32,
+    ) -> Result<Plan, Error> {
+        let voters_max = self.base.config.voters_max;
+        match self.current(|current| current.admit(member.clone(), key, format, voters_max))? {
+            Admit::Join(plan) => Ok(plan),
+            Admit::RemoveFirst(plan) => {
+                self.check_space(Purpose::Lead)?;
+                info!(id = plan.id, member.peer_addr, "removing a member whose address a new replica has");
+                self.execute_plan(plan, &self.base.begin_internal(JOIN_TIMEOUT)).await?;
+                Err(in_progress())
+            }
+        }
+    }
+
+    /// Whether a member without a vote should get one. Among the read replicas, only the listed `peers` fill vacancies.
+    pub(super) fn deserves_vote(&self, membership: &Membership, peer: &Peer) -> bool {
+        let config = &self.base.config;
+        !peer.is_replica
+            || (config.peers.contains(&peer.peer_addr) && has_vacancy(membership, config.voters_max))
+    }
+
+    /// Refuses a demotion that this leader would undo.
+    pub(super) fn check_demotion_lasts(&self, change: &MemberChange) -> Result<(), Error> {
+        let MemberChange::Demote(id) = change else { return Ok(()) };
+        let (membership, config) = (self.leadership.membership(), &self.base.config);
+        let is_listed = membership.get_node(id).is_some_and(|peer| config.peers.contains(&peer.peer_addr));
+        match is_listed && membership.voter_ids().count() <= config.voters_max {
+            true => Err(Error::Invalid(format!(
+                "member {id} is among the peers, so it would get its vote back: lower voters_max first"
+            ))),
+            false => Ok(()),
+        }
+    }
+}
