@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// All known bugs.
-const ALL: [Mutant; 60] = [
+const ALL: [Mutant; 63] = [
     Mutant::LeaderRestored,
     Mutant::VoteUnguarded,
     Mutant::ApplyBeforeDurable,
@@ -80,6 +80,9 @@ const ALL: [Mutant; 60] = [
     Mutant::RenewalNeedsSpace,
     Mutant::CallerUnchecked,
     Mutant::MoveUnchecked,
+    Mutant::SilenceIsEmpty,
+    Mutant::LossHidden,
+    Mutant::ClaimUnchecked,
 ];
 
 /// Number of seeds for each scenario.
@@ -109,6 +112,13 @@ const RANDOM: [(Mutant, &str, Parts); 10] = [
     (Mutant::RetriedWithoutSession, "checker: ", REGISTERS),
 ];
 
+/// Bugs that random runs of replicas find, each with the expected violation.
+const REPLICAS: [(Mutant, &str); 3] = [
+    (Mutant::SilenceIsEmpty, "two clusters: "),
+    (Mutant::LossHidden, "two clusters: "),
+    (Mutant::ClaimUnchecked, "replaced: "),
+];
+
 /// A bug, and the runs that must catch it.
 struct MutantCase {
     twin: Twin,
@@ -123,6 +133,14 @@ impl MutantCase {
         let (twin, by) = (scenario.twin?, scenario.name.to_owned());
         let play = Box::new(move |seed, protected| scenario.play(seed, protected));
         Some(MutantCase { twin, by, seeds: SCENARIO_SEEDS, play })
+    }
+
+    fn replicas((mutant, violation): (Mutant, &'static str)) -> MutantCase {
+        let play = move |seed, protected: bool| {
+            run(&Setup { mutant: Some(mutant).filter(|_| !protected), replicas: true, ..Setup::of(seed) })
+        };
+        let by = "random, replicas".to_owned();
+        MutantCase { twin: Twin { mutant, violation }, by, seeds: RANDOM_SEEDS, play: Box::new(play) }
     }
 
     fn random((mutant, violation, parts): (Mutant, &'static str, Parts)) -> MutantCase {
@@ -192,7 +210,7 @@ fn part_names(parts: Parts) -> String {
 
 fn all() -> Vec<MutantCase> {
     let scripted = scenarios::all().into_iter().filter_map(MutantCase::scripted);
-    scripted.chain(RANDOM.map(MutantCase::random)).collect()
+    scripted.chain(random_cases()).collect()
 }
 
 /// Tests for `cargo test`: every scenario with and without its bug, the bugs that random faults must
@@ -207,12 +225,16 @@ pub fn tests() -> Vec<Trial> {
         let case = MutantCase::scripted(scenario);
         tests.extend(case.map(|case| Trial::test(name, move || case.must_catch())));
     }
-    for case in RANDOM.map(MutantCase::random) {
+    for case in random_cases() {
         let name = format!("unprotected::{} ({})", name_of(case.twin.mutant), case.by);
         tests.push(Trial::test(name, move || case.must_catch()));
     }
     tests.push(Trial::test("every_mutant_has_a_test", every_mutant_has_a_test));
     tests
+}
+
+fn random_cases() -> impl Iterator<Item = MutantCase> {
+    RANDOM.map(MutantCase::random).into_iter().chain(REPLICAS.map(MutantCase::replicas))
 }
 
 fn survives(scenario: &Scenario) -> Result<(), Failed> {

@@ -14,8 +14,8 @@
 //! Modules: `world` has the members with their disks, clocks and network, and the trace. `nemesis`
 //! injects faults. `workload` runs clients and records what they observe. `invariants` checks the
 //! recorded history. `scenarios` are scripted runs for known hazards. `gallery` tests that each
-//! known bug is caught. `run` executes one seed, and `sweep` executes many. `sizing`
-//! measures latencies.
+//! known bug is caught. `run` executes one seed, and `sweep` executes many. `replicas`
+//! simulates members that manage their membership themselves. `sizing` measures latencies.
 #![allow(clippy::unwrap_used)]
 
 #[cfg(not(tokio_unstable))]
@@ -24,6 +24,7 @@ compile_error!("RUSTFLAGS overrides the flags in .cargo/config.toml: add `--cfg 
 mod gallery;
 mod invariants;
 mod nemesis;
+mod replicas;
 mod run;
 mod scenarios;
 mod sizing;

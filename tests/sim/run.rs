@@ -38,6 +38,8 @@ pub struct Setup {
     pub faults: bool,
     /// Whether a majority is healed early, and must serve while the other members stay broken.
     pub progress: bool,
+    /// Whether the members are [`replicas`](crate::replicas), with their own faults and workload.
+    pub replicas: bool,
     /// Names of the faults that are disabled.
     pub without: &'static [String],
     pub parts: Parts,
@@ -84,6 +86,7 @@ impl Setup {
             seconds: 30,
             faults: true,
             progress: false,
+            replicas: false,
             without: &[],
             parts: Parts::ALL,
             clocks: true,
@@ -159,7 +162,9 @@ pub fn simulating<T>(seed: u64, mutant: Option<mutant::Mutant>, work: impl FnOnc
 }
 
 fn simulate(setup: &Setup) -> Report {
-    simulating(setup.seed, setup.mutant, || random(setup))
+    simulating(setup.seed, setup.mutant, || {
+        if setup.replicas { crate::replicas::simulate(setup) } else { random(setup) }
+    })
 }
 
 /// Runs a random workload under random faults.
@@ -246,8 +251,18 @@ pub fn build(world: &Arc<World>, seed: u64) -> Sim<'static> {
 
 /// Like [`build`], with steps of a custom length. A message is delivered at the beginning of a step.
 pub fn build_with_tick(world: &Arc<World>, seed: u64, tick: Duration) -> Sim<'static> {
+    let mut sim = network(seed, tick);
+    for member in &world.members {
+        let member: Arc<Member> = member.clone();
+        sim.host(member.name(), move || host(member.clone()));
+    }
+    sim
+}
+
+/// Creates a simulation without hosts.
+pub fn network(seed: u64, tick: Duration) -> Sim<'static> {
     align_task_ids();
-    let mut sim = turmoil::Builder::new()
+    turmoil::Builder::new()
         .rng_seed(seed)
         .epoch(SystemTime::UNIX_EPOCH + Duration::from_secs(1_000_000_000))
         .simulation_duration(Duration::from_secs(3600))
@@ -256,12 +271,7 @@ pub fn build_with_tick(world: &Arc<World>, seed: u64, tick: Duration) -> Sim<'st
         .max_message_latency(ms(10))
         .tcp_capacity(65_536)
         .enable_random_order()
-        .build();
-    for member in &world.members {
-        let member: Arc<Member> = member.clone();
-        sim.host(member.name(), move || host(member.clone()));
-    }
-    sim
+        .build()
 }
 
 /// Steps the simulation until the clients have finished. Calls `between` after each step, which can stop

@@ -180,7 +180,14 @@ impl Sweep {
             }
         });
         eprintln!();
-        show(&coverage.into_inner().unwrap_or_else(PoisonError::into_inner));
+        let coverage = coverage.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let plain = coverage.iter().filter(|(cell, _)| !cell.contains(DURING));
+        plain.for_each(|(cell, count)| println!("  {cell:<28} {count}"));
+        // Replicas have other calls and faults, which cannot be disabled one by one.
+        let has_workload = !self.arguments.iter().any(|argument| argument == "--replicas");
+        if has_workload {
+            show_gaps(&coverage);
+        }
         let (done, took) = (done.into_inner(), began.elapsed().as_secs_f64());
         println!("{done} seeds in {took:.0} s, {:.0} per minute", done as f64 * 60.0 / took);
         match failed.into_inner().unwrap_or_else(PoisonError::into_inner) {
@@ -194,7 +201,9 @@ impl Sweep {
                     .filter(|line| line.starts_with("VIOLATED"))
                     .for_each(|line| println!("{line}"));
                 println!("reproduce: make sim SEED={seed} TRACE=1 ARGS='{}'", self.arguments.join(" "));
-                self.shrink(seed);
+                if has_workload {
+                    self.shrink(seed);
+                }
                 ExitCode::from(1)
             }
         }
@@ -244,9 +253,7 @@ fn count(coverage: &mut BTreeMap<String, u64>, output: &str) {
     }
 }
 
-fn show(coverage: &BTreeMap<String, u64>) {
-    let plain = coverage.iter().filter(|(cell, _)| !cell.contains(DURING));
-    plain.for_each(|(cell, count)| println!("  {cell:<28} {count}"));
+fn show_gaps(coverage: &BTreeMap<String, u64>) {
     show_calls(coverage);
     let faults = FAULTS.map(|fault| format!("fault {fault}"));
     let during = CALLS.into_iter().flat_map(|call| FAULTS.map(|fault| format!("{call} ok{DURING}{fault}")));

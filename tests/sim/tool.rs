@@ -84,6 +84,9 @@ struct One {
     /// Heals a majority early, leaves the other members broken, and requires that the clients are served.
     #[arg(long)]
     progress: bool,
+    /// Runs replicas that all have the setting `peers`, and wipes, adds and removes them.
+    #[arg(long)]
+    replicas: bool,
     /// Disables a kind of fault. May be repeated.
     #[arg(long)]
     without: Vec<String>,
@@ -150,6 +153,7 @@ fn setup(one: &One) -> Result<Setup, String> {
         bandwidth: one.bandwidth.or(default.bandwidth).filter(|bandwidth| *bandwidth > 0),
         local_reads: one.local_reads.unwrap_or(default.local_reads),
         faults: !one.no_faults,
+        replicas: one.replicas,
         // This leaks only once per process.
         without: Vec::leak(one.without.clone()),
         parts: Parts {
@@ -230,6 +234,9 @@ const SEEDS_PER_TEST: u64 = 10;
 /// Number of seeds that check progress.
 const PROGRESS_SEEDS: u64 = 2 * SEEDS_PER_TEST;
 
+/// Number of seeds with replicas.
+const REPLICA_SEEDS: u64 = 30;
+
 /// Number of seeds with clocks beyond the allowed drift.
 const WILD_SEEDS: u64 = 15;
 
@@ -250,6 +257,9 @@ fn tests() -> Vec<Trial> {
             setups.try_for_each(|setup| held(&setup))
         }));
     }
+    tests.push(Trial::test("replicas", || {
+        (1..=REPLICA_SEEDS).try_for_each(|seed| held(&Setup { replicas: true, ..Setup::of(seed) }))
+    }));
     tests.push(Trial::test("wild_clocks", || {
         (1..=WILD_SEEDS).try_for_each(|seed| held(&Setup { clocks: false, ..Setup::of(seed) }))
     }));

@@ -25,7 +25,7 @@ use quorate_client::env::Env;
 pub use self::{
     bandwidth::BANDWIDTH_MIN,
     clock::SimClock,
-    disk::{Broken, Flip, Loss},
+    disk::{Broken, Flip, Loss, SimDisk, SimStores},
     ledger::{Entry as LedgerEntry, Ledger},
     member::{COPY, Member, MemberCopy, Stray, client_addr, compare, host},
     net::{SimNet, set_keepalive, swap_names},
@@ -167,7 +167,7 @@ impl Drop for World {
 }
 
 /// A directory for identities and snapshots, in memory if possible.
-fn fresh_dir(seed: u64) -> PathBuf {
+pub fn fresh_dir(seed: u64) -> PathBuf {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let memory = Path::new("/dev/shm");
     let base = if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() };
