@@ -51,6 +51,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Mutex as AsyncMutex, time::Instant};
 
 pub use self::call::retry::unreachable;
+#[doc(hidden)]
+pub use self::call::session;
 pub use self::credentials::Credentials;
 pub use self::requests::GetAnswer;
 #[cfg(feature = "serde")]
@@ -66,7 +68,7 @@ pub use quorate_common::{env, pb, tls};
 pub use quorate_types::*;
 
 use self::{
-    call::{login::Tokens, retry::Budget, routing::ClusterView, session::Session},
+    call::{login::Tokens, retry::Budget, routing::ClusterView, session::Sessions},
     env::{Env, Net},
     tls::TlsNet,
     watch::SharedStream,
@@ -110,8 +112,7 @@ struct Inner {
     net: Arc<dyn Net>,
     budget: Budget,
     tokens: Tokens,
-    /// Locked while a session is being opened, so that concurrent writes open only one.
-    session: AsyncMutex<Option<Arc<Session>>>,
+    sessions: Sessions,
     /// Locked while a stream is being opened, so that concurrent watches open only one.
     watch_stream: AsyncMutex<SharedStream>,
     /// Counts the `KvApi` calls in flight: each holds a clone.
@@ -302,7 +303,7 @@ impl ClientBuilder {
             has_listed: AtomicBool::new(false),
             budget: Budget::new(self.retry_budget.unwrap_or(DEFAULT_RETRY_BUDGET)),
             tokens: Tokens::new(self.credentials.take())?,
-            session: AsyncMutex::default(),
+            sessions: Sessions::default(),
             watch_stream: AsyncMutex::default(),
             kv_calls: Arc::default(),
             view: Mutex::new(ClusterView::new(unique, start)),

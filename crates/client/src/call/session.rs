@@ -1,28 +1,24 @@
-//! The client's exactly-once session. Each write gets a sequence number, so the cluster recognizes
+//! The exactly-once session of a client or an embedded member. Each write gets a sequence number, so the cluster recognizes
 //! a retry and does not apply the write twice.
 //!
 //! The first write opens the session. It is kept alive while in use and closed once idle. If it expires
 //! during a write, the cluster no longer knows whether earlier attempts were applied, and the outcome of that
 //! write is unknown. If no attempt could have been applied, the write is retried in a new session.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_types::{CallOptions, Error, LeaseId, Route, SESSION_RESPONSES_MAX, SessionSeq};
 use tokio::{
-    sync::Notify,
+    sync::{Mutex as AsyncMutex, Notify},
     time::{Instant, sleep, timeout_at},
 };
 use tracing::debug;
 
 use super::{boxed, retry::Kind};
 use crate::{
-    Client, Inner,
+    Client,
     api::LeaseApi,
     connection::pipeline::Transport,
     pb::{
@@ -32,7 +28,7 @@ use crate::{
 };
 
 /// The time to live of the session. It is much longer than an election or the deadline of a write.
-const TTL: Duration = Duration::from_secs(60);
+pub const TTL: Duration = Duration::from_secs(60);
 
 /// The session is closed after this many consecutive keep-alives without a write. This frees memory in the
 /// cluster, which stores each session's latest responses.
@@ -42,7 +38,23 @@ const IDLE_KEEP_ALIVES_MAX: u32 = 3;
 /// within the cluster's limit on stored responses.
 const WINDOW: u64 = SESSION_RESPONSES_MAX as u64 - 1;
 
-pub(crate) struct Session {
+/// A client, or an embedded member.
+pub trait SessionOwner: LeaseApi + Sized + Send + Sync + 'static {
+    /// Opens a session that lives for [`TTL`].
+    fn open_session(&self, deadline: Instant) -> BoxFuture<'_, Result<LeaseId, Error>>;
+
+    /// Closes a session.
+    fn end_session(&self, id: LeaseId, options: CallOptions) -> BoxFuture<'_, Result<(), Error>>;
+
+    /// Returns a function that returns this owner while it exists, and does not keep it alive.
+    fn upgrader(&self) -> impl Fn() -> Option<Self> + Send + 'static;
+}
+
+/// An owner's current session. It is locked while one is being opened, so that concurrent writes open only one.
+#[derive(Default)]
+pub struct Sessions(AsyncMutex<Option<Arc<Session>>>);
+
+struct Session {
     id: LeaseId,
     state: Mutex<State>,
     /// Notified when a write finishes and drops its [`SequenceNumber`].
@@ -62,7 +74,7 @@ struct State {
 /// The sequence number of a write in flight. Dropping it marks the write as finished. Once all earlier writes
 /// have finished too, the next request acknowledges the number, and from then on the cluster refuses to apply
 /// this write.
-pub(crate) struct SequenceNumber {
+pub struct SequenceNumber {
     session: Arc<Session>,
     seq: u64,
 }
@@ -126,19 +138,20 @@ impl Drop for SequenceNumber {
     }
 }
 
-impl Client {
+impl Sessions {
     /// Allocates `count` consecutive sequence numbers, opening a session first if necessary. Waits while the window is full.
     ///
     /// # Errors
     /// `Overloaded` if the window stays full until the deadline; `Deadline` and others if no session can be
     /// opened.
-    pub(crate) async fn sequence_number(
+    pub async fn sequence_number(
         &self,
+        owner: &impl SessionOwner,
         count: u64,
         deadline: Instant,
     ) -> Result<SequenceNumber, Error> {
         loop {
-            let session = self.session(deadline).await?;
+            let session = self.current(owner, deadline).await?;
             // Register for notifications before checking the window, so that a write that finishes right
             // after the check still wakes this task.
             let closed = session.closed.notified();
@@ -159,20 +172,37 @@ impl Client {
         }
     }
 
-    async fn session(&self, deadline: Instant) -> Result<Arc<Session>, Error> {
-        let current = timeout_at(deadline, self.inner.session.lock()).await;
+    async fn current<O: SessionOwner>(&self, owner: &O, deadline: Instant) -> Result<Arc<Session>, Error> {
+        let current = timeout_at(deadline, self.0.lock()).await;
         let mut current = current.map_err(|_| Error::deadline("a session"))?;
         if let Some(session) = current.as_ref().filter(|session| session.is_usable()) {
             return Ok(session.clone());
         }
-        let session = Session::new(self.open_session(deadline).await?);
-        tokio::spawn(keep_alive(Arc::downgrade(&self.inner), session.clone()));
+        let session = Session::new(owner.open_session(deadline).await?);
+        tokio::spawn(keep_alive(owner.upgrader(), session.clone()));
         *current = Some(session.clone());
         Ok(session)
     }
+}
 
+impl SessionOwner for Client {
+    fn open_session(&self, deadline: Instant) -> BoxFuture<'_, Result<LeaseId, Error>> {
+        boxed(self.request_open(deadline))
+    }
+
+    fn end_session(&self, id: LeaseId, options: CallOptions) -> BoxFuture<'_, Result<(), Error>> {
+        boxed(self.request_close(id, options))
+    }
+
+    fn upgrader(&self) -> impl Fn() -> Option<Self> + Send + 'static {
+        let inner = Arc::downgrade(&self.inner);
+        move || Some(Client { inner: inner.upgrade()? })
+    }
+}
+
+impl Client {
     /// Opens a session. A retry may leave an extra session behind, which expires unused.
-    async fn open_session(&self, deadline: Instant) -> Result<LeaseId, Error> {
+    async fn request_open(&self, deadline: Instant) -> Result<LeaseId, Error> {
         let timeout = Some(deadline.saturating_duration_since(Instant::now()));
         let options = CallOptions { timeout, ..CallOptions::default() };
         let plan = self.plan(Kind::IdempotentWrite, Route::Leader, options)?;
@@ -206,7 +236,7 @@ impl Client {
     /// The same as for a write. On failure, the session expires within a minute.
     pub fn close_session(&self) -> BoxFuture<'_, Result<(), Error>> {
         boxed(async move {
-            let session = self.inner.session.lock().await.take();
+            let session = self.inner.sessions.0.lock().await.take();
             let Some(session) = session.filter(|session| session.is_usable()) else { return Ok(()) };
             session.end();
             match self.request_close(session.id, CallOptions::default()).await {
@@ -226,21 +256,20 @@ impl Client {
     }
 }
 
-/// Keeps a session alive until it expires, is closed or goes idle, or until the client is dropped.
-async fn keep_alive(client: Weak<Inner>, session: Arc<Session>) {
+/// Keeps a session alive until it expires, is closed or goes idle, or until its owner is gone.
+async fn keep_alive<O: SessionOwner>(owner: impl Fn() -> Option<O>, session: Arc<Session>) {
     let mut idle = 0;
     let options = CallOptions { timeout: Some(TTL / 6), ..CallOptions::default() };
     while session.is_usable() {
         sleep(TTL / 3).await;
-        let Some(inner) = client.upgrade() else { return };
-        let client = Client { inner };
+        let Some(owner) = owner() else { return };
         let used = std::mem::take(&mut session.state.lock().used);
         idle = if used { 0 } else { idle + 1 };
         if idle >= IDLE_KEEP_ALIVES_MAX && session.end_if_unused() {
-            let closed = client.request_close(session.id, options).await;
+            let closed = owner.end_session(session.id, options).await;
             return debug!(?closed, session = session.id, "closed an idle session");
         }
-        match client.keep_alive(session.id, options.clone()).await {
+        match owner.keep_alive(session.id, options.clone()).await {
             Err(Error::LeaseNotFound(_)) => session.end(),
             Err(error) => debug!(%error, session = session.id, "cannot keep the session alive"),
             Ok(_) => {}

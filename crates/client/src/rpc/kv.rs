@@ -172,7 +172,7 @@ impl Client {
         let plan = self.plan(kind, Route::Leader, options.clone())?;
         let answered = loop {
             let number = match uses_own_session {
-                true => Some(self.sequence_number(count, plan.deadline).await?),
+                true => Some(self.inner.sessions.sequence_number(self, count, plan.deadline).await?),
                 false => None,
             };
             let message = || {
