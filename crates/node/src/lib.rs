@@ -42,6 +42,7 @@
 //! |---|---|
 //! | a read | `kv`, then `read` (how each consistency level is proved) |
 //! | a write | `write` (validation, admission, and the proposal, here or at the leader) |
+//! | a write of the embedding program, during a failover | `exactly_once` |
 //! | a transaction that only reads, or a write with a large answer | `txn` |
 //! | startup | `start`, then `data_dir` (a new cluster, a new member, a restart, a wiped disk, a restore) |
 //! | who leads, and a leadership transfer | `leader` |
@@ -67,6 +68,7 @@ mod call;
 mod data_dir;
 mod divergence;
 mod etcd;
+mod exactly_once;
 mod health;
 mod kv;
 mod leader;
@@ -97,6 +99,7 @@ use quorate_audit::{AuditLog, AuditedCall};
 use quorate_client::{
     api::{Api, KvApi, LeaseApi},
     env::Env,
+    session::Sessions,
 };
 use quorate_config::Config;
 use quorate_raft::members::Members;
@@ -163,6 +166,8 @@ struct Inner {
     monitor: Arc<Monitor>,
     comparison: Arc<Comparison>,
     admission: Arc<Admission>,
+    /// The session of the embedding program.
+    sessions: Sessions,
     watches: Hub,
     logins: Logins,
     backups: Backups,

@@ -130,7 +130,7 @@ impl Node {
         }
         let began = Instant::now();
         let pending = node.base.measures.begin_proposal();
-        let proposed = node.writes.propose(command, &call).await;
+        let proposed = self.propose(command, &call).await;
         pending.end(&proposed);
         if let Some(mut line) = line {
             line.applied(&proposed);
@@ -186,15 +186,18 @@ impl Node {
 impl Writes {
     /// Proposes a command at the leader, wherever it is. Waits for a new leader if there is none.
     pub async fn propose(&self, command: Command, call: &Call) -> Result<Applied, Error> {
-        let proposal = Proposal::new(command)?;
-        self.check_size(&proposal)?;
+        self.propose_encoded(&Proposal::new(command)?, call).await
+    }
+
+    pub async fn propose_encoded(&self, proposal: &Proposal, call: &Call) -> Result<Applied, Error> {
+        self.check_size(proposal)?;
         let mut search = self.leadership.search_leader(call);
         loop {
             call.check_time("the write to be proposed")?;
             let attempt = match self.leadership.leader() {
                 Leader::Me => self.propose_here(proposal.clone(), call).await,
                 // Boxed so that forwarding does not inflate the future of writes on the leader.
-                Leader::Other(id, peer) => Box::pin(self.forward(id, &peer, &proposal, call)).await,
+                Leader::Other(id, peer) => Box::pin(self.forward(id, &peer, proposal, call)).await,
                 Leader::Unknown => Err(Attempt::NotAppended(Error::NoLeader)),
             };
             match attempt {

@@ -329,6 +329,10 @@ impl Admission {
         self.writes.requests.lock().is_closed = true;
     }
 
+    pub fn is_closed(&self) -> bool {
+        self.writes.requests.lock().is_closed
+    }
+
     /// Returns the read load and the write load, in that order.
     pub fn load(&self) -> [Load; 2] {
         [&self.reads, &self.writes].map(|gate| gate.load())

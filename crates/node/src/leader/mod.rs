@@ -166,6 +166,12 @@ impl Leadership {
         metrics.borrow_watched().membership_config.membership().get_joint_config().clone()
     }
 
+    pub fn is_only_voter(&self) -> bool {
+        let (metrics, own) = (self.raft.server_metrics(), self.base.config.id);
+        let is_only = |voters: &BTreeSet<NodeId>| voters.iter().eq([&own]);
+        matches!(&metrics.borrow_watched().membership_config.membership().get_joint_config()[..], [voters] if is_only(voters))
+    }
+
     pub fn leader_id(&self) -> Option<NodeId> {
         self.leader_in(&self.raft.server_metrics().borrow_watched())
     }

@@ -172,6 +172,10 @@ impl Node {
         options: CallOptions,
     ) -> Result<WriteAnswer<Granted>, Error> {
         cooperate().await;
+        self.write(self.grant_operation(requester, grant)?, options, result_of!(Grant)).await
+    }
+
+    pub(super) fn grant_operation(&self, requester: Requester, grant: Grant) -> Result<Operation, Error> {
         if grant.session && grant.id != 0 {
             return Err(Error::Invalid(format!(
                 "id is {}: the cluster chooses session ids so that they are never reused; use 0",
@@ -196,7 +200,7 @@ impl Node {
             sessions_max: share.of(limits.sessions_max, others.sessions),
             generated_id_min,
         };
-        self.write(Operation::Grant(grant), options, result_of!(Grant)).await
+        Ok(Operation::Grant(grant))
     }
 }
 

@@ -213,6 +213,7 @@ pub fn assemble(
     tasks.add("watches", dispatch_events(handles.watches.clone()));
 
     let inner = Arc::new(Inner {
+        sessions: Default::default(),
         base: base.clone(),
         leadership,
         room,
