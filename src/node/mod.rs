@@ -213,7 +213,12 @@ impl Node {
         self.inner.failed()
     }
 
-    /// Hands leadership over, completes running requests, syncs the disk, and stops. Takes at most
+    /// Stops the member.
+    ///
+    /// It first ends the work under this member's locks and elections, and hands each over as soon as its guard is
+    /// dropped. A lock whose guard stays alive is left to expire.
+    ///
+    /// It then hands Raft leadership over, completes running requests, and syncs the disk. Takes at most
     /// [`Config::shutdown_timeout`](quorate_config::Config::shutdown_timeout). If you cancel this call, the shutdown goes on.
     ///
     /// ```no_run
@@ -244,7 +249,7 @@ impl Node {
     /// [`Error::Invalid`] if this member is the only voter. [`Error::ChangeRefused`] if the others would have no quorum.
     /// After these and the other errors of [`Node::change_members`], the member keeps running.
     pub async fn leave(&self) -> Result<(), Error> {
-        self.inner.remove_itself().await?;
+        self.inner.leave().await?;
         self.shutdown().await
     }
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use quorate_client::{
     api::{Api, AsyncResult, AuthApi, KvApi, LeaseApi, WatchApi, WatchStream},
     env::Env,
+    recipes::Holders,
 };
 use quorate_types::{
     AuthChange, AuthStatus, CallOptions, Consistency, Delete, DeleteResult, Grant, Granted, KeptAlive,
@@ -126,6 +127,10 @@ impl Api for Node {
 
     fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
         self.inner.effective_timeout(timeout)
+    }
+
+    fn holders(&self) -> Option<&Holders> {
+        self.inner.holders()
     }
 
     fn confirm_ready(&self) -> bool {

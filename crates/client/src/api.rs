@@ -11,7 +11,7 @@ use quorate_types::{
     TxnResult, User, Watch, WatchUpdate, WriteAnswer,
 };
 
-use crate::env::Env;
+use crate::{env::Env, recipes::Holders};
 
 /// The future returned by a call.
 pub trait AsyncResult<T>: Future<Output = Result<T, Error>> + Send {}
@@ -334,6 +334,12 @@ pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
     #[doc(hidden)]
     fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
         timeout.unwrap_or(crate::DEFAULT_TIMEOUT)
+    }
+
+    /// The leases that an embedded member ends when it shuts down.
+    #[doc(hidden)]
+    fn holders(&self) -> Option<&Holders> {
+        None
     }
 
     /// Completes a `ready` request whose read has succeeded. Returns false if the request must wait longer.

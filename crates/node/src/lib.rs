@@ -99,6 +99,7 @@ use quorate_audit::{AuditLog, AuditedCall};
 use quorate_client::{
     api::{Api, KvApi, LeaseApi},
     env::Env,
+    recipes::Holders,
     session::Sessions,
 };
 use quorate_config::Config;
@@ -166,8 +167,9 @@ struct Inner {
     monitor: Arc<Monitor>,
     comparison: Arc<Comparison>,
     admission: Arc<Admission>,
-    /// The session of the embedding program.
+    /// The session and the leases of the embedding program.
     sessions: Sessions,
+    holders: Holders,
     watches: Hub,
     logins: Logins,
     backups: Backups,
@@ -289,6 +291,10 @@ impl Api for Node {
 
     fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
         timeout.unwrap_or(self.inner.base.config.default_timeout).min(self.inner.base.config.timeout_max)
+    }
+
+    fn holders(&self) -> Option<&Holders> {
+        Some(&self.inner.holders).filter(|_| self.origin == Origin::Program)
     }
 
     fn confirm_ready(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Graceful shutdown: closes the watches, hands over leadership, waits for running requests, syncs
+//! Graceful shutdown: ends the program's locks, closes the watches, hands over leadership, waits for running requests, syncs
 //! the disk, and stops.
 
 use std::time::Duration;
@@ -13,6 +13,8 @@ use super::{Inner, Node};
 /// The last `1 / RESERVED_FRACTION` of `shutdown_timeout` is reserved for stopping Raft and syncing the disk.
 /// The shutdown stops waiting for Raft halfway through that period.
 const RESERVED_FRACTION: u32 = 4;
+/// The first `1 / HOLDERS_FRACTION` of `shutdown_timeout` is for the program to release its locks.
+const HOLDERS_FRACTION: u32 = 4;
 /// How often to check whether requests or snapshots are still running.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long to wait for the audit log, whose disk may be full.
@@ -27,6 +29,7 @@ impl Node {
         let stopped_by = deadline - timeout / RESERVED_FRACTION / 2;
         node.base.lifecycle.set_unready();
         node.room.snapshots.pacing().speed_up();
+        node.dismiss_holders().await;
         node.watches.close(Error::ShuttingDown);
         if let Err(error) = node.leadership.hand_over(None, drained_by).await {
             info!(%error, "leadership was not handed over");
@@ -68,6 +71,20 @@ impl Node {
 }
 
 impl Inner {
+    /// Ends the work under the program's locks and elections, and waits for the holders to release them.
+    pub(super) async fn dismiss_holders(&self) {
+        // A member that has failed can revoke nothing.
+        let patience =
+            if self.admission.is_closed() { Duration::ZERO } else { self.base.config.shutdown_timeout };
+        let leases = self.holders.dismiss(Instant::now() + patience / HOLDERS_FRACTION).await;
+        if leases > 0 && !patience.is_zero() {
+            warn!(
+                leases,
+                "the program still has locks or leases, which are left to expire: drop them when they are lost"
+            );
+        }
+    }
+
     async fn flush_audit_log(&self, deadline: Instant) {
         let Some(log) = self.audit_log.clone() else { return };
         let limit = deadline.saturating_duration_since(Instant::now()).min(AUDIT_FLUSH_TIME_MAX);

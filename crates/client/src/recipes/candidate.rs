@@ -8,7 +8,7 @@ use quorate_types::{Error, LockMode, LockProgress, WorkError};
 use tokio::time::Instant;
 
 use super::{
-    LockGuard, LockOptions, Tenure,
+    LockGuard, LockOptions, Loss, Tenure,
     acquire::{Miss, Policy, acquire},
     backoff::Backoff,
     lock::THE_LOCK,
@@ -44,6 +44,9 @@ pub(crate) async fn lead<A: Api, T, E: WorkError, W: Future<Output = Result<T, E
                 _ => return Err(failure),
             },
         };
+        if tenure.loss() == Some(Loss::ShuttingDown) {
+            return Err(Error::ShuttingDown.into());
+        }
         tracing::warn!(%error, "no longer the leader: campaigning again");
         // Only work that keeps failing soon after the election is restarted more and more slowly.
         if elected.elapsed() > options.ttl {

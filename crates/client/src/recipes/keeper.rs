@@ -17,6 +17,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use quorate_types::{CallOptions, Error, Grant, Granted, Guard, LeaseId, LockKey, error::printable};
 use tokio::{
@@ -24,9 +25,12 @@ use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep, timeout},
 };
-use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+use tokio_util::{
+    sync::CancellationToken,
+    task::{AbortOnDropHandle, task_tracker::TaskTrackerToken},
+};
 
-use super::{Loss, leaving::LEAVING_TIME_MAX, own_key::entry_gone};
+use super::{Holders, Loss, holders::dismissal, leaving::LEAVING_TIME_MAX, own_key::entry_gone};
 use crate::{api::Api, env::Moment};
 
 /// The safety margin for clock drift is the time to live divided by this number (5%).
@@ -78,6 +82,8 @@ pub struct KeptLease<A: Api> {
     runtime: Handle,
     revoke_on_drop: bool,
     tasks: Option<AbortOnDropHandle<()>>,
+    /// Makes the shutdown of an embedded member wait for the revocation.
+    counted: Option<TaskTrackerToken>,
 }
 
 /// The state of a lease that its owner, its background task and its [`Tenure`](super::Tenure)s share.
@@ -172,7 +178,8 @@ impl<A: Api> KeptLease<A> {
             lost: CancellationToken::new(),
             ended: CancellationToken::new(),
         });
-        KeptLease { shared, runtime: Handle::current(), revoke_on_drop: true, tasks: None }
+        let counted = api.holders().map(Holders::count_lease);
+        KeptLease { shared, runtime: Handle::current(), revoke_on_drop: true, tasks: None, counted }
     }
 
     /// Starts the keep-alives of a lease that was requested at `sent`.
@@ -315,7 +322,8 @@ impl<A: Api> Drop for KeptLease<A> {
     fn drop(&mut self) {
         self.shared.lost.cancel();
         if self.revoke_on_drop && !self.shared.ended.is_cancelled() {
-            self.runtime.spawn(revoke(self.shared.clone(), Duration::MAX));
+            let counted = self.counted.take();
+            self.runtime.spawn(revoke(self.shared.clone(), Duration::MAX).map(|_| drop(counted)));
         }
     }
 }
@@ -344,7 +352,7 @@ impl<A: Api> SharedLease<A> {
         let is_held = trust.held;
         drop(trust);
         self.lost.cancel();
-        if is_news && is_held {
+        if is_news && is_held && loss != Loss::ShuttingDown {
             let lock = self.owner_key.get().and_then(LockKey::name_in).map(|name| printable(&name));
             tracing::warn!(lock = lock.map(tracing::field::display), lease = self.id, cause = %loss, "a lock or lease is lost");
         }
@@ -403,7 +411,10 @@ fn check_interval(ttl: Duration) -> Duration {
 /// Keeps the lease alive and checks the clock, until the lease is lost. `sent` is the moment before
 /// the lease was requested.
 async fn keep_until_lost<A: Api>(shared: Arc<SharedLease<A>>, sent: Moment) {
-    let tasks = async { tokio::join!(send_keep_alives(&shared, sent), check_clock(&shared)) };
+    let tasks = async {
+        let dismissed = dismissal(&shared.api).map(|()| shared.lose(Loss::ShuttingDown));
+        tokio::join!(send_keep_alives(&shared, sent), check_clock(&shared), dismissed)
+    };
     shared.lost.run_until_cancelled(tasks).await;
 }
 

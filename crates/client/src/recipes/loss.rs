@@ -24,6 +24,8 @@ pub enum Loss {
     LeaseEnded,
     /// The holder's key was deleted, or was moved to another lease.
     KeyDeleted,
+    /// The embedded member is shutting down. It hands the lock over as soon as the holder drops it.
+    ShuttingDown,
 }
 
 impl fmt::Display for Loss {
@@ -35,6 +37,7 @@ impl fmt::Display for Loss {
             }
             Loss::LeaseEnded => f.write_str("the lease was revoked, or has expired"),
             Loss::KeyDeleted => f.write_str("its key was deleted"),
+            Loss::ShuttingDown => f.write_str("its member is shutting down"),
         }
     }
 }

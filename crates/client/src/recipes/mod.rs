@@ -26,6 +26,7 @@ pub(crate) mod candidate;
 pub mod election;
 mod entry;
 mod guard;
+mod holders;
 mod keeper;
 mod leaving;
 pub mod lock;
@@ -44,6 +45,8 @@ mod waiter;
 #[doc(hidden)]
 pub use self::candidate::lock_through_outages;
 pub use self::guard::{Leadership, LockGuard, LockOptions, Recipes};
+#[doc(hidden)]
+pub use self::holders::Holders;
 pub use self::keeper::KeptLease;
 #[doc(hidden)]
 pub use self::leaving::leave;

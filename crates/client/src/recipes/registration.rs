@@ -7,7 +7,7 @@ use quorate_types::{CallOptions, Compare, Error, KeyRange, KeyValue, Op, OpResul
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{KeptLease, backoff::Backoff, keeper::SharedLease, own_key::follow};
+use super::{KeptLease, backoff::Backoff, holders::dismissal, keeper::SharedLease, own_key::follow};
 use crate::api::Api;
 
 /// How often the key is read, in case its watch is stuck.
@@ -40,7 +40,13 @@ impl<A: Api> Registration<A> {
         keeper.put(&[]).await?;
         let stopped = stop.clone();
         let task = tokio::spawn(async move {
-            stopped.run_until_cancelled(keeper.keep()).await;
+            let dismissed = dismissal(keeper.lease.api());
+            tokio::select! {
+                biased;
+                () = stopped.cancelled() => {}
+                () = dismissed => {}
+                () = keeper.keep() => {}
+            }
             keeper.lease.end().await;
         });
         Ok(Registration { current, stop: stop.drop_guard(), task })

@@ -26,9 +26,20 @@ use crate::{
 const LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Node {
-    /// Removes this member from its cluster. Repeats the request for up to `default_timeout`, for example while another
-    /// member leaves.
-    pub async fn remove_itself(&self) -> Result<(), Error> {
+    /// Hands the program's locks over, and removes this member from its cluster.
+    pub async fn leave(&self) -> Result<(), Error> {
+        if self.inner.leadership.is_only_voter() {
+            return Err(Error::Invalid(format!(
+                "member {} is the only voter: add another one first",
+                self.id()
+            )));
+        }
+        self.inner.dismiss_holders().await;
+        self.remove_itself().await.inspect_err(|_| self.inner.holders.readmit())
+    }
+
+    /// Repeats the request for up to `default_timeout`, for example while another member leaves.
+    async fn remove_itself(&self) -> Result<(), Error> {
         let (id, deadline) = (self.id(), Instant::now() + self.config().default_timeout);
         loop {
             let removed = match self.inner.base.lifecycle.is_ready() {

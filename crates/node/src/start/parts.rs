@@ -214,6 +214,7 @@ pub fn assemble(
 
     let inner = Arc::new(Inner {
         sessions: Default::default(),
+        holders: Default::default(),
         base: base.clone(),
         leadership,
         room,

@@ -17,7 +17,9 @@ use self::{
     arrival::arrive,
     decision::{End, Event, Record, Step},
 };
-use super::{KeptLease, LockGuard, LockOptions, Recipes, backoff::Backoff, leaving::leave};
+use super::{
+    KeptLease, LockGuard, LockOptions, Recipes, backoff::Backoff, holders::dismissal, leaving::leave,
+};
 use crate::api::Api;
 
 /// Waits for a lock until `options.wait` has passed or `stop` resolves, and then [leaves](leave) the queue. `report`
@@ -41,11 +43,13 @@ pub async fn acquire<A: Api>(
     }
     policy.waits_for_cluster |= options.wait.is_some();
     let (began, time_up) = (Instant::now(), sleep(options.wait.unwrap_or(Duration::MAX)));
+    let dismissed = dismissal(api).shared();
     let end = async {
         let deadline = time_up.deadline();
         tokio::select! {
             biased;
             () = stop => (End::Stopped, Instant::now().min(deadline)),
+            () = dismissed.clone() => (End::Stopped, Instant::now().min(deadline)),
             () = time_up => (End::TimeUp, deadline),
         }
     };
@@ -67,6 +71,9 @@ pub async fn acquire<A: Api>(
                     () = backoff.pause(api, &error) => Event::Paused,
                 };
                 wait.record.note(event);
+            }
+            Step::GiveUp(Miss::Stopped { .. }) if dismissed.peek().is_some() => {
+                return Err(Miss::Failed(Error::ShuttingDown));
             }
             Step::GiveUp(miss) => return Err(miss),
         }

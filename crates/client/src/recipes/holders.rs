@@ -1,0 +1,54 @@
+//! Lets an embedded member end the locks, elections and registrations of its program before it stops.
+//!
+//! The member only tells the holders that their leases are lost. A lease is revoked when its holder drops it, so a lock
+//! never passes on while work under it may still be running.
+
+use std::future::pending;
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout_at};
+use tokio_util::{
+    sync::CancellationToken,
+    task::{TaskTracker, task_tracker::TaskTrackerToken},
+};
+
+use crate::api::Api;
+
+/// The leases that a program keeps through one member.
+#[derive(Default)]
+pub struct Holders {
+    dismissed: Mutex<CancellationToken>,
+    /// Counts each lease until it is revoked, or left to expire.
+    leases: TaskTracker,
+}
+
+impl Holders {
+    /// Tells all holders and waiters to stop, and refuses new ones. Returns the number of leases that are still in use at
+    /// `deadline`.
+    pub async fn dismiss(&self, deadline: Instant) -> usize {
+        self.dismissed.lock().cancel();
+        self.leases.close();
+        let _ = timeout_at(deadline, self.leases.wait()).await;
+        self.leases.len()
+    }
+
+    /// Accepts new holders again, because the member goes on running.
+    pub fn readmit(&self) {
+        *self.dismissed.lock() = CancellationToken::new();
+    }
+
+    pub(super) fn count_lease(&self) -> TaskTrackerToken {
+        self.leases.token()
+    }
+}
+
+/// Resolves when the member behind `api` is about to stop. Never resolves for a client.
+pub(super) fn dismissal<A: Api>(api: &A) -> impl Future<Output = ()> + use<A> {
+    let dismissed = api.holders().map(|holders| holders.dismissed.lock().clone());
+    async move {
+        match dismissed {
+            Some(dismissed) => dismissed.cancelled().await,
+            None => pending().await,
+        }
+    }
+}
