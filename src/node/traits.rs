@@ -9,6 +9,7 @@ use quorate_client::{
     api::{Api, AsyncResult, AuthApi, KvApi, LeaseApi, WatchApi, WatchStream},
     env::Env,
     recipes::Holders,
+    requests::Turns,
 };
 use quorate_types::{
     AuthChange, AuthStatus, CallOptions, Consistency, Delete, DeleteResult, Grant, Granted, KeptAlive,
@@ -131,6 +132,10 @@ impl Api for Node {
 
     fn holders(&self) -> Option<&Holders> {
         self.inner.holders()
+    }
+
+    fn update_turns(&self) -> Option<&Turns> {
+        self.inner.update_turns()
     }
 
     fn confirm_ready(&self) -> bool {

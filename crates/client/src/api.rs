@@ -11,7 +11,7 @@ use quorate_types::{
     TxnResult, User, Watch, WatchUpdate, WriteAnswer,
 };
 
-use crate::{env::Env, recipes::Holders};
+use crate::{env::Env, recipes::Holders, requests::Turns};
 
 /// The future returned by a call.
 pub trait AsyncResult<T>: Future<Output = Result<T, Error>> + Send {}
@@ -339,6 +339,12 @@ pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
     /// The leases that an embedded member ends when it shuts down.
     #[doc(hidden)]
     fn holders(&self) -> Option<&Holders> {
+        None
+    }
+
+    /// The queues in which this handle's updates of one key wait for each other.
+    #[doc(hidden)]
+    fn update_turns(&self) -> Option<&Turns> {
         None
     }
 

@@ -113,6 +113,7 @@ struct Inner {
     budget: Budget,
     tokens: Tokens,
     sessions: Sessions,
+    update_turns: requests::Turns,
     /// Locked while a stream is being opened, so that concurrent watches open only one.
     watch_stream: AsyncMutex<SharedStream>,
     /// Counts the `KvApi` calls in flight: each holds a clone.
@@ -304,6 +305,7 @@ impl ClientBuilder {
             budget: Budget::new(self.retry_budget.unwrap_or(DEFAULT_RETRY_BUDGET)),
             tokens: Tokens::new(self.credentials.take())?,
             sessions: Sessions::default(),
+            update_turns: requests::Turns::default(),
             watch_stream: AsyncMutex::default(),
             kv_calls: Arc::default(),
             view: Mutex::new(ClusterView::new(unique, start)),
@@ -370,6 +372,10 @@ impl api::Api for Client {
 
     fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
         timeout.unwrap_or(self.inner.settings.timeout)
+    }
+
+    fn update_turns(&self) -> Option<&requests::Turns> {
+        Some(&self.inner.update_turns)
     }
 
     fn leased_txn_within(

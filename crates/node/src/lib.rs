@@ -100,6 +100,7 @@ use quorate_client::{
     api::{Api, KvApi, LeaseApi},
     env::Env,
     recipes::Holders,
+    requests::Turns,
     session::Sessions,
 };
 use quorate_config::Config;
@@ -167,9 +168,10 @@ struct Inner {
     monitor: Arc<Monitor>,
     comparison: Arc<Comparison>,
     admission: Arc<Admission>,
-    /// The session and the leases of the embedding program.
+    /// The session, the leases and the updates of the embedding program.
     sessions: Sessions,
     holders: Holders,
+    update_turns: Turns,
     watches: Hub,
     logins: Logins,
     backups: Backups,
@@ -295,6 +297,10 @@ impl Api for Node {
 
     fn holders(&self) -> Option<&Holders> {
         Some(&self.inner.holders).filter(|_| self.origin == Origin::Program)
+    }
+
+    fn update_turns(&self) -> Option<&Turns> {
+        Some(&self.inner.update_turns)
     }
 
     fn confirm_ready(&self) -> bool {

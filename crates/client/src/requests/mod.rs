@@ -42,6 +42,7 @@ mod ready;
 mod register;
 mod steps;
 mod ttl;
+mod turns;
 #[cfg(feature = "serde")]
 pub mod typed;
 mod update;
@@ -50,6 +51,8 @@ mod write;
 
 use std::pin::Pin;
 
+#[doc(hidden)]
+pub use self::turns::Turns;
 pub use self::{
     lock::{AcquireRequest, ElectRequest, LockRequest},
     read::{GetAnswer, GetRequest, RangeRequest, ReadRequest},

@@ -10,7 +10,7 @@ use quorate_types::{
     CallOptions, Compare, Consistency, Error, KeyRange, KeyValue, LeaseId, Op, Put, Range, Txn, TxnResult,
     WriteAnswer, error::printable,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Answer, steps::Steps};
 use crate::api::Api;
@@ -176,6 +176,11 @@ impl<'a, A: Api> Update<'a, A> {
         mut self,
         mut change: impl FnMut(Option<KeyValue>) -> Result<NewValue<T>, E>,
     ) -> Result<WriteAnswer<T>, E> {
+        // The task ahead may have stopped polling its update, so this one waits for only half of its time.
+        let _turn = match self.api.update_turns() {
+            Some(turns) => timeout(self.steps.left() / 2, turns.take(self.key.clone())).await.ok(),
+            None => None,
+        };
         loop {
             let began = Instant::now();
             let old = self.read().await?;

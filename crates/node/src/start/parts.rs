@@ -215,6 +215,7 @@ pub fn assemble(
     let inner = Arc::new(Inner {
         sessions: Default::default(),
         holders: Default::default(),
+        update_turns: Default::default(),
         base: base.clone(),
         leadership,
         room,
