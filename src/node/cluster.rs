@@ -29,6 +29,25 @@ impl Node {
         self.inner.members()
     }
 
+    /// Waits until [`Node::members`] differs from `known`, and returns the new list. It changes when a member joins or
+    /// leaves, and when the Raft leader changes.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// let mut members = Vec::new();
+    /// loop {
+    ///     members = node.members_changed(&members).await?;
+    ///     println!("the leader is {:?}", members.iter().find(|member| member.is_leader));
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Fails when this member stops.
+    pub async fn members_changed(&self, known: &[Member]) -> Result<Vec<Member>, Error> {
+        self.inner.members_changed(known).await
+    }
+
     /// Whether the voters are changing, as far as this member knows. Until the change is complete, every
     /// decision needs a majority of the old voters and a majority of the new ones.
     ///

@@ -235,6 +235,23 @@ impl Node {
         self.inner.leadership.list_members()
     }
 
+    /// Waits until the members or their leader differ from `known`, and returns them.
+    pub async fn members_changed(&self, known: &[Member]) -> Result<Vec<Member>, Error> {
+        let (mut changes, stopping) = (self.inner.leadership.changes(), self.stopping());
+        loop {
+            let members = self.members();
+            if members != known {
+                return Ok(members);
+            }
+            tokio::select! {
+                biased;
+                () = stopping.cancelled() => return Err(Error::ShuttingDown),
+                reason = self.failed() => return Err(Error::Stopped(reason)),
+                () = changes.changed() => {}
+            }
+        }
+    }
+
     /// Returns the members for a client. A new member may know none yet, and a client that takes its endpoints
     /// from the answer would be left without any. A member that is cut off names no leader, so that clients go elsewhere.
     pub fn known_members(&self) -> Result<Vec<Member>, Error> {
