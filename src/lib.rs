@@ -76,7 +76,7 @@ pub use prometheus_client;
 pub use quorate_client::typed;
 #[doc(inline)]
 pub use quorate_client::{
-    BackupAnswer, BackupStream, Client, ClientBuilder, Credentials, GetAnswer, ScanAnswer, ScanStream,
+    BackupAnswer, BackupStream, Client, ClientBuilder, Credentials, GetAnswer, ScanAnswer, ScanStream, Store,
     TlsFiles, TlsPem,
     api::{AuthApi, KvApi, LeaseApi, WatchApi, WatchStream},
     pb::v1::{

@@ -9,7 +9,7 @@ use quorate_client::{
     api::{Api, AsyncResult, AuthApi, KvApi, LeaseApi, WatchApi, WatchStream},
     env::Env,
     recipes::Holders,
-    requests::Turns,
+    requests::{Store, Turns},
 };
 use quorate_types::{
     AuthChange, AuthStatus, CallOptions, Consistency, Delete, DeleteResult, Grant, Granted, KeptAlive,
@@ -108,6 +108,9 @@ impl WatchApi for Node {
         self.inner.watch_with(watch)
     }
 }
+
+#[allow(clippy::missing_trait_methods, reason = "the defaults are the same as the inherent methods")]
+impl Store for Node {}
 
 impl Api for Node {
     fn env(&self) -> &Env {

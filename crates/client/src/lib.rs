@@ -54,9 +54,9 @@ pub use self::call::retry::unreachable;
 #[doc(hidden)]
 pub use self::call::session;
 pub use self::credentials::Credentials;
-pub use self::requests::GetAnswer;
 #[cfg(feature = "serde")]
 pub use self::requests::typed;
+pub use self::requests::{GetAnswer, Store};
 pub use self::rpc::backup::{BackupAnswer, BackupStream};
 pub use self::rpc::scan::{ScanAnswer, ScanStream};
 pub use self::tls::{TlsFiles, TlsPem};

@@ -1,275 +1,303 @@
 //! The methods that begin each request.
 
-/// Implements the requests as methods. `Client` and `quorate::Node` both use it.
+/// Implements the requests as methods of `Client`, of `quorate::Node` and of [`Store`]. The types have their own, so that
+/// a program needs no import to call them.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! request_methods {
     ($api:ty) => {
         impl $api {
-            /// Reads one key. Wrap a borrowed key or value in [`bytes`]($crate::bytes()), here and in all other requests.
-            ///
-            /// ```no_run
-            /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-            /// # use quorate_client as quorate;
-            /// use quorate::Level;
-            ///
-            /// let answer = store.get("greeting").at(Level::Lease).await?;
-            /// println!("{:?}, proved by {:?}", answer.value(), answer.evidence.mechanism);
-            /// # Ok(()) }
-            /// ```
-            ///
-            /// # Errors
-            /// The read fails if its consistency level cannot be met, and [`Error`]($crate::Error)
-            /// says why. It never returns a weaker answer.
-            pub fn get(&self, key: impl Into<$crate::Bytes>) -> $crate::requests::GetRequest<'_, Self> {
-                $crate::requests::GetRequest::new(self, $crate::KeyRange::key(key))
-            }
+            $crate::request_methods!(@with pub);
+        }
+    };
+    (@with $($public:ident)?) => {
+        /// Reads one key. Wrap a borrowed key or value in [`bytes`]($crate::bytes()), here and in all other requests.
+        ///
+        /// ```no_run
+        /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+        /// # use quorate_client as quorate;
+        /// use quorate::Level;
+        ///
+        /// let answer = store.get("greeting").at(Level::Lease).await?;
+        /// println!("{:?}, proved by {:?}", answer.value(), answer.evidence.mechanism);
+        /// # Ok(()) }
+        /// ```
+        ///
+        /// # Errors
+        /// The read fails if its consistency level cannot be met, and [`Error`]($crate::Error)
+        /// says why. It never returns a weaker answer.
+        $($public)? fn get(&self, key: impl Into<$crate::Bytes>) -> $crate::requests::GetRequest<'_, Self> {
+            $crate::requests::GetRequest::new(self, $crate::KeyRange::key(key))
+        }
 
-            /// Reads a range of keys at one revision.
-            ///
-            /// ```no_run
-            /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-            /// # use quorate_client as quorate;
-            /// use quorate::KeyRange;
-            ///
-            /// let answer = store.range(KeyRange::prefix("users/")).limit(100).await?;
-            /// println!("{} of {} users", answer.result.kvs.len(), answer.result.count);
-            /// # Ok(()) }
-            /// ```
-            ///
-            /// # Errors
-            /// The same as for [`get`](Self::get).
-            pub fn range(
-                &self,
-                keys: impl Into<$crate::KeyRange>,
-            ) -> $crate::requests::RangeRequest<'_, Self> {
-                $crate::requests::RangeRequest::new(self, keys.into())
-            }
+        /// Reads a range of keys at one revision.
+        ///
+        /// ```no_run
+        /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+        /// # use quorate_client as quorate;
+        /// use quorate::KeyRange;
+        ///
+        /// let answer = store.range(KeyRange::prefix("users/")).limit(100).await?;
+        /// println!("{} of {} users", answer.result.kvs.len(), answer.result.count);
+        /// # Ok(()) }
+        /// ```
+        ///
+        /// # Errors
+        /// The same as for [`get`](Self::get).
+        $($public)? fn range(
+            &self,
+            keys: impl Into<$crate::KeyRange>,
+        ) -> $crate::requests::RangeRequest<'_, Self> {
+            $crate::requests::RangeRequest::new(self, keys.into())
+        }
 
-            /// Sets a key. Returns once a quorum of members has synced the write to disk.
-            ///
-            /// ```no_run
-            /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-            /// let answer = store.put("greeting", "hello").await?;
-            /// println!("written at revision {}", answer.header.revision);
-            /// # Ok(()) }
-            /// ```
-            ///
-            /// # Errors
-            /// If [`Error::maybe_committed`]($crate::Error::maybe_committed) returns true, the
-            /// write may have been applied, or may still be. After any other error, it was not
-            /// applied to this cluster.
-            pub fn put(
-                &self,
-                key: impl Into<$crate::Bytes>,
-                value: impl Into<$crate::Bytes>,
-            ) -> $crate::requests::PutRequest<'_, Self> {
-                let (key, value) = (key.into(), value.into());
-                $crate::requests::PutRequest::new(self, $crate::Put { key, value, ..Default::default() })
-            }
+        /// Sets a key. Returns once a quorum of members has synced the write to disk.
+        ///
+        /// ```no_run
+        /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+        /// let answer = store.put("greeting", "hello").await?;
+        /// println!("written at revision {}", answer.header.revision);
+        /// # Ok(()) }
+        /// ```
+        ///
+        /// # Errors
+        /// If [`Error::maybe_committed`]($crate::Error::maybe_committed) returns true, the
+        /// write may have been applied, or may still be. After any other error, it was not
+        /// applied to this cluster.
+        $($public)? fn put(
+            &self,
+            key: impl Into<$crate::Bytes>,
+            value: impl Into<$crate::Bytes>,
+        ) -> $crate::requests::PutRequest<'_, Self> {
+            let (key, value) = (key.into(), value.into());
+            $crate::requests::PutRequest::new(self, $crate::Put { key, value, ..Default::default() })
+        }
 
-            /// Replaces a value with one that is computed from it. `change` receives the current value, or
-            /// `None` if the key does not exist. If another writer gets there first, `change` runs again on
-            /// the newer value, but only one of its results is written. The key keeps its lease.
-            ///
-            /// ```no_run
-            /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-            /// let answer = store.update("log", |old| [&old.unwrap_or_default()[..], b"."].concat()).await?;
-            /// println!("the log now has {} bytes", answer.result.len());
-            /// # Ok(()) }
-            /// ```
-            ///
-            /// # Errors
-            /// The same as for [`put`](Self::put). [`Error::Deadline`]($crate::Error::Deadline) if other
-            /// writers win every attempt until the deadline.
-            pub fn update<'a, V: Into<$crate::Bytes>>(
-                &'a self,
-                key: impl Into<$crate::Bytes>,
-                change: impl FnMut(Option<$crate::Bytes>) -> V + Send + 'a,
-            ) -> $crate::requests::UpdateRequest<'a, Self> {
-                $crate::requests::UpdateRequest::new(self, key.into(), change)
-            }
+        /// Replaces a value with one that is computed from it. `change` receives the current value, or
+        /// `None` if the key does not exist. If another writer gets there first, `change` runs again on
+        /// the newer value, but only one of its results is written. The key keeps its lease.
+        ///
+        /// ```no_run
+        /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+        /// let answer = store.update("log", |old| [&old.unwrap_or_default()[..], b"."].concat()).await?;
+        /// println!("the log now has {} bytes", answer.result.len());
+        /// # Ok(()) }
+        /// ```
+        ///
+        /// # Errors
+        /// The same as for [`put`](Self::put). [`Error::Deadline`]($crate::Error::Deadline) if other
+        /// writers win every attempt until the deadline.
+        $($public)? fn update<'a, V: Into<$crate::Bytes>>(
+            &'a self,
+            key: impl Into<$crate::Bytes>,
+            change: impl FnMut(Option<$crate::Bytes>) -> V + Send + 'a,
+        ) -> $crate::requests::UpdateRequest<'a, Self> {
+            $crate::requests::UpdateRequest::new(self, key.into(), change)
+        }
 
-            /// Like [`update`](Self::update), but `change` can decline with `Ok(None)` or fail with an error of
-            /// its own. Either leaves the key as it is, and becomes the result of the request.
-            ///
-            /// ```no_run
-            /// # async fn example(store: &quorate_client::Client) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-            /// # type AnyError = Box<dyn std::error::Error + Send + Sync>;
-            /// let sale = store.try_update("tickets", |old| -> Result<_, AnyError> {
-            ///     let left: u32 = str::from_utf8(&old.ok_or("the sale has not begun")?)?.parse()?;
-            ///     Ok(left.checked_sub(1).map(|left| left.to_string()))
-            /// });
-            /// if sale.await?.is_none() {
-            ///     println!("sold out");
-            /// }
-            /// # Ok(()) }
-            /// ```
-            ///
-            /// # Errors
-            /// The error of `change`, or those of [`update`](Self::update).
-            pub fn try_update<'a, V: Into<$crate::Bytes>, E: From<$crate::Error>>(
-                &'a self,
-                key: impl Into<$crate::Bytes>,
-                change: impl FnMut(Option<$crate::Bytes>) -> Result<Option<V>, E> + Send + 'a,
-            ) -> $crate::requests::TryUpdateRequest<'a, Self, $crate::Bytes, E> {
-                $crate::requests::TryUpdateRequest::new(self, key.into(), change)
-            }
+        /// Like [`update`](Self::update), but `change` can decline with `Ok(None)` or fail with an error of
+        /// its own. Either leaves the key as it is, and becomes the result of the request.
+        ///
+        /// ```no_run
+        /// # async fn example(store: &quorate_client::Client) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        /// # type AnyError = Box<dyn std::error::Error + Send + Sync>;
+        /// let sale = store.try_update("tickets", |old| -> Result<_, AnyError> {
+        ///     let left: u32 = str::from_utf8(&old.ok_or("the sale has not begun")?)?.parse()?;
+        ///     Ok(left.checked_sub(1).map(|left| left.to_string()))
+        /// });
+        /// if sale.await?.is_none() {
+        ///     println!("sold out");
+        /// }
+        /// # Ok(()) }
+        /// ```
+        ///
+        /// # Errors
+        /// The error of `change`, or those of [`update`](Self::update).
+        $($public)? fn try_update<'a, V: Into<$crate::Bytes>, E: From<$crate::Error>>(
+            &'a self,
+            key: impl Into<$crate::Bytes>,
+            change: impl FnMut(Option<$crate::Bytes>) -> Result<Option<V>, E> + Send + 'a,
+        ) -> $crate::requests::TryUpdateRequest<'a, Self, $crate::Bytes, E> {
+            $crate::requests::TryUpdateRequest::new(self, key.into(), change)
+        }
 
-            /// Deletes one key or a range of keys, all at one revision. Deleting a missing key is
-            /// not an error.
-            ///
-            /// ```no_run
-            /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-            /// # use quorate_client as quorate;
-            /// use quorate::KeyRange;
-            ///
-            /// store.delete("greeting").await?;
-            /// let answer = store.delete(KeyRange::prefix("users/")).await?;
-            /// println!("{} users deleted", answer.result.deleted);
-            /// # Ok(()) }
-            /// ```
-            ///
-            /// # Errors
-            /// The same as for [`put`](Self::put).
-            pub fn delete(
-                &self,
-                keys: impl Into<$crate::KeyRange>,
-            ) -> $crate::requests::DeleteRequest<'_, Self> {
-                let delete = $crate::Delete { keys: keys.into(), prev_kv: false };
-                $crate::requests::DeleteRequest::new(self, delete)
-            }
+        /// Deletes one key or a range of keys, all at one revision. Deleting a missing key is
+        /// not an error.
+        ///
+        /// ```no_run
+        /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+        /// # use quorate_client as quorate;
+        /// use quorate::KeyRange;
+        ///
+        /// store.delete("greeting").await?;
+        /// let answer = store.delete(KeyRange::prefix("users/")).await?;
+        /// println!("{} users deleted", answer.result.deleted);
+        /// # Ok(()) }
+        /// ```
+        ///
+        /// # Errors
+        /// The same as for [`put`](Self::put).
+        $($public)? fn delete(
+            &self,
+            keys: impl Into<$crate::KeyRange>,
+        ) -> $crate::requests::DeleteRequest<'_, Self> {
+            let delete = $crate::Delete { keys: keys.into(), prev_kv: false };
+            $crate::requests::DeleteRequest::new(self, delete)
+        }
 
-            /// Compares keys, then runs one of two lists of operations, all at one revision. If a
-            /// condition does not hold, the call succeeds and
-            /// [`TxnResult::succeeded`]($crate::TxnResult::succeeded) is false.
-            ///
-            /// ```no_run
-            /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-            /// # use quorate_client as quorate;
-            /// use quorate::{Compare, Op};
-            ///
-            /// let answer = store.txn().when(Compare::missing("seat")).then(Op::put("seat", "ann")).await?;
-            /// println!("the seat was free: {}", answer.result.succeeded);
-            /// # Ok(()) }
-            /// ```
-            ///
-            /// # Errors
-            /// The same as for [`put`](Self::put).
-            pub fn txn(&self) -> $crate::requests::TxnRequest<'_, Self> {
-                $crate::requests::TxnRequest::new(self, $crate::Txn::default())
-            }
+        /// Compares keys, then runs one of two lists of operations, all at one revision. If a
+        /// condition does not hold, the call succeeds and
+        /// [`TxnResult::succeeded`]($crate::TxnResult::succeeded) is false.
+        ///
+        /// ```no_run
+        /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+        /// # use quorate_client as quorate;
+        /// use quorate::{Compare, Op};
+        ///
+        /// let answer = store.txn().when(Compare::missing("seat")).then(Op::put("seat", "ann")).await?;
+        /// println!("the seat was free: {}", answer.result.succeeded);
+        /// # Ok(()) }
+        /// ```
+        ///
+        /// # Errors
+        /// The same as for [`put`](Self::put).
+        $($public)? fn txn(&self) -> $crate::requests::TxnRequest<'_, Self> {
+            $crate::requests::TxnRequest::new(self, $crate::Txn::default())
+        }
 
-            /// Streams the changes to one key or a range of keys. Each change arrives exactly once, in
-            /// revision order. The watch exists once the request has been awaited. A client resumes the stream
-            /// on another member if it loses the current one.
-            ///
-            /// ```no_run
-            /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-            /// use futures::StreamExt;
-            /// # use quorate_client as quorate;
-            /// use quorate::{KeyRange, WatchUpdate};
-            ///
-            /// let mut updates = store.watch(KeyRange::prefix("users/")).await?;
-            /// while let Some(update) = updates.next().await {
-            ///     if let WatchUpdate::Events { events, .. } = update? {
-            ///         println!("{events:?}");
-            ///     }
-            /// }
-            /// # Ok(()) }
-            /// ```
-            ///
-            /// # Errors
-            /// The request fails if it is invalid, or if no member starts the watch. The stream ends with
-            /// [`Error::Compacted`]($crate::Error::Compacted) if the next change was compacted before it
-            /// was delivered.
-            pub fn watch(
-                &self,
-                keys: impl Into<$crate::KeyRange>,
-            ) -> $crate::requests::WatchRequest<'_, Self> {
-                $crate::requests::WatchRequest::new(self, keys.into())
-            }
+        /// Streams the changes to one key or a range of keys. Each change arrives exactly once, in
+        /// revision order. The watch exists once the request has been awaited. A client resumes the stream
+        /// on another member if it loses the current one.
+        ///
+        /// ```no_run
+        /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+        /// use futures::StreamExt;
+        /// # use quorate_client as quorate;
+        /// use quorate::{KeyRange, WatchUpdate};
+        ///
+        /// let mut updates = store.watch(KeyRange::prefix("users/")).await?;
+        /// while let Some(update) = updates.next().await {
+        ///     if let WatchUpdate::Events { events, .. } = update? {
+        ///         println!("{events:?}");
+        ///     }
+        /// }
+        /// # Ok(()) }
+        /// ```
+        ///
+        /// # Errors
+        /// The request fails if it is invalid, or if no member starts the watch. The stream ends with
+        /// [`Error::Compacted`]($crate::Error::Compacted) if the next change was compacted before it
+        /// was delivered.
+        $($public)? fn watch(
+            &self,
+            keys: impl Into<$crate::KeyRange>,
+        ) -> $crate::requests::WatchRequest<'_, Self> {
+            $crate::requests::WatchRequest::new(self, keys.into())
+        }
 
-            /// Puts a key, and keeps it until the returned [`Registration`]($crate::recipes::Registration) is
-            /// dropped or this process dies. If the key expires in an outage or is deleted, it is put again.
-            ///
-            /// # Errors
-            /// The same as for [`put`](Self::put). The user must be allowed to read and write the key.
-            pub fn register(
-                &self,
-                key: impl Into<$crate::Bytes>,
-                value: impl Into<$crate::Bytes>,
-            ) -> $crate::requests::RegisterRequest<'_, Self> {
-                $crate::requests::RegisterRequest::new(self, key.into(), value.into())
-            }
+        /// Puts a key, and keeps it until the returned [`Registration`]($crate::recipes::Registration) is
+        /// dropped or this process dies. If the key expires in an outage or is deleted, it is put again.
+        ///
+        /// # Errors
+        /// The same as for [`put`](Self::put). The user must be allowed to read and write the key.
+        $($public)? fn register(
+            &self,
+            key: impl Into<$crate::Bytes>,
+            value: impl Into<$crate::Bytes>,
+        ) -> $crate::requests::RegisterRequest<'_, Self> {
+            $crate::requests::RegisterRequest::new(self, key.into(), value.into())
+        }
 
-            /// Waits for a lock, and keeps its lease alive in the background. Dropping the returned
-            /// guard releases the lock.
-            ///
-            /// ```no_run
-            /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-            /// let lock = store.lock("jobs/backup").await?;
-            /// store.put("backup/status", "running").guarded(&lock).await?;
-            /// lock.release().await?;
-            /// # Ok(()) }
-            /// ```
-            ///
-            /// # Errors
-            /// [`Error::Deadline`]($crate::Error::Deadline) if the lock was not acquired within the
-            /// time that [`LockRequest::wait`]($crate::requests::LockRequest::wait) allows.
-            pub fn lock(&self, name: impl Into<$crate::Bytes>) -> $crate::requests::LockRequest<'_, Self> {
-                $crate::requests::LockRequest::new(self, name.into())
-            }
+        /// Waits for a lock, and keeps its lease alive in the background. Dropping the returned
+        /// guard releases the lock.
+        ///
+        /// ```no_run
+        /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+        /// let lock = store.lock("jobs/backup").await?;
+        /// store.put("backup/status", "running").guarded(&lock).await?;
+        /// lock.release().await?;
+        /// # Ok(()) }
+        /// ```
+        ///
+        /// # Errors
+        /// [`Error::Deadline`]($crate::Error::Deadline) if the lock was not acquired within the
+        /// time that [`LockRequest::wait`]($crate::requests::LockRequest::wait) allows.
+        $($public)? fn lock(&self, name: impl Into<$crate::Bytes>) -> $crate::requests::LockRequest<'_, Self> {
+            $crate::requests::LockRequest::new(self, name.into())
+        }
 
-            /// Campaigns in an election, and returns once this process is the leader. The leader resigns when
-            /// the returned value is dropped.
-            ///
-            /// ```no_run
-            /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-            /// let leadership = store.elect("scheduler").value("10.0.0.1:9000").await?;
-            /// leadership.lost().cancelled().await;
-            /// println!("another process may now be the leader");
-            /// # Ok(()) }
-            /// ```
-            ///
-            /// # Errors
-            /// The same as for [`lock`](Self::lock).
-            pub fn elect(&self, name: impl Into<$crate::Bytes>) -> $crate::requests::ElectRequest<'_, Self> {
-                $crate::requests::ElectRequest::new(self, name.into())
-            }
+        /// Campaigns in an election, and returns once this process is the leader. The leader resigns when
+        /// the returned value is dropped.
+        ///
+        /// ```no_run
+        /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+        /// let leadership = store.elect("scheduler").value("10.0.0.1:9000").await?;
+        /// leadership.lost().cancelled().await;
+        /// println!("another process may now be the leader");
+        /// # Ok(()) }
+        /// ```
+        ///
+        /// # Errors
+        /// The same as for [`lock`](Self::lock).
+        $($public)? fn elect(&self, name: impl Into<$crate::Bytes>) -> $crate::requests::ElectRequest<'_, Self> {
+            $crate::requests::ElectRequest::new(self, name.into())
+        }
 
-            /// Waits until the cluster has a leader and a quorum, and serves linearizable reads through this
-            /// handle. There is no time limit unless [`timeout`]($crate::requests::ReadyRequest::timeout)
-            /// sets one.
-            ///
-            /// ```no_run
-            /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-            /// store.ready().await?;
-            /// store.put("workers/1", "started").await?;
-            /// # Ok(()) }
-            /// ```
-            ///
-            /// # Errors
-            /// Fails if waiting cannot help, for example because an embedded member has stopped.
-            pub fn ready(&self) -> $crate::requests::ReadyRequest<'_, Self> {
-                $crate::requests::ReadyRequest::new(self)
-            }
+        /// Waits until the cluster has a leader and a quorum, and serves linearizable reads through this
+        /// handle. There is no time limit unless [`timeout`]($crate::requests::ReadyRequest::timeout)
+        /// sets one.
+        ///
+        /// ```no_run
+        /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+        /// store.ready().await?;
+        /// store.put("workers/1", "started").await?;
+        /// # Ok(()) }
+        /// ```
+        ///
+        /// # Errors
+        /// Fails if waiting cannot help, for example because an embedded member has stopped.
+        $($public)? fn ready(&self) -> $crate::requests::ReadyRequest<'_, Self> {
+            $crate::requests::ReadyRequest::new(self)
+        }
 
-            /// Returns a handle that reads and writes values of the type `T`, which it stores as JSON. Needs
-            /// the feature `serde`.
-            ///
-            /// ```no_run
-            /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-            /// let counters = store.typed::<u64>();
-            /// let visits = counters.update("visits", |old| old.unwrap_or(0) + 1).await?.result;
-            /// # Ok(()) }
-            /// ```
-            #[cfg(feature = "serde")]
-            pub fn typed<T>(&self) -> $crate::requests::typed::Typed<Self, T> {
-                $crate::requests::typed::Typed::new(self.clone())
-            }
+        /// Returns a handle that reads and writes values of the type `T`, which it stores as JSON. Needs
+        /// the feature `serde`.
+        ///
+        /// ```no_run
+        /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+        /// let counters = store.typed::<u64>();
+        /// let visits = counters.update("visits", |old| old.unwrap_or(0) + 1).await?.result;
+        /// # Ok(()) }
+        /// ```
+        #[cfg(feature = "serde")]
+        $($public)? fn typed<T>(&self) -> $crate::requests::typed::Typed<Self, T> {
+            $crate::requests::typed::Typed::new(self.clone())
         }
     };
 }
 
 request_methods!(crate::Client);
+
+/// A [`Client`](crate::Client) or an embedded `Node`. Code that is generic over this trait works with both.
+///
+/// ```no_run
+/// # use quorate_client as quorate;
+/// use quorate::{Error, Store};
+///
+/// struct Jobs<S: Store> {
+///     store: S,
+/// }
+///
+/// impl<S: Store> Jobs<S> {
+///     async fn finish(&self) -> Result<(), Error> {
+///         let lock = self.store.lock("jobs").await?;
+///         self.store.put("jobs/42", "done").guarded(&lock).await?;
+///         Ok(())
+///     }
+/// }
+/// ```
+pub trait Store: crate::api::Api {
+    request_methods!(@with);
+}
+
+impl Store for crate::Client {}

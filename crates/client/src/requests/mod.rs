@@ -55,6 +55,7 @@ use std::pin::Pin;
 pub use self::turns::Turns;
 pub use self::{
     lock::{AcquireRequest, ElectRequest, LockRequest},
+    methods::Store,
     read::{GetAnswer, GetRequest, RangeRequest, ReadRequest},
     ready::ReadyRequest,
     register::RegisterRequest,
