@@ -76,8 +76,8 @@ pub use prometheus_client;
 pub use quorate_client::typed;
 #[doc(inline)]
 pub use quorate_client::{
-    BackupAnswer, BackupStream, Client, ClientBuilder, Credentials, GetAnswer, ScanAnswer, ScanStream, Store,
-    TlsFiles, TlsPem,
+    BackupAnswer, BackupStream, Client, ClientBuilder, Credentials, GetAnswer, Mirror, ScanAnswer,
+    ScanStream, Snapshot, Store, TlsFiles, TlsPem,
     api::{AuthApi, KvApi, LeaseApi, WatchApi, WatchStream},
     pb::v1::{
         ChangeMembersResponse as ChangedMembers, Member,

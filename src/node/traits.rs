@@ -141,6 +141,10 @@ impl Api for Node {
         self.inner.update_turns()
     }
 
+    fn unbound(&self) -> Option<Node> {
+        None
+    }
+
     fn confirm_ready(&self) -> bool {
         self.inner.confirm_ready()
     }

@@ -348,6 +348,12 @@ pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
         None
     }
 
+    /// Returns a client with the same settings that has not bound itself to a cluster yet.
+    #[doc(hidden)]
+    fn unbound(&self) -> Option<Self> {
+        None
+    }
+
     /// Completes a `ready` request whose read has succeeded. Returns false if the request must wait longer.
     #[doc(hidden)]
     fn confirm_ready(&self) -> bool {

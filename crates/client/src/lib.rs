@@ -36,6 +36,7 @@ pub mod api;
 mod call;
 mod connection;
 mod credentials;
+mod mirror;
 pub mod recipes;
 pub mod requests;
 mod rpc;
@@ -54,6 +55,7 @@ pub use self::call::retry::unreachable;
 #[doc(hidden)]
 pub use self::call::session;
 pub use self::credentials::Credentials;
+pub use self::mirror::{Mirror, Snapshot};
 #[cfg(feature = "serde")]
 pub use self::requests::typed;
 pub use self::requests::{GetAnswer, Store};
@@ -376,6 +378,10 @@ impl api::Api for Client {
 
     fn update_turns(&self) -> Option<&requests::Turns> {
         Some(&self.inner.update_turns)
+    }
+
+    fn unbound(&self) -> Option<Client> {
+        self.inner.settings.clone().build().ok()
     }
 
     fn leased_txn_within(

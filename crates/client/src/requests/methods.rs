@@ -195,6 +195,15 @@ macro_rules! request_methods {
             $crate::requests::WatchRequest::new(self, keys.into())
         }
 
+        /// Copies all keys under a prefix into memory, and keeps the copy up to date. See [`Mirror`]($crate::Mirror).
+        ///
+        /// # Errors
+        /// The same as for [`range`](Self::range), and [`Error::TooLarge`]($crate::Error::TooLarge) if the keys exceed the
+        /// mirror's memory limit.
+        $($public)? fn mirror(&self, prefix: impl Into<$crate::Bytes>) -> $crate::requests::MirrorRequest<'_, Self> {
+            $crate::requests::MirrorRequest::new(self, prefix.into())
+        }
+
         /// Puts a key, and keeps it until the returned [`Registration`]($crate::recipes::Registration) is
         /// dropped or this process dies. If the key expires in an outage or is deleted, it is put again.
         ///

@@ -37,6 +37,7 @@ macro_rules! guard_method {
 
 mod lock;
 mod methods;
+mod mirror;
 mod read;
 mod ready;
 mod register;
@@ -56,6 +57,7 @@ pub use self::turns::Turns;
 pub use self::{
     lock::{AcquireRequest, ElectRequest, LockRequest},
     methods::Store,
+    mirror::MirrorRequest,
     read::{GetAnswer, GetRequest, RangeRequest, ReadRequest},
     ready::ReadyRequest,
     register::RegisterRequest,
