@@ -26,13 +26,14 @@
 //!
 //! | to do this | use |
 //! |---|---|
-//! | run a member inside a program | [`Node::start`] with a [`Config`] |
+//! | run a member inside a program | [`Node::start`] with [`Config::replica`] |
 //! | run a member that also serves clients over the network | [`Node::serve`], or [`serve`] |
 //! | wait for the cluster | [`Node::ready`] |
 //! | read | [`Node::get`], [`Node::range`], with a [`Level`] |
 //! | write | [`Node::put`], [`Node::delete`], [`Node::txn`], [`Node::update`] |
 //! | store your own types | `Node::typed`, with the feature `serde` |
-//! | stream changes | [`Node::watch`] |
+//! | stream changes, or keep a local copy | [`Node::watch`], [`Node::mirror`] |
+//! | write code for both a member and a client | [`Store`] |
 //! | back up | [`Node::backup`], and `quorate restore` |
 //! | coordinate processes | [`Node::lock`], [`Node::elect`] |
 //! | export metrics | [`Node::metrics`] |
