@@ -90,7 +90,12 @@ pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Resul
                 .to_owned(),
         ));
     }
-    let config = &super::settings::admit(config.clone())?;
+    let mut config = super::settings::admit(config.clone())?;
+    if !config.peers.is_empty() {
+        // This replica becomes the only member, and the others join it.
+        (config.id, config.members) = (1, [(1, config.advertised())].into());
+    }
+    let config = &config;
     if let Some(founder) = config.members.keys().next().filter(|founder| **founder != config.id) {
         return Err(Error::Invalid(format!(
             "member {founder} founds the cluster: restore the backup there, and start member {} with an \
