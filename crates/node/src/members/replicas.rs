@@ -60,8 +60,10 @@ impl Node {
 }
 
 impl MembershipChanges {
-    /// Fails unless `peer_addr` leads to the replica's process, and no longer to a member.
+    /// Fails unless this leader has a quorum, and `peer_addr` leads to the replica's process and no longer to a member.
     pub(super) async fn check_claim(&self, peer_addr: &str, key: u64, process: u64) -> Result<(), Error> {
+        // A leader without a quorum could admit nobody, and the replica should report that as the cause.
+        self.reads.catch_up_with_leader(&self.base.begin_internal(JOIN_TIMEOUT)).await?;
         if Mutant::ClaimUnchecked.is_on() {
             return Ok(());
         }

@@ -545,7 +545,11 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
             self.admit_caller(self.envelope(&request)?)?;
         }
         let joined = running(&self.context)?.leader.join(request.into_inner()).await;
-        joined.map(Response::new).map_err(|error| self.refusals.refuse(None, error))
+        joined.map(Response::new).map_err(|error| match error {
+            // The caller asks again, and logs the reason if it lasts.
+            Error::ChangeRefused(_) | Error::NoQuorum => refuse(error),
+            error => self.refusals.refuse(None, error),
+        })
     }
 
     async fn change_members(
