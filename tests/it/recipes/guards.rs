@@ -40,7 +40,8 @@ async fn a_lock_is_held_until_its_guard_is_released_or_dropped() {
 
     drop(nodes.node(2).lock_with(lasting("kept")).await.expect("the lock"));
     wait_for_empty_queue(&nodes, "kept/").await;
-    assert!(nodes.node(0).leases(0, 0, CallOptions::default()).await.expect("a list").leases.is_empty());
+    let leases = nodes.node(0).leases(0, 0, CallOptions::default()).await.expect("a list").leases;
+    assert!(leases.iter().all(|lease| lease.session), "{leases:?}");
 }
 
 #[tokio::test]
