@@ -1,8 +1,11 @@
 //! What a program that embeds Quorate uses beside the requests, and requests of several steps under faults.
 
 mod cluster;
+mod exactly_once;
 mod faults;
+mod lifecycle;
 mod local_reads;
+mod mirror;
 mod programs;
 mod server;
 mod service;

@@ -19,7 +19,7 @@ const SUPERVISED: &[(&str, &str)] = &[
     ("crates/raft/src/runtime.rs", "the member fails"),
     ("crates/raft/src/service/snapshot.rs", "the leader waits for the task, and tries again"),
     ("crates/raft/src/rewrite.rs", "the scope joins the thread"),
-    ("src/node/scoped.rs", "the task logs its failure"),
+    ("src/node/unattended.rs", "the caller waits for the task, or has given up on it"),
     ("src/server/handle.rs", "the server waits for the listener"),
     ("src/server/mod.rs", "the task only logs"),
     ("src/server/probes.rs", "the probes fail, and the process is restarted"),

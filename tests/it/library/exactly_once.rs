@@ -1,0 +1,56 @@
+//! An embedded member's writes, while leaders fail and tasks compete.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use futures::future::try_join_all;
+use quorate::{Bytes, Error, Store};
+
+use super::start;
+use crate::support::embedded;
+
+/// Works with a `Node` and with a `Client`.
+async fn increment(store: &impl Store) -> Result<usize, Error> {
+    let number = |value: &Bytes| str::from_utf8(value).unwrap().parse::<usize>().unwrap();
+    let next = store.update("counter", |old| (old.as_ref().map_or(0, number) + 1).to_string()).await?;
+    Ok(number(&next.result))
+}
+
+#[tokio::test]
+async fn writes_outlast_the_loss_of_leaders_and_count_once() -> Result<(), Error> {
+    let (cluster, is_over) = (start(3).await?, AtomicBool::new(false));
+    let nodes = cluster.nodes();
+    let write = async |index: usize| {
+        let (key, mut puts) = (format!("key/{index}"), 0);
+        while !is_over.load(Relaxed) {
+            nodes[index % 3].put(key.clone(), "").await?;
+            puts += 1;
+        }
+        assert_eq!(nodes[0].get(key).await?.kv.map_or(0, |pair| pair.version), puts);
+        Ok::<_, Error>(())
+    };
+    let depose_leaders = async {
+        for _ in 0..3 {
+            let leader = cluster.leader().await?;
+            leader.put("before", "").await?;
+            cluster.isolate(leader.id());
+            cluster.leader().await?.put("after", "").await?;
+            cluster.heal(leader.id());
+            leader.ready().await?;
+        }
+        is_over.store(true, Relaxed);
+        Ok(())
+    };
+    tokio::try_join!(try_join_all((0..6).map(write)), depose_leaders).map(drop)
+}
+
+#[tokio::test]
+async fn updates_of_one_key_through_one_handle_do_not_conflict() -> Result<(), Error> {
+    let cluster = start(1).await?;
+    let (node, client) = (cluster.node(1), embedded::client(&cluster));
+    let before = node.status().await.header.applied_index;
+    assert_eq!(try_join_all((0..50).map(|_| increment(&node))).await?, Vec::from_iter(1..=50));
+    let entries = node.status().await.header.applied_index - before;
+    assert!(entries < 60, "each conflict costs a log entry, and there are {entries}");
+    assert_eq!(try_join_all((0..50).map(|_| increment(&client))).await?, Vec::from_iter(51..=100));
+    Ok(())
+}

@@ -1,0 +1,96 @@
+//! Starting and stopping an embedded member, in any order.
+
+use std::{future::pending, time::Duration};
+
+use futures::{FutureExt, future::try_join_all};
+use quorate::{Config, Error, KeyRange, Loss, Node, StartCause};
+use tokio::{net::TcpStream, sync::oneshot, time::timeout};
+
+use super::start;
+use crate::support::{NEVER, SOON, embedded, eventually, ports::free_addr};
+
+#[tokio::test]
+async fn a_shutdown_hands_over_the_election_and_leaves_every_queue() -> Result<(), Error> {
+    let cluster = start(3).await?;
+    let (node, client) = (cluster.node(1), embedded::client(&cluster));
+    let taken = client.lock("taken").await?;
+    let _registration = node.register("services/1", "").ttl(NEVER).await?;
+    let (leader, waiter) = (node.clone(), node.clone());
+    let leading = tokio::spawn(async move {
+        leader.elect("job").ttl(NEVER).run(async |_| pending::<Result<(), Error>>().await).await
+    });
+    let waiting = tokio::spawn(async move { waiter.lock("taken").ttl(NEVER).await.map(drop) });
+    let keys = async || client.range(KeyRange::all()).await.unwrap().result.count;
+    eventually("all four have their keys", SOON, async || {
+        (keys().await == 4).then_some(()).ok_or(String::new())
+    })
+    .await;
+
+    node.shutdown().await?;
+    assert_eq!(keys().await, 1, "only {taken:?} is left");
+    assert_eq!(
+        [leading.await.unwrap(), waiting.await.unwrap()],
+        [Err(Error::ShuttingDown), Err(Error::ShuttingDown)]
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_shutdown_releases_only_the_locks_that_their_holders_drop() -> Result<(), Error> {
+    let cluster = embedded::start_with(3, |config| config.shutdown_timeout = Duration::from_secs(12)).await?;
+    let (node, client) = (cluster.node(1), embedded::client(&cluster));
+    let (dropped, kept) = (node.lock("dropped").ttl(NEVER).await?, node.lock("kept").ttl(NEVER).await?);
+    tokio::spawn(async move { dropped.lost().cancelled().await });
+    node.shutdown().await?;
+    assert_eq!(kept.loss(), Some(Loss::ShuttingDown));
+    assert!(client.lock("dropped").wait(Duration::ZERO).await.is_ok());
+    assert!(client.lock("kept").wait(Duration::ZERO).await.is_err(), "its holder may still be working");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_cancelled_start_or_shutdown_leaves_nothing_behind() -> Result<(), Error> {
+    let (dir, peers) = (tempfile::tempdir().unwrap(), [free_addr(), free_addr()]);
+    let config = |own: &String| Config {
+        shutdown_timeout: SOON,
+        ..Config::replica(dir.path().join(own), own, &peers)
+    };
+    let listens = async || TcpStream::connect(&peers[0]).await.map_err(|error| error.to_string());
+    tokio::select! {
+        started = Node::start(config(&peers[0])) => panic!("the other replica is missing: {started:?}"),
+        _ = eventually("the replica listens", SOON, listens) => {}
+    }
+    let mut nodes = try_join_all(peers.iter().map(|own| Node::start(config(own)))).await?;
+    nodes[0].put("key", "value").await?;
+    let second = Node::try_start(config(&peers[0])).await.unwrap_err();
+    assert_eq!(second.cause(), StartCause::DataDirInUse);
+
+    assert!(nodes.remove(0).shutdown().now_or_never().is_none());
+    nodes.push(Node::start(config(&peers[0])).await?);
+    nodes[1].ready().await?;
+    assert!(nodes[1].get("key").await?.value().is_some());
+    try_join_all(nodes.iter().map(Node::shutdown)).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_member_that_has_left_is_noticed_and_does_not_start_again() -> Result<(), Error> {
+    let cluster = start(3).await?;
+    let (stayer, leaver) = (cluster.node(1), cluster.node(3));
+    let (began, has_begun) = oneshot::channel();
+    let noticed = tokio::spawn(async move {
+        let mut members = stayer.members_changed(&[]).await?;
+        began.send(members.len()).unwrap();
+        while members.len() == 3 {
+            members = stayer.members_changed(&members).await?;
+        }
+        Ok::<_, Error>(members.iter().map(|member| member.id).collect::<Vec<_>>())
+    });
+    assert_eq!(has_begun.await, Ok(3));
+    leaver.ready().await?;
+    leaver.leave().await?;
+    assert_eq!(timeout(SOON, noticed).await.unwrap().unwrap()?, [1, 2]);
+    drop(leaver);
+    let mut cluster = cluster;
+    assert_eq!(cluster.restart(3).await.err(), Some(Error::Removed(3)));
+    Ok(())
+}

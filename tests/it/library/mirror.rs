@@ -1,0 +1,70 @@
+//! A local copy of a prefix.
+
+use quorate::{CallOptions, Error, KvApi, Mirror, Op, Store};
+
+use super::start;
+use crate::support::{SOON, embedded, eventually};
+
+fn keys(mirror: &Mirror) -> Vec<String> {
+    mirror.snapshot().iter().map(|pair| pair.key_text().unwrap().to_owned()).collect()
+}
+
+async fn until(what: &str, holds: impl Fn() -> bool) {
+    eventually(what, SOON, async || holds().then_some(()).ok_or(String::new())).await
+}
+
+async fn copies_a_large_prefix_and_whole_transactions(store: impl Store) -> Result<(), Error> {
+    let mut mirror = store.mirror("flags/").await?;
+    assert_eq!(keys(&mirror), ["flags/0", "flags/1", "flags/2", "flags/3", "flags/4"]);
+    let before = mirror.snapshot();
+    store.put("flags", "outside").await?;
+    let moved = store.txn().then(Op::delete("flags/0")).then(Op::put("flags/new", "on")).await?;
+    let after = mirror.changed().await?;
+    assert_eq!((after.revision(), after.len(), after.get("flags/0")), (moved.header.revision, 5, None));
+    assert!(
+        after.value("flags/new").is_some() && before.value("flags/new").is_none() && mirror.is_in_contact()
+    );
+    store.txn().then(Op::delete("flags/new")).then(Op::put("flags/0", "")).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_mirror_is_the_whole_prefix_at_one_revision() -> Result<(), Error> {
+    let cluster = start(1).await?;
+    for index in 0..5 {
+        cluster.node(1).put(format!("flags/{index}"), vec![0; 1 << 20]).await?;
+    }
+    copies_a_large_prefix_and_whole_transactions(cluster.node(1)).await?;
+    copies_a_large_prefix_and_whole_transactions(embedded::client(&cluster)).await
+}
+
+#[tokio::test]
+async fn a_mirror_ends_at_its_memory_limit_and_keeps_the_last_whole_copy() -> Result<(), Error> {
+    let cluster = start(1).await?;
+    let node = cluster.node(1);
+    node.put("a", "small").await?;
+    let mut mirror = node.mirror("").bytes_max(1000).await?;
+    node.put("b", vec![0; 1000]).await?;
+    assert!(matches!(mirror.changed().await, Err(Error::TooLarge { limit: 1000, .. })));
+    assert!(keys(&mirror) == ["a"] && !mirror.is_in_contact());
+    assert!(matches!(node.mirror("").bytes_max(1000).await, Err(Error::TooLarge { .. })));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_mirror_says_that_it_is_cut_off_and_outlasts_a_compaction() -> Result<(), Error> {
+    let cluster = start(3).await?;
+    cluster.node(1).put("flags/old", "").await?;
+    let mirror = cluster.node(1).mirror("flags/").await?;
+    cluster.isolate(1);
+    let leader = cluster.leader().await?;
+    leader.delete("flags/old").await?;
+    leader.put("flags/new", "").await?;
+    let last = leader.put("other", "").await?.header.revision;
+    leader.compact(last, CallOptions::default()).await?;
+    until("the mirror is out of contact", || !mirror.is_in_contact()).await;
+    assert_eq!(keys(&mirror), ["flags/old"]);
+    cluster.heal(1);
+    until("the mirror is in contact", || mirror.is_in_contact()).await;
+    assert_eq!(keys(&mirror), ["flags/new"]);
+    Ok(())
+}
