@@ -153,6 +153,11 @@ impl Members {
     }
 }
 
+/// The refusal of a membership change while another one runs.
+pub fn in_progress() -> Error {
+    Error::ChangeRefused("another change is in progress: try again when it is done".to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -30,7 +30,7 @@ use openraft::{
 use quorate_audit::AuditLog;
 use quorate_audit::AuditedCall;
 use quorate_client::pb::v1::{ChangeMembersRequest, ChangeMembersResponse as ChangedMembers};
-use quorate_raft::members::Members;
+use quorate_raft::members::{Members, in_progress};
 use quorate_raft::peer_clients::PeerClients;
 use quorate_raft::peers::Peers;
 use quorate_raft::space::DiskSpace;
@@ -374,10 +374,6 @@ pub fn lagging_error(id: NodeId) -> Error {
 
 fn listed(ids: &BTreeSet<NodeId>) -> String {
     ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
-}
-
-fn in_progress() -> Error {
-    Error::ChangeRefused("another change is in progress: try again when it is done".to_owned())
 }
 
 fn refused(error: ClientWriteError<TypeConfig>) -> Error {

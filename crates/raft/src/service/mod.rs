@@ -41,7 +41,7 @@ use super::{
     health::Health,
     link::pace_response,
     log_store::LogStore,
-    members::{MemberStatus, Members},
+    members::{MemberStatus, Members, in_progress},
     peer_clients::{LeaseTime, MESSAGE_BYTES_MAX, PeerClients},
     peers::{Observation, Peers},
     read_lease::{Cause, Position, ReadLeases},
@@ -545,11 +545,11 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
             self.admit_caller(self.envelope(&request)?)?;
         }
         let joined = running(&self.context)?.leader.join(request.into_inner()).await;
-        joined.map(Response::new).map_err(|error| match error {
-            // The caller asks again, and logs the reason if it lasts.
-            Error::ChangeRefused(_) | Error::NoQuorum => refuse(error),
-            error => self.refusals.refuse(None, error),
-        })
+        // The caller asks again, and logs these reasons if they last.
+        let passes = |error: &Error| [Error::NoQuorum, in_progress()].contains(error);
+        joined
+            .map(Response::new)
+            .map_err(|error| if passes(&error) { refuse(error) } else { self.refusals.refuse(None, error) })
     }
 
     async fn change_members(
