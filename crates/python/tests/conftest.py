@@ -1,6 +1,8 @@
 import os
+import socket
 import subprocess
 import sys
+from contextlib import ExitStack
 from textwrap import dedent
 
 import pytest
@@ -44,6 +46,14 @@ def node(tmp_path):
 @pytest.fixture(params=["client", "node"])
 def store(request):
     return request.getfixturevalue(request.param)
+
+
+@pytest.fixture
+def addresses():
+    """Six free addresses."""
+    with ExitStack() as stack:
+        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(6)]
+        return ["{}:{}".format(*listener.getsockname()) for listener in listeners]
 
 
 @pytest.fixture

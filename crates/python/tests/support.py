@@ -1,9 +1,15 @@
+import asyncio
 import time
+from functools import wraps
 from pathlib import Path
 
 from quorate import Prefix
 
 ROOT = Path(__file__).parents[3]
+
+
+def in_loop(test):
+    return wraps(test)(lambda **fixtures: asyncio.run(test(**fixtures)))
 
 
 def until(condition):

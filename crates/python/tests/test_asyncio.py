@@ -1,15 +1,10 @@
 import asyncio
 import sys
-from functools import wraps
 
 import pytest
-from support import queued, until
+from support import in_loop, queued, until
 
 import quorate
-
-
-def in_loop(test):
-    return wraps(test)(lambda **fixtures: asyncio.run(test(**fixtures)))
 
 
 @pytest.fixture
