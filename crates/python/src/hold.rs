@@ -180,6 +180,7 @@ impl Keeper {
         self.publish((lock.lease(), Some(lock.guard())), move || (tenure.remaining(), tenure.loss()));
         lock.tenure().run(self.until_unwanted()).await;
         self.withdraw();
+        self.outlast_work(lock.tenure().loss()).await;
         Ok(lock.release().await?)
     }
 
@@ -190,6 +191,7 @@ impl Keeper {
         self.publish((lease.id(), None), move || (published.remaining(), published.loss()));
         lease.lost().run_until_cancelled(self.until_unwanted()).await;
         self.withdraw();
+        self.outlast_work(lease.loss()).await;
         Arc::into_inner(lease).expect("the only other owner was withdrawn").end().await;
         Ok(())
     }
@@ -225,6 +227,13 @@ impl Keeper {
                 state.cause = Some(self.signals.explain(standing().1));
             }
         });
+    }
+
+    /// A member that leaves ends a grant that is still valid. No rival may get it while the holder's block runs.
+    async fn outlast_work(&self, loss: Option<Loss>) {
+        if loss == Some(Loss::ShuttingDown) {
+            self.signals.released.cancelled().await;
+        }
     }
 
     /// Waits until the program releases the grant, or stops reporting progress. Closing the store only tells the
