@@ -128,7 +128,11 @@ class Node(BaseNode, Store):
 
     @classmethod
     def start(cls, data_dir: str | os.PathLike[str], **settings: Any) -> Self:
-        """Starts a member. `settings` are the keys of the configuration file; without any, it runs alone."""
+        """Starts a member. `settings` are the keys of the configuration file; without any, it runs alone.
+
+        With `peers` and `advertise_peer`, it bootstraps a cluster, joins it, or replaces its own lost disk. After a
+        failure, the error's `start_cause` says why.
+        """
         node = cls.__new__(cls)
         starting = node._start(data_dir, settings)
         try:

@@ -1,6 +1,21 @@
 """The exceptions. The class says what a caller can do, and `reason` names the exact cause."""
 
 from threading import current_thread, main_thread
+from typing import Literal
+
+StartCause = Literal[
+    "settings",
+    "data_dir",
+    "data_dir_in_use",
+    "address",
+    "lost_data",
+    "recovery",
+    "other_cluster",
+    "copy",
+    "removed",
+    "other",
+]
+"""Why a member did not start. Later releases may add causes."""
 
 
 class Error(Exception):
@@ -10,6 +25,8 @@ class Error(Exception):
     """A stable name for the cause, such as `no_leader`."""
     retryable: bool = False
     """Whether it is safe to send the same request again, and that might succeed."""
+    start_cause: StartCause | None = None
+    """Why `Node.start` has failed. It is None for the errors of other calls."""
 
 
 class UnknownOutcome(Error):
@@ -75,12 +92,18 @@ _CLASSES: dict[str, type[Error]] = {
 }
 
 
-def create(reason: str, message: str, retryable: bool = False, maybe_committed: bool = False) -> Error:
+def create(
+    reason: str,
+    message: str,
+    retryable: bool = False,
+    maybe_committed: bool = False,
+    start_cause: StartCause | None = None,
+) -> Error:
     """Creates the exception for a reason. The extension calls this too."""
     if reason == "closed" and current_thread().daemon and not main_thread().is_alive():
         # The interpreter has closed the store as it exits. This ends the thread without a traceback.
         raise SystemExit
     kind = UnknownOutcome if maybe_committed else _CLASSES.get(reason, Unavailable if retryable else Error)
     error = kind(message)
-    error.reason, error.retryable = reason, retryable
+    error.reason, error.retryable, error.start_cause = reason, retryable, start_cause
     return error

@@ -21,7 +21,7 @@ class BaseNode:
 
     def _start(self, data_dir: str | os.PathLike[str], settings: dict[str, Any]) -> Call[tuple[int, str | None]]:
         settings = {name: value for name, value in settings.items() if value is not None}
-        if not settings.keys() & {"members", "join"}:
+        if not settings.keys() & {"members", "join", "peers"}:
             settings = _standalone(settings.get("id", 1), settings.get("advertise_peer")) | settings
         text = json.dumps({"data_dir": data_dir, **settings}, default=os.fspath)
         self._store = new_store()

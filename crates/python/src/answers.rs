@@ -13,7 +13,7 @@ use quorate::{
     RangeAnswer, Status, TxnResult, WatchEvent, WriteAnswer,
 };
 
-use crate::{feed::Feed, open::SecretRequest};
+use crate::{error::CallError, feed::Feed, open::SecretRequest};
 
 /// A value that a call can return to Python.
 pub trait Answer: Send + 'static {
@@ -118,6 +118,12 @@ impl Answer for Duration {
 impl<T: Answer> Answer for Option<T> {
     fn into_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         self.map_or_else(|| Ok(py.None()), |value| value.into_python(py))
+    }
+}
+
+impl<T: Answer> Answer for Result<T, CallError> {
+    fn into_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        self?.into_python(py)
     }
 }
 

@@ -1,12 +1,13 @@
 //! Errors on their way to Python. `quorate/_errors.py` chooses their classes.
 
 use pyo3::prelude::*;
-use quorate::Error;
+use quorate::{Error, ServerError, StartCause, StartError};
 
 /// Why a call has failed. Only Python's threads may turn it into a `PyErr`, because that takes the GIL.
 #[derive(Clone)]
 pub enum CallError {
     Request(Error),
+    Start(StartCause, Error),
     NotAcquired,
     Closed,
     Forked,
@@ -23,9 +24,45 @@ impl From<Error> for CallError {
     }
 }
 
+impl From<StartError> for CallError {
+    fn from(failed: StartError) -> CallError {
+        CallError::Start(failed.cause(), failed.into())
+    }
+}
+
+impl From<ServerError> for CallError {
+    fn from(error: ServerError) -> CallError {
+        let cause = match error {
+            ServerError::Config(_) => StartCause::Settings,
+            ServerError::Listen { .. } => StartCause::Address,
+            _ => StartCause::Other,
+        };
+        CallError::Start(cause, Error::Invalid(error.to_string()))
+    }
+}
+
+/// The values of `StartCause` in `quorate/_errors.py`.
+fn name_of(cause: StartCause) -> &'static str {
+    match cause {
+        StartCause::Settings => "settings",
+        StartCause::DataDir => "data_dir",
+        StartCause::DataDirInUse => "data_dir_in_use",
+        StartCause::Address => "address",
+        StartCause::LostData => "lost_data",
+        StartCause::Recovery => "recovery",
+        StartCause::OtherCluster => "other_cluster",
+        StartCause::Copy => "copy",
+        StartCause::Removed => "removed",
+        _ => "other",
+    }
+}
+
 impl From<CallError> for PyErr {
     fn from(error: CallError) -> PyErr {
-        let certain = |reason, message: &str| (reason, message.to_owned(), false, false);
+        let certain = |reason, message: &str| (reason, message.to_owned(), false, false, None);
+        let of_error = |error: Error, start_cause: Option<&'static str>| {
+            (error.reason(), error.to_string(), error.retryable(), error.maybe_committed(), start_cause)
+        };
         let details = match error {
             CallError::Closed => certain("closed", "the store is closed"),
             CallError::Forked => certain(
@@ -40,9 +77,8 @@ impl From<CallError> for PyErr {
             CallError::NotAcquired => {
                 certain("not_acquired", "the lock was not acquired within the time that `wait` allows")
             }
-            CallError::Request(error) => {
-                (error.reason(), error.to_string(), error.retryable(), error.maybe_committed())
-            }
+            CallError::Request(error) => of_error(error, None),
+            CallError::Start(cause, error) => of_error(error, Some(name_of(cause))),
         };
         Python::attach(|py| {
             let error =

@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use pyo3::prelude::*;
 use quorate::{
     Bytes, CallOptions, Client, ClientBuilder, Compare, Consistency, Credentials, Delete, Error, GetAnswer,
-    Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Node, Op, Put, Range, Revision, Server, TlsFiles, Txn,
-    Watch, WatchApi, WatchStream, WatchUpdate,
+    Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Node, Op, Put, Range, Revision, Server, StartCause,
+    TlsFiles, Txn, Watch, WatchApi, WatchStream, WatchUpdate,
     cli::config_from_json,
     recipes::{LockOptions, Recipes, election, leave},
     requests::PutRequest,
@@ -128,20 +128,21 @@ impl Store {
 
     /// Answers with the member's id, and the address on which it serves clients.
     fn start_member(&self, settings: &str) -> PyResult<Call> {
-        let ((worker, opened), config) =
-            (self.0.get()?.clone(), config_from_json(settings).map_err(invalid)?);
+        let (worker, opened) = self.0.get()?.clone();
+        let config = config_from_json(settings)
+            .map_err(|why| CallError::Start(StartCause::Settings, Error::Invalid(why)))?;
         claim_storage_engine()?;
         let start = async move {
-            let node = Node::start(config).await?;
+            let node = Node::try_start(config).await?;
             opened.lock().backend = Some(Backend::Member(node.clone()));
             if !open::serves(node.config()) {
                 return Ok((node.id(), None));
             }
-            let server = node.serve().await.map_err(|error| Error::Invalid(error.to_string()))?;
+            let server = node.serve().await?;
             let address = opened.lock().server.insert(server).local_addr();
-            Ok((node.id(), Some(address.to_string())))
+            Ok::<_, CallError>((node.id(), Some(address.to_string())))
         };
-        Ok(worker.read(start.boxed()))
+        Ok(worker.read(start.map(Ok).boxed()))
     }
 
     /// In a forked child, this does nothing.

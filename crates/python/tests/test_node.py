@@ -8,13 +8,8 @@ import quorate
 
 
 @pytest.fixture
-def members():
-    with ExitStack() as stack:
-
-        def free():
-            return "{}:{}".format(*stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname())
-
-        return {member: {"peer": free(), "client": free()} for member in (1, 2, 3)}
+def members(addresses):
+    return {member: {"peer": addresses.pop(), "client": addresses.pop()} for member in (1, 2, 3)}
 
 
 def test_closing_frees_the_directory_whatever_handles_remain(node, tmp_path):
@@ -56,6 +51,20 @@ def test_a_cancelled_start_frees_the_port_and_the_directory(tmp_path, members):
 def test_a_wrong_setting_is_named(tmp_path, setting):
     with pytest.raises(quorate.Invalid, match=f"setting {setting}"):
         quorate.Node.start(tmp_path, **{setting: 1})
+
+
+def test_a_failed_start_has_a_cause(node, tmp_path):
+    def cause(data_dir, **settings):
+        with pytest.raises(quorate.Invalid) as raised:
+            quorate.Node.start(data_dir, **settings)
+        return raised.value.start_cause
+
+    assert cause(tmp_path) == "data_dir_in_use"
+    assert cause(tmp_path / "a", hartbeat="1s") == cause(tmp_path / "a", peers=[]) == "settings"
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        taken = "{}:{}".format(*listener.getsockname())
+        assert cause(tmp_path / "b", advertise_peer=taken) == "address"
+        assert cause(tmp_path / "c", listen_client=taken) == "address"
 
 
 def test_settings_take_the_forms_of_the_configuration_file(tmp_path):
