@@ -163,6 +163,24 @@ class LeaseInfo:
 
 
 @dataclass(slots=True)
+class Member:
+    """A member of the cluster."""
+
+    id: int
+    peer_address: str
+    client_address: str | None
+    """The address on which the member serves clients, if it does."""
+    is_voter: bool
+    is_leader: bool
+    is_read_replica: bool
+    """Whether the member is meant not to vote. Any other member gets a vote as soon as it has caught up."""
+    replaces: int | None
+    """The member that is removed when this one gets its vote."""
+    is_expected: bool
+    """Whether the member was added by a request, and has not been started yet."""
+
+
+@dataclass(slots=True)
 class Status:
     """An embedded member's own view: its role in Raft, the leader, and the number of keys."""
 

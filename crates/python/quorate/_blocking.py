@@ -5,9 +5,10 @@ from __future__ import annotations
 import inspect
 import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from ._answers import Member
 from ._calls import Blocking, block, poll
 from ._client import BaseClient
 from ._holds import CAMPAIGN_PAUSE, BaseLeadership, BaseLease, BaseLock, Hold
@@ -141,6 +142,21 @@ class Node(BaseNode, Store):
             node.close()
             raise
         return node
+
+    def members_changed(self, known: Iterable[Member], *, timeout: float | None = None) -> list[Member]:
+        """Waits until `members` differs from `known`, as after a change of the leader, and returns the new list.
+
+        Raises `TimeoutError` after `timeout` seconds.
+        """
+        return block(self._store.members_changed(known), timeout)
+
+    def leave(self) -> None:
+        """Leaves the cluster for good, and closes this node. Its locks and leases end first, as with `close`.
+
+        Raises if this is the only voter, or if the others would have no quorum. The member then keeps running.
+        """
+        block(self._begin_leave())
+        self.close()
 
 
 connect = Client

@@ -82,11 +82,11 @@ class _Waiters:
 _waiters: WeakKeyDictionary[asyncio.AbstractEventLoop, _Waiters] = WeakKeyDictionary()
 
 
-async def wait(call: Call[T]) -> T:
+async def wait(call: Call[T], timeout: float | None = None) -> T:
     """Waits for a call in the running event loop. Cancelling the task cancels the call."""
-    answer = await poll_async(call, None)
-    assert answer
-    return answer[0]
+    if answer := await poll_async(call, timeout):
+        return answer[0]
+    raise TimeoutError(f"nothing arrived within {timeout} s")
 
 
 async def poll_async(call: Call[T], timeout: float | None) -> tuple[T] | None:

@@ -7,7 +7,7 @@ from typing import Any
 from ._answers import Status
 from ._calls import request
 from ._native import Call
-from ._process import members, new_store
+from ._process import members, new_store, release_idle
 
 
 class BaseNode:
@@ -28,6 +28,10 @@ class BaseNode:
         starting = self._store.start_member(text)
         members.add(self._store)
         return starting
+
+    def _begin_leave(self) -> Call[None]:
+        release_idle(self._store)
+        return self._store.leave()
 
     @request
     def status(self) -> Call[Status]:

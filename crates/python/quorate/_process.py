@@ -58,14 +58,19 @@ def new_store() -> _native.Store:
     return store
 
 
-def close(store: _native.Store, *, is_exiting: bool = False) -> _native.Call[None]:
-    """Closes a store. A lock whose work may still run counts as lost, but is kept until its holder releases it."""
-    members.discard(store)
-    closing = store.close()
+def release_idle(store: _native.Store, *, is_exiting: bool = False) -> None:
+    """Releases the locks and leases of a store under which no work can be running."""
     for holder in holders.copy().values():
         if holder.store is store and (is_exiting or not holder.may_be_working()):
             with suppress(Forked):
                 holder.grant.release()
+
+
+def close(store: _native.Store, *, is_exiting: bool = False) -> _native.Call[None]:
+    """Closes a store. A lock whose work may still run counts as lost, but is kept until its holder releases it."""
+    members.discard(store)
+    closing = store.close()
+    release_idle(store, is_exiting=is_exiting)
     for registration, owner in registrations.copy().items():
         if owner is store:
             registrations.pop(registration, None)

@@ -6,7 +6,7 @@ from functools import partial
 from itertools import chain, repeat
 from typing import Generic, TypeVar
 
-from ._answers import Event, GetAnswer, LeaderAnswer, LeaseInfo, RangeAnswer
+from ._answers import Event, GetAnswer, LeaderAnswer, LeaseInfo, Member, RangeAnswer
 from ._calls import request
 from ._holds import BaseLeadership, BaseLease, BaseLock
 from ._native import Call
@@ -141,6 +141,11 @@ class BaseStore(Writes, Generic[LeaseT, LockT, LeadershipT]):
     def observe(self, name: Data) -> Call[Stream[LeaderAnswer]]:
         """Streams the leader of an election, and then every change of the leader or its value."""
         return self._store.observe(name)
+
+    @request
+    def members(self, *, timeout: float | None = None) -> Call[list[Member]]:
+        """Lists the members of the cluster, as one member sees them. A `Node` returns its own view at once."""
+        return self._store.members((timeout, ()))
 
     @request
     def ready(self, *, timeout: float | None = None) -> Call[None]:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
-from ._calls import block, poll_async, wait
+from ._calls import block, wait
 from ._native import Feed
 
 if TYPE_CHECKING:
@@ -70,11 +70,9 @@ class AsyncStream(Stream[T]):
         return self._next(timeout) if _has_loop() else cast(Any, super().next(timeout))
 
     async def _next(self, timeout: float | None) -> T:
-        if not (answer := await poll_async(self._feed.next(), timeout)):
-            raise TimeoutError(f"nothing arrived within {timeout} s")
-        if answer[0] is None:
+        if (item := await wait(self._feed.next(), timeout)) is None:
             raise StopAsyncIteration
-        return answer[0]
+        return item
 
     def __next__(self) -> T:
         if _has_loop():

@@ -12,10 +12,10 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ._answers import Event, LeaderAnswer
+from ._answers import Event, LeaderAnswer, Member
 from ._calls import Async, poll_async, wait
 from ._client import BaseClient
 from ._holds import CAMPAIGN_PAUSE, BaseLeadership, BaseLease, BaseLock, Hold
@@ -192,6 +192,21 @@ class Node(BaseNode, Store):
             await node.close()
             raise
         return node
+
+    async def members_changed(self, known: Iterable[Member], *, timeout: float | None = None) -> list[Member]:
+        """Waits until `members` differs from `known`, as after a change of the leader, and returns the new list.
+
+        Raises `TimeoutError` after `timeout` seconds.
+        """
+        return await wait(self._store.members_changed(known), timeout)
+
+    async def leave(self) -> None:
+        """Leaves the cluster for good, and closes this node. Its locks and leases end first, as with `close`.
+
+        Raises if this is the only voter, or if the others would have no quorum. The member then keeps running.
+        """
+        await wait(self._begin_leave())
+        await self.close()
 
 
 connect = Client

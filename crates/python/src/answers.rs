@@ -9,8 +9,8 @@ use pyo3::{
     types::{PyBytes, PyString},
 };
 use quorate::{
-    Bytes, DeleteResult, ElectionLeader, Evidence, GetAnswer, Guard, Header, KeyValue, LeaseInfo, OpResult,
-    RangeAnswer, Status, TxnResult, WatchEvent, WriteAnswer,
+    Bytes, DeleteResult, ElectionLeader, Evidence, GetAnswer, Guard, Header, KeyValue, LeaseInfo, Member,
+    OpResult, RangeAnswer, Status, TxnResult, WatchEvent, WriteAnswer,
 };
 
 use crate::{error::CallError, feed::Feed, open::SecretRequest};
@@ -64,6 +64,10 @@ records! {
     it: ElectionLeader => LeaderAnswer(it.leader, it.header);
     it: LeaseInfo => LeaseInfo(it.id, it.ttl, it.remaining, it.key_count);
     it: Guard => Guard(it.owner_key, it.fencing_token);
+    it: Member => Member(
+        it.id, it.peer_addr, Some(it.client_addr).filter(|address| !address.is_empty()), it.voter, it.is_leader,
+        it.is_replica, Some(it.replaces).filter(|id| *id != 0), it.is_expected
+    );
     it: Status => Status(it.role.name(), it.leader_id, it.keys, it.header);
 }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use pyo3::{exceptions::PyTypeError, prelude::*, pybacked::PyBackedBytes, types::PyString};
 use quorate::{
-    Bytes, CallOptions, Compare, CompareTarget, Consistency, Delete, Guard, KeyRange, Level, LockMode, Op,
-    Operator, Put, Range, recipes::LockOptions,
+    Bytes, CallOptions, Compare, CompareTarget, Consistency, Delete, Guard, KeyRange, Level, LockMode,
+    Member, Op, Operator, Put, Range, recipes::LockOptions,
 };
 
 use crate::{answers::class, error::invalid};
@@ -78,6 +78,12 @@ impl Argument for u64 {
     }
 }
 
+impl Argument for String {
+    fn from_python(object: &Object<'_>) -> PyResult<Self> {
+        object.extract()
+    }
+}
+
 impl Argument for Duration {
     fn from_python(object: &Object<'_>) -> PyResult<Self> {
         match object.extract::<f64>() {
@@ -118,6 +124,24 @@ impl Argument for Guard {
             return expected("a Guard, such as `lock.guard`", object);
         }
         Ok(Guard { owner_key: field(object, "owner_key")?, fencing_token: field(object, "token")? })
+    }
+}
+
+impl Argument for Member {
+    fn from_python(object: &Object<'_>) -> PyResult<Self> {
+        if !is(object, "Member")? {
+            return expected("a Member, as `members` returns", object);
+        }
+        Ok(Member {
+            id: field(object, "id")?,
+            peer_addr: field(object, "peer_address")?,
+            client_addr: field::<Option<String>>(object, "client_address")?.unwrap_or_default(),
+            voter: field(object, "is_voter")?,
+            is_leader: field(object, "is_leader")?,
+            is_replica: field(object, "is_read_replica")?,
+            replaces: field::<Option<u64>>(object, "replaces")?.unwrap_or_default(),
+            is_expected: field(object, "is_expected")?,
+        })
     }
 }
 

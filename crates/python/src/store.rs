@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use pyo3::prelude::*;
 use quorate::{
     Bytes, CallOptions, Client, ClientBuilder, Compare, Consistency, Credentials, Delete, Error, GetAnswer,
-    Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Node, Op, Put, Range, Revision, Server, StartCause,
-    TlsFiles, Txn, Watch, WatchApi, WatchStream, WatchUpdate,
+    Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Member, Node, Op, Put, Range, Revision, Server,
+    StartCause, TlsFiles, Txn, Watch, WatchApi, WatchStream, WatchUpdate,
     cli::config_from_json,
     recipes::{LockOptions, Recipes, election, leave},
     requests::PutRequest,
@@ -145,6 +145,20 @@ impl Store {
         Ok(worker.read(start.map(Ok).boxed()))
     }
 
+    /// Cancelling the returned call does not stop the member from leaving.
+    fn leave(&self) -> PyResult<Call> {
+        let ((worker, node), opened) = (self.member()?, self.0.get()?.1.clone());
+        let leave = async move {
+            node.leave().await?;
+            // The member has shut down, so closing the store must not do that again.
+            opened.lock().backend = None;
+            Ok::<_, Error>(())
+        };
+        let leaving = worker.spawn(leave.boxed());
+        let unknown = |_| Error::UnknownOutcome("the store was closed while its member was leaving".into());
+        Ok(Call::new(async move { Ok(leaving.await.map_err(unknown)??) }))
+    }
+
     /// In a forked child, this does nothing.
     fn close(&self) -> Call {
         self.0.get().map_or_else(|_| Call::new(async { Ok(()) }), |(worker, _)| worker.close())
@@ -158,6 +172,22 @@ impl Store {
     fn failed(&self) -> PyResult<Call> {
         let (worker, node) = self.member()?;
         Ok(worker.read(node.failed().map(Ok).boxed()))
+    }
+
+    fn members(&self, options: Arg<CallOptions>) -> PyResult<Call> {
+        let (worker, backend) = self.backend()?;
+        let members = async move {
+            match backend {
+                Backend::Client(client) => Ok(client.members(options.0).await?.members),
+                Backend::Member(node) => Ok(node.members()),
+            }
+        };
+        Ok(worker.read(members.boxed()))
+    }
+
+    fn members_changed(&self, known: Arg<Vec<Member>>) -> PyResult<Call> {
+        let (worker, node) = self.member()?;
+        Ok(worker.read(async move { node.members_changed(&known.0).await }.boxed()))
     }
 
     fn ready(&self, timeout: Arg<Option<Duration>>) -> PyResult<Call> {

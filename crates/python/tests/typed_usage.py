@@ -11,6 +11,7 @@ def blocking(store: quorate.Node) -> None:
     assert_type(store.lead("name", lambda leadership: leadership.token), int)
     with store.lock("name") as lock:
         assert_type(lock.put("key", b"value"), quorate.PutAnswer)
+    assert_type(store.members_changed(store.members()), list[quorate.Member])
     store.get("key", consistency="strong")  # type: ignore[arg-type]
 
 
