@@ -45,6 +45,7 @@ from ._errors import (
 )
 from ._log import log_to_stderr
 from ._requests import Compare, Data, Delete, Get, Guard, Interval, Keys, Level, Op, Prefix, Put, Route
+from ._scan import Scan
 from ._stream import Stream
 
 __version__ = _native.VERSION
@@ -91,6 +92,7 @@ __all__ = [
     "RangeResult",
     "Registration",
     "Route",
+    "Scan",
     "StartCause",
     "Status",
     "Store",

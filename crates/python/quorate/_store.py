@@ -12,6 +12,7 @@ from ._holds import BaseLeadership, BaseLease, BaseLock
 from ._native import Call
 from ._process import close
 from ._requests import Data, Get, Keys, Level, Route
+from ._scan import Scan
 from ._stream import Stream
 from ._writes import Writes
 
@@ -61,6 +62,23 @@ class BaseStore(Writes, Generic[LeaseT, LockT, LeadershipT]):
         """Reads a `Prefix` or an `Interval`, like `get`. Members limit the size of the answer, so check `more`."""
         at = (consistency, max_age, min_revision, str(route))
         return self._store.range(Get(keys, limit, descending, keys_only), revision, at, (timeout, ()))
+
+    @request
+    def scan(
+        self,
+        keys: Keys,
+        *,
+        keys_only: bool = False,
+        consistency: Level = "linearizable",
+        max_age: float | None = None,
+        min_revision: int | None = None,
+        route: Route = "any",
+        revision: int = 0,
+        timeout: float | None = None,
+    ) -> Call[Scan]:
+        """Streams a range of any size at one revision. `timeout` limits the wait for each chunk of pairs."""
+        at = (consistency, max_age, min_revision, str(route))
+        return self._store.scan(keys, keys_only, revision, at, (timeout, ()))
 
     @request
     def watch(self, keys: Keys, *, from_revision: int = 0, prev_kv: bool = False) -> Call[Stream[Event]]:

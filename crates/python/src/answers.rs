@@ -29,6 +29,13 @@ pub fn class<'py>(
     PACKAGE.get_or_try_init(py, || py.import("quorate").map(Bound::unbind))?.bind(py).getattr(name)
 }
 
+/// A scan that has begun. An empty chunk marks its end, because a feed also ends when it is closed.
+pub struct OpenScan {
+    pub chunks: Feed,
+    pub evidence: Evidence,
+    pub header: Header,
+}
+
 /// Creates an instance of a Python class.
 macro_rules! instance {
     ($py:ident, $class:ident($($field:expr),*)) => {
@@ -68,6 +75,7 @@ records! {
         it.id, it.peer_addr, Some(it.client_addr).filter(|address| !address.is_empty()), it.voter, it.is_leader,
         it.is_replica, Some(it.replaces).filter(|id| *id != 0), it.is_expected
     );
+    it: OpenScan => Scan(it.chunks, it.evidence, it.header);
     it: Status => Status(it.role.name(), it.leader_id, it.keys, it.header);
 }
 

@@ -2,13 +2,13 @@
 
 use std::{mem, path::PathBuf, sync::Arc, time::Duration};
 
-use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use futures::{FutureExt, StreamExt, TryStreamExt, future::ready, stream};
 use parking_lot::Mutex;
 use pyo3::prelude::*;
 use quorate::{
     Bytes, CallOptions, Client, ClientBuilder, Compare, Consistency, Credentials, Delete, Error, GetAnswer,
-    Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Member, Node, Op, Put, Range, Revision, Server,
-    StartCause, TlsFiles, Txn, Watch, WatchApi, WatchStream, WatchUpdate,
+    Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Member, Node, Op, Put, Range, Revision, Scan,
+    ScanAnswer, Server, StartCause, TlsFiles, Txn, Watch, WatchApi, WatchStream, WatchUpdate,
     cli::config_from_json,
     recipes::{LockOptions, Recipes, election, leave},
     requests::PutRequest,
@@ -16,6 +16,7 @@ use quorate::{
 use tokio::time::Instant;
 
 use crate::{
+    answers::OpenScan,
     arguments::{Arg, Seconds},
     call::Call,
     error::{CallError, invalid},
@@ -215,6 +216,18 @@ impl Store {
         request!(self, read, |api| api.range_with(Range { revision, ..range.0 }, at.0, options.0).await)
     }
 
+    fn scan(
+        &self,
+        keys: Arg<KeyRange>,
+        keys_only: bool,
+        revision: Revision,
+        at: Arg<Consistency>,
+        options: Arg<CallOptions>,
+    ) -> PyResult<Call> {
+        let (scan, worker) = (Scan { keys: keys.0, revision, keys_only }, self.0.get()?.0.clone());
+        request!(self, read, |api| Ok(open_scan(worker, api.scan(scan, at.0, options.0).await?)))
+    }
+
     fn put(&self, put: Arg<Put>, ttl: Option<Seconds>, options: Arg<CallOptions>) -> PyResult<Call> {
         let Some(Arg(ttl)) = ttl else {
             return request!(self, write, |api| api.put_with(put.0, options.0).await);
@@ -304,6 +317,11 @@ impl Store {
         let worker = self.0.get()?.0.clone();
         request!(self, read, |api| Ok(Feed::of_stream(worker, api.observe(name.0, 0).await?)))
     }
+}
+
+fn open_scan(worker: Arc<Worker>, ScanAnswer { header, evidence, chunks }: ScanAnswer) -> OpenScan {
+    let chunks = chunks.try_filter(|chunk| ready(!chunk.is_empty())).chain(stream::iter([Ok(Vec::new())]));
+    OpenScan { chunks: Feed::of_stream(worker, chunks.boxed()), evidence, header }
 }
 
 /// Feeds the events of a watch to Python one by one.

@@ -11,12 +11,14 @@ def blocking(store: quorate.Node) -> None:
     assert_type(store.lead("name", lambda leadership: leadership.token), int)
     with store.lock("name") as lock:
         assert_type(lock.put("key", b"value"), quorate.PutAnswer)
+    assert_type(next(store.scan(quorate.Prefix(""))), quorate.KeyValue)
     assert_type(store.members_changed(store.members()), list[quorate.Member])
     store.get("key", consistency="strong")  # type: ignore[arg-type]
 
 
 async def awaiting(store: quorate.aio.Client) -> None:
     assert_type(await store.get("key"), quorate.GetAnswer)
+    assert_type(await anext(await store.scan(quorate.Prefix(""))), quorate.KeyValue)
     async with store.elect("name") as leadership:
         assert_type(leadership, quorate.aio.Leadership)
         leadership.put("key", "value")  # type: ignore[unused-coroutine]
