@@ -26,7 +26,7 @@ from ._answers import (
     Status,
     TxnAnswer,
 )
-from ._blocking import Client, Leadership, Lease, Lock, Node, Registration, Store, connect
+from ._blocking import Client, Leadership, Lease, Lock, Mirror, Node, Registration, Store, connect
 from ._client import Tls
 from ._errors import (
     Closed,
@@ -44,6 +44,7 @@ from ._errors import (
     UnknownOutcome,
 )
 from ._log import log_to_stderr
+from ._mirror import Snapshot
 from ._requests import Compare, Data, Delete, Get, Guard, Interval, Keys, Level, Op, Prefix, Put, Route
 from ._scan import Scan
 from ._stream import Stream
@@ -80,6 +81,7 @@ __all__ = [
     "Lock",
     "LockLost",
     "Member",
+    "Mirror",
     "Node",
     "NotAcquired",
     "Op",
@@ -93,6 +95,7 @@ __all__ = [
     "Registration",
     "Route",
     "Scan",
+    "Snapshot",
     "StartCause",
     "Status",
     "Store",

@@ -12,6 +12,7 @@ from ._answers import Member
 from ._calls import Blocking, block, poll
 from ._client import BaseClient
 from ._holds import CAMPAIGN_PAUSE, BaseLeadership, BaseLease, BaseLock, Hold
+from ._mirror import MIRROR_BYTES_MAX, BaseMirror, Snapshot
 from ._node import BaseNode
 from ._registration import BaseRegistration
 from ._requests import Data
@@ -76,12 +77,31 @@ class Registration(BaseRegistration):
         self.close()
 
 
+class Mirror(BaseMirror):
+    """A copy of all keys under a prefix, in this process's memory. It follows their changes in the background."""
+
+    def changed(self, timeout: float | None = None) -> Snapshot:
+        """Waits for a change since the last call, and returns the newest copy. Several changes can arrive as one.
+
+        Raises `TimeoutError` after `timeout` seconds, and an `Error` once the mirror has ended. An outage does not
+        end it.
+        """
+        return Snapshot(block(self._mirror.changed(), timeout))
+
+
 class Store(BaseStore[Lease, Lock, Leadership], Blocking):
     """A `Client` or a `Node`. Threads can share it. All times are in seconds."""
 
     _lease_class = Lease
     _lock_class = Lock
     _leadership_class = Leadership
+
+    def mirror(self, prefix: Data, *, bytes_max: int = MIRROR_BYTES_MAX) -> Mirror:
+        """Copies all keys under a prefix into memory, and keeps the copy up to date.
+
+        `bytes_max` limits the keys and values, plus 256 bytes for each pair. Beyond it, the mirror ends with `Invalid`.
+        """
+        return Mirror(block(self._store.mirror(prefix, bytes_max)))
 
     def register(self, key: Data, value: Data, *, ttl: float = 10) -> Registration:
         """Puts a key that outlives this process by `ttl`. If it expires in an outage or is deleted, it is put again."""

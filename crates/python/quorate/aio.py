@@ -19,6 +19,7 @@ from ._answers import Event, LeaderAnswer, Member
 from ._calls import Async, poll_async, wait
 from ._client import BaseClient
 from ._holds import CAMPAIGN_PAUSE, BaseLeadership, BaseLease, BaseLock, Hold
+from ._mirror import MIRROR_BYTES_MAX, BaseMirror, Snapshot
 from ._node import BaseNode
 from ._process import holders
 from ._registration import BaseRegistration
@@ -29,7 +30,7 @@ from ._stream import AsyncStream as Stream
 if TYPE_CHECKING:
     from typing_extensions import Self
 
-__all__ = ["Client", "Leadership", "Lease", "Lock", "Node", "Registration", "Store", "Stream", "connect"]
+__all__ = ["Client", "Leadership", "Lease", "Lock", "Mirror", "Node", "Registration", "Store", "Stream", "connect"]
 
 T = TypeVar("T")
 
@@ -120,6 +121,24 @@ class Registration(BaseRegistration):
         await self.close()
 
 
+class Mirror(BaseMirror):
+    """A copy of all keys under a prefix, in this process's memory. It follows their changes in the background."""
+
+    async def changed(self, timeout: float | None = None) -> Snapshot:
+        """Waits for a change since the last call, and returns the newest copy. Several changes can arrive as one.
+
+        Raises `TimeoutError` after `timeout` seconds, and an `Error` once the mirror has ended. An outage does not
+        end it.
+        """
+        return Snapshot(await wait(self._mirror.changed(), timeout))
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.close()
+
+
 class Store(BaseStore[Lease, Lock, Leadership], Async):
     """A `Client` or a `Node`. Tasks and event loops can share it. All times are in seconds."""
 
@@ -134,6 +153,13 @@ class Store(BaseStore[Lease, Lock, Leadership], Async):
     async def observe(self, name: Data) -> Stream[LeaderAnswer]:
         """Streams the leader of an election, and then every change of the leader or its value."""
         return Stream((await wait(self._store.observe(name)))._feed)
+
+    async def mirror(self, prefix: Data, *, bytes_max: int = MIRROR_BYTES_MAX) -> Mirror:
+        """Copies all keys under a prefix into memory, and keeps the copy up to date.
+
+        `bytes_max` limits the keys and values, plus 256 bytes for each pair. Beyond it, the mirror ends with `Invalid`.
+        """
+        return Mirror(await wait(self._store.mirror(prefix, bytes_max)))
 
     async def register(self, key: Data, value: Data, *, ttl: float = 10) -> Registration:
         """Puts a key that outlives this process by `ttl`. If it expires in an outage or is deleted, it is put again."""

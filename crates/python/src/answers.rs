@@ -13,7 +13,12 @@ use quorate::{
     OpResult, RangeAnswer, Status, TxnResult, WatchEvent, WriteAnswer,
 };
 
-use crate::{error::CallError, feed::Feed, open::SecretRequest};
+use crate::{
+    error::CallError,
+    feed::Feed,
+    mirror::{Mirror, Snapshot},
+    open::SecretRequest,
+};
 
 /// A value that a call can return to Python.
 pub trait Answer: Send + 'static {
@@ -107,7 +112,7 @@ macro_rules! plain {
     )*};
 }
 
-plain!(bool, u64, &'static str, String, SecretRequest);
+plain!(bool, u64, &'static str, String, SecretRequest, Mirror, Snapshot);
 
 impl Answer for () {
     fn into_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {

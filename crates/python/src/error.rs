@@ -10,6 +10,7 @@ pub enum CallError {
     Start(StartCause, Error),
     NotAcquired,
     Closed,
+    MirrorClosed,
     Forked,
     MemberAfterFork,
 }
@@ -65,6 +66,7 @@ impl From<CallError> for PyErr {
         };
         let details = match error {
             CallError::Closed => certain("closed", "the store is closed"),
+            CallError::MirrorClosed => certain("closed", "the mirror or its store is closed"),
             CallError::Forked => certain(
                 "forked",
                 "this handle belongs to the parent process: only a client can be used after a fork",

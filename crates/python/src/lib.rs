@@ -5,6 +5,7 @@
 //! interpreter that is exiting. Python's threads fetch the results by polling a `call`.
 //!
 //! - `hold`: locks and leases that are renewed. `feed`: streams. `open`: the settings of clients and members.
+//! - `mirror`: local copies of a prefix.
 //! - `arguments`, `answers` and `failure` convert from and to Python.
 //! - `fork` keeps a forked child away from its parent's handles. `log` feeds Python's `logging`.
 
@@ -16,6 +17,7 @@ mod feed;
 mod fork;
 mod hold;
 mod log;
+mod mirror;
 mod open;
 mod store;
 mod worker;
@@ -32,6 +34,8 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<call::Wakeups>()?;
     module.add_class::<feed::Feed>()?;
     module.add_class::<hold::Hold>()?;
+    module.add_class::<mirror::Mirror>()?;
+    module.add_class::<mirror::Snapshot>()?;
     module.add_class::<open::SecretRequest>()?;
     module.add_class::<store::Store>()
 }

@@ -23,6 +23,7 @@ use crate::{
     feed::Feed,
     fork::{ProcessLocal, claim_storage_engine},
     hold::Hold,
+    mirror::Mirror,
     open,
     worker::Worker,
 };
@@ -226,6 +227,11 @@ impl Store {
     ) -> PyResult<Call> {
         let (scan, worker) = (Scan { keys: keys.0, revision, keys_only }, self.0.get()?.0.clone());
         request!(self, read, |api| Ok(open_scan(worker, api.scan(scan, at.0, options.0).await?)))
+    }
+
+    fn mirror(&self, prefix: Arg<Bytes>, bytes_max: usize) -> PyResult<Call> {
+        let worker = self.0.get()?.0.clone();
+        request!(self, read, |api| Ok(Mirror::new(worker, api.mirror(prefix.0).bytes_max(bytes_max).await?)))
     }
 
     fn put(&self, put: Arg<Put>, ttl: Option<Seconds>, options: Arg<CallOptions>) -> PyResult<Call> {

@@ -11,6 +11,9 @@ def blocking(store: quorate.Node) -> None:
     assert_type(store.lead("name", lambda leadership: leadership.token), int)
     with store.lock("name") as lock:
         assert_type(lock.put("key", b"value"), quorate.PutAnswer)
+    with store.mirror("flags/") as flags:
+        assert_type(flags.changed(1)["flags/dark"], bytes)
+        assert_type(flags.snapshot().get("flags/dark"), bytes | None)
     assert_type(next(store.scan(quorate.Prefix(""))), quorate.KeyValue)
     assert_type(store.members_changed(store.members()), list[quorate.Member])
     store.get("key", consistency="strong")  # type: ignore[arg-type]
@@ -19,6 +22,8 @@ def blocking(store: quorate.Node) -> None:
 async def awaiting(store: quorate.aio.Client) -> None:
     assert_type(await store.get("key"), quorate.GetAnswer)
     assert_type(await anext(await store.scan(quorate.Prefix(""))), quorate.KeyValue)
+    async with await store.mirror("flags/") as flags:
+        assert_type(await flags.changed(), quorate.Snapshot)
     async with store.elect("name") as leadership:
         assert_type(leadership, quorate.aio.Leadership)
         leadership.put("key", "value")  # type: ignore[unused-coroutine]

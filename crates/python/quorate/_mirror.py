@@ -1,0 +1,89 @@
+"""A local copy of a prefix, apart from how its methods wait."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, TypeVar, overload
+
+from . import _native
+from ._answers import KeyValue
+from ._requests import Data
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+T = TypeVar("T")
+
+MIRROR_BYTES_MAX = 256 << 20
+"""The default memory limit of a mirror."""
+
+
+class Snapshot(Mapping[bytes, bytes]):
+    """All keys of a mirror and their values, at one revision and in key order. It never changes.
+
+    The keys include the prefix. Lookups also accept a `str`.
+    """
+
+    def __init__(self, pairs: _native.Snapshot) -> None:
+        self._pairs = pairs
+
+    @property
+    def revision(self) -> int:
+        """The revision at which the store had exactly these keys under the prefix."""
+        return self._pairs.revision()
+
+    def kv(self, key: Data) -> KeyValue | None:
+        """Returns a key with its value, revisions and lease, or None if it does not exist."""
+        return self._pairs.pair(key)
+
+    @overload
+    def get(self, key: Data, /) -> bytes | None: ...
+    @overload
+    def get(self, key: Data, /, default: bytes | T) -> bytes | T: ...
+    def get(self, key: Data, /, default: object = None) -> object:
+        """Returns the value of a key, or `default` if it does not exist."""
+        value = self._pairs.value(key)
+        return default if value is None else value
+
+    def __getitem__(self, key: Data) -> bytes:
+        if (value := self._pairs.value(key)) is None:
+            raise KeyError(key)
+        return value
+
+    def __iter__(self) -> Iterator[bytes]:
+        return iter(self._pairs.keys())
+
+    def __len__(self) -> int:
+        return self._pairs.count()
+
+    def __repr__(self) -> str:
+        return f"<snapshot of {len(self)} keys at revision {self.revision}>"
+
+
+class BaseMirror:
+    def __init__(self, mirror: _native.Mirror) -> None:
+        self._mirror = mirror
+
+    def snapshot(self) -> Snapshot:
+        """Returns the current copy. This makes no request, and copies no keys."""
+        return Snapshot(self._mirror.snapshot())
+
+    @property
+    def age(self) -> float:
+        """The copy includes every write that was acknowledged at least this many seconds ago."""
+        return self._mirror.age()
+
+    @property
+    def is_in_contact(self) -> bool:
+        """Whether the mirror follows the changes, and its `age` is below five seconds."""
+        return self._mirror.is_in_contact()
+
+    def close(self) -> None:
+        """Ends the mirror. Earlier snapshots stay readable. Any thread may call this, and it does not block."""
+        self._mirror.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()

@@ -1,0 +1,93 @@
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from support import in_loop, until
+
+import quorate
+from quorate import Delete, Put
+
+
+def test_a_snapshot_is_the_whole_prefix_at_one_revision(store):
+    store.txn(then=[Put("flags/b", ""), Put("flags/a", "1"), Put("other", "2")])
+    with store.mirror("flags/") as flags:
+        before = flags.snapshot()
+        revision = store.txn(then=[Delete("flags/a"), Put("flags/c", "3")]).header.revision
+        after = flags.changed(30)
+    assert list(before.items()) == [(b"flags/a", b"1"), (b"flags/b", b"")]
+    assert after == {b"flags/b": b"", b"flags/c": b"3"}
+    assert before.revision < revision == after.revision == after.kv("flags/c").mod_revision
+    assert (after["flags/c"], after.get("flags/b", 0), after.get("other", 0)) == (b"3", b"", 0)
+    assert "flags/b" in after and "flags/a" not in after and after.kv("flags/a") is None
+    with pytest.raises(TypeError):
+        after["flags/d"] = b"4"
+
+
+def test_each_change_is_reported_once(store):
+    flags = store.mirror("flags/")
+    for value in (b"1", b"2"):
+        with pytest.raises(TimeoutError):
+            flags.changed(0.01)
+        store.put("flags/a", value)
+        assert flags.changed(30) == {b"flags/a": value}
+
+
+def test_a_mirror_ends_at_its_memory_limit(store):
+    store.put("flags/a", "1")
+    flags = store.mirror("flags/", bytes_max=1000)
+    store.put("flags/b", "x" * 1000)
+    with pytest.raises(quorate.Invalid, match="bytes_max"):
+        flags.changed(30)
+    assert flags.snapshot() == {b"flags/a": b"1"} and not flags.is_in_contact
+    with pytest.raises(quorate.Invalid, match="bytes_max"):
+        store.mirror("flags/", bytes_max=1000)
+
+
+@pytest.mark.parametrize("closed", ["mirror", "store"])
+def test_closing_ends_a_wait(store, closed):
+    flags = store.mirror("flags/")
+    with ThreadPoolExecutor() as pool:
+        waiting = pool.submit(flags.changed, 30)
+        until(lambda: waiting.running())
+        (flags if closed == "mirror" else store).close()
+        assert isinstance(waiting.exception(), quorate.Closed)
+    assert not flags.is_in_contact
+    with pytest.raises(quorate.Closed):
+        flags.snapshot()
+
+
+def test_an_open_mirror_does_not_keep_the_directory_locked(node, tmp_path):
+    flags = node.mirror("flags/")
+    node.close()
+    quorate.Node.start(tmp_path).close()
+    assert not flags.is_in_contact
+
+
+def test_a_mirror_reports_an_outage_and_outlives_it(quorate_cluster):
+    store = quorate_cluster.connect(timeout=30)
+    flags = store.mirror("flags/")
+    until(lambda: flags.is_in_contact)
+    for member in (1, 2, 3):
+        quorate_cluster.pause(member)
+    until(lambda: not flags.is_in_contact)
+    assert flags.age >= 5
+    for member in (1, 2, 3):
+        quorate_cluster.resume(member)
+    store.put("flags/a", "1")
+    assert flags.changed(60) == {b"flags/a": b"1"}
+    until(lambda: flags.is_in_contact)
+
+
+@in_loop
+async def test_a_change_wakes_every_task_and_survives_a_cancelled_one(cluster, client):
+    async with cluster.connect_async(timeout=30) as store, await store.mirror("flags/") as flags:
+        first, second, _ = await asyncio.gather(flags.changed(30), flags.changed(30), store.put("flags/a", "1"))
+        assert first == second == {b"flags/a": b"1"}
+        with pytest.raises(TimeoutError):
+            await flags.changed(0.01)
+        waiting = asyncio.ensure_future(flags.changed())
+        await asyncio.sleep(0.01)
+        client.put("flags/a", "2")
+        until(lambda: flags.snapshot()["flags/a"] == b"2")  # The change arrives while the loop is blocked.
+        waiting.cancel()
+        assert await flags.changed(30) == {b"flags/a": b"2"}
