@@ -25,6 +25,7 @@ from ._answers import (
     RangeResult,
     Status,
     TxnAnswer,
+    UpdateAnswer,
 )
 from ._blocking import Client, Leadership, Lease, Lock, Mirror, Node, Registration, Store, connect
 from ._client import Tls
@@ -105,6 +106,7 @@ __all__ = [
     "Unauthenticated",
     "Unavailable",
     "UnknownOutcome",
+    "UpdateAnswer",
     "aio",
     "connect",
     "log_to_stderr",

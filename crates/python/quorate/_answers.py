@@ -144,6 +144,19 @@ class TxnAnswer:
 
 
 @dataclass(slots=True)
+class UpdateAnswer:
+    """The answer to `update`: the value that was written."""
+
+    value: bytes
+    header: Header
+
+    @property
+    def text(self) -> str:
+        """The value, decoded as UTF-8."""
+        return self.value.decode()
+
+
+@dataclass(slots=True)
 class Event:
     """A change to one key, at the revision `kv.mod_revision`."""
 

@@ -8,15 +8,17 @@ import time
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ._answers import Member
-from ._calls import Blocking, block, poll
+from ._answers import Member, UpdateAnswer
+from ._calls import Blocking, block, poll, poll_blocking, run_blocking
 from ._client import BaseClient
 from ._holds import CAMPAIGN_PAUSE, BaseLeadership, BaseLease, BaseLock, Hold
 from ._mirror import MIRROR_BYTES_MAX, BaseMirror, Snapshot
 from ._node import BaseNode
 from ._registration import BaseRegistration
-from ._requests import Data
+from ._requests import Data, Guard
 from ._store import BaseStore
+from ._update import Change, Update
+from ._writes import Writes
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -50,11 +52,23 @@ class _Hold(Hold, Blocking):
             self.release()
 
 
+class _Updates(Writes):
+    def update(
+        self, key: Data, change: Change, *, guards: Iterable[Guard] = (), timeout: float | None = None
+    ) -> UpdateAnswer:
+        """Replaces a value with `change(value)`, or with `change(None)` if the key is missing. The key keeps its lease.
+
+        If another writer comes first, `change` runs again, but only one of its results is written. If it raises,
+        nothing is written.
+        """
+        return run_blocking(Update(poll_blocking, self._store, key, self._all_guards(guards), timeout).run(change))
+
+
 class Lease(_Hold, BaseLease):
     """A lease that is renewed in the background."""
 
 
-class Lock(_Hold, BaseLock):
+class Lock(_Hold, BaseLock, _Updates):
     """A lock. Its writes are guarded. They raise `LockLost` after a loss, and so does the end of its block."""
 
 
@@ -89,7 +103,7 @@ class Mirror(BaseMirror):
         return Snapshot(block(self._mirror.changed(), timeout))
 
 
-class Store(BaseStore[Lease, Lock, Leadership], Blocking):
+class Store(BaseStore[Lease, Lock, Leadership], _Updates, Blocking):
     """A `Client` or a `Node`. Threads can share it. All times are in seconds."""
 
     _lease_class = Lease

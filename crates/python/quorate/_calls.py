@@ -12,7 +12,7 @@ from collections.abc import Callable, Coroutine
 from functools import wraps
 from importlib import import_module
 from types import MethodType
-from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, get_args, overload
+from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, get_args, overload
 from weakref import WeakKeyDictionary
 
 from ._native import Call, Wakeups
@@ -107,6 +107,27 @@ async def poll_async(call: Call[T], timeout: float | None) -> tuple[T] | None:
     finally:
         waiters.futures.pop(key, None)
         call.cancel()
+
+
+class Poll(Protocol):
+    """How a coroutine that serves both styles waits for its calls: `poll_async` or `poll_blocking`."""
+
+    async def __call__(self, call: Call[T], timeout: float | None) -> tuple[T] | None: ...
+
+
+async def poll_blocking(call: Call[T], timeout: float | None) -> tuple[T] | None:
+    """Blocks like `poll`, in a coroutine that `run_blocking` runs."""
+    return poll(call, timeout)
+
+
+def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine that waits only with `poll_blocking`, and therefore needs no event loop."""
+    try:
+        coroutine.send(None)
+    except StopIteration as returned:
+        result: T = returned.value
+        return result
+    raise AssertionError("a blocking coroutine was suspended")
 
 
 class request(Generic[P, T]):

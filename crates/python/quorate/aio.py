@@ -15,7 +15,7 @@ import sys
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ._answers import Event, LeaderAnswer, Member
+from ._answers import Event, LeaderAnswer, Member, UpdateAnswer
 from ._calls import Async, poll_async, wait
 from ._client import BaseClient
 from ._holds import CAMPAIGN_PAUSE, BaseLeadership, BaseLease, BaseLock, Hold
@@ -23,9 +23,11 @@ from ._mirror import MIRROR_BYTES_MAX, BaseMirror, Snapshot
 from ._node import BaseNode
 from ._process import holders
 from ._registration import BaseRegistration
-from ._requests import Data, Keys
+from ._requests import Data, Guard, Keys
 from ._store import BaseStore
 from ._stream import AsyncStream as Stream
+from ._update import Change, Update
+from ._writes import Writes
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -94,11 +96,23 @@ class _Hold(Hold, Async):
             raise self._lost() from raised
 
 
+class _Updates(Writes):
+    async def update(
+        self, key: Data, change: Change, *, guards: Iterable[Guard] = (), timeout: float | None = None
+    ) -> UpdateAnswer:
+        """Replaces a value with `change(value)`, or with `change(None)` if the key is missing. The key keeps its lease.
+
+        If another writer comes first, `change` runs again, but only one of its results is written. If it raises,
+        nothing is written. It is a plain function, not a coroutine.
+        """
+        return await Update(poll_async, self._store, key, self._all_guards(guards), timeout).run(change)
+
+
 class Lease(_Hold, BaseLease):
     """A lease that is renewed in the background. A loss cancels its block, which raises `LeaseNotFound`."""
 
 
-class Lock(_Hold, BaseLock):
+class Lock(_Hold, BaseLock, _Updates):
     """A lock. Its writes are guarded. A loss cancels its block, which raises `LockLost`."""
 
 
@@ -139,7 +153,7 @@ class Mirror(BaseMirror):
         self.close()
 
 
-class Store(BaseStore[Lease, Lock, Leadership], Async):
+class Store(BaseStore[Lease, Lock, Leadership], _Updates, Async):
     """A `Client` or a `Node`. Tasks and event loops can share it. All times are in seconds."""
 
     _lease_class = Lease

@@ -5,7 +5,7 @@
 //! interpreter that is exiting. Python's threads fetch the results by polling a `call`.
 //!
 //! - `hold`: locks and leases that are renewed. `feed`: streams. `open`: the settings of clients and members.
-//! - `mirror`: local copies of a prefix.
+//! - `mirror`: local copies of a prefix. `latch`: the event with which updates of one key wait for each other.
 //! - `arguments`, `answers` and `failure` convert from and to Python.
 //! - `fork` keeps a forked child away from its parent's handles. `log` feeds Python's `logging`.
 
@@ -16,6 +16,7 @@ mod error;
 mod feed;
 mod fork;
 mod hold;
+mod latch;
 mod log;
 mod mirror;
 mod open;
@@ -34,6 +35,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<call::Wakeups>()?;
     module.add_class::<feed::Feed>()?;
     module.add_class::<hold::Hold>()?;
+    module.add_class::<latch::Latch>()?;
     module.add_class::<mirror::Mirror>()?;
     module.add_class::<mirror::Snapshot>()?;
     module.add_class::<open::SecretRequest>()?;

@@ -13,6 +13,7 @@ use quorate::{
     recipes::{LockOptions, Recipes, election, leave},
     requests::PutRequest,
 };
+use quorate_client::api::Api;
 use tokio::time::Instant;
 
 use crate::{
@@ -190,6 +191,15 @@ impl Store {
     fn members_changed(&self, known: Arg<Vec<Member>>) -> PyResult<Call> {
         let (worker, node) = self.member()?;
         Ok(worker.read(async move { node.members_changed(&known.0).await }.boxed()))
+    }
+
+    /// The seconds that a request gets if it asks for `timeout`.
+    fn effective_timeout(&self, timeout: Arg<Option<Duration>>) -> PyResult<f64> {
+        let timeout = match self.backend()?.1 {
+            Backend::Client(client) => client.effective_timeout(timeout.0),
+            Backend::Member(node) => node.effective_timeout(timeout.0),
+        };
+        Ok(timeout.as_secs_f64())
     }
 
     fn ready(&self, timeout: Arg<Option<Duration>>) -> PyResult<Call> {

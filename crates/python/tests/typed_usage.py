@@ -11,16 +11,19 @@ def blocking(store: quorate.Node) -> None:
     assert_type(store.lead("name", lambda leadership: leadership.token), int)
     with store.lock("name") as lock:
         assert_type(lock.put("key", b"value"), quorate.PutAnswer)
+        assert_type(lock.update("key", lambda old: (old or b"") + b".").value, bytes)
     with store.mirror("flags/") as flags:
         assert_type(flags.changed(1)["flags/dark"], bytes)
         assert_type(flags.snapshot().get("flags/dark"), bytes | None)
     assert_type(next(store.scan(quorate.Prefix(""))), quorate.KeyValue)
     assert_type(store.members_changed(store.members()), list[quorate.Member])
+    store.update("key", lambda old: 1)  # type: ignore[arg-type, return-value]
     store.get("key", consistency="strong")  # type: ignore[arg-type]
 
 
 async def awaiting(store: quorate.aio.Client) -> None:
     assert_type(await store.get("key"), quorate.GetAnswer)
+    assert_type(await store.update("key", lambda old: "new"), quorate.UpdateAnswer)
     assert_type(await anext(await store.scan(quorate.Prefix(""))), quorate.KeyValue)
     async with await store.mirror("flags/") as flags:
         assert_type(await flags.changed(), quorate.Snapshot)

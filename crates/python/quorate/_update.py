@@ -1,0 +1,131 @@
+"""`update`: reads a key, computes its new value, and writes that if the key has not changed.
+
+The loop is that of the Rust library, but runs in Python, because the extension's threads never call Python. It repeats
+only after an answer that proves that nothing was written, so a change is never applied twice.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from random import SystemRandom
+from time import monotonic
+from typing import TypeVar
+from weakref import WeakValueDictionary
+
+from ._answers import KeyValue, UpdateAnswer
+from ._calls import Poll
+from ._errors import LeaseNotFound, create
+from ._native import Call, Latch, Store
+from ._requests import Compare, Data, Guard, Put
+
+T = TypeVar("T")
+
+Change = Callable[[bytes | None], Data]
+
+_DOUBLINGS_MAX = 3
+"""A pause lasts up to 2 to this power times as long as an attempt. Longer ones would starve a writer that has lost."""
+
+_PAUSE_MAX = 0.25
+"""The seconds of the longest pause after a conflict."""
+
+_WRITE_TIME_MIN = 0.1
+"""The seconds that a repeated attempt needs. A write just before the deadline would have an unknown outcome."""
+
+# The default generator would repeat the pauses of another process with the same seed.
+_random = SystemRandom()
+
+
+class _Queue:
+    """The running updates of one key through one store. They go in order, or they would defeat each other."""
+
+    def __init__(self) -> None:
+        self._latches: list[Latch] = []
+        self.last_write = float("-inf")
+
+    @contextmanager
+    def joined(self) -> Iterator[Latch]:
+        """Yields a latch that opens when all earlier updates have ended."""
+        latch = Latch()
+        try:
+            self._latches.append(latch)
+            self._latches[0].open()
+            yield latch
+        finally:
+            with suppress(ValueError, IndexError):
+                self._latches.remove(latch)
+                self._latches[0].open()
+
+
+_queues: WeakValueDictionary[tuple[Store, bytes], _Queue] = WeakValueDictionary()
+
+
+class Update:
+    """An update in progress. `poll` decides whether it blocks or yields to an event loop."""
+
+    def __init__(self, poll: Poll, store: Store, key: Data, guards: Iterable[Guard], timeout: float | None) -> None:
+        self._poll, self._store, self._key, self._guards = poll, store, _encoded(key), tuple(guards)
+        self._timeout, self._has_own_timeout = store.effective_timeout(timeout), timeout is not None
+        self._began = monotonic()
+
+    async def run(self, change: Change) -> UpdateAnswer:
+        queue = _queues.setdefault((self._store, self._key), _Queue())
+        with queue.joined() as first:
+            # The update ahead may hang in its function, so this one waits for only half of its time.
+            while True:
+                is_first = await self._poll(first.opened(), max(self._left() - self._timeout / 2, 0))
+                if not self._restart_timeout(queue.last_write) or is_first:
+                    break
+            answer = await self._repeat(change)
+            queue.last_write = monotonic()
+            return answer
+
+    def _restart_timeout(self, last_write: float) -> bool:
+        """Lets the default timeout count from the last write ahead, so that it suits a queue of any length."""
+        if self._has_own_timeout or last_write <= self._began:
+            return False
+        self._began = last_write
+        return True
+
+    async def _repeat(self, change: Change) -> UpdateAnswer:
+        conflicts = 0
+        while True:
+            began = monotonic()
+            old = await self._read()
+            value = change(old.value if old else None)
+            try:
+                if answer := await self._replace(old, value):
+                    return answer
+                awaited = f"other writers to leave key {self._key!r} alone (conflicts: {conflicts + 1})"
+            except LeaseNotFound:
+                awaited = f"key {self._key!r} to be deleted with its lease, which has ended or comes from a backup"
+            longest = min((monotonic() - began) * 2 ** min(conflicts, _DOUBLINGS_MAX), _PAUSE_MAX)
+            pause = _random.uniform(0, longest)
+            if pause + monotonic() - began + _WRITE_TIME_MIN >= self._left():
+                raise create("deadline", f"timed out waiting for {awaited}", retryable=True)
+            await self._poll(Latch().opened(), pause)
+            conflicts += 1
+
+    async def _read(self) -> KeyValue | None:
+        reading = self._store.get(self._key, 0, ("linearizable", None, None, "any"), (self._left(), ()))
+        return (await self._wait(reading)).kv
+
+    async def _replace(self, old: KeyValue | None, value: Data) -> UpdateAnswer | None:
+        """Writes `value` if the key is still `old`."""
+        # Unlike the value and the version, the revision also differs after the key was deleted and created again.
+        unchanged = Compare(self._key, "mod_revision", "==", old.mod_revision if old else 0)
+        put = Put(self._key, value, old.lease if old else 0)
+        answer = await self._wait(self._store.txn([unchanged], [put], [], (self._left(), self._guards)))
+        return UpdateAnswer(_encoded(value), answer.header) if answer else None
+
+    async def _wait(self, call: Call[T]) -> T:
+        answer = await self._poll(call, None)
+        assert answer
+        return answer[0]
+
+    def _left(self) -> float:
+        return max(self._began + self._timeout - monotonic(), 0)
+
+
+def _encoded(data: Data) -> bytes:
+    if not isinstance(data, str | bytes | bytearray):
+        raise TypeError(f"expected str or bytes, not {type(data).__name__}")
+    return data.encode() if isinstance(data, str) else bytes(data)
