@@ -157,7 +157,8 @@ fn explain_refusal(error: &Error, survey: &Survey) -> String {
     let members = survey.replicas(|reply| reply.initialized);
     let absent = survey.peers.iter().filter(|address| !members.contains(address)).map(String::as_str);
     match error {
-        Error::NoLeader | Error::NoQuorum => format!(
+        // A survivor still names its last leader, at whose address a replica without data answers `NotReady`.
+        Error::NoLeader | Error::NoQuorum | Error::NotReady(_) => format!(
             "the cluster has no leader, and these replicas are silent or have no data: {}. If a majority has lost its \
              disks, run `quorate recover` (docs/replicas.md#a-majority-has-lost-its-disks)",
             absent.collect::<Vec<_>>().join(", ")
