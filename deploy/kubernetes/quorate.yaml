@@ -54,7 +54,8 @@ spec:
   # All members must start before any is ready.
   podManagementPolicy: Parallel
   # A rolling update would stop a pod even while another is down. rollout.sh replaces the pods safely.
-  updateStrategy: { type: OnDelete }
+  # The null deletes the section that Kubernetes adds to a StatefulSet without a strategy, and that OnDelete forbids.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
   selector:
     matchLabels: { app: quorate }
   template:
