@@ -1,5 +1,5 @@
-# A cluster of three members, without TLS; tls.yaml adds it. It needs Kubernetes 1.28 or later, for
-# `ordinals` and the label `pod-index`. docs/deploy.md explains it.
+# A cluster of three members, without TLS; tls.yaml adds it. It needs Kubernetes 1.28 or later.
+# docs/deploy.md explains it.
 
 # Gives each member a name: quorate-1.quorate.NAMESPACE.svc, and so on.
 apiVersion: v1
@@ -28,7 +28,7 @@ spec:
   ports:
     - { name: clients, port: 7401 }
 ---
-# Two members must stay up to keep a quorum.
+# Stopping one member at a time keeps the quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -48,8 +48,8 @@ metadata:
   labels: { app: quorate }
 spec:
   serviceName: quorate
+  # QUORATE_PEERS must list every pod. docs/deploy.md says in which order to change the two.
   replicas: 3
-  # The id of a member is the ordinal of its pod, and ids are positive.
   ordinals: { start: 1 }
   # All members must start before any is ready.
   podManagementPolicy: Parallel
@@ -93,20 +93,22 @@ spec:
           image: quorate:0.1.3
           args: [serve]
           env:
-            - name: QUORATE_ID
-              valueFrom:
-                fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
             - name: QUORATE_INDEX_BYTES_MAX
               value: 512MiB
             - name: NAMESPACE
               valueFrom:
                 fieldRef: { fieldPath: metadata.namespace }
-            # Clients learn these names from the members, and may run in another namespace.
-            - name: QUORATE_MEMBERS
+            - name: POD
+              valueFrom:
+                fieldRef: { fieldPath: metadata.name }
+            - name: QUORATE_PEERS
               value: >-
-                1=quorate-1.quorate.$(NAMESPACE).svc:7501,quorate-1.quorate.$(NAMESPACE).svc:7401;
-                2=quorate-2.quorate.$(NAMESPACE).svc:7501,quorate-2.quorate.$(NAMESPACE).svc:7401;
-                3=quorate-3.quorate.$(NAMESPACE).svc:7501,quorate-3.quorate.$(NAMESPACE).svc:7401
+                quorate-1.quorate.$(NAMESPACE).svc:7501,
+                quorate-2.quorate.$(NAMESPACE).svc:7501,
+                quorate-3.quorate.$(NAMESPACE).svc:7501
+            - { name: QUORATE_ADVERTISE_PEER, value: "$(POD).quorate.$(NAMESPACE).svc:7501" }
+            # Clients learn this name from the members, and may run in another namespace.
+            - { name: QUORATE_ADVERTISE_CLIENT, value: "$(POD).quorate.$(NAMESPACE).svc:7401" }
             - { name: QUORATE_DATA_DIR, value: /data }
             - { name: QUORATE_LISTEN_CLIENT, value: "[::]:7401" }
             - { name: QUORATE_LISTEN_PEER, value: "[::]:7501" }

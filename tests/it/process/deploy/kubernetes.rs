@@ -41,13 +41,23 @@ struct Pods {
     dir: TempDir,
     network: [u8; 3],
     stateful_set: Yaml,
+    /// The number of pods in `QUORATE_PEERS`, if the operator has changed the list.
+    listed: Option<u8>,
 }
 
 impl Pods {
     fn from_manifest() -> Pods {
         let dir = tempfile::tempdir().expect("a directory");
         fs::write(dir.path().join("nsswitch.conf"), "hosts: files\n").expect("a file");
-        Pods { dir, network: network(), stateful_set: stateful_set("quorate.yaml") }
+        Pods { dir, network: network(), stateful_set: stateful_set("quorate.yaml"), listed: None }
+    }
+
+    /// Prepares the secret, and the names of four pods.
+    fn with_names() -> Pods {
+        let pods = Pods::from_manifest();
+        pods.create_secret();
+        pods.resolve(&[(1, 1), (2, 2), (3, 3), (4, 4)]);
+        pods
     }
 
     fn ids(&self) -> Vec<u8> {
@@ -113,17 +123,26 @@ impl Pods {
 
     /// Starts the container for pod `id` on the address that ends in `host`.
     fn start(&self, id: u8, host: u8) -> Process {
-        Process::start(self.command(id, host, &[]), &self.log(id))
+        Process::start(self.command(id, host), &self.log(id))
     }
 
-    /// Returns the command of a pod whose template was changed as the guide says, to replace the member `lost`.
-    fn replacing(&self, id: u8, lost: &str) -> Command {
-        let guide = read("docs/deploy.md");
-        let block = guide.split("```yaml\n").find(|block| block.contains("- name: QUORATE_JOIN"));
-        let added = YamlLoader::load_from_str(block.unwrap().split("```").next().unwrap()).expect("YAML");
-        let mut command = self.command(id, id, added[0].as_vec().expect("variables"));
-        command.env_remove("QUORATE_ID").env_remove("QUORATE_MEMBERS").env("QUORATE_REPLACE", lost);
-        command
+    /// Starts these pods, each on the address that ends in its number, and waits until they are ready.
+    async fn start_ready(&self, ids: &[u8]) -> Vec<Process> {
+        let processes = ids.iter().map(|id| self.start(*id, *id)).collect();
+        for id in ids {
+            self.wait_for("readinessProbe", *id).await;
+        }
+        processes
+    }
+
+    /// Replaces the pods one at a time, as `rollout.sh` does.
+    async fn roll_out(&self, processes: Vec<Process>) -> Vec<Process> {
+        let mut replaced = Vec::new();
+        for (id, process) in (1..).zip(processes) {
+            assert_eq!(process.stop(SOON).await, Some(0));
+            replaced.extend(self.start_ready(&[id]).await);
+        }
+        replaced
     }
 
     /// Looks up the id of the voter that has the address of pod `id`.
@@ -139,14 +158,14 @@ impl Pods {
         .await
     }
 
-    fn command(&self, id: u8, host: u8, added: &[Yaml]) -> Command {
+    fn command(&self, id: u8, host: u8) -> Command {
         let (mut command, tls) = (self.program(), stateful_set("tls.yaml"));
         for argument in self.container()["args"].as_vec().expect("arguments") {
             command.arg(argument.as_str().expect("text"));
         }
         let variables =
             [self.container(), container_in(&tls)].map(|its| its["env"].as_vec().expect("variables"));
-        for variable in variables.into_iter().flatten().chain(added) {
+        for variable in variables.into_iter().flatten() {
             let field = variable["valueFrom"]["fieldRef"]["fieldPath"].as_str();
             let value = match variable["value"].as_str() {
                 Some("/data") => self.dir.path().join(format!("data-{id}")).display().to_string(),
@@ -156,10 +175,14 @@ impl Pods {
                     .replace("$(NAMESPACE)", NAMESPACE)
                     .replace("$(POD)", &format!("quorate-{id}")),
                 None if field == Some("metadata.namespace") => NAMESPACE.to_owned(),
-                // Kubernetes sets the other variable without a literal value from the pod's ordinal label.
-                None => id.to_string(),
+                None if field == Some("metadata.name") => format!("quorate-{id}"),
+                None => panic!("{variable:?} has no value"),
             };
             command.env(variable["name"].as_str().expect("a name"), value);
+        }
+        if let Some(count) = self.listed {
+            let peers: Vec<_> = (1..=count).map(|id| format!("{}:7501", host_name(id))).collect();
+            command.env("QUORATE_PEERS", peers.join(", "));
         }
         command
     }
@@ -185,7 +208,8 @@ async fn pods_find_each_other_by_name_over_tls_and_follow_a_pod_that_moves() {
     let _others = [pods.start(1, 1), pods.start(2, 2)];
     eventually("member 1 waits for the peer whose name does not resolve", SOON, async || {
         let log = fs::read_to_string(pods.log(1)).unwrap_or_default();
-        if log.contains("missing\":\"[3]") { Ok(()) } else { Err(log) }
+        let waits = |line: &str| line.contains("waiting for other replicas") && line.contains(&host_name(3));
+        if log.lines().any(waits) { Ok(()) } else { Err(log) }
     })
     .await;
     pods.wait_for("livenessProbe", 1).await;
@@ -195,8 +219,11 @@ async fn pods_find_each_other_by_name_over_tls_and_follow_a_pod_that_moves() {
     for host in [1, 2, 3] {
         pods.wait_for("readinessProbe", host).await;
     }
-    let members = pods.client(1, &["members"]);
-    assert!(members.contains(&format!("{}:7401", host_name(3))), "{members}");
+    eventually("pod 3 announces its client address", SOON, async || {
+        let members = pods.client(1, &["members"]);
+        if members.contains(&format!("{}:7401", host_name(3))) { Ok(()) } else { Err(members) }
+    })
+    .await;
     drop(third);
 
     pods.client(1, &["put", "greeting", "hello"]);
@@ -207,28 +234,91 @@ async fn pods_find_each_other_by_name_over_tls_and_follow_a_pod_that_moves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_guide_replaces_a_lost_volume_twice() {
+async fn a_lost_volume_heals_twice() {
     needs::require!(probed("unshare, and bind mounts in a user namespace", CAN_MOUNT));
-    let pods = Pods::from_manifest();
-    pods.create_secret();
-    pods.resolve(&[(1, 1), (2, 2), (3, 3)]);
-    let (_others, mut second) = ([pods.start(1, 1), pods.start(3, 3)], pods.start(2, 2));
-    for host in [1, 2, 3] {
-        pods.wait_for("readinessProbe", host).await;
-    }
-    for expected in ["2", "4"] {
-        let lost = pods.member_in(2).await;
-        assert_eq!(lost, expected);
-        drop(second);
+    let pods = Pods::with_names();
+    let mut running = pods.start_ready(&[1, 3, 2]).await;
+    assert_eq!(pods.member_in(2).await, "2");
+    for expected in ["4", "5"] {
+        running.pop();
         fs::remove_dir_all(pods.local("/data-2")).expect("the volume");
-        if lost != "2" {
-            let outdated = cli::finish(pods.replacing(2, "2")).expect(2);
-            assert!(outdated.stderr.contains("quorate members"), "{outdated:?}");
-        }
-        second = Process::start(pods.replacing(2, &lost), &pods.log(2));
-        pods.wait_for("readinessProbe", 2).await;
+        running.extend(pods.start_ready(&[2]).await);
+        assert_eq!(pods.member_in(2).await, expected);
     }
-    assert_eq!(pods.member_in(2).await, "5");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_guide_scales_up_and_down() {
+    needs::require!(probed("unshare, and bind mounts in a user namespace", CAN_MOUNT));
+    let mut pods = Pods::with_names();
+    let running = pods.start_ready(&[1, 2, 3]).await;
+    pods.listed = Some(4);
+    let running = pods.roll_out(running).await;
+    let fourth = pods.start_ready(&[4]).await.remove(0);
+    let id = pods.member_in(4).await;
+
+    assert_eq!(fourth.stop(SOON).await, Some(0));
+    pods.client(1, &["member", "remove", &id]);
+    pods.listed = None;
+    let _running = pods.roll_out(running).await;
+    let members = pods.client(1, &["members"]);
+    assert!(members.matches("voter").count() == 3 && !members.contains(&host_name(4)), "{members}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_guide_restores_a_backup() {
+    needs::require!(probed("unshare, and bind mounts in a user namespace", CAN_MOUNT));
+    let pods = Pods::with_names();
+    let running = pods.start_ready(&[1, 2, 3]).await;
+    pods.client(1, &["put", "greeting", "hello"]);
+    pods.client(1, &["backup", "save", &pods.local("/monday.backup")]);
+    drop(running);
+    for id in pods.ids() {
+        fs::remove_dir_all(pods.local(&format!("/data-{id}"))).expect("the volume");
+    }
+
+    let guide = read("docs/deploy.md");
+    let line = guide.lines().find_map(|line| line.trim().strip_prefix("$ quorate restore "));
+    let mut restore = pods.program();
+    restore.arg("restore").args(line.expect("the command").replace("/data", "data-1").split(' '));
+    restore.current_dir(&pods.dir);
+    cli::finish(restore).expect(0);
+    let _running = pods.start_ready(&[1, 2, 3]).await;
+    for id in pods.ids() {
+        pods.member_in(id).await;
+        assert_eq!(pods.client(id, &["get", "greeting"]), "hello\n");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pods_that_had_ids_and_members_keep_their_ids() {
+    needs::require!(probed("unshare, and bind mounts in a user namespace", CAN_MOUNT));
+    let pods = Pods::with_names();
+    let members = [1, 2, 3].map(|id| format!("{id}={0}:7501,{0}:7401", host_name(id))).join("; ");
+    let running = [1, 2, 3].map(|id| {
+        let mut command = pods.command(id, id);
+        for name in ["QUORATE_PEERS", "QUORATE_ADVERTISE_PEER", "QUORATE_ADVERTISE_CLIENT"] {
+            command.env_remove(name);
+        }
+        command.env("QUORATE_ID", id.to_string()).env("QUORATE_MEMBERS", &members);
+        Process::start(command, &pods.log(id))
+    });
+    for id in pods.ids() {
+        pods.wait_for("readinessProbe", id).await;
+    }
+    pods.client(1, &["put", "greeting", "hello"]);
+
+    let _running = pods.roll_out(running.into()).await;
+    for id in pods.ids() {
+        assert_eq!(pods.member_in(id).await, id.to_string());
+    }
+    assert_eq!(pods.client(3, &["get", "greeting"]), "hello\n");
+}
+
+/// Kubernetes refuses `OnDelete` beside the `rollingUpdate` that it has stored for a manifest without a strategy.
+#[test]
+fn the_manifest_deletes_a_stored_rolling_update() {
+    assert!(stateful_set("quorate.yaml")["spec"]["updateStrategy"]["rollingUpdate"].is_null());
 }
 
 #[test]
