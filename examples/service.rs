@@ -1,23 +1,32 @@
-//! A web service that embeds a member. Run three copies, with the ids 1 to 3:
+//! A web service that embeds a member. Each copy has three addresses of its own, for its users, for Quorate's clients and
+//! for its peers. All copies get the same list of peers:
 //!
 //! ```sh
-//! cargo run --example service -- 1 127.0.0.1:8081 127.0.0.1:7511,127.0.0.1:7512,127.0.0.1:7513
+//! cargo build --example service
+//! for n in 1 2 3; do
+//!     target/debug/examples/service 127.0.0.1:808$n 127.0.0.1:740$n 127.0.0.1:750$n \
+//!         127.0.0.1:7501,127.0.0.1:7502,127.0.0.1:7503 &
+//! done
 //! curl -X PUT 127.0.0.1:8081/keys/greeting -d hello
+//! curl -X POST 127.0.0.1:8082/keys/visits    # Adds one.
 //! curl 127.0.0.1:8082/keys/report
+//! curl -X POST 127.0.0.1:8083/leave          # This copy leaves the cluster, and exits.
 //! ```
 //!
-//! Each copy registers itself, and one of them writes a report every second.
+//! Each copy registers itself, and one of them writes a report every second. A copy that has lost its directory comes
+//! back with the same command. docs/replicas.md says how to add copies.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     Router,
     extract::{Path, State},
     http::StatusCode,
-    routing::get,
+    routing::{get, post},
 };
-use quorate::{Bytes, Config, KeyRange, MemberAddr, Node};
-use tokio::{net::TcpListener, signal::ctrl_c, time::sleep};
+use quorate::{Bytes, Config, KeyRange, Node};
+use tokio::{net::TcpListener, signal::ctrl_c, sync::Notify, time::sleep};
+use tracing_subscriber::{filter::Targets, prelude::*};
 
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
 type Reply<T> = Result<T, (StatusCode, String)>;
@@ -26,24 +35,29 @@ const TTL: Duration = Duration::from_secs(3);
 
 #[tokio::main]
 async fn main() -> Result<(), AnyError> {
-    let [_, id, address, peers] = &std::env::args().collect::<Vec<_>>()[..] else {
-        return Err("usage: service ID ADDRESS PEER,PEER,PEER".into());
+    let [_, web, client, own, peers] = &std::env::args().collect::<Vec<_>>()[..] else {
+        return Err("usage: service WEB_ADDRESS CLIENT_ADDRESS PEER_ADDRESS PEER,PEER,PEER".into());
     };
-    let peers = peers.split(',').map(|peer| MemberAddr { peer: peer.into(), client: String::new() });
-    let (members, data_dir) = ((1..).zip(peers).collect(), format!("service-{id}").into());
-    let node =
-        Node::start(Config { id: id.parse()?, members, data_dir, ..Config::default() }).await?.scoped();
+    // A copy that waits for others logs for whom.
+    tracing_subscriber::fmt().finish().with("quorate=info".parse::<Targets>()?).init();
+    let config = Config::replica(format!("service-{own}"), own, peers.split(','));
+    let node = Node::start(Config { advertise_client: client.clone(), ..config }).await?.scoped();
+    let _server = node.serve().await?;
     node.ready().await?;
 
-    let listener = TcpListener::bind(address).await?;
-    let registration = node.register(format!("services/{id}"), address.clone()).ttl(TTL).await?;
-    let routes = Router::new().route("/keys/{*key}", get(read).put(write)).with_state(node.clone());
+    let _registration = node.register(format!("services/{own}"), web.clone()).ttl(TTL).await?;
+    let leave = Arc::new(Notify::new());
+    let routes = Router::new()
+        .route("/keys/{*key}", get(read).put(write).post(increment).with_state(node.clone()))
+        .route("/leave", post(ask_to_leave).with_state(leave.clone()));
+    // Leaving and shutting down both end the registration, and hand the election over.
     tokio::select! {
-        served = axum::serve(listener, routes) => served?,
-        reported = tokio::spawn(report_until_ctrl_c(node.clone())) => reported??,
+        served = axum::serve(TcpListener::bind(web).await?, routes) => served?,
+        reported = tokio::spawn(report(node.clone())) => reported??,
         reason = node.failed() => return Err(reason.into()),
+        () = leave.notified() => return Ok(node.leave().await?),
+        signal = ctrl_c() => signal?,
     }
-    registration.end().await;
     Ok(node.shutdown().await?)
 }
 
@@ -56,25 +70,33 @@ async fn write(State(node): State<Node>, Path(key): Path<String>, value: Bytes) 
     node.put(key, value).await.map(drop).map_err(failure)
 }
 
+async fn increment(State(node): State<Node>, Path(key): Path<String>) -> Reply<Bytes> {
+    let number = |text: Bytes| String::from_utf8_lossy(&text).parse().unwrap_or(0_u64);
+    let updated = node.update(key, |old| old.map_or(0, number).saturating_add(1).to_string()).await;
+    Ok(updated.map_err(failure)?.result)
+}
+
+async fn ask_to_leave(State(leave): State<Arc<Notify>>) -> StatusCode {
+    leave.notify_one();
+    StatusCode::ACCEPTED
+}
+
 fn failure(error: quorate::Error) -> (StatusCode, String) {
     let status =
         if error.retryable() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::INTERNAL_SERVER_ERROR };
     (status, error.to_string())
 }
 
-async fn report_until_ctrl_c(node: Node) -> Result<(), AnyError> {
-    let (stop, mut reports) = (async { drop(ctrl_c().await) }, 0);
-    let election =
-        node.elect("reporter").ttl(TTL).run_until(stop, async move |tenure| -> Result<(), AnyError> {
-            let node = tenure.store();
-            loop {
-                let copies = node.range(KeyRange::prefix("services/")).await?.result.count;
-                reports += 1;
-                node.put("report", format!("{copies} copies run (report {reports} of copy {})", node.id()))
-                    .guarded(&tenure)
-                    .await?;
-                sleep(Duration::from_secs(1)).await;
-            }
-        });
-    election.await.map(drop)
+async fn report(node: Node) -> Result<(), quorate::Error> {
+    let election = node.elect("reporter").ttl(TTL).run(async move |tenure| {
+        let node = tenure.store();
+        loop {
+            let copies = node.range(KeyRange::prefix("services/")).await?.result.count;
+            node.put("report", format!("{copies} copies run, says member {}", node.id()))
+                .guarded(&tenure)
+                .await?;
+            sleep(Duration::from_secs(1)).await;
+        }
+    });
+    election.await
 }

@@ -1,4 +1,4 @@
-//! `examples/service.rs` as three processes.
+//! `examples/service.rs` as three processes. `process::replicas::example` changes their number.
 
 use std::{path::Path, process::Command};
 
@@ -8,10 +8,10 @@ use crate::support::{SOON, cli::Running, eventually, http, ports};
 async fn the_example_recovers_from_a_full_outage() {
     let program = Path::new(env!("CARGO_BIN_EXE_quorate")).with_file_name("examples/service");
     let (dir, three) = (tempfile::tempdir().unwrap(), || [(); 3].map(|()| ports::free_addr()));
-    let (addresses, peers) = (three(), three().join(","));
+    let (addresses, clients, peers) = (three(), three(), three());
     let start = |id: usize| {
         let copy = Command::new(&program)
-            .args([&id.to_string(), &addresses[id - 1], &peers])
+            .args([&addresses[id - 1], &clients[id - 1], &peers[id - 1], &peers.join(",")])
             .current_dir(&dir)
             .spawn();
         Running(copy.expect("run `cargo build --example service` first"))
