@@ -18,7 +18,10 @@ use self::{
     decision::{End, Event, Record, Step},
 };
 use super::{
-    KeptLease, LockGuard, LockOptions, Recipes, backoff::Backoff, holders::dismissal, leaving::leave,
+    KeptLease, LockGuard, LockOptions, Recipes,
+    backoff::Backoff,
+    holders::dismissal,
+    leaving::{LEAVING_TIME_MAX, leave, leave_queue},
 };
 use crate::api::Api;
 
@@ -37,7 +40,12 @@ pub async fn acquire<A: Api>(
     mut report: impl FnMut(Result<&LockProgress, &Error>) + Send,
 ) -> Result<LockGuard<A>, Miss> {
     if options.wait == Some(Duration::ZERO) {
-        let guard = api.try_lock(options).boxed().await.map_err(Miss::Failed)?.ok_or(Miss::Busy)?;
+        let guard = tokio::select! {
+            biased;
+            guard = api.try_lock(options).boxed() => guard.map_err(Miss::Failed)?.ok_or(Miss::Busy)?,
+            // A cluster that responds finishes the attempt in this time, and no entry is left behind.
+            () = stop.then(|()| sleep(LEAVING_TIME_MAX)) => return Err(Miss::Stopped { maybe_committed: true }),
+        };
         report(Ok(&LockProgress::Granted(guard.held().clone())));
         return Ok(guard);
     }
@@ -109,7 +117,7 @@ where
             self.record.note(Event::Ended(end));
         }
         if let Some(lease) = lease
-            && leave(ended.map_or_else(Instant::now, |(_, at)| at), lease.revoke()).await == Some(true)
+            && leave_queue(ended.map_or_else(Instant::now, |(_, at)| at), lease).await
         {
             self.record.note(Event::Left);
         }

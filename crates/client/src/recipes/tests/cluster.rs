@@ -69,6 +69,7 @@ impl Cluster {
         let (time, outcome) = match self.state() {
             "killed" => (timeout, Err(Error::Connection { endpoint, why, maybe_committed: false })),
             "paused" => (timeout, Err(Error::Deadline { waiting_for: endpoint, maybe_committed: is_write })),
+            "hung" => (timeout / 2, Ok(())),
             "leaderless" => (ROUND_TRIP, Err(Error::NoLeader)),
             "full" if is_write => (ROUND_TRIP, Err(Error::Alarm(Alarm::NoSpace))),
             "slow" => (ROUND_TRIP * 50, Ok(())),
