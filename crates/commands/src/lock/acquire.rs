@@ -15,6 +15,10 @@ use tokio::time::{Instant, timeout};
 use super::health::{HealthCheck, unhealthy};
 use crate::{Failure, note, signals::Signals};
 
+/// The time in the queue after a health check has used up `--wait`. No time at all would mean a single attempt, whose calls
+/// take their whole timeout in an outage.
+const QUEUE_TIME_MIN: Duration = Duration::from_millis(200);
+
 /// Why a lock was not acquired.
 pub(super) enum Missed {
     /// Another client held the lock when `--wait` ended.
@@ -42,7 +46,8 @@ impl Request<'_, '_> {
     /// Waits for the lock. `options.wait` limits the waits for the service and for the lock together.
     pub async fn acquire(mut self) -> Result<LockGuard<Client>, Missed> {
         let (began, wait) = (Instant::now(), self.options.wait);
-        let time_left = || wait.map(|wait| wait.saturating_sub(began.elapsed()));
+        let time_left =
+            || wait.map(|wait| wait.saturating_sub(began.elapsed()).max(wait.min(QUEUE_TIME_MIN)));
         loop {
             self.wait_for_service(time_left).await?;
             let Some(guard) = self.queue(time_left()).await? else { continue };
