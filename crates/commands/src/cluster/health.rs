@@ -39,7 +39,11 @@ fn problem(status: Option<v1::StatusResponse>) -> Option<String> {
             Some(format!("is sick: {}", sickness.description))
         }
         Some(status) if !status.ready => Some("is not ready".to_owned()),
-        Some(status) if !status.low_space.is_empty() => Some(format!("lacks space: {}", status.low_space)),
+        // A leader also refuses writes if its followers lack space.
+        Some(status) if !status.low_space.is_empty() => Some(match status.role() {
+            v1::MemberRole::RoleLeader => format!("refuses writes that add data: {}", status.low_space),
+            _ => format!("lacks space: {}", status.low_space),
+        }),
         Some(status) => {
             let failed = status.backups.filter(|backups| !backups.error.is_empty())?;
             Some(format!("has failed to make a backup: {}", failed.error))
