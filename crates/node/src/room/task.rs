@@ -10,7 +10,7 @@ use futures::future::{Fuse, FusedFuture, FutureExt};
 use quorate_client::log_limit::LogLimit;
 use quorate_store::state::Compactor;
 use quorate_telemetry::{debug, error, info, warn};
-use quorate_types::Revision;
+use quorate_types::{Error, Revision};
 
 use super::{
     Room,
@@ -112,7 +112,7 @@ impl Room {
     /// Collects the record for a plan, and publishes whether this member's disk has room.
     fn sizes(&self, reclaimed: Option<Reclaimed>, is_compacting: bool) -> Sizes {
         let (config, view) = (&self.base.config, self.state.view());
-        let large_value = config.limits.value_bytes_max as u64;
+        let (large_value, refusal) = (config.limits.value_bytes_max as u64, self.low_space());
         let sizes = Sizes {
             now: self.base.env.now(),
             leads: self.leadership.leads(),
@@ -124,7 +124,11 @@ impl Room {
             free: self.space.free_bytes(),
             reserve: config.free_bytes_min,
             is_tight: self.space.is_tight(),
-            is_refusing: self.low_space().is_some(),
+            is_refusing: refusal.is_some(),
+            missing: match refusal {
+                Some(Error::NoSpace { free, needed, .. }) => needed.saturating_sub(free),
+                _ => 0,
+            },
             has_roomy_quorum: false,
             log: self.log.size(),
             snapshot: self.snapshot_bytes(),

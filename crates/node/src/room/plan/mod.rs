@@ -60,6 +60,8 @@ pub struct Sizes {
     pub is_tight: bool,
     /// Whether this leader refuses writes for lack of space, here or on its followers.
     pub is_refusing: bool,
+    /// What the member that causes this refusal lacks. It can be a follower.
+    pub missing: u64,
     /// Whether the voters with ample disk space form a quorum. If this leader is not among them, it will hand over.
     pub has_roomy_quorum: bool,
     pub log: u64,
@@ -126,7 +128,8 @@ impl Sizes {
     fn may_history_free_disk(&self) -> bool {
         let earlier_values = self.index.history / INDEX_BYTES_PER_VALUE;
         let history = (self.snapshot + self.applied).min(earlier_values.saturating_mul(self.value_max));
-        history * FILES_FACTOR >= self.reserve.saturating_sub(self.free).max(HISTORY_FILE_BYTES_MIN)
+        history * FILES_FACTOR
+            >= self.reserve.saturating_sub(self.free).max(self.missing).max(HISTORY_FILE_BYTES_MIN)
     }
 
     /// Whether puts would have noticeably more room without the history.

@@ -22,6 +22,7 @@ fn roomy(second: u64) -> Sizes {
         reserve: 128 * MIB,
         is_tight: false,
         is_refusing: false,
+        missing: 0,
         has_roomy_quorum: true,
         log: 40 * MIB,
         snapshot: 0,
@@ -63,6 +64,13 @@ fn on_a_full_disk_the_harmless_steps_come_before_the_history() {
 #[test]
 fn the_history_stays_if_other_members_can_take_over() {
     assert_eq!(compaction(Sizes { has_roomy_quorum: true, ..full_disk(60) }), None);
+}
+
+#[test]
+fn the_history_stays_if_a_follower_lacks_more_than_it_takes() {
+    let on_follower = |missing| Sizes { is_refusing: true, missing, has_roomy_quorum: false, ..roomy(60) };
+    assert!(compaction(on_follower(100 * MIB)).is_some());
+    assert_eq!(compaction(on_follower(125 * MIB)), None);
 }
 
 #[test]
