@@ -247,9 +247,11 @@ impl Node {
     ///
     /// # Errors
     /// [`Error::Invalid`] if this member is the only voter. [`Error::ChangeRefused`] if the others would have no quorum.
-    /// After these and the other errors of [`Node::change_members`], the member keeps running.
+    /// After these and the other errors of [`Node::change_members`], the member keeps running. Its locks, elections and
+    /// registrations may have ended, so start them again.
     pub async fn leave(&self) -> Result<(), Error> {
-        self.inner.leave().await?;
-        self.shutdown().await
+        let node = self.inner.clone();
+        let leaving = async move { node.leave().and_then(|()| node.shutdown()).await };
+        unattended::complete(leaving).await.unwrap_or(Err(Error::ShuttingDown))
     }
 }
