@@ -82,14 +82,15 @@ impl Operator {
     /// Restarts the members that cannot tell the mover from a copy, with its address in their settings. That is so only
     /// if the mover and the voters that are gone are a majority (docs/adr/0034-copies.md).
     fn confirm_move(&self, sim: &mut Sim<'_>, mover: &Member) {
+        let Some(addr) = mover.node().map(|node| node.config().advertised().peer) else { return };
         for member in self.world.members.iter().filter(|member| member.id != mover.id) {
             let Some(node) = member.node() else { continue };
             let listed = node.members();
-            let is_outdated = listed.iter().any(|it| it.id == mover.id && it.peer_addr != mover.peer_addr());
+            let is_outdated = listed.iter().any(|it| it.id == mover.id && it.peer_addr != addr);
             let voters = listed.iter().filter(|it| it.voter);
             let gone = voters.clone().filter(|it| self.world.member(it.id).is_gone()).count();
             let may_have_rival = (gone + 1) * 2 > voters.count() || gone > 0 && node.is_in_joint_consensus();
-            if is_outdated && may_have_rival && member.dial(mover) {
+            if is_outdated && may_have_rival && member.dial(mover.id, &addr) {
                 let event = format!("tells {} the address of {}", member.name(), mover.name());
                 self.world.trace.event_at(sim.elapsed(), "operator", event);
                 self.world.cover("move confirmed");

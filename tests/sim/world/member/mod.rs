@@ -201,9 +201,8 @@ impl Member {
     }
 
     /// Sets the address at which this member dials `peer`, effective on the next start. Returns whether it is new.
-    pub fn dial(&self, peer: &Member) -> bool {
-        let addr = peer.peer_addr();
-        self.state().peer_dial.insert(peer.id, addr.clone()) != Some(addr)
+    pub fn dial(&self, peer: u64, addr: &str) -> bool {
+        self.state().peer_dial.insert(peer, addr.to_owned()).as_deref() != Some(addr)
     }
 
     /// The peer address for the current run.
