@@ -27,6 +27,7 @@ mod pages;
 mod private;
 mod recency;
 mod refusals;
+mod replicas;
 mod root;
 mod runbook;
 mod sickness;
