@@ -100,7 +100,7 @@ impl Node {
         let _on_drop = abandoned.clone().drop_guard();
         let starting = quorate_node::Node::start_on(Arc::new(Disks), Env::real(), config, abandoned);
         // A member that has started, but that nobody waits for, shuts down again.
-        let started = unattended::complete(starting.map_ok(|inner| Node { inner }.scoped())).await;
+        let started = unattended::complete(starting.map_ok(|inner| Node { inner }.scoped()).boxed()).await;
         Ok(started.ok_or(Error::ShuttingDown)??.unscoped())
     }
 
@@ -233,7 +233,9 @@ impl Node {
     /// Acknowledged writes are safe, and the member recovers at its next start.
     pub async fn shutdown(&self) -> Result<(), Error> {
         let node = self.inner.clone();
-        unattended::complete(async move { node.shutdown().await }).await.unwrap_or(Err(Error::ShuttingDown))
+        unattended::complete(async move { node.shutdown().await }.boxed())
+            .await
+            .unwrap_or(Err(Error::ShuttingDown))
     }
 
     /// Leaves the cluster for good, and shuts down. Call it instead of [`Node::shutdown`] on a replica that will not
@@ -252,6 +254,6 @@ impl Node {
     pub async fn leave(&self) -> Result<(), Error> {
         let node = self.inner.clone();
         let leaving = async move { node.leave().and_then(|()| node.shutdown()).await };
-        unattended::complete(leaving).await.unwrap_or(Err(Error::ShuttingDown))
+        unattended::complete(leaving.boxed()).await.unwrap_or(Err(Error::ShuttingDown))
     }
 }

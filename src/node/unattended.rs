@@ -2,6 +2,7 @@
 
 use std::{panic::resume_unwind, sync::LazyLock, time::Duration};
 
+use futures::future::BoxFuture;
 use tokio::{runtime::Handle, task::JoinHandle, time::timeout};
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
@@ -22,7 +23,7 @@ pub(super) fn spawn(work: impl Future<Output = ()> + Send + 'static, runtime: &H
 
 /// Returns the result of `work`, or `None` if the runtime ends first. If this future is dropped, the work goes on in the
 /// background, and its result is dropped.
-pub(super) async fn complete<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Option<T> {
+pub(super) async fn complete<T: Send + 'static>(work: BoxFuture<'static, T>) -> Option<T> {
     let mut running = Running { task: None, runtime: Handle::current() };
     let ended = running.task.insert(tokio::spawn(work.in_current_span())).await;
     running.task = None;

@@ -13,11 +13,8 @@ use tokio::time::{Instant, sleep};
 use crate::{Node, Origin, call::Call, leases::Requester};
 
 impl Node {
-    /// Proposes a caller's command. Clients bring their own sessions, and repeat their own writes.
-    pub(super) async fn propose(&self, command: Command, call: &Call) -> Result<Applied, Error> {
-        if call.origin != Origin::Program || command.session.is_some() || !takes_session(&command.op) {
-            return self.inner.writes.propose(command, call).await;
-        }
+    /// Proposes a command that [needs this member's session](needs_session).
+    pub(super) async fn propose_once(&self, command: Command, call: &Call) -> Result<Applied, Error> {
         let (mut command, mut number) = (command, self.sequence_number(call).await?);
         loop {
             command.session = number.as_ref().map(SequenceNumber::for_attempt);
@@ -72,10 +69,15 @@ impl Node {
     }
 }
 
-/// The writes that a client sends in its session too.
-fn takes_session(op: &Operation) -> bool {
+/// Whether this is a write of the program, of a kind that a client would send in its session. Clients bring their own.
+pub fn needs_session(command: &Command, call: &Call) -> bool {
     use Operation::{Delete, Grant, Put, Revoke, Txn};
-    matches!(op, Put(_) | Delete(_) | Txn(_) | Revoke(_) | Grant(GrantLease { session: false, .. }))
+    call.origin == Origin::Program
+        && command.session.is_none()
+        && matches!(
+            command.op,
+            Put(_) | Delete(_) | Txn(_) | Revoke(_) | Grant(GrantLease { session: false, .. })
+        )
 }
 
 fn is_leaderless(error: &Error) -> bool {

@@ -44,6 +44,7 @@ use tokio::{
 use super::{Node, Origin, admission::Permit, call::Call, leader::Leader};
 use crate::admission::Admission;
 use crate::base::Base;
+use crate::exactly_once::needs_session;
 use crate::leader::Leadership;
 use crate::leases::deadlines::Deadlines;
 use crate::leases::{PENDING_POLL, unapplied::Tracked};
@@ -130,7 +131,11 @@ impl Node {
         }
         let began = Instant::now();
         let pending = node.base.measures.begin_proposal();
-        let proposed = self.propose(command, &call).await;
+        let proposed = match needs_session(&command, &call) {
+            // Boxed so that it does not inflate the future of every client's write.
+            true => Box::pin(self.propose_once(command, &call)).await,
+            false => node.writes.propose(command, &call).await,
+        };
         pending.end(&proposed);
         if let Some(mut line) = line {
             line.applied(&proposed);
