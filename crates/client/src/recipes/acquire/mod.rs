@@ -67,7 +67,8 @@ pub async fn acquire<A: Api>(
     loop {
         match wait.record.next_step() {
             Step::Join => {
-                if let Some(guard) = wait.attempt().await {
+                // The box keeps the futures of programs below the compiler's limit on nesting.
+                if let Some(guard) = Box::pin(wait.attempt()).await {
                     return Ok(guard);
                 }
             }
