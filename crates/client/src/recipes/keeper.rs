@@ -213,11 +213,15 @@ impl<A: Api> KeptLease<A> {
     /// ```
     ///
     /// # Errors
-    /// `LeaseNotFound` if the lease no longer exists. If the deadline has already passed, a keep-alive is
-    /// sent first, and any error from it is returned.
+    /// `LeaseNotFound` if the lease no longer exists. If less than half of the time to live remains, a keep-alive
+    /// is sent first. Its error is returned if the deadline has passed.
     pub async fn hold(&self) -> Result<(), Error> {
-        if self.remaining().is_zero() {
-            self.shared.keep_alive(self.ttl()).await?;
+        // After an outage, the next keep-alive may still be waiting for a dead member when the deadline passes.
+        if self.remaining() < self.ttl() / 2
+            && let Err(error) = self.shared.keep_alive(self.ttl()).await
+            && self.remaining().is_zero()
+        {
+            return Err(error);
         }
         self.shared.trust.lock().held = true;
         self.shared.period.send_replace(self.ttl() / RENEWALS_PER_TTL_WHILE_HELD);

@@ -14,7 +14,7 @@ use super::cluster::Cluster;
 use crate::{
     api::KvApi,
     recipes::{
-        LockOptions, Recipes,
+        KeptLease, LockOptions, Recipes,
         queue_watcher::{BlockedBy, QueueWatcher, WatchedEntry},
     },
     requests::ElectRequest,
@@ -87,4 +87,15 @@ async fn a_candidate_whose_work_changes_its_own_state_can_be_spawned() {
     };
     let candidate = tokio::spawn(async move { ElectRequest::new(&cluster, "job".into()).run(work).await });
     assert_eq!(candidate.await.expect("no panic"), Ok(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_that_is_granted_after_an_outage_is_not_lost_at_once() {
+    let states = [("0s", "free"), ("1s", "paused"), ("9s", "free")];
+    let cluster = Cluster::new(states.map(|(from, state)| (duration(from), state.to_owned())).to_vec());
+    let lease = KeptLease::grant(&cluster, duration("10s"), CallOptions::default()).await.expect("a lease");
+    sleep(duration("9s")).await;
+    lease.hold().await.expect("a renewal");
+    sleep(duration("1s")).await;
+    assert!(lease.is_held(), "{:?}", lease.loss());
 }
