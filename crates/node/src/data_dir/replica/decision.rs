@@ -60,10 +60,9 @@ impl Survey<'_> {
         if members.is_empty() || (Mutant::LossHidden.is_on() && is_minority) {
             return self.without_cluster();
         }
-        // If no member listed this replica, the listed ones could lose their disks and bootstrap a second cluster. A
-        // member that was started with `members` or `join` has no list, and never bootstraps because of one.
-        let admits = |reply: &IdentifyReply| reply.peers.is_empty() || reply.peers.contains(self.own);
-        match self.replies().any(|reply| reply.initialized && admits(reply)) {
+        // If no member listed this replica, the listed ones could lose their disks and bootstrap a second cluster. And
+        // a mistyped address could lead it into a foreign cluster.
+        match self.replies().any(|reply| reply.initialized && reply.peers.contains(self.own)) {
             true => Step::Join(members),
             false => Step::Wait(Reason::Unlisted(members)),
         }
@@ -174,6 +173,10 @@ mod tests {
         assert_eq!(step("c", None, ["ab7", "ab7"]), "Wait(Unlisted([a, b]))");
         assert_eq!(step("c", None, ["a7", "abc"]), "Wait(Unlisted([a]))");
         assert_eq!(step("c", None, ["ab7", "abc7"]), "Join([a, b])");
-        assert_eq!(step("c", None, ["7", "-"]), "Join([a])", "a member without a list admits anybody");
+        assert_eq!(
+            step("c", None, ["7", "-"]),
+            "Wait(Unlisted([a]))",
+            "a member without a list admits nobody"
+        );
     }
 }
