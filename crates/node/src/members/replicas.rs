@@ -10,7 +10,7 @@ use quorate_raft::{
     types::{Membership, Peer},
 };
 use quorate_telemetry::info;
-use quorate_types::{CallOptions, Error, MemberChange, NewMember, mutant::Mutant};
+use quorate_types::{CallOptions, Error, MemberChange, NewMember, NodeId, input::Address, mutant::Mutant};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -70,14 +70,35 @@ impl MembershipChanges {
         // An open connection still leads to the old member after its name has been given to another machine.
         let former: Vec<_> = self.current(|current| Ok(current.former_members(peer_addr, key).collect()))?;
         let at_former = join_all(former.iter().map(|id| identify(&self.peer_clients, *id, peer_addr)));
-        let anonymous = PeerClients::anonymous(self.base.env.net(), [].into());
-        let (at_former, at_address) = tokio::join!(at_former, try_identify(&anonymous, 0, peer_addr));
+        let (at_former, at_address, alias) =
+            tokio::join!(at_former, self.process_at(peer_addr), self.alias_of(peer_addr, process));
         let found =
             at_address.map_err(|why| Error::ChangeRefused(format!("the leader cannot reach it: {why}")))?;
-        match at_former.into_iter().flatten().chain([found]).all(|answer| answer.process == process) {
-            true => Ok(()),
-            false => Err(Error::ChangeRefused(format!("another process answers at {peer_addr}"))),
+        if at_former.into_iter().flatten().any(|answer| answer.process != process) || found != process {
+            return Err(Error::ChangeRefused(format!("another process answers at {peer_addr}")));
         }
+        // The replica would join beside that member, and the cluster would count on a voter that is gone.
+        alias.map_or(Ok(()), |(id, alias)| {
+            Err(Error::ChangeRefused(format!(
+                "{alias}, the address of member {id}, leads to this replica too: spell its address that way, or remove \
+                 member {id}"
+            )))
+        })
+    }
+
+    /// Returns a member whose address is not `peer_addr`, but leads to the same `process`.
+    async fn alias_of(&self, peer_addr: &str, process: u64) -> Option<(NodeId, String)> {
+        let others =
+            self.leadership.peer_addrs().into_iter().filter(|(_, addr)| Address::tidy(addr) != peer_addr);
+        let aliases = others.map(|(id, addr)| async move {
+            (self.process_at(&addr).await == Ok(process)).then_some((id, addr))
+        });
+        join_all(aliases).await.into_iter().flatten().next()
+    }
+
+    async fn process_at(&self, addr: &str) -> Result<u64, Error> {
+        let anonymous = PeerClients::anonymous(self.base.env.net(), [].into());
+        try_identify(&anonymous, 0, addr).await.map(|answer| answer.process)
     }
 
     /// Plans the join of a replica, or makes room for it and tells it to ask again.

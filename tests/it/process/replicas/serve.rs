@@ -75,6 +75,21 @@ async fn a_lost_disk_heals_with_peer_tls_and_users() {
 }
 
 #[tokio::test]
+async fn another_spelling_of_a_lost_members_address_adds_no_voter() {
+    let (mut machines, peers) = cluster(&[]).await;
+    let [first, _, lost] = &mut machines;
+    let (listened, respelled) = (lost.peer.clone(), lost.peer.replace("127.0.0.1", "localhost"));
+    let peers = peers.replace(&listened, &respelled);
+    first.stop().await;
+    serve(first, &peers, &[]);
+    first.wait_until_ready().await;
+    lost.lose_disk();
+    lost.peer = respelled;
+    serve(lost, &peers, &["--listen-peer", &listened]);
+    lost.wait_for_log(&["waiting for other replicas", &listened, "leads to this replica too"]).await;
+}
+
+#[tokio::test]
 async fn two_lost_disks_of_three_wait_for_a_recovery() {
     let (mut machines, peers) = cluster(&[]).await;
     let [first, second, survivor] = &mut machines;
