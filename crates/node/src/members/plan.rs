@@ -264,12 +264,13 @@ impl Current<'_> {
         }
     }
 
-    /// Checks that the addresses belong to no member other than `owner`.
+    /// Checks that the addresses belong to no member other than `owner`, or the one that it is replacing.
     fn check_unused(&self, owner: NodeId, addresses: [&String; 2]) -> Result<(), Error> {
+        let replaced = self.membership.get_node(&owner).map_or(0, |peer| peer.replaces);
         let taken: BTreeMap<_, _> = self
             .membership
             .nodes()
-            .filter(|(id, _)| **id != owner)
+            .filter(|(id, _)| ![owner, replaced].contains(id))
             .flat_map(|(id, peer)| [(&peer.peer_addr, id), (&peer.client_addr, id)])
             .collect();
         let mut present = addresses.into_iter().filter(|address| !address.is_empty());
@@ -362,6 +363,16 @@ mod tests {
         assert_eq!(added(2, 3), (2, false));
         let at_learner = current.admit(new_member(4), 77, LOG_FORMAT, 5);
         assert!(matches!(at_learner, Ok(Admit::RemoveFirst(Plan { id: 4, .. }))), "{at_learner:?}");
+    }
+
+    #[test]
+    fn a_replacement_whose_answer_was_lost_can_ask_again() {
+        let mut peers: BTreeMap<_, _> = (1..=3).map(|id| (id, peer(id))).collect();
+        peers.insert(4, Peer { replaces: 2, joined: Joined::With(77), ..peer(2) });
+        let membership = Membership::new(vec![[1, 2, 3].into()], peers).expect("a membership");
+        let current = Current { membership: &membership, log_id: None, highest_id: 4 };
+        let again = current.admit(new_member(2), 77, LOG_FORMAT, 5);
+        assert!(matches!(again, Ok(Admit::Join(Plan { id: 4, change: None, .. }))), "{again:?}");
     }
 
     #[test]
