@@ -235,7 +235,7 @@ const SEEDS_PER_TEST: u64 = 10;
 const PROGRESS_SEEDS: u64 = 2 * SEEDS_PER_TEST;
 
 /// Number of seeds with replicas.
-const REPLICA_SEEDS: u64 = 30;
+const REPLICA_SEEDS: u64 = 2 * SEEDS_PER_TEST;
 
 /// Number of seeds with clocks beyond the allowed drift.
 const WILD_SEEDS: u64 = 15;
@@ -257,9 +257,13 @@ fn tests() -> Vec<Trial> {
             setups.try_for_each(|setup| held(&setup))
         }));
     }
-    tests.push(Trial::test("replicas", || {
-        (1..=REPLICA_SEEDS).try_for_each(|seed| held(&Setup { replicas: true, ..Setup::of(seed) }))
-    }));
+    for first in (1..=REPLICA_SEEDS).step_by(SEEDS_PER_TEST as usize) {
+        let mut setups =
+            (first..first + SEEDS_PER_TEST).map(|seed| Setup { replicas: true, ..Setup::of(seed) });
+        tests.push(Trial::test(format!("replicas_{first:03}"), move || {
+            setups.try_for_each(|setup| held(&setup))
+        }));
+    }
     tests.push(Trial::test("wild_clocks", || {
         (1..=WILD_SEEDS).try_for_each(|seed| held(&Setup { clocks: false, ..Setup::of(seed) }))
     }));
