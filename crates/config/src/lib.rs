@@ -17,6 +17,7 @@
 //! ([`blame_setting`], [`blame_data_dir`]), so that `quorate serve` can tell its supervisor that a restart will not help.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+mod addresses;
 mod discovery;
 pub mod machine;
 mod replica;
@@ -36,7 +37,10 @@ use quorate_telemetry::trace;
 use quorate_types::{Error, Limits, NodeId, input::Address};
 use serde::{Deserialize, Serialize};
 
-pub use self::discovery::discover;
+pub use self::{
+    addresses::{Port, Role},
+    discovery::discover,
+};
 
 /// The default of [`Config::history_kept`].
 const HISTORY_KEPT: Duration = Duration::from_secs(3600);
@@ -651,105 +655,6 @@ impl Config {
     /// ```
     pub fn vote_guard(&self, promise: Duration) -> Duration {
         promise.mul_f64(1.0 + self.clock_drift_max) + self.lease_margin
-    }
-}
-
-/// What a member does with a configured address.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Role {
-    /// It listens on the address.
-    Listens,
-    /// It dials the address, and cannot run without it.
-    Dials,
-    /// It tells others the address, or needs it only to join.
-    Other,
-}
-
-/// The port of a member that an address leads to.
-#[derive(Clone, Copy)]
-pub enum Port {
-    /// The port for other members.
-    Peer,
-    /// The port for clients.
-    Client,
-}
-
-impl Config {
-    /// Checks the form and the scheme of each address whose role is `selected`.
-    #[doc(hidden)]
-    pub fn check_addresses(&self, selected: impl Fn(Role) -> bool) -> Result<(), String> {
-        let mut addresses = self.addresses().into_iter().filter(|(_, text, ..)| !text.is_empty());
-        addresses.try_for_each(|(setting, text, port, role)| {
-            let parse = if setting.starts_with("listen_") { Address::parse_listener } else { Address::parse };
-            let checked = parse(text).and_then(|address| self.check_scheme(&address, port));
-            checked.or_else(|why| if selected(role) { Err(format!("{setting}: {why}")) } else { Ok(()) })
-        })
-    }
-
-    /// Fails if the scheme of an address contradicts the TLS settings of its port.
-    #[doc(hidden)]
-    pub fn check_scheme(&self, address: &Address, port: Port) -> Result<(), String> {
-        match port {
-            Port::Peer => {
-                address.check_scheme(self.peer_tls().is_some(), "peer_tls_cert, peer_tls_key and peer_tls_ca")
-            }
-            Port::Client => address.check_scheme(self.client_tls().is_some(), "tls_cert and tls_key"),
-        }
-    }
-
-    /// Lists the addresses, each with the name of its setting.
-    fn addresses(&self) -> Vec<(String, &str, Port, Role)> {
-        // A member listens on the first of these that is set: `listen_*`, `advertise_*`, its entry in `members`.
-        let own = |overrides: &[&String]| match overrides.iter().all(|address| address.is_empty()) {
-            true => Role::Listens,
-            false => Role::Other,
-        };
-        let (peer, client) =
-            ([&self.listen_peer, &self.advertise_peer], [&self.listen_client, &self.advertise_client]);
-        let mut all = vec![
-            ("listen_peer".to_owned(), &*self.listen_peer, Port::Peer, Role::Listens),
-            ("listen_client".to_owned(), &self.listen_client, Port::Client, Role::Listens),
-            ("advertise_peer".to_owned(), &self.advertise_peer, Port::Peer, own(&peer[..1])),
-            ("advertise_client".to_owned(), &self.advertise_client, Port::Client, own(&client[..1])),
-        ];
-        for (id, addr) in &self.members {
-            let roles = match *id == self.id {
-                true => (own(&peer), own(&client)),
-                false if self.peer_dial.contains_key(id) => (Role::Other, Role::Other),
-                false => (Role::Dials, Role::Other),
-            };
-            all.push((format!("members.{id}.peer"), &addr.peer, Port::Peer, roles.0));
-            all.push((format!("members.{id}.client"), &addr.client, Port::Client, roles.1));
-        }
-        for (id, address) in &self.peer_dial {
-            all.push((format!("peer_dial.{id}"), address, Port::Peer, Role::Dials));
-        }
-        let join = self.join.iter().flat_map(|list| Address::split_list(list));
-        let join = join.filter(|address| !address.starts_with("srv:"));
-        all.extend(join.map(|address| ("join".to_owned(), address, Port::Peer, Role::Other)));
-        let peers = self.peers.iter().flat_map(|list| Address::split_list(list));
-        all.extend(peers.map(|address| ("peers".to_owned(), address, Port::Peer, Role::Dials)));
-        all
-    }
-
-    /// Rewrites each address as `host:port`, the form that is stored and compared, and sorts `peers`.
-    #[doc(hidden)]
-    pub fn with_plain_addresses(mut self) -> Config {
-        let join = self.join.iter().flat_map(|list| Address::split_list(list));
-        self.join = join.map(Address::tidy).collect();
-        let peers = self.peers.iter().flat_map(|list| Address::split_list(list));
-        self.peers = peers.map(Address::tidy).collect::<BTreeSet<_>>().into_iter().collect();
-        let members = self.members.values_mut().flat_map(|addr| [&mut addr.peer, &mut addr.client]);
-        let advertised = [&mut self.advertise_peer, &mut self.advertise_client];
-        for address in members.chain(advertised).chain(self.peer_dial.values_mut()) {
-            *address = Address::tidy(address);
-        }
-        for address in [&mut self.listen_peer, &mut self.listen_client] {
-            if let Ok(parsed) = Address::parse_listener(address) {
-                *address = parsed.to_string();
-            }
-        }
-        self
     }
 }
 
