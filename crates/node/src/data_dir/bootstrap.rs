@@ -453,6 +453,11 @@ pub async fn identify(peer_clients: &PeerClients, id: NodeId, addr: &str) -> Opt
     try_identify(peer_clients, id, addr).await.ok()
 }
 
+/// Asks whichever process answers at an address, on a new connection. The call names no sender and no cluster.
+pub async fn identify_at(env: &Env, addr: &str) -> Result<IdentifyReply, Error> {
+    try_identify(&PeerClients::anonymous(env.net(), BTreeMap::new()), 0, addr).await
+}
+
 /// Like [`identify`], but says why there is no answer.
 pub async fn try_identify(
     peer_clients: &PeerClients,
@@ -474,6 +479,7 @@ impl BootstrapHandler for Bootstrap {
             initialized,
             peers: self.config.peers.clone(),
             is_vacant: !initialized && self.config.members == self.config.founding_peers(),
+            founders: self.config.founding_peers().len() as u32,
             process: self.process,
             format: LOG_FORMAT,
             index_bytes_max: self.config.index_bytes_max,

@@ -321,9 +321,7 @@ impl DataDir {
         }
     }
 
-    /// Removes the data of a member that has never run, starting with the identity file.
-    pub fn remove_incomplete(&self) -> io::Result<()> {
-        ignore_not_found(fs::remove_file(self.join(IDENTITY)))?;
+    fn remove_data(&self) -> io::Result<()> {
         DATA.iter().try_for_each(|name| remove_dir(&self.join(name)))
     }
 
@@ -340,9 +338,8 @@ impl DataDir {
     /// Empties the directory of a member that has never run Raft. The identity goes last, because data without one
     /// counts as damage.
     pub fn forget_enrolment(&self) -> Result<(), Error> {
-        let removed = DATA.iter().try_for_each(|name| remove_dir(&self.join(name)));
-        removed
-            .and_then(|()| self.remove_incomplete())
+        self.remove_data()
+            .and_then(|()| ignore_not_found(fs::remove_file(self.join(IDENTITY))))
             .map_err(|error| Error::Invalid(self.explain(format!("cannot remove old data: {error}"))))
     }
 
@@ -373,7 +370,8 @@ impl DataDir {
 
     /// Removes the data and the mark of a restore that has failed.
     pub fn abandon_restore(&self) -> io::Result<()> {
-        self.remove_incomplete()?;
+        ignore_not_found(fs::remove_file(self.join(IDENTITY)))?;
+        self.remove_data()?;
         ignore_not_found(fs::remove_file(self.join(RESTORING)))
     }
 
@@ -399,8 +397,8 @@ impl DataDir {
         match DATA.iter().find(|name| self.join(name).exists()) {
             None => Ok(()),
             Some(name) => Err(Error::Invalid(format!(
-                "data directory {} contains {name}/ but no {IDENTITY}: restore the file, or leave this member out \
-                 (docs/runbook.md, \"Wiped voter\")",
+                "data directory {} contains {name}/ but no {IDENTITY}: restore the file, or replace this member. A \
+                 replica with `peers` needs only an empty directory (docs/runbook.md, \"Wiped voter\")",
                 self.path.display()
             ))),
         }

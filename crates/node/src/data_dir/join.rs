@@ -8,7 +8,6 @@ use std::{
     time::Duration,
 };
 
-use futures::TryFutureExt;
 use quorate_client::env::Env;
 use quorate_config::{Config, discover};
 use quorate_raft::{
@@ -80,16 +79,7 @@ pub async fn join_if_needed(config: Config, dir: &DataDir, env: &Env) -> Result<
 
 /// Asks the configured members in turn until the leader assigns an id.
 async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, Error> {
-    let own = config.advertised();
-    let request = JoinRequest {
-        peer_addr: own.peer,
-        client_addr: own.client,
-        is_replica: config.learner,
-        replaces: config.replace,
-        key,
-        format: LOG_FORMAT,
-        ..JoinRequest::default()
-    };
+    let request = request_for_id(config, key);
     let peers = PeerClients::anonymous(env.net(), BTreeMap::new());
     let mut rounds = 0;
     loop {
@@ -99,8 +89,7 @@ async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, E
             Err(error) => (Vec::new(), [error.to_string()].into()),
         };
         for address in &addresses {
-            let asking = ask(&peers, 0, address, &request);
-            match asking.and_then(|reply| follow_redirect(&peers, reply, &request)).await {
+            match ask_leader_through(&peers, address, &request).await {
                 Err(error @ (Error::Invalid(_) | Error::MemberNotFound(_) | Error::TooLarge { .. })) => {
                     return Err(error);
                 }
@@ -115,6 +104,29 @@ async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, E
         rounds += 1;
         sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// Returns the request with which a member with these settings asks for an id.
+pub fn request_for_id(config: &Config, key: u64) -> JoinRequest {
+    let own = config.advertised();
+    JoinRequest {
+        peer_addr: own.peer,
+        client_addr: own.client,
+        is_replica: config.learner,
+        replaces: config.replace,
+        key,
+        format: LOG_FORMAT,
+        ..JoinRequest::default()
+    }
+}
+
+/// Sends a join request to the member at `address`, and then to its leader.
+pub async fn ask_leader_through(
+    peers: &PeerClients,
+    address: &str,
+    request: &JoinRequest,
+) -> Result<JoinReply, Error> {
+    follow_redirect(peers, ask(peers, 0, address, request).await?, request).await
 }
 
 /// Sends a join request to member `id` at `address`, or to whichever member is there if `id` is 0.

@@ -84,8 +84,8 @@ impl Strangers {
         Err(Error::Invalid(format!(
             "data directory {} would found a new cluster, but cluster {cluster_id} is still running: its leader, \
              member {from}, calls this address as its member {to}. To repair one member, start it on an empty \
-             directory with --join and --replace {to} (docs/runbook.md, \"Wiped voter\"). To replace that cluster, \
-             stop its members first",
+             directory with --join and --replace {to}, or with its --peers (docs/runbook.md, \"Wiped voter\"). To \
+             replace that cluster, stop its members first",
             self.dir.path().display()
         )))
     }

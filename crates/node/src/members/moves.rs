@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::MembershipChanges;
 use crate::{
-    data_dir::bootstrap::{REQUEST_TIMEOUT, identify},
+    data_dir::bootstrap::{REQUEST_TIMEOUT, identify_at},
     data_dir::copies::locate,
     leader::Leader,
 };
@@ -121,18 +121,17 @@ impl MembershipChanges {
 
     async fn presence(&self, id: NodeId, addr: &str) -> Presence {
         let addr = self.base.config.peer_dial.get(&id).map_or(addr, String::as_str);
-        let peers = PeerClients::anonymous(self.base.env.net(), [].into());
         let is_refused = async {
             let Ok(dialer) = Dialer::new(self.base.env.net(), addr) else { return false };
             let dialled = timeout(REQUEST_TIMEOUT, dialer.connect()).await;
             matches!(dialled, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
         };
-        match tokio::join!(identify(&peers, 0, addr), is_refused) {
-            (Some(found), _) if (found.cluster_id, found.member_id) == (self.base.cluster_id, id) => {
+        match tokio::join!(identify_at(&self.base.env, addr), is_refused) {
+            (Ok(found), _) if (found.cluster_id, found.member_id) == (self.base.cluster_id, id) => {
                 Presence::Running(found.process)
             }
-            (Some(_), _) | (None, true) => Presence::Absent,
-            (None, false) => Presence::Silent,
+            (Ok(_), _) | (Err(_), true) => Presence::Absent,
+            (Err(_), false) => Presence::Silent,
         }
     }
 }

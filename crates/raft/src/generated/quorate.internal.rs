@@ -817,6 +817,9 @@ pub struct IdentifyReply {
     /// Whether the process has no data, and would bootstrap a cluster with its `peers`.
     #[prost(bool, tag = "10")]
     pub is_vacant: bool,
+    /// How many of its `peers` it would bootstrap as voters.
+    #[prost(uint32, tag = "11")]
+    pub founders: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FoundRequest {

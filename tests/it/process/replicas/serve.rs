@@ -2,8 +2,10 @@
 
 use std::{array, fs};
 
+use quorate::Client;
+
 use super::{Machine, list, voters};
-use crate::support::cli;
+use crate::support::{SOON, cli, eventually};
 
 fn serve(machine: &mut Machine, peers: &str, flags: &[&str]) {
     let mut command = cli::command();
@@ -112,10 +114,14 @@ async fn two_lost_disks_of_three_wait_for_a_recovery() {
 }
 
 #[tokio::test]
-async fn a_backup_is_restored_with_the_settings_of_any_replica() {
+async fn a_backup_is_restored_with_the_settings_of_any_replica_and_a_mirror_follows() {
     let (mut machines, peers) = cluster(&[]).await;
     let backup = machines[0].dir.path().join("backup").display().to_string();
     machines[0].cli(&["backup", "save", &backup]).expect(0);
+    machines[0].cli(&["put", "later", "not in the backup"]).expect(0);
+    let client = Client::connect(machines.iter().map(|machine| machine.client.clone())).expect("a client");
+    let mirror = client.mirror("").await.expect("a mirror");
+    assert_eq!(mirror.snapshot().len(), 2);
     machines.iter_mut().for_each(Machine::lose_disk);
 
     let (data, own) = (machines[1].disk().join("data").display().to_string(), &machines[1].peer);
@@ -124,6 +130,25 @@ async fn a_backup_is_restored_with_the_settings_of_any_replica() {
     machines.iter_mut().for_each(|machine| serve(machine, &peers, &[]));
     voters(&machines, &[]).await;
     assert_has_greeting(&machines[0], &[]);
+
+    machines[0].cli(&["put", "restored", "yes"]).expect(0);
+    let keys = || mirror.snapshot().iter().map(|pair| pair.key.clone()).collect::<Vec<_>>();
+    let follows = async || (keys() == ["greeting", "restored"]).then_some(()).ok_or(format!("{:?}", keys()));
+    eventually("the mirror follows the restored cluster", SOON, follows).await;
+}
+
+#[tokio::test]
+async fn replicas_that_expect_different_voters_name_the_setting() {
+    let (mut machines, peers) = three();
+    let [first, second, third] = &mut machines;
+    serve(first, &peers, &[]);
+    serve(second, &peers, &["--voters-max", "1"]);
+    serve(third, &peers, &["--voters-max", "1"]);
+    let logs = async || Some(machines.iter().map(Machine::log).collect::<String>());
+    let is_named =
+        async || logs().await.filter(|log| log.contains("voters_max")).ok_or("no advice".to_owned());
+    let log = eventually("a replica names the setting", SOON, is_named).await;
+    assert!(!log.contains(&u64::MAX.to_string()), "{log}");
 }
 
 #[tokio::test]

@@ -13,6 +13,8 @@ pub struct Survey<'a> {
     pub own: &'a String,
     /// The sorted addresses of all replicas.
     pub peers: &'a [String],
+    /// How many of them this replica would bootstrap as voters.
+    pub founders: u32,
     /// The cluster that has given this replica an id. The replica has not run Raft with it yet.
     pub enrolled_in: Option<ClusterId>,
     /// The answer of each other replica, or why there is none.
@@ -74,7 +76,9 @@ impl Survey<'_> {
         if !silent.is_empty() && !Mutant::SilenceIsEmpty.is_on() {
             return Step::Wait(Reason::Silent(silent));
         }
-        let others = self.replicas(|reply| !reply.is_vacant || reply.peers != self.peers);
+        let others = self.replicas(|reply| {
+            !reply.is_vacant || reply.peers != self.peers || reply.founders != self.founders
+        });
         if !others.is_empty() && !Mutant::LossHidden.is_on() {
             return Step::Wait(Reason::OtherList(others));
         }
@@ -108,7 +112,7 @@ impl fmt::Display for Reason {
             Reason::OtherList(replicas) => {
                 write!(
                     f,
-                    "a new cluster needs the same `peers` on all replicas: {} differs",
+                    "a new cluster needs the same `peers` and `voters_max` on all replicas: {} differs",
                     replicas.join(", ")
                 )
             }
@@ -145,7 +149,7 @@ mod tests {
             (address.clone(), if text == "-" { Err(address.clone()) } else { Ok(reply) })
         };
         let answers = peers.iter().filter(|address| **address != own).zip(answers).map(answer).collect();
-        format!("{:?}", Survey { own: &own, peers: &peers, enrolled_in, answers }.next_step())
+        format!("{:?}", Survey { own: &own, peers: &peers, founders: 0, enrolled_in, answers }.next_step())
             .replace('"', "")
     }
 

@@ -45,6 +45,7 @@ impl BootstrapHandler for Lobby {
             format: LOG_FORMAT,
             peers: self.founding.peers.clone(),
             is_vacant: true,
+            founders: self.founding.founding_peers().len() as u32,
             ..IdentifyReply::default()
         }
     }

@@ -13,7 +13,6 @@ use futures::future::join_all;
 use quorate_client::env::Env;
 use quorate_config::Config;
 use quorate_raft::{
-    format::LOG_FORMAT,
     peer_clients::PeerClients,
     snapshots::SnapshotStore,
     wire::{JoinReply, JoinRequest},
@@ -28,14 +27,16 @@ use self::{
     lobby::Lobby,
 };
 use super::{
-    bootstrap::try_identify,
+    bootstrap::identify_at,
     identity::{DataDir, Identity},
-    join::{ask, follow_redirect},
+    join::{ask_leader_through, request_for_id},
 };
 use crate::{StartError, lifecycle::Lifecycle, peers::PeerPort};
 
-/// The pause between two rounds of calls.
+/// The pause between two rounds of calls. Each round makes new connections, because a name may lead to another machine
+/// by then. So the pause grows with the wait, up to the maximum.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// How often a replica repeats why it waits.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -90,23 +91,30 @@ pub async fn find_place(
 
 async fn wait_in_lobby(config: &Config, dir: &DataDir, env: &Env, process: u64) -> Result<Entrance, Error> {
     let (own, peers) = (&config.advertise_peer, &config.peers[..]);
-    let mut next_report = Instant::now() + RETRY_INTERVAL * 5;
+    let (began, founders) = (Instant::now(), config.founding_peers().len() as u32);
+    let mut next_report = began + RETRY_INTERVAL * 5;
     loop {
         let answers = peers.iter().filter(|address| *address != own).map(|address| async move {
-            let answer = try_identify(&PeerClients::anonymous(env.net(), BTreeMap::new()), 0, address).await;
+            let answer = identify_at(env, address).await;
             (address.clone(), answer.map_err(|error| error.to_string()))
         });
         let answers = join_all(answers).await.into_iter().collect();
         // A cluster starts only after it has enrolled its founding members, so the identity is read after the answers.
         let enrolment = dir.stored_identity()?;
-        let survey =
-            Survey { own, peers, enrolled_in: enrolment.as_ref().map(|own| own.cluster_id), answers };
+        let survey = Survey {
+            own,
+            peers,
+            founders,
+            enrolled_in: enrolment.as_ref().map(|own| own.cluster_id),
+            answers,
+        };
         let reason = match (survey.next_step(), enrolment) {
             (Step::Bootstrap, _) => return Ok(Entrance::Founder(Box::new(as_founder(config, &survey)))),
             (Step::Resume, Some(own)) => return Ok(Entrance::Member(own)),
             (Step::Resume, None) => continue,
             (Step::Join(members), _) => {
-                match join(config, &members, dir.join_key(env)?, process, env).await {
+                let request = JoinRequest { process, ..request_for_id(config, dir.join_key(env)?) };
+                match join(&members, &request, env).await {
                     Ok(JoinReply { cluster_id, member_id, .. }) => {
                         info!(id = member_id, cluster_id, "joined the cluster");
                         return Ok(Entrance::Member(Identity::new(
@@ -123,28 +131,16 @@ async fn wait_in_lobby(config: &Config, dir: &DataDir, env: &Env, process: u64) 
             next_report = Instant::now() + REPORT_INTERVAL;
             info!(reason, "waiting for other replicas");
         }
-        sleep(RETRY_INTERVAL).await;
+        sleep((began.elapsed() / 20).clamp(RETRY_INTERVAL, RETRY_INTERVAL_MAX)).await;
     }
 }
 
 /// Asks the members at these addresses for an id, until one leads to the leader.
-async fn join(
-    config: &Config,
-    members: &[String],
-    key: u64,
-    process: u64,
-    env: &Env,
-) -> Result<JoinReply, Error> {
-    let own = config.advertised();
-    let (peer_addr, client_addr) = (own.peer, own.client);
-    let request =
-        JoinRequest { peer_addr, client_addr, key, process, format: LOG_FORMAT, ..JoinRequest::default() };
+async fn join(members: &[String], request: &JoinRequest, env: &Env) -> Result<JoinReply, Error> {
     let clients = PeerClients::anonymous(env.net(), BTreeMap::new());
     let mut refusal = Error::NoLeader;
     for address in members {
-        let reply =
-            async { follow_redirect(&clients, ask(&clients, 0, address, &request).await?, &request).await };
-        match reply.await {
+        match ask_leader_through(&clients, address, request).await {
             Ok(reply) => return Ok(reply),
             Err(Error::NoLeader) => {}
             Err(error) => refusal = error,
