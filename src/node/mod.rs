@@ -248,9 +248,10 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Invalid`] if this member is the only voter. [`Error::ChangeRefused`] if the others would have no quorum.
-    /// After these and the other errors of [`Node::change_members`], the member keeps running. Its locks, elections and
-    /// registrations may have ended, so start them again.
+    /// [`Error::Invalid`] if this member is the only voter. [`Error::ChangeRefused`] if the others would have no quorum,
+    /// or if the program has not dropped its lock guards and kept leases within `shutdown_timeout`. After these and the
+    /// other errors of [`Node::change_members`], the member keeps running. Unless it could foresee the error, its locks,
+    /// elections and registrations have ended, so start them again.
     pub async fn leave(&self) -> Result<(), Error> {
         let node = self.inner.clone();
         let leaving = async move { node.leave().and_then(|()| node.shutdown()).await };

@@ -72,7 +72,7 @@ impl Node {
 
 impl Inner {
     /// Ends the work under the program's locks and elections, and waits for the holders to release them.
-    pub(super) async fn dismiss_holders(&self) {
+    async fn dismiss_holders(&self) {
         // A member that has failed can revoke nothing.
         let patience =
             if self.admission.is_closed() { Duration::ZERO } else { self.base.config.shutdown_timeout };

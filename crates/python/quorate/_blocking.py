@@ -185,9 +185,10 @@ class Node(BaseNode, Store):
         return block(self._store.members_changed(known), timeout)
 
     def leave(self) -> None:
-        """Leaves the cluster for good, and closes this node. Its locks and leases end first, as with `close`.
+        """Leaves the cluster for good, and closes this node. Its locks and leases end first.
 
-        Raises if this is the only voter, or if the others would have no quorum. The member then keeps running.
+        Raises if this is the only voter, if the others would have no quorum, or if the block of a lock outlasts
+        `shutdown_timeout`. The member then keeps running.
         """
         block(self._begin_leave())
         self.close()

@@ -94,3 +94,28 @@ async fn a_member_that_has_left_is_noticed_and_does_not_start_again() -> Result<
     assert_eq!(cluster.restart(3).await.err(), Some(Error::Removed(3)));
     Ok(())
 }
+
+#[tokio::test]
+async fn a_member_does_not_leave_while_a_holder_still_works() -> Result<(), Error> {
+    let ttl = Duration::from_secs(2);
+    let cluster = embedded::start_with(3, |config| config.shutdown_timeout = ttl * 2).await?;
+    let (node, rival) = (cluster.node(1), cluster.node(2));
+    let guard = node.lock("job").ttl(ttl).await?;
+    tokio::select! {
+        left = node.leave() => assert!(matches!(left, Err(Error::ChangeRefused(_))), "{left:?}"),
+        taken = async { rival.lock("job").await } => panic!("the lock has passed on: {taken:?}"),
+    }
+    drop(guard);
+    node.leave().await
+}
+
+#[tokio::test]
+async fn a_departure_that_would_take_the_quorum_ends_no_work() -> Result<(), Error> {
+    let mut cluster = start(3).await?;
+    cluster.stop(3).await?;
+    let node = cluster.leader().await?;
+    let guard = node.lock("job").ttl(NEVER).await?;
+    assert!(matches!(node.leave().await, Err(Error::ChangeRefused(_))));
+    assert!(!guard.lost().is_cancelled());
+    Ok(())
+}

@@ -420,6 +420,13 @@ async fn keep_until_lost<A: Api>(shared: Arc<SharedLease<A>>, sent: Moment) {
         tokio::join!(send_keep_alives(&shared, sent), check_clock(&shared), dismissed)
     };
     shared.lost.run_until_cancelled(tasks).await;
+    // A dismissed holder may still be working, so its lease lasts until it is dropped or the member has stopped.
+    while shared.loss() == Some(Loss::ShuttingDown) && !shared.ended.is_cancelled() {
+        match shared.keep_alive(shared.ttl / RENEWALS_PER_TTL).await {
+            Err(error) if !error.can_heal(false) => return,
+            _ => sleep(shared.ttl / RENEWALS_PER_TTL_WHILE_HELD).await,
+        }
+    }
 }
 
 /// Sends a keep-alive once per period, and sooner after a failure.

@@ -259,7 +259,7 @@ impl Current<'_> {
         let mut voters = self.voters();
         voters.remove(&id);
         match voters.is_empty() {
-            true => Err(Error::Invalid(format!("member {id} is the only voter: add another one first"))),
+            true => Err(only_voter(id)),
             false => Ok(voters),
         }
     }
@@ -285,6 +285,11 @@ impl Current<'_> {
             "{address} is the address of member {other}: if that member has lost its data, {remedy}"
         )))
     }
+}
+
+/// The error for a change that would leave no voter.
+pub fn only_voter(id: NodeId) -> Error {
+    Error::Invalid(format!("member {id} is the only voter: add another one first"))
 }
 
 /// Whether there are fewer than `voters_max` voters, with those that are still catching up.

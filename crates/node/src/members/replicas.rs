@@ -1,11 +1,10 @@
 //! The cluster's side of the setting `peers`: it admits replicas, gives them votes, and lets them leave
 //! (docs/adr/0035-replicas.md).
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use futures::future::join_all;
 use quorate_raft::{
-    peer_clients::PeerClients,
     space::Purpose,
     types::{Membership, Peer},
 };
@@ -14,12 +13,12 @@ use quorate_types::{CallOptions, Error, MemberChange, NewMember, NodeId, input::
 use tokio::time::{Instant, sleep};
 
 use super::{
-    JOIN_TIMEOUT, MembershipChanges, in_progress,
-    plan::{Admit, Plan, has_vacancy},
+    JOIN_TIMEOUT, MembershipChanges, in_progress, listed,
+    plan::{Admit, Plan, has_vacancy, only_voter},
 };
 use crate::{
     Node,
-    data_dir::bootstrap::{identify, try_identify},
+    data_dir::bootstrap::{identify, identify_at},
 };
 
 /// The pause before a member asks again to be removed.
@@ -28,14 +27,36 @@ const LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 impl Node {
     /// Hands the program's locks over, and removes this member from its cluster.
     pub async fn leave(&self) -> Result<(), Error> {
-        if self.inner.leadership.is_only_voter() {
-            return Err(Error::Invalid(format!(
-                "member {} is the only voter: add another one first",
-                self.id()
-            )));
+        self.check_others_suffice().await?;
+        let left = match self.inner.holders.dismiss(Instant::now() + self.config().shutdown_timeout).await {
+            0 => self.remove_itself().await,
+            leases => Err(Error::ChangeRefused(format!(
+                "the program still has locks or leases ({leases}) after shutdown_timeout: drop them, and leave again"
+            ))),
+        };
+        left.inspect_err(|_| self.inner.holders.readmit())
+    }
+
+    /// Foresees the usual refusals of the leader, before any of the program's work is ended.
+    async fn check_others_suffice(&self) -> Result<(), Error> {
+        let (id, leadership) = (self.id(), &self.inner.leadership);
+        if leadership.is_only_voter() {
+            return Err(only_voter(id));
         }
-        self.inner.dismiss_holders().await;
-        self.remove_itself().await.inspect_err(|_| self.inner.holders.readmit())
+        let (mut others, addrs) = (leadership.voters().pop().unwrap_or_default(), leadership.peer_addrs());
+        others.remove(&id);
+        let silent =
+            addrs.iter().filter(|(other, _)| others.contains(other)).map(|(other, addr)| async move {
+                identify(&leadership.peer_clients, *other, addr).await.is_none().then_some(*other)
+            });
+        let down: BTreeSet<_> = join_all(silent).await.into_iter().flatten().collect();
+        if down.len() * 2 < others.len() {
+            return Ok(());
+        }
+        Err(Error::ChangeRefused(format!(
+            "the remaining voters would have no majority: start these members first: {}",
+            listed(&down)
+        )))
     }
 
     /// Repeats the request for up to `default_timeout`, for example while another member leaves.
@@ -97,8 +118,7 @@ impl MembershipChanges {
     }
 
     async fn process_at(&self, addr: &str) -> Result<u64, Error> {
-        let anonymous = PeerClients::anonymous(self.base.env.net(), [].into());
-        try_identify(&anonymous, 0, addr).await.map(|answer| answer.process)
+        identify_at(&self.base.env, addr).await.map(|answer| answer.process)
     }
 
     /// Plans the join of a replica, or makes room for it and tells it to ask again.
