@@ -77,10 +77,11 @@ impl<A: Api> Follower<A> {
     async fn recover(&mut self, interrupted: Error) -> Result<(), Error> {
         match interrupted {
             Error::Compacted { .. } => self.reload(&self.api).await,
-            // A restored cluster has a new id.
+            // A cluster that is restored or rebuilt has a new id.
             Error::WrongCluster(_) => {
                 let successor = self.api.unbound().ok_or(interrupted)?;
                 self.reload(&successor).await?;
+                tracing::warn!(prefix = %printable(&self.keys.start), "a mirror now follows another cluster");
                 self.api = successor;
                 Ok(())
             }
@@ -102,12 +103,6 @@ impl<A: Api> Follower<A> {
             };
             if snapshot.revision == 0 {
                 snapshot.revision = page.header.revision;
-            }
-            // A restore never lowers the revision, so this cluster does not have the mirrored one's data.
-            if snapshot.revision < self.revision() {
-                return Err(Error::WrongCluster(
-                    "the cluster at these endpoints has older data than the mirror".into(),
-                ));
             }
             let next = page
                 .result
