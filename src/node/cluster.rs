@@ -16,7 +16,7 @@ impl Node {
     }
 
     /// The members of the cluster, as seen by this member. A member that does not serve clients has an empty
-    /// `client_addr`.
+    /// `client_addr`. After a few seconds without a quorum, no member counts as the leader.
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
@@ -26,7 +26,7 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn members(&self) -> Vec<Member> {
-        self.inner.members()
+        self.inner.members_with_live_leader()
     }
 
     /// Waits until [`Node::members`] differs from `known`, and returns the new list. It changes when a member joins or

@@ -11,6 +11,9 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::{Origin, call::Call, lifecycle::Lifecycle};
 
+/// An idle member does all its periodic work at this interval, in one wake-up.
+pub const IDLE_TICK: Duration = Duration::from_secs(1);
+
 pub struct Base {
     pub config: Config,
     pub env: Env,

@@ -21,6 +21,7 @@ use super::{
     admission::{Load, ReadQueue},
     call::cooperate,
 };
+use crate::base::IDLE_TICK;
 
 /// The status of one member.
 ///
@@ -235,11 +236,20 @@ impl Node {
         self.inner.leadership.list_members()
     }
 
+    /// Like [`Node::members`], but a member that is cut off names no leader.
+    pub fn members_with_live_leader(&self) -> Vec<Member> {
+        let mut members = self.members();
+        if self.lacks_leader() {
+            members.iter_mut().for_each(|member| member.is_leader = false);
+        }
+        members
+    }
+
     /// Waits until the members or their leader differ from `known`, and returns them.
     pub async fn members_changed(&self, known: &[Member]) -> Result<Vec<Member>, Error> {
         let (mut changes, stopping) = (self.inner.leadership.changes(), self.stopping());
         loop {
-            let members = self.members();
+            let members = self.members_with_live_leader();
             if members != known {
                 return Ok(members);
             }
@@ -248,17 +258,16 @@ impl Node {
                 () = stopping.cancelled() => return Err(Error::ShuttingDown),
                 reason = self.failed() => return Err(Error::Stopped(reason)),
                 () = changes.changed() => {}
+                // Raft does not announce that its leader is gone unless it finds another.
+                () = self.inner.base.tick(IDLE_TICK) => {}
             }
         }
     }
 
     /// Returns the members for a client. A new member may know none yet, and a client that takes its endpoints
-    /// from the answer would be left without any. A member that is cut off names no leader, so that clients go elsewhere.
+    /// from the answer would be left without any.
     pub fn known_members(&self) -> Result<Vec<Member>, Error> {
-        let mut members = self.members();
-        if self.lacks_leader() {
-            members.iter_mut().for_each(|member| member.is_leader = false);
-        }
+        let members = self.members_with_live_leader();
         if members.is_empty() {
             return Err(Error::NotReady("it does not know the members of its cluster yet".to_owned()));
         }

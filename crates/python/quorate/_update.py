@@ -13,7 +13,7 @@ from weakref import WeakValueDictionary
 
 from ._answers import KeyValue, UpdateAnswer
 from ._calls import Poll
-from ._errors import LeaseNotFound, create
+from ._errors import LeaseNotFound, Unavailable, create
 from ._native import Call, Latch, Store
 from ._requests import Compare, Data, Guard, Put
 
@@ -26,6 +26,9 @@ _DOUBLINGS_MAX = 3
 
 _PAUSE_MAX = 0.25
 """The seconds of the longest pause after a conflict."""
+
+_LEADER_PAUSE = 0.05
+"""The seconds before a key is read again, while the cluster has no leader."""
 
 _WRITE_TIME_MIN = 0.1
 """The seconds that a repeated attempt needs. A write just before the deadline would have an unknown outcome."""
@@ -105,8 +108,15 @@ class Update:
             conflicts += 1
 
     async def _read(self) -> KeyValue | None:
-        reading = self._store.get(self._key, 0, ("linearizable", None, None, "any"), (self._left(), ()))
-        return (await self._wait(reading)).kv
+        """A member's own read fails at once without a quorum, but an update waits until its deadline."""
+        while True:
+            try:
+                reading = self._store.get(self._key, 0, ("linearizable", None, None, "any"), (self._left(), ()))
+                return (await self._wait(reading)).kv
+            except Unavailable as error:
+                if error.reason not in ("no_quorum", "no_leader") or self._left() <= _PAUSE_MAX:
+                    raise
+            await self._poll(Latch().opened(), _LEADER_PAUSE)
 
     async def _replace(self, old: KeyValue | None, value: Data) -> UpdateAnswer | None:
         """Writes `value` if the key is still `old`."""

@@ -4,9 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use futures::future::try_join_all;
 use quorate::{Bytes, Error, Store};
+use tokio::time::timeout;
 
 use super::start;
-use crate::support::embedded;
+use crate::support::{SOON, embedded};
 
 /// Works with a `Node` and with a `Client`.
 async fn increment(store: &impl Store) -> Result<usize, Error> {
@@ -53,4 +54,21 @@ async fn updates_of_one_key_through_one_handle_do_not_conflict() -> Result<(), E
     assert!(entries < 60, "each conflict costs a log entry, and there are {entries}");
     assert_eq!(try_join_all((0..50).map(|_| increment(&client))).await?, Vec::from_iter(51..=100));
     Ok(())
+}
+
+#[tokio::test]
+async fn an_update_waits_for_a_quorum_and_the_leader_is_known_to_be_gone() -> Result<(), Error> {
+    let cluster = start(3).await?;
+    let leader = cluster.leader().await?;
+    let mut members = leader.members();
+    (1..=3).for_each(|id| cluster.isolate(id));
+    while members.iter().any(|member| member.is_leader) {
+        members = timeout(SOON, leader.members_changed(&members)).await.expect("no leader")?;
+    }
+    let heal = async {
+        assert!(leader.get("key").await.is_err(), "a read fails at once");
+        (1..=3).for_each(|id| cluster.heal(id));
+    };
+    let update = async { leader.update("key", |_| "value").timeout(SOON).await };
+    tokio::join!(biased; update, heal).0.map(drop)
 }

@@ -22,6 +22,9 @@ const DOUBLINGS_MAX: u32 = 3;
 /// The longest pause after a conflict.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
+/// The pause before a key is read again, while the cluster has no leader.
+const LEADER_PAUSE: Duration = Duration::from_millis(50);
+
 /// A value to write, and its encoding.
 pub(super) struct NewValue<T> {
     pub value: T,
@@ -192,10 +195,17 @@ impl<'a, A: Api> Update<'a, A> {
         }
     }
 
+    /// A member's own read fails at once without a quorum, but an update waits until its deadline, as a put does.
     async fn read(&self) -> Result<Option<KeyValue>, Error> {
-        let range = Range::new(KeyRange::key(self.key.clone()));
-        let mut answer = self.api.range_with(range, Consistency::default(), self.steps.unguarded()).await?;
-        Ok(answer.result.kvs.pop())
+        loop {
+            let range = Range::new(KeyRange::key(self.key.clone()));
+            match self.api.range_with(range, Consistency::default(), self.steps.unguarded()).await {
+                Err(Error::NoQuorum | Error::NoLeader) if self.steps.left() > PAUSE_MAX => {
+                    sleep(LEADER_PAUSE).await
+                }
+                answer => return Ok(answer?.result.kvs.pop()),
+            }
+        }
     }
 
     /// Writes `value` if the key is still `old`. Returns `None` if it is not.
