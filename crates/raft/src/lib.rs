@@ -34,7 +34,8 @@
 //! 2. Meanwhile, [`network`] sends it to each follower. All calls to a peer share one connection ([`peer_clients`]), so
 //!    [`link`] paces large messages to let heartbeats pass.
 //! 3. The follower's [`service`] checks that the message is meant for this cluster and member ([`envelope`]), and that
-//!    a correct leader could have sent it. The follower acknowledges the entry once it is on disk.
+//!    a correct leader could have sent it. The follower acknowledges the entry once it is on disk. It learns of the
+//!    commit from the next append, or else at once from a *notice*: an empty append that gets no reply.
 //! 4. [`state_machine`] applies the committed entry. Two followers can commit an entry before the leader has synced it,
 //!    so each member first waits for its own log. Otherwise a crash could leave the state ahead of the log.
 //!

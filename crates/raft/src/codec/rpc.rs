@@ -33,6 +33,7 @@ impl From<AppendEntriesRequest> for pb::AppendRequest {
             // Added by `PeerNetwork`.
             acknowledged: None,
             majority_delay_us: None,
+            is_notice: false,
         }
     }
 }

@@ -507,6 +507,9 @@ pub struct AppendRequest {
     /// Unset if the leader does not know it.
     #[prost(uint64, optional, tag = "6")]
     pub majority_delay_us: ::core::option::Option<u64>,
+    /// Set if the request only announces a commit. It gets no reply.
+    #[prost(bool, tag = "7")]
+    pub is_notice: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendReply {
@@ -523,6 +526,9 @@ pub struct AppendReply {
     /// Whether the member reads the next append while it syncs this one. Otherwise a pipeline would cost a sync each.
     #[prost(bool, tag = "9")]
     pub takes_pipelines: bool,
+    /// Whether the member knows `is_notice`.
+    #[prost(bool, tag = "10")]
+    pub takes_notices: bool,
     #[prost(oneof = "append_reply::Result", tags = "1, 2, 3, 4, 5")]
     pub result: ::core::option::Option<append_reply::Result>,
 }

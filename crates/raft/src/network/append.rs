@@ -51,6 +51,18 @@ impl PeerNetwork {
         Ok(result)
     }
 
+    /// Sends an append that only announces a commit, and asks for no reply. Returns false if this append needs one.
+    ///
+    /// A reply would tell Raft nothing new, and the next entry would have to wait for it. If the notice is lost, the
+    /// next heartbeat repeats the commit.
+    pub(super) fn send_as_notice(&self, rpc: &AppendEntriesRequest) -> bool {
+        let is_notice = self.takes_notices && rpc.entries.is_empty() && self.sent_upto == rpc.prev_log_id;
+        let Some(stream) = self.appends.open.as_ref().filter(|_| is_notice) else { return false };
+        let Ok(request) = self.encode(rpc.clone()) else { return false };
+        self.begin(&request);
+        stream.push(pb::AppendRequest { is_notice, ..request }).is_ok()
+    }
+
     pub(super) fn encode(&self, rpc: AppendEntriesRequest) -> Result<pb::AppendRequest, RPCError> {
         self.check_may_speak()?;
         let majority_delay_us = self.network.health.majority_delay().map(|delay| delay.as_micros() as u64);
@@ -134,7 +146,7 @@ impl PeerNetwork {
     ) -> Result<AppendResult, RPCError> {
         let Sent { at, term, prev, last, .. } = sent;
         self.record_promise(reply.promise_ms, at);
-        self.takes_pipelines = reply.takes_pipelines;
+        (self.takes_pipelines, self.takes_notices) = (reply.takes_pipelines, reply.takes_notices);
         self.network
             .peers
             .record(self.target, Observation::Answered(reply.health, reply.low_space.map(Into::into)));

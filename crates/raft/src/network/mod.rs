@@ -71,6 +71,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             appends: RequestStream::default(),
             sent_upto: None,
             takes_pipelines: false,
+            takes_notices: false,
         }
     }
 }
@@ -86,6 +87,7 @@ pub struct PeerNetwork {
     sent_upto: Option<RaftLogId>,
     /// From the member's last reply.
     takes_pipelines: bool,
+    takes_notices: bool,
 }
 
 impl PeerNetwork {

@@ -28,12 +28,18 @@ const ROUND_TRIP_PER_APPEND: Duration = Duration::from_millis(1);
 /// No further append is sent while this much awaits its reply. It keeps the largest window of `link` full.
 const BYTES_MAX: usize = 2 << 20;
 
-/// Sends `appends` to a follower, and returns its replies in order. Ends after the first one that is no success.
+/// Sends `appends` to a follower, and returns its replies in order. A notice gets none. Ends after the first one that is no success.
 pub fn replicate<'a>(
     peer: &'a mut PeerNetwork,
     appends: impl Stream<Item = AppendEntriesRequest> + Send + Unpin + 'a,
 ) -> BoxStream<'a, Result<AppendResult, RPCError>> {
-    let pipeline = Pipeline { peer, appends: appends.fuse(), in_flight: VecDeque::new(), stream: None };
+    let pipeline = Pipeline {
+        peer,
+        appends: appends.fuse(),
+        in_flight: VecDeque::new(),
+        stream: None,
+        has_sent_entries: false,
+    };
     let replies = stream::unfold(Some(pipeline), |pipeline| async {
         let mut pipeline = pipeline?;
         let reply = pipeline.next_reply().await?;
@@ -51,6 +57,8 @@ struct Pipeline<'a, S> {
     in_flight: VecDeque<Sent>,
     /// Taken from `peer` while appends are in flight. If the pipeline is dropped, their replies are dropped too.
     stream: Option<AppendStream>,
+    /// Until then, every append gets a reply. Raft backs off if it sees unanswered appends and no progress.
+    has_sent_entries: bool,
 }
 
 impl<S: Stream<Item = AppendEntriesRequest> + Unpin> Pipeline<'_, S> {
@@ -58,7 +66,7 @@ impl<S: Stream<Item = AppendEntriesRequest> + Unpin> Pipeline<'_, S> {
         let (stream, first) = match self.stream.take() {
             Some(stream) => (stream, None),
             None => {
-                let append = self.appends.next().await?;
+                let append = self.next_to_be_answered().await?;
                 match self.take_stream_for(&append) {
                     Some(stream) => (stream, Some(append)),
                     None => return Some(self.peer.replicate(append).await),
@@ -72,6 +80,17 @@ impl<S: Stream<Item = AppendEntriesRequest> + Unpin> Pipeline<'_, S> {
             Ok(Err(conflict @ AppendError::Conflict { .. })) => Err(interrupted(conflict)),
             reply => reply,
         })
+    }
+
+    /// Returns the next append that needs a reply. Those before it are sent as notices.
+    async fn next_to_be_answered(&mut self) -> Option<AppendEntriesRequest> {
+        loop {
+            let append = self.appends.next().await?;
+            if !(self.has_sent_entries && self.peer.send_as_notice(&append)) {
+                self.has_sent_entries |= !append.entries.is_empty();
+                return Some(append);
+            }
+        }
     }
 
     /// Returns the stream if further appends may follow this one before it is answered.

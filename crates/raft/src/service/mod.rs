@@ -13,7 +13,7 @@ mod validate;
 
 use std::{
     collections::BTreeMap,
-    future::Future,
+    future::{Future, ready},
     sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -348,16 +348,16 @@ fn running<L>(context: &OnceLock<PeerContext<L>>) -> Result<&PeerContext<L>, Sta
 /// checks this only on the leader, and only in debug builds (hazard H5 in ADR 0002).
 ///
 /// Entries that do not fit on the disk are refused before Raft sees them, because a failed write would stop
-/// this member. The leader resends them. Heartbeats have no entries and always pass.
+/// this member. The leader resends them. Heartbeats have no entries and always pass. A notice gets no reply.
 async fn append<L: LeaderHandler>(
     context: Arc<OnceLock<PeerContext<L>>>,
     me: NodeId,
     from: NodeId,
     request: pb::AppendRequest,
-) -> Result<pb::AppendReply, Status> {
+) -> Result<Option<pb::AppendReply>, Status> {
     let context = running(&context)?;
     let acknowledged = request.acknowledged.map(RaftLogId::from);
-    let majority_delay_us = request.majority_delay_us;
+    let pb::AppendRequest { majority_delay_us, is_notice, .. } = request;
     let append = context.validator(from).append(request).map_err(Status::invalid_argument)?;
     context.health.record_append(append.vote.leader_id.term, from, majority_delay_us);
     if let Some(acknowledged) = acknowledged.filter(|entry| context.log.has_forgotten(*entry, &append.vote)) {
@@ -372,15 +372,14 @@ async fn append<L: LeaderHandler>(
         context.read_leases.acknowledge(last);
         (context.leader_contact)();
     }
-    let (low_space, health) =
-        (context.space.report().map(Into::into), Some(context.health.report(&context.peers)));
-    Ok(pb::AppendReply {
+    Ok((!is_notice).then(|| pb::AppendReply {
         promise_ms: context.promise_ms(),
-        low_space,
-        health,
+        low_space: context.space.report().map(Into::into),
+        health: Some(context.health.report(&context.peers)),
         takes_pipelines: true,
+        takes_notices: true,
         ..codec::append_reply_to_pb(response)
-    })
+    }))
 }
 
 /// Returns the client's request id, and call options with this id and the remaining time.
@@ -419,7 +418,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
         // If tokio could make an append yield before Raft has it, a later one might overtake it.
         let answers =
             answers.map_ok(move |request| unconstrained(append(context.clone(), me, caller.from, request)));
-        let answers = answers.try_buffered(IN_FLIGHT_MAX);
+        let answers = answers.try_buffered(IN_FLIGHT_MAX).try_filter_map(|reply| ready(Ok(reply)));
         let answers = answers.inspect_err(move |status| {
             if status.code() == Code::InvalidArgument {
                 refusals.log(Some(caller), status.message());
