@@ -7,6 +7,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use prost::Message;
 use quorate_common::{
     env::{Dialer, Net},
     pb::{
@@ -243,12 +244,14 @@ impl PeerClient {
         request_id: &str,
         left: Duration,
     ) -> Result<Applied, Error> {
+        let bytes = request.encoded_len();
         let request = with_trace(with_request_id(self.request(request), request_id));
         // The leader gets a slightly shorter timeout, so that its answer arrives in time.
         let request = with_timeout(request, left.mul_f64(0.9));
         let reply = self.paced().propose(request).await;
         let pb::ProposeReply { applied, deduplicated } =
             self.answered(reply, RequestKind::Write)?.into_inner();
+        self.link.answered(bytes);
         let applied = Applied::decode(&applied).map_err(|error| Error::UnknownOutcome(error.to_string()))?;
         Ok(Applied { deduplicated, ..applied })
     }

@@ -38,6 +38,9 @@ use super::{
 /// After this long, a probe counts as failed and no longer holds data back.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How much a message can grow as it is sent, by gRPC's header and by fields that are filled in late.
+const FRAMING_BYTES_MAX: usize = 32;
+
 /// The settings that all links of a member share.
 #[derive(Clone, Copy)]
 pub struct Pacing {
@@ -105,6 +108,11 @@ impl Link {
                 return None;
             }
         }
+    }
+
+    /// Notes that the peer has answered a paced message, which had `bytes` before it was sent.
+    pub fn answered(&self, bytes: usize) {
+        self.window.lock().answered(bytes + FRAMING_BYTES_MAX, Instant::now());
     }
 
     /// Returns how many of `wanted` bytes may be sent at once, unless the caller has to wait.

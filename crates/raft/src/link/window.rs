@@ -102,6 +102,14 @@ impl Window {
         Some(Probe { position: self.sent, epoch: self.epoch, sent_at: now, ahead, spread })
     }
 
+    /// Frees a message of at most `bytes` that the peer has answered, if nothing else is on its way. Small messages that
+    /// follow each other thus never add up to a probe.
+    pub fn answered(&mut self, bytes: usize, now: Instant) {
+        if self.confirmed == self.probed && self.sent - self.probed <= bytes as u64 {
+            (self.confirmed, self.probed, self.in_flight_since) = (self.sent, self.sent, now);
+        }
+    }
+
     /// Frees the bytes ahead of a probe that was answered or has failed.
     pub fn release(&mut self, probe: &Probe) {
         if probe.position > self.confirmed {
@@ -254,5 +262,20 @@ mod tests {
             model.now += Duration::from_millis(5);
         }
         assert!(model.send(2_000_000, 1e6).queue_max < HEARTBEAT);
+    }
+
+    #[test]
+    fn small_messages_need_a_probe_only_if_they_are_not_answered() {
+        let Model { mut window, now, .. } = Model::new(1);
+        let mut probes = |is_answered: bool| {
+            let send = |_: &u32| {
+                window.take(400, now);
+                let probe = window.due_probe(now);
+                window.answered(if is_answered { 400 } else { 0 }, now);
+                probe.is_some()
+            };
+            (0..12).filter(send).count()
+        };
+        assert_eq!([probes(true), probes(false)], [0, 2]);
     }
 }

@@ -132,8 +132,10 @@ impl PeerNetwork {
             true => timeout_at(since + self.answer_timeout(), reply).await.ok(),
             false => link.unless_idle(since, idle_max, reply).await,
         };
-        if outcome.is_none() {
-            link.channel.traffic.failures.fetch_add(1, Relaxed);
+        match outcome {
+            Some(Ok(_)) => link.answered(sent.bytes),
+            Some(Err(_)) => {}
+            None => _ = link.channel.traffic.failures.fetch_add(1, Relaxed),
         }
         self.answered(RPCTypes::AppendEntries, idle_max, outcome)
     }
