@@ -2,11 +2,11 @@
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
-use futures::StreamExt;
+use futures::{Stream, StreamExt};
 use openraft::{network::RPCTypes, raft::AppendError};
 use prost::Message;
 use quorate_types::mutant::Mutant;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
@@ -49,6 +49,23 @@ impl PeerNetwork {
         let result = self.append(request).await?;
         self.sent_upto = result.clone().ok().flatten();
         Ok(result)
+    }
+
+    /// Sends the only request of `heartbeats`. A follower that the quorum does not need may get it a little later.
+    pub(super) async fn send_heartbeat(
+        &mut self,
+        mut heartbeats: impl Stream<Item = AppendEntriesRequest> + Unpin,
+    ) -> Option<Result<AppendResult, RPCError>> {
+        let heartbeat = heartbeats.next().await?;
+        if let Some(later) = self.network.peers.schedule_heartbeat(self.target) {
+            sleep_until(later).await;
+        }
+        let answer = self.replicate(heartbeat).await;
+        match answer {
+            Ok(Ok(_)) => self.network.peers.heartbeat_answered(self.target),
+            _ => self.network.peers.heartbeat_failed(self.target),
+        }
+        Some(answer)
     }
 
     /// Sends an append that only announces a commit, and asks for no reply. Returns false if this append needs one.

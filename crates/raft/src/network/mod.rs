@@ -10,7 +10,11 @@ mod snapshot;
 
 use std::{future::Future, pin::pin, sync::Arc, time::Duration};
 
-use futures::{Stream, future::BoxFuture, stream::BoxStream};
+use futures::{
+    Stream, StreamExt,
+    future::{BoxFuture, ready},
+    stream::{self, BoxStream},
+};
 use openraft::{
     OptionalSend,
     errors::{NetworkError, ReplicationClosed, StreamingError, Timeout, Unreachable},
@@ -72,7 +76,12 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             sent_upto: None,
             takes_pipelines: false,
             takes_notices: false,
+            is_for_heartbeats: false,
         }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: NodeId, peer: &Peer) -> PeerNetwork {
+        PeerNetwork { is_for_heartbeats: true, ..self.new_client(target, peer).await }
     }
 }
 
@@ -88,6 +97,8 @@ pub struct PeerNetwork {
     /// From the member's last reply.
     takes_pipelines: bool,
     takes_notices: bool,
+    /// openraft has one client for the entries of each follower, and one for its heartbeats.
+    is_for_heartbeats: bool,
 }
 
 impl PeerNetwork {
@@ -178,7 +189,12 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest> + Send + Unpin + 'static,
     {
-        Box::pin(async { Ok(pipeline::replicate(self, appends)) })
+        Box::pin(async {
+            Ok(match self.is_for_heartbeats {
+                true => stream::once(self.send_heartbeat(appends)).filter_map(ready).boxed(),
+                false => pipeline::replicate(self, appends),
+            })
+        })
     }
 
     async fn vote(&mut self, rpc: VoteRequest, _option: RPCOption) -> Result<VoteResponse, RPCError> {

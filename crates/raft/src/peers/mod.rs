@@ -1,10 +1,11 @@
-//! What this member knows about the others: one row for each, written only by [`Peers::record`].
+//! What this member knows about the others: one row for each, written by [`Peers::record`] and by `spare`.
 //!
 //! The decisions that read the rows are in the member: `health::give_way` and `room::plan`. Promises and read leases
 //! keep records of their own, because safety depends on them.
 
 mod quorum;
 mod space;
+mod spare;
 #[cfg(test)]
 mod tests;
 
@@ -51,6 +52,7 @@ pub struct Row {
     space: Option<Reserve>,
     /// For how long this leader has heard nothing. Only examinations add to it, so a pause of this process does not count.
     unheard: Duration,
+    heartbeat: Option<spare::Heartbeat>,
     /// The last probe that has succeeded. It outlasts an outage of the peer, and so does the peer's limit.
     pub last_probe: Option<Probe>,
     /// The probes that have failed since then.
