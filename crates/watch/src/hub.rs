@@ -102,7 +102,7 @@ impl Hub {
     /// apply path. Without `events`, they are read from the history.
     pub fn publish(&self, events: Option<Vec<Event>>, revision: Revision) {
         let Some(events) = events else { return self.reset(revision) };
-        if self.shared.ring.lock().push(events, revision) {
+        if self.shared.ring.lock().push(events, revision) && !self.shared.skip_unwatched(revision) {
             self.shared.published.notify_one();
         }
     }
@@ -352,6 +352,16 @@ impl Shared {
         synced.unsync_all();
         synced.next = from;
         self.dispatched.store(from - 1, Ordering::Release);
+    }
+
+    /// Moves the dispatcher past `revision` without waking it, if there is no subscription to deliver to.
+    fn skip_unwatched(&self, revision: Revision) -> bool {
+        let Some(mut synced) = self.synced.try_lock().filter(|synced| synced.index.is_empty()) else {
+            return false;
+        };
+        synced.next = synced.next.max(revision + 1);
+        self.dispatched.store(synced.next - 1, Ordering::Release);
+        true
     }
 
     /// Delivers a commit to the synced subscriptions.
