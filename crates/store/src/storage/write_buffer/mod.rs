@@ -42,8 +42,9 @@ use super::{
 const MEMTABLE_BYTES: usize = 1 << 20;
 /// The maximum size of all memtables. A write that would exceed it blocks.
 const BUFFER_BYTES_MAX: usize = 8 << 20;
-/// How long the writer waits for the active memtable to fill up before writing it out.
-const WRITE_DELAY: Duration = Duration::from_millis(100);
+/// How long the writer waits for the active memtable to fill up before writing it out. Under a light load, these
+/// writes cost more than the puts themselves if they are frequent.
+const WRITE_DELAY: Duration = Duration::from_secs(1);
 
 /// An engine that buffers writes to another engine. See the module documentation for details.
 pub struct WriteBuffer {
