@@ -19,8 +19,12 @@ use crate::{
     log::damaged,
 };
 
-/// The number of zero bytes written and synced at a time. Small steps avoid stalling other writes for long.
+/// The number of zero bytes synced at a time. Small steps avoid stalling other writes for long.
 const FILL_BYTES: usize = 1 << 20;
+
+/// The number of zero bytes per write. Linux caches a write in one piece of its size, and examines the whole piece each time
+/// that a small append to it is synced.
+const ZEROS_BYTES: usize = 16 << 10;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Sizes {
@@ -129,13 +133,11 @@ impl Segment {
 }
 
 fn fill(mut file: &File, size: usize) -> io::Result<()> {
-    let zeros = vec![0; FILL_BYTES.min(size)];
-    let mut left = size;
-    while left > 0 {
-        let step = left.min(zeros.len());
-        file.write_all(&zeros[..step])?;
-        file.sync_data()?;
-        left -= step;
+    for start in (0..size).step_by(ZEROS_BYTES) {
+        file.write_all(&[0; ZEROS_BYTES][..ZEROS_BYTES.min(size - start)])?;
+        if (start + ZEROS_BYTES).is_multiple_of(FILL_BYTES) {
+            file.sync_data()?;
+        }
     }
     file.sync_all()
 }
