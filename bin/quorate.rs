@@ -14,14 +14,16 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 const LINGER: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
+    // The huge pages that mimalloc requests cost 60 MB per member, and each takes 100 µs to zero. Parsing alone would
+    // touch several.
+    let restore_huge_pages = quorate_platform::disable_huge_pages();
     let cli = match cli::parse(std::env::args_os()) {
         Ok(cli) => cli,
         Err(code) => return code,
     };
-    // Disable the huge pages that mimalloc requests: they cost 60 MB per member, and each takes 100 µs to
-    // zero. A user's command would inherit that setting.
-    if !cli::runs_users_command(&cli) {
-        quorate_platform::disable_huge_pages();
+    // A user's command would inherit the setting.
+    if cli::runs_users_command(&cli) {
+        restore_huge_pages();
     }
     if let Err(code) = cli::adopt_owner(&cli) {
         return code;

@@ -2,11 +2,15 @@
 
 use std::{fs, path::Path};
 
+use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
+
 use super::size_field;
 
-/// Turns off transparent huge pages for this process, if the kernel can.
-pub fn disable_huge_pages() {
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
+/// Turns off transparent huge pages for this process, if the kernel can. The returned function undoes that.
+pub fn disable_huge_pages() -> impl FnOnce() {
+    let were_disabled = transparent_huge_pages_are_disabled().unwrap_or(false);
+    let _ = disable_transparent_huge_pages(true);
+    move || _ = disable_transparent_huge_pages(were_disabled)
 }
 
 /// The machine's memory or this process's cgroup limit in bytes, whichever is lower.

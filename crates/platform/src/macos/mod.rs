@@ -127,7 +127,9 @@ pub fn disk_flushes() -> Option<u64> {
 }
 
 /// Does nothing: the system has no transparent huge pages.
-pub fn disable_huge_pages() {}
+pub fn disable_huge_pages() -> impl FnOnce() {
+    || ()
+}
 
 /// The machine's memory in bytes.
 pub fn usable_memory() -> Option<u64> {
