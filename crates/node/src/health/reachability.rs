@@ -45,7 +45,7 @@ pub async fn probe_peers(monitor: Arc<Monitor>) -> Infallible {
         monitor.review_timeouts(&voters, &mut logged);
         let due = monitor.base.next_tick(PROBE_INTERVAL);
         while Instant::now() < due && monitor.targets() == targets && monitor.leadership.voters() == voters {
-            let _ = tokio::time::timeout_at(due, changes.changed()).await;
+            changes.until(due).await;
         }
     }
 }

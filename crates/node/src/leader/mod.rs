@@ -12,10 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::{future::pending, time::Duration};
 
 use openraft::RaftMetrics;
-use openraft::{
-    ServerState, async_runtime::WatchReceiver, metrics::RaftServerMetrics,
-    type_config::alias::WatchReceiverOf,
-};
+use openraft::{ServerState, async_runtime::WatchReceiver, metrics::RaftServerMetrics};
 use quorate_client::pb::v1::Member;
 use quorate_raft::health::Health;
 use quorate_raft::log_store::LogStore;
@@ -35,7 +32,10 @@ use quorate_raft::{
 use quorate_store::state::StateReader;
 use quorate_telemetry::{debug, info};
 use quorate_types::{Error, MemberRole, NodeId, error::LeaderHint, input::Address};
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout_at},
+};
 
 use super::call::Call;
 use crate::base::Base;
@@ -55,6 +55,8 @@ pub struct Leadership {
     pub peers: Arc<Peers>,
     pub peer_clients: Arc<PeerClients>,
     pub read_leases: Arc<ReadLeases>,
+    /// Signalled when the leader, the term, this member's role or the membership changes.
+    pub changed: watch::Sender<()>,
     pub contact: contact::LeaderContact,
     pub restraint: campaign::Restraint,
     /// The queue of writes that wait for an answer from a distant quorum.
@@ -88,7 +90,7 @@ impl LeaderSearch<'_> {
 
 /// A subscription to leadership changes.
 pub struct LeadershipChanges {
-    metrics: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    changed: watch::Receiver<()>,
     /// The longest wait for a change. A retry may succeed even if the leader stays the same.
     interval: Duration,
 }
@@ -97,22 +99,36 @@ impl LeadershipChanges {
     /// Waits for a change since the last call, for one heartbeat interval, or for `until`,
     /// whichever comes first.
     pub async fn next(&mut self, until: Instant) {
-        let until = until.min(Instant::now() + self.interval);
+        self.until(until.min(Instant::now() + self.interval)).await;
+    }
+
+    /// Waits for a change since the last call, or for `until`.
+    pub async fn until(&mut self, until: Instant) {
         let _ = timeout_at(until, self.changed()).await;
     }
 
     /// Waits for the next change. Never resolves once Raft has stopped.
     pub async fn changed(&mut self) {
-        if self.metrics.changed().await.is_err() {
+        if self.changed.changed().await.is_err() {
             pending::<()>().await;
         }
     }
 }
 
-/// Logs and counts the changes of the leader. Returns the reason when Raft stops, as it does if its storage fails.
+/// Announces the changes of the leader and the members. Returns the reason when Raft stops, as it does if its storage fails.
+///
+/// Raft's own metrics also change with each message from a leader, so no other task waits for them.
 pub async fn follow_raft(leadership: Arc<Leadership>) -> String {
-    let (mut metrics, mut known) = (leadership.raft.server_metrics(), None);
+    let (mut metrics, mut known, mut announced) = (leadership.raft.server_metrics(), None, None);
     loop {
+        let now =
+            Some(RaftServerMetrics { last_leader_contact: None, ..metrics.borrow_and_update().clone() });
+        if now != announced {
+            announced = now;
+            leadership.changed.send_replace(());
+            // A member that is alone has nobody to send heartbeats to, so their timer need not wake it.
+            leadership.raft.runtime_config().heartbeat(leadership.membership().nodes().count() != 1);
+        }
         let leader = leadership.leader_id();
         if leader != known {
             known = leader;
@@ -229,10 +245,7 @@ impl Leadership {
 
     /// Subscribes to future leadership changes.
     pub fn changes(&self) -> LeadershipChanges {
-        let mut metrics = self.raft.server_metrics();
-        // A new receiver from openraft reports the current value as a change, so mark that value as seen.
-        let _ = metrics.borrow_and_update();
-        LeadershipChanges { metrics, interval: self.base.config.heartbeat }
+        LeadershipChanges { changed: self.changed.subscribe(), interval: self.base.config.heartbeat }
     }
 
     /// Waits for a response from `leader`. Gives up as soon as the leader changes, because the old

@@ -56,6 +56,7 @@ pub fn assemble(
         peers: handles.peers.clone(),
         peer_clients: handles.peer_clients.clone(),
         read_leases: handles.read_leases.clone(),
+        changed: Default::default(),
         contact: LeaderContact::new(base.env.now()),
         restraint: Default::default(),
         quorum_waiters: Default::default(),
