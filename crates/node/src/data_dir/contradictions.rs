@@ -173,17 +173,19 @@ pub async fn call_peers(guard: Arc<ClusterGuard>) -> Infallible {
     loop {
         let (next_round, tick) = (Instant::now() + interval, guard.base.next_tick(interval));
         was_ready |= guard.base.lifecycle.is_ready();
-        if guard.leadership.leader_contact_age().is_none_or(|age| age > interval) {
-            let clusters = guard.clusters_of_peers(next_round).await;
-            if let Some(successor) = guard.replacing_cluster(&clusters).filter(|_| !was_ready) {
-                guard.base.lifecycle.fail(&format!(
-                    "data directory {} belongs to cluster {}, but most of its voters now belong to cluster \
+        if guard.leadership.leader_contact_age().is_some_and(|age| age <= interval) {
+            guard.leadership.peers.pulse.next().await;
+            continue;
+        }
+        let clusters = guard.clusters_of_peers(next_round).await;
+        if let Some(successor) = guard.replacing_cluster(&clusters).filter(|_| !was_ready) {
+            guard.base.lifecycle.fail(&format!(
+                "data directory {} belongs to cluster {}, but most of its voters now belong to cluster \
                      {successor}. To join that cluster, start with an empty data directory (docs/runbook.md, \
                      \"Data of another cluster\")",
-                    guard.bootstrap.dir.path().display(),
-                    guard.base.cluster_id
-                ));
-            }
+                guard.bootstrap.dir.path().display(),
+                guard.base.cluster_id
+            ));
         }
         sleep_until(tick).await;
     }

@@ -34,7 +34,7 @@ use tokio::{
 use self::lateness::Lateness;
 pub use self::{give_way::give_way, reachability::probe_peers};
 use super::{Node, TimeoutAdvice};
-use crate::base::Base;
+use crate::base::{Base, IDLE_TICK};
 use crate::leader::Leadership;
 
 /// A timer that is late counts as starved only beyond this multiple of the CPU time that the process has used
@@ -111,14 +111,23 @@ impl Node {
     }
 }
 
-/// Measures this member's delays, and publishes whether it is sick.
+/// Measures this member's delays, and publishes whether it is sick. While nothing is written and nothing is late, it does
+/// that with each heartbeat, and needs no wake-up of its own.
 pub async fn examine(monitor: Arc<Monitor>) -> Infallible {
     let (health, timeouts) = (&monitor.health, monitor.peers.timeouts());
     let (mut diagnosis, mut lateness) = (Diagnosis::new(timeouts), Lateness::default());
     let (mut examined, mut used) = (Instant::now(), processor_time());
+    let mut is_calm = false;
     loop {
-        let due = monitor.base.next_tick(timeouts.examination());
-        sleep_until(due).await;
+        let due = match is_calm {
+            true => Instant::now() + monitor.peers.pulse.overdue_after(),
+            false => monitor.base.next_tick(timeouts.examination()),
+        };
+        if is_calm {
+            _ = monitor.peers.pulse.next().await
+        } else {
+            sleep_until(due).await
+        }
         let (passed, worked) = (examined.elapsed(), processor_time().saturating_sub(used));
         (examined, used) = (examined + passed, used + worked);
         let delays = monitor.delays(due.elapsed().saturating_sub(worked * BUSY_FACTOR));
@@ -137,7 +146,8 @@ pub async fn examine(monitor: Arc<Monitor>) -> Infallible {
                 None => info!("this member is healthy again"),
             }
         }
-        monitor.leadership.update_campaigning();
+        let may_campaign = monitor.leadership.update_campaigning();
+        is_calm = may_campaign && health.lateness().is_zero() && monitor.is_idle(passed);
         if sickness.is_some_and(|sickness| sickness.is_stuck) && !monitor.leadership.leads() {
             health.give_up();
         }
@@ -158,6 +168,16 @@ impl Monitor {
             applying: self.vitals.applying.running().unwrap_or_default(),
             processor: lateness + Duration::from_micros(self.vitals.simulated_lateness_us.load(Relaxed)),
         }
+    }
+
+    /// Whether the disk has nothing to do, and the last heartbeat was on time, `passed` after the one before.
+    fn is_idle(&self, passed: Duration) -> bool {
+        let (syncs, on_time) = (self.log.syncs(), self.base.config.heartbeat * 3 / 2);
+        let has_pulse =
+            passed < on_time && self.leadership.leader_contact_age().is_some_and(|age| age < on_time);
+        syncs.running().or(self.vitals.applying.running()).is_none()
+            && syncs.last().is_none_or(|last| last.at.elapsed() >= IDLE_TICK)
+            && (has_pulse || self.leadership.is_only_voter())
     }
 
     /// Without this, one slow sync would count until the next write, however late that comes.

@@ -18,6 +18,9 @@ use crate::TimeoutAdvice;
 /// A single failed probe may be due to a pause of this process, or to a quick restart of the other.
 const FAILURES_UNTIL_LOST: u32 = 2;
 
+/// No decision depends on a shorter round trip, so it need not be exact.
+const NEARBY: Duration = Duration::from_millis(2);
+
 /// A few slow probes may be due to a burst of traffic.
 const ROUNDS_UNTIL_ADVICE: u32 = 3;
 
@@ -79,14 +82,17 @@ impl Monitor {
     async fn probe(&self, member: NodeId, addr: &str) -> Result<Probe, Error> {
         let mut peer = self.peer_clients.to(member, addr).map_err(Error::Protocol)?;
         let call = self.base.begin_internal(self.peers.timeouts().probe());
-        // The first call may have to connect, and either may wait for a busy processor. The faster one counts.
         let began = Instant::now();
-        if call.within("its answer", peer.identify()).await??.cluster_id != self.base.cluster_id {
+        let mut reply = call.within("its answer", peer.identify()).await??;
+        if reply.cluster_id != self.base.cluster_id {
             return Err(Error::WrongCluster("the process at its address is not in this cluster".to_owned()));
         }
-        let first = began.elapsed();
-        let reply = call.within("its answer", peer.identify()).await??;
-        let round_trip = first.min(began.elapsed() - first);
+        let mut round_trip = began.elapsed();
+        // The call may have had to connect, or to wait for a busy processor. The faster of two counts.
+        if round_trip > NEARBY {
+            reply = call.within("its answer", peer.identify()).await??;
+            round_trip = round_trip.min(began.elapsed() - round_trip);
+        }
         peer.link.channel.traffic.round_trips.record_time(round_trip);
         let starvation =
             (self.health.lateness() + Duration::from_micros(reply.lateness_us)) * WAITS_PER_PROBE;

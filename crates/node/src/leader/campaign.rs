@@ -60,7 +60,8 @@ impl Leadership {
     }
 
     /// A member that hears of no healthy majority soon stops being sick, so it campaigns if nobody else wins.
-    pub fn update_campaigning(&self) {
+    /// Returns whether this member may campaign.
+    pub fn update_campaigning(&self) -> bool {
         let (mut reasons, term) = (self.restraint.0.lock(), self.log.term());
         if reasons.jitter.1 != term {
             reasons.jitter = (random() as f64 / u64::MAX as f64, term);
@@ -75,6 +76,7 @@ impl Leadership {
         if switches.is_elect_enabled() != may_campaign {
             switches.elect(may_campaign);
         }
+        may_campaign
     }
 
     /// Whether a lack of processor time can explain the leader's silence. Members often share a machine, and the leader

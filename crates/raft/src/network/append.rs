@@ -82,6 +82,7 @@ impl PeerNetwork {
 
     pub(super) fn encode(&self, rpc: AppendEntriesRequest) -> Result<pb::AppendRequest, RPCError> {
         self.check_may_speak()?;
+        self.network.peers.pulse.beat();
         let majority_delay_us = self.network.health.majority_delay().map(|delay| delay.as_micros() as u64);
         Ok(pb::AppendRequest { majority_delay_us, ..rpc.into() })
     }

@@ -3,6 +3,7 @@
 //! The decisions that read the rows are in the member: `health::give_way` and `room::plan`. Promises and read leases
 //! keep records of their own, because safety depends on them.
 
+mod pulse;
 mod quorum;
 mod space;
 mod spare;
@@ -20,7 +21,10 @@ use quorate_config::Config;
 use quorate_types::{NodeId, mutant::Mutant};
 use tokio::time::Instant;
 
-pub use self::quorum::{VoterSets, is_quorum, longest_in_quorum};
+pub use self::{
+    pulse::Pulse,
+    quorum::{VoterSets, is_quorum, longest_in_quorum},
+};
 use crate::{space::Reserve, timeouts::Timeouts, wire::HealthReport};
 
 pub enum Observation {
@@ -89,6 +93,7 @@ pub struct Summary {
 }
 
 pub struct Peers {
+    pub pulse: Pulse,
     me: NodeId,
     own_limit: IndexLimit,
     table: Mutex<Table>,
@@ -126,6 +131,7 @@ impl Peers {
         };
         let (is_any_tight, is_silent) = Default::default();
         Peers {
+            pulse: Pulse::new(config.heartbeat),
             me: config.id,
             own_limit,
             table: Mutex::new(table),

@@ -359,6 +359,7 @@ async fn append<L: LeaderHandler>(
     let acknowledged = request.acknowledged.map(RaftLogId::from);
     let pb::AppendRequest { majority_delay_us, is_notice, .. } = request;
     let append = context.validator(from).append(request).map_err(Status::invalid_argument)?;
+    context.peers.pulse.beat();
     context.health.record_append(append.vote.leader_id.term, from, majority_delay_us);
     if let Some(acknowledged) = acknowledged.filter(|entry| context.log.has_forgotten(*entry, &append.vote)) {
         return Err(refuse(context.leader.has_forgotten(acknowledged)));
