@@ -1,13 +1,13 @@
 //! Proves the consistency level of a read: what each level waits for, and the evidence that it leaves.
 
 use std::mem::discriminant;
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::time::Duration;
 
 use quorate_store::state::{Caller, Need};
 use quorate_store::state::{Operation, View};
 use quorate_telemetry::stages::Stage;
 use quorate_types::{Consistency, Error, Evidence, Level, Mechanism, MemberRole, Route, Waited};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::index::Proof;
 use crate::call::{Call, check_consistency};
@@ -200,14 +200,5 @@ impl Reads {
         span.set("quorate.level", proof.level_asked.name());
         span.set("quorate.waited_quorum_us", proof.waited.quorum.as_micros() as u64);
         span.set("quorate.waited_apply_us", proof.waited.apply.as_micros() as u64);
-    }
-}
-
-/// Obtains a new staleness bound at each interval, and with it a new lease if this member leads.
-pub async fn renew_staleness_bound(reads: Arc<Reads>) -> Infallible {
-    loop {
-        // After a failure, the old bound simply gets older.
-        reads.renew_by_quorum().await;
-        let _ = timeout(reads.base.config.staleness_interval, reads.read_leases.renewal_wanted()).await;
     }
 }

@@ -35,19 +35,8 @@ impl Reads {
         trusts_clocks.then(|| self.read_leases.read_index(|index| self.applied.has(index)))?
     }
 
-    /// Has a quorum confirm the leader. That renews the staleness bound, and on the leader the lease.
-    pub async fn renew_by_quorum(&self) {
-        let request = self.read_leases.ask(LeaseOrigin::Quorum);
-        if let Ok(confirmed) = self.read_index.by_quorum.join("").await
-            && self.leadership.leads()
-            && let Some(lease) = self.lease_after(confirmed).await
-        {
-            self.read_leases.hold(request, lease);
-        }
-    }
-
     /// Returns the lease that follows from a round, if this member is the leader that the round has confirmed.
-    async fn lease_after(&self, confirmed: LogId) -> Option<Lease> {
+    pub(super) async fn lease_after(&self, confirmed: LogId) -> Option<Lease> {
         // Only Raft's task knows the vote and the voters. Its metrics may still show those from before the lease
         // was last voided.
         let current = self.raft.with_raft_state(|state| {

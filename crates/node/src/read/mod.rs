@@ -12,6 +12,7 @@ pub mod local;
 pub mod pairs;
 pub mod quorum;
 pub mod recovery;
+pub mod renewal;
 pub mod scan;
 pub mod staleness;
 

@@ -29,7 +29,7 @@ use crate::{
         Reads,
         index::{Batcher, Proof, ReadIndex, mutants},
         leader_lease::LeaderLease,
-        level, local, recovery,
+        local, recovery, renewal,
     },
     room::{Room, flush, reclaim::Defragmenter, removal, task},
     write::Writes,
@@ -125,7 +125,7 @@ pub fn assemble(
     let quorum_reads = mutants::inject(&reads, quorum_reads);
     tasks.add("quorum reads", reads.clone().confirm_batches(Proof::Quorum, quorum_reads));
     tasks.add("lease reads", reads.clone().confirm_batches(Proof::Lease, lease_reads));
-    tasks.add("staleness bounds", level::renew_staleness_bound(reads.clone()));
+    tasks.add("staleness bounds", renewal::renew_staleness_bound(reads.clone()));
     tasks.add_finite("readiness", recovery::become_ready(reads.clone(), bootstrap.clone()));
     if config.local_reads {
         tasks.add("local reads", local::keep_lease(reads.clone()));

@@ -24,7 +24,7 @@ pub mod mutants;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use openraft::{
-    LinearizerOption, ReadPolicy,
+    LinearizerOption,
     errors::{LinearizableReadError, RaftError},
 };
 use quorate_raft::{
@@ -213,11 +213,17 @@ impl Reads {
 
     /// Confirms leadership with a round of heartbeats to a quorum.
     pub async fn confirm_by_quorum(&self) -> Result<LogId, Error> {
+        self.confirm_by_round(true).await
+    }
+
+    /// Waits until a quorum has answered a round that begins after this call. Unless it `starts_round`, that is the next
+    /// one that the leader sends anyway.
+    pub(super) async fn confirm_by_round(&self, starts_round: bool) -> Result<LogId, Error> {
         // Without this, every read on a partitioned leader would wait until its deadline.
         if self.leadership.is_cut_off_for(self.leadership.timeouts().give_up()) {
             return Err(Error::NoQuorum);
         }
-        let round = LinearizerOption::from(ReadPolicy::ReadIndex)
+        let round = LinearizerOption::new(Some(Duration::ZERO), starts_round)
             .with_wait_timeout(self.leadership.timeouts().answer());
         self.ask_raft(round, Error::NoQuorum).await
     }

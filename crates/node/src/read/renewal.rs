@@ -1,0 +1,88 @@
+//! Keeps the staleness bound recent, and on the leader the read lease.
+//!
+//! Where the settings allow it, a renewal needs no timer of its own. A follower asks when a heartbeat has woken it. The
+//! leader sends nothing at all, and waits for its next regular round of heartbeats.
+
+use std::{convert::Infallible, sync::Arc};
+
+use quorate_raft::read_lease::LeaseOrigin;
+use quorate_types::{Error, LogId};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::Reads;
+
+/// Renews the bound before it is `staleness_interval` old, and the lease whenever a borrower needs that.
+pub async fn renew_staleness_bound(reads: Arc<Reads>) -> Infallible {
+    let mut is_urgent = true;
+    loop {
+        let (began, is_passive) = (Instant::now(), !is_urgent && reads.can_await_heartbeats());
+        // After a failure, the old bound simply gets older.
+        reads.renew(is_passive).await;
+        is_urgent = tokio::select! {
+            biased;
+            () = reads.read_leases.renewal_wanted() => true,
+            () = reads.next_renewal(began) => false,
+        };
+    }
+}
+
+impl Reads {
+    /// Has a quorum confirm the leader. That renews the staleness bound, and on the leader the lease.
+    pub async fn renew_by_quorum(&self) {
+        self.renew(false).await;
+    }
+
+    async fn renew(&self, is_passive: bool) {
+        let request = self.read_leases.ask(LeaseOrigin::Quorum);
+        let confirmed = match is_passive {
+            true => self.confirm_passively().await,
+            false => self.read_index.by_quorum.join("").await,
+        };
+        if let Ok(confirmed) = confirmed
+            && self.leadership.leads()
+            && let Some(lease) = self.lease_after(confirmed).await
+        {
+            self.read_leases.hold(request, lease);
+        }
+    }
+
+    async fn confirm_passively(&self) -> Result<LogId, Error> {
+        let requested = self.base.env.now();
+        let confirmed = self.confirm_by_round(false).await?;
+        self.read_index.staleness.add(requested, confirmed.index);
+        Ok(confirmed)
+    }
+
+    /// Whether the interval has room for two heartbeats.
+    fn follows_heartbeats(&self) -> bool {
+        self.base.config.staleness_interval >= self.base.config.heartbeat * 2
+            && !self.leadership.is_only_voter()
+    }
+
+    /// Whether this member leads, and a quorum answers each regular round long before the next one.
+    fn can_await_heartbeats(&self) -> bool {
+        let is_near = self.leadership.peers.summary().round_trip_to_quorum < self.base.config.heartbeat / 4;
+        self.follows_heartbeats() && is_near && self.leadership.leads()
+    }
+
+    /// Waits until the renewal after the one at `began` is due.
+    async fn next_renewal(&self, began: Instant) {
+        let (interval, heartbeat) = (self.base.config.staleness_interval, self.base.config.heartbeat);
+        let pulse = &self.leadership.peers.pulse;
+        if self.can_await_heartbeats() {
+            // The answer takes up to one heartbeat interval.
+            sleep_until(began + interval - heartbeat).await;
+        } else if self.follows_heartbeats() && !self.leadership.leads() {
+            // The heartbeat after this one would be too late.
+            while began.elapsed() + heartbeat < interval + heartbeat / 5 {
+                pulse.next().await;
+            }
+        } else {
+            sleep(interval).await;
+            // A member that is alone has no heartbeats.
+            if self.leadership.is_only_voter() {
+                pulse.beat();
+            }
+        }
+    }
+}
