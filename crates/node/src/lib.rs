@@ -85,6 +85,7 @@ mod room;
 mod shutdown;
 mod start;
 mod status;
+mod ticker;
 mod txn;
 mod watches;
 mod write;

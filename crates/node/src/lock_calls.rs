@@ -23,12 +23,13 @@ use quorate_telemetry::debug;
 use quorate_types::{CallOptions, Error, NodeId, Txn, TxnResult, WriteAnswer};
 use tokio::{
     sync::Notify,
-    time::{Instant, sleep, timeout, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
 
 use super::{Node, write::result_of};
 use crate::base::Base;
 use crate::leader::Leadership;
+use crate::ticker::Ticker;
 use crate::write::Writes;
 
 /// How often to look for claims that no call needs, and to repeat a failed withdrawal.
@@ -166,19 +167,25 @@ impl Drop for RunningCall {
 }
 
 /// Withdraws the claims that no call needs. Runs until the member stops.
-pub async fn withdraw_unneeded(lock_calls: Arc<LockCalls>) -> Infallible {
+pub async fn withdraw_unneeded(lock_calls: Arc<LockCalls>, mut ticker: Ticker) -> Infallible {
     let (mut led_term, mut led_since, mut searched) = (None, Instant::now(), Instant::now());
+    let mut has_waiters = true;
     loop {
-        let _ = timeout(POLL_INTERVAL, lock_calls.known.has_failed.notified()).await;
+        let is_tick = tokio::select! {
+            biased;
+            () = lock_calls.known.has_failed.notified() => false,
+            () = ticker.next_or_sooner(POLL_INTERVAL, has_waiters) => true,
+        };
         let term = lock_calls.leadership.leading_term();
         if term != led_term {
             (led_term, led_since) = (term, Instant::now());
         }
         let mut failed = mem::take(&mut *lock_calls.known.failed.lock());
         // Searching the state takes longer, so a stream of failed calls does not trigger it each time.
-        if searched.elapsed() >= POLL_INTERVAL {
-            searched = Instant::now();
-            failed.extend(lock_calls.orphaned_calls(term.map(|_| led_since.elapsed())));
+        if is_tick || searched.elapsed() >= POLL_INTERVAL {
+            let waiting = lock_calls.state.waiting_calls();
+            (searched, has_waiters) = (Instant::now(), !waiting.is_empty());
+            failed.extend(lock_calls.orphaned_calls(waiting, term.map(|_| led_since.elapsed())));
         }
         for (index, calls) in failed.chunks(WITHDRAWALS_MAX).enumerate() {
             if let Err(error) = lock_calls.withdraw(calls.to_vec()).await {
@@ -207,8 +214,7 @@ impl LockCalls {
 
     /// Returns the waiting calls that have ended on this member. A member that has been the leader for `led_for`
     /// also returns those of silent members.
-    fn orphaned_calls(&self, led_for: Option<Duration>) -> Vec<LockCall> {
-        let mut calls = self.state.waiting_calls();
+    fn orphaned_calls(&self, mut calls: Vec<LockCall>, led_for: Option<Duration>) -> Vec<LockCall> {
         let silence_max = self.leadership.timeouts().member_gone();
         let is_silent = |member: NodeId| {
             led_for.is_some_and(|led_for| led_for >= silence_max)

@@ -21,6 +21,7 @@ use quorate_telemetry::warn;
 use quorate_types::{CallOptions, Error, ROOT, Secret};
 use tokio::time::{sleep, timeout};
 
+use crate::base::IDLE_TICK;
 use crate::{Inner, Node, data_dir::identity::has_identity, login::hash_password};
 
 /// The file with the hash.
@@ -85,7 +86,7 @@ pub async fn serve(node: Arc<Inner>) -> Infallible {
     // The command that left this request may have been interrupted, and then nobody would learn the password.
     take(node.bootstrap.dir.join(REQUEST)).await;
     loop {
-        sleep(POLL_INTERVAL).await;
+        node.base.tick(IDLE_TICK).await;
         let Some(hash) = take(node.bootstrap.dir.join(REQUEST)).await else { continue };
         warn!("resetting the password of root, as a file in the data directory requests");
         let update = AuthUpdate::SetPassword { user: ROOT.to_owned(), password_hash: Some(hash.clone()) };

@@ -6,25 +6,24 @@ use std::{
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
 use quorate_client::env::blocking;
-use tokio::time::sleep;
 
-use crate::data_dir::identity::DataDir;
-
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+use crate::{
+    base::{Base, IDLE_TICK},
+    data_dir::identity::DataDir,
+};
 
 /// Returns the reason once the data directory, or one of the folders that the member writes to, is gone.
-pub async fn watch_directory(dir: Arc<DataDir>) -> String {
+pub async fn watch_directory(base: Arc<Base>, dir: Arc<DataDir>) -> String {
     let folders = [dir.path().to_owned(), dir.join("log"), dir.join("state")];
     // An embedding program may change its working directory.
     let folders = folders.into_iter().filter_map(|path| std::path::absolute(path).ok());
     let known: Arc<[(PathBuf, Inode)]> =
         folders.filter_map(|path| Some((path.clone(), inode(&path).ok()?))).collect();
     loop {
-        sleep(CHECK_INTERVAL).await;
+        base.tick(IDLE_TICK).await;
         let known = known.clone();
         let gone = blocking(move || known.iter().find(|(path, was)| is_gone(path, *was)).cloned());
         if let Ok(Some((path, _))) = gone.await {

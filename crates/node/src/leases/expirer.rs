@@ -14,9 +14,9 @@ use quorate_types::{Error, mutant::Mutant};
 use tokio::time::sleep;
 
 use super::Leases;
-use crate::write::Attempt;
+use crate::{base::IDLE_TICK, ticker::Ticker, write::Attempt};
 
-/// How often to check for expired leases and for a leader change.
+/// How often to check for expired leases, and to repeat what has failed.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The delay between proposals while many leases are due. It lets other writes through.
@@ -35,28 +35,29 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Tracks lease deadlines and expires overdue leases while this member is the leader. Runs until
 /// the member stops.
-pub async fn run(leases: Arc<Leases>) -> Infallible {
+pub async fn run(leases: Arc<Leases>, ticker: Ticker) -> Infallible {
     let mut changes = leases.leadership.changes();
     loop {
         if let Some(term) = leases.leadership.leading_term()
             && leases.start_deadlines(term).await
         {
             // An expiry waits until it is applied, which must not hold up the renewals of idle leases.
-            tokio::join!(biased; leases.record_progress(term), leases.expire_due(term));
+            tokio::join!(biased; leases.record_progress(term, ticker.clone()), leases.expire_due(term, ticker.clone()));
             let table = leases.deadlines.stop();
             drop(blocking(move || drop(table)));
             continue;
         }
-        changes.next(leases.base.next_tick(POLL_INTERVAL)).await;
+        let retry = if leases.leadership.leads() { POLL_INTERVAL } else { IDLE_TICK };
+        changes.until(leases.base.next_tick(retry)).await;
     }
 }
 
 /// Keeps the clock of leases running, except while this member leads and cannot renew them.
-pub async fn count_time(leases: Arc<Leases>) -> Infallible {
+pub async fn count_time(leases: Arc<Leases>, mut ticker: Ticker) -> Infallible {
     loop {
         let unserved_for = leases.unserved_for().filter(|_| !Mutant::OutageCounted.is_on());
         leases.deadlines.clock.tick(leases.base.env.now(), unserved_for);
-        leases.base.tick(POLL_INTERVAL).await;
+        leases.next_check(&mut ticker).await;
     }
 }
 
@@ -64,6 +65,18 @@ impl Leases {
     /// The reading of the clock on which leases run out.
     pub(super) fn lease_now(&self) -> Moment {
         self.deadlines.clock.read(self.base.env.now())
+    }
+
+    /// Waits for the next look at the leases. It shares the wake-up of a heartbeat, if those are frequent enough. Without
+    /// leases there is nothing to see until an entry is applied.
+    async fn next_check(&self, ticker: &mut Ticker) {
+        if self.state.lease_count() == 0 {
+            ticker.next(POLL_INTERVAL).await;
+        } else if self.base.config.heartbeat <= POLL_INTERVAL {
+            self.peers.pulse.next().await;
+        } else {
+            self.base.tick(POLL_INTERVAL).await;
+        }
     }
 
     /// If this member leads but refuses renewals, returns how long it may have failed to notice.
@@ -91,7 +104,7 @@ impl Leases {
     }
 
     /// Records the progress of leases in the log, for as long as this member is the leader in `term`.
-    async fn record_progress(&self, term: u64) {
+    async fn record_progress(&self, term: u64, mut ticker: Ticker) {
         let mut changes = self.leadership.changes();
         while self.leadership.leading_term() == Some(term) {
             if let Some(progress) = self.take_progress() {
@@ -102,7 +115,8 @@ impl Leases {
             tokio::select! {
                 biased;
                 () = self.deadlines.resumption_requested() => {}
-                () = changes.next(self.base.next_tick(POLL_INTERVAL)) => {}
+                () = changes.changed() => {}
+                () = self.next_check(&mut ticker) => {}
             }
         }
     }
@@ -136,12 +150,16 @@ impl Leases {
     }
 
     /// Expires the leases that are due, for as long as this member is the leader in `term`.
-    async fn expire_due(&self, term: u64) {
+    async fn expire_due(&self, term: u64, mut ticker: Ticker) {
         let mut changes = self.leadership.changes();
         while self.leadership.leading_term() == Some(term) {
             let expired = self.take_expired();
             if expired.is_empty() {
-                changes.next(self.base.next_tick(POLL_INTERVAL)).await;
+                tokio::select! {
+                    biased;
+                    () = changes.changed() => {}
+                    () = self.next_check(&mut ticker) => {}
+                }
             } else {
                 self.expire_leases(expired, term).await;
                 sleep(PROPOSAL_DELAY).await;

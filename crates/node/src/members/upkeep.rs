@@ -10,11 +10,12 @@ use quorate_config::discover;
 use quorate_raft::{members::MemberStatus, types::StoredMembership, wire::JoinRequest};
 use quorate_telemetry::{debug, info, warn};
 use quorate_types::{Error, MemberChange, NodeId, mutant::Mutant};
-use tokio::time::{sleep, timeout_at};
+use tokio::time::sleep;
 
 use super::MembershipChanges;
 use super::{Plan, in_progress, warnings::Warnings};
 use crate::data_dir::join::{ask, follow_redirect};
+use crate::ticker::Ticker;
 
 /// How often the leader looks for a change to complete.
 const COMPLETION_INTERVAL: Duration = Duration::from_millis(250);
@@ -33,13 +34,16 @@ const ATTEMPTS_PER_REPORT: u32 = 20;
 
 /// Completes changes that a previous leader started, and promotes new members. Does nothing while another
 /// member is the leader, except that every member warns about what needs an operator.
-pub async fn complete_changes(changes: Arc<MembershipChanges>) -> Infallible {
+pub async fn complete_changes(changes: Arc<MembershipChanges>, mut ticker: Ticker) -> Infallible {
     let mut warnings = Warnings::default();
     loop {
         warnings.update(&changes);
         changes.leave_moves_to_leader();
         let committed = changes.state.view().applied.map(|at| at.index);
-        sleep(COMPLETION_INTERVAL).await;
+        match changes.has_steps_left() {
+            true => sleep(COMPLETION_INTERVAL).await,
+            false => ticker.next(COMPLETION_INTERVAL).await,
+        }
         if changes.leadership.leads()
             && let Err(error) = changes.complete_next(committed).await
         {
@@ -49,6 +53,14 @@ pub async fn complete_changes(changes: Arc<MembershipChanges>) -> Infallible {
 }
 
 impl MembershipChanges {
+    /// Whether this member leads, and the voters are changing or some member does not vote.
+    fn has_steps_left(&self) -> bool {
+        let membership = self.leadership.membership();
+        let is_settled =
+            membership.get_joint_config().len() == 1 && membership.non_write_voter_ids().next().is_none();
+        !is_settled && self.leadership.leads()
+    }
+
     /// Takes the next step that is due, if there is one.
     ///
     /// A learner is promoted only if it has the entry `committed`, which was committed a moment ago. On a slow
@@ -104,7 +116,7 @@ fn completion(stored: &StoredMembership) -> Plan {
 /// the leader is, so it sends the announcement to all of its peers. Their replies also reveal whether this
 /// member has been removed. Raft does not notify a removed member, so the announcement is repeated whenever
 /// contact is lost. It is also repeated whenever the membership has other addresses for this member.
-pub async fn announce(changes: Arc<MembershipChanges>) -> Infallible {
+pub async fn announce(changes: Arc<MembershipChanges>, mut ticker: Ticker) -> Infallible {
     loop {
         announce_until_accepted(&changes).await;
         let accepted = changes.base.env.now();
@@ -115,7 +127,7 @@ pub async fn announce(changes: Arc<MembershipChanges>) -> Infallible {
         };
         sleep(ANNOUNCE_INTERVAL).await;
         while !is_silent() && (!changes.is_listed_wrongly() || Mutant::WrongAddressAccepted.is_on()) {
-            changes.base.tick(ANNOUNCE_INTERVAL).await;
+            ticker.next(ANNOUNCE_INTERVAL).await;
         }
         changes.stop_if_copy().await;
     }
@@ -210,12 +222,16 @@ impl MembershipChanges {
 
 /// Permanently stops this member once it has been removed from the cluster. The member learns of its
 /// removal from a peer or by applying the change itself.
-pub async fn stop_when_removed(changes: Arc<MembershipChanges>) {
+pub async fn stop_when_removed(changes: Arc<MembershipChanges>, mut ticker: Ticker) {
     let mut removal = changes.peer_clients.removal();
     while !*removal.borrow_and_update()
         && changes.members.status(changes.base.config.id) != MemberStatus::Removed
     {
-        let _ = timeout_at(changes.base.next_tick(COMPLETION_INTERVAL), removal.changed()).await;
+        tokio::select! {
+            biased;
+            _ = removal.changed() => {}
+            () = ticker.next(COMPLETION_INTERVAL) => {}
+        }
     }
     if let Err(error) = changes.bootstrap.record_removed() {
         warn!(%error, "cannot record that this member was removed");

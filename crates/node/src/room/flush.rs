@@ -5,6 +5,7 @@ use std::{io, sync::Arc, time::Duration};
 use quorate_client::env::blocking;
 
 use super::Room;
+use crate::ticker::Ticker;
 
 /// How often to sync the commit index.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,11 +37,11 @@ pub async fn sync_log(room: Arc<Room>) -> io::Error {
 
 /// Flushes the engine's buffers to the operating system, outside the apply path. This bounds the
 /// memory that they use, and the part of the log that is replayed after a crash.
-pub async fn flush_state(room: Arc<Room>) -> String {
+pub async fn flush_state(room: Arc<Room>, mut ticker: Ticker) -> String {
     let applied = || room.state.view().applied.map_or(0, |at| at.index);
     let (mut flushed_to, mut flushed_at) = (applied(), room.base.env.now());
     loop {
-        room.base.tick(FLUSH_CHECK_INTERVAL).await;
+        ticker.next(FLUSH_CHECK_INTERVAL).await;
         let unflushed = applied().saturating_sub(flushed_to);
         let is_due = unflushed >= FLUSH_ENTRIES || room.base.env.now().since(flushed_at) >= FLUSH_INTERVAL;
         if unflushed == 0 || !is_due {

@@ -11,6 +11,7 @@ use quorate_store::state::{Compactor, Step};
 use tokio::time::{Instant, sleep};
 
 use super::Room;
+use crate::ticker::Ticker;
 
 /// How often to check whether there is enough space to compact.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,7 +34,7 @@ const HOLD_MAX: Duration = Duration::from_secs(60);
 
 /// Incrementally removes data made obsolete by compaction. Pauses while the disk is
 /// full, because the engine rewrites the remaining data before it frees any space.
-pub async fn compact(room: Arc<Room>, compactor: Compactor) -> String {
+pub async fn compact(room: Arc<Room>, compactor: Compactor, mut ticker: Ticker) -> String {
     let (mut bytes, mut held_since) = (COMPACTION_BYTES, None);
     loop {
         if room.space.check(Purpose::Reclaim).is_err() {
@@ -44,7 +45,7 @@ pub async fn compact(room: Arc<Room>, compactor: Compactor) -> String {
         if compactor.is_known_idle() {
             room.removed_upto.store(wanted, Relaxed);
             held_since = None;
-            room.base.tick(IDLE_INTERVAL).await;
+            ticker.next(IDLE_INTERVAL).await;
             continue;
         }
         let (stepping, started) = (compactor.clone(), Instant::now());

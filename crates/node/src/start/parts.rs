@@ -32,6 +32,7 @@ use crate::{
         local, recovery, renewal,
     },
     room::{Room, flush, reclaim::Defragmenter, removal, task},
+    ticker::Ticker,
     write::Writes,
 };
 
@@ -44,6 +45,7 @@ pub fn assemble(
 ) -> (Arc<Inner>, Tasks) {
     let Starting { bootstrap, audit_log, peer_tls, peer_connections, .. } = starting;
     let (base, config, mut tasks) = (&handles.base, &handles.base.config, Tasks::default());
+    let ticker = || Ticker::new(base.clone(), handles.applied.progress.clone());
     let admission = Arc::new(Admission::new(&config.limits));
 
     let leadership = Arc::new(Leadership {
@@ -81,9 +83,9 @@ pub fn assemble(
         applied_bytes: handles.applied_bytes.clone(),
         removed_upto: 0.into(),
     });
-    tasks.add("compaction", removal::compact(room.clone(), handles.compactor.clone()));
+    tasks.add("compaction", removal::compact(room.clone(), handles.compactor.clone(), ticker()));
     tasks.add("log sync", flush::sync_log(room.clone()));
-    tasks.add("state flush", flush::flush_state(room.clone()));
+    tasks.add("state flush", flush::flush_state(room.clone(), ticker()));
 
     let writes = Arc::new(Writes {
         base: base.clone(),
@@ -144,8 +146,8 @@ pub fn assemble(
         deadlines: handles.deadlines.clone(),
         renewal_pace: Default::default(),
     });
-    tasks.add("lease expiry", expirer::run(leases.clone()));
-    tasks.add("lease clock", expirer::count_time(leases.clone()));
+    tasks.add("lease expiry", expirer::run(leases.clone(), ticker()));
+    tasks.add("lease clock", expirer::count_time(leases.clone(), ticker()));
 
     let lock_calls = Arc::new(LockCalls {
         base: base.clone(),
@@ -154,7 +156,7 @@ pub fn assemble(
         state: handles.state.clone(),
         known: Default::default(),
     });
-    tasks.add("lock calls", lock_calls::withdraw_unneeded(lock_calls.clone()));
+    tasks.add("lock calls", lock_calls::withdraw_unneeded(lock_calls.clone(), ticker()));
 
     let changes = Arc::new(MembershipChanges {
         base: base.clone(),
@@ -170,9 +172,9 @@ pub fn assemble(
         bootstrap: bootstrap.clone(),
         audit_log: audit_log.clone(),
     });
-    tasks.add("members", members::complete_changes(changes.clone()));
-    tasks.add("announcement", members::announce(changes.clone()));
-    tasks.add_finite("removal", members::stop_when_removed(changes.clone()));
+    tasks.add("members", members::complete_changes(changes.clone(), ticker()));
+    tasks.add("announcement", members::announce(changes.clone(), ticker()));
+    tasks.add_finite("removal", members::stop_when_removed(changes.clone(), ticker()));
 
     let monitor = Arc::new(Monitor {
         base: base.clone(),
@@ -209,7 +211,7 @@ pub fn assemble(
     tasks.add("peer calls", contradictions::call_peers(guard.clone()));
     tasks.add_finite("former cluster", wiped::stop_when_called(guard.clone()));
     tasks.add_finite("log format", upkeep::fence_older_versions(guard, handles.applied.clone()));
-    tasks.add("data directory", presence::watch_directory(bootstrap.dir.clone()));
+    tasks.add("data directory", presence::watch_directory(base.clone(), bootstrap.dir.clone()));
 
     tasks.add("watches", dispatch_events(handles.watches.clone()));
 

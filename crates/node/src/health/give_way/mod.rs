@@ -13,16 +13,20 @@ use tokio::time::{Instant, timeout_at};
 
 use self::decision::{Decider, Reason, Situation, Step};
 use super::Monitor;
-use crate::leader::distance::round_trip_max;
+use crate::{base::IDLE_TICK, leader::distance::round_trip_max};
 
-/// How often a member that is not sick looks for another reason to give way.
+/// How often a leader that is not sick looks for another reason to give way.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 pub async fn give_way(monitor: Arc<Monitor>) -> Infallible {
     let Monitor { base, leadership, health, .. } = &*monitor;
     let (mut sickness, mut decider) = (health.changes(), Decider::default());
     loop {
-        let interval = if health.is_sick() { leadership.timeouts().examination() } else { INTERVAL };
+        let interval = match (health.is_sick(), leadership.leads()) {
+            (true, _) => leadership.timeouts().examination(),
+            (false, true) => INTERVAL,
+            (false, false) => IDLE_TICK,
+        };
         let _ = timeout_at(base.next_tick(interval), sickness.changed()).await;
         let Step::HandOver { successor, reason } =
             decider.decide(&monitor.situation(), base.first_tick.elapsed())
