@@ -23,7 +23,7 @@ pub mod machine;
 mod replica;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fmt::Debug,
     io::{self, ErrorKind},
     path::PathBuf,

@@ -28,10 +28,6 @@ pub async fn renew_staleness_bound(reads: Arc<Reads>) -> Infallible {
 
 impl Reads {
     /// Has a quorum confirm the leader. That renews the staleness bound, and on the leader the lease.
-    pub async fn renew_by_quorum(&self) {
-        self.renew(false).await;
-    }
-
     async fn renew(&self, is_passive: bool) {
         let request = self.read_leases.ask(LeaseOrigin::Quorum);
         let confirmed = match is_passive {
