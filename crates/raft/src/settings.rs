@@ -23,6 +23,8 @@ pub fn settings(config: &Config) -> Result<openraft::Config, Error> {
     let wanted = openraft::Config {
         cluster_name: "quorate".to_owned(),
         heartbeat_interval: millis(config.heartbeat),
+        // A follower that has just acknowledged an entry needs no heartbeat. This delays one by a quarter at most.
+        heartbeat_min_interval: Some(millis(config.heartbeat / 4)),
         election_timeout_min: millis(config.election_timeout_min),
         election_timeout_max: millis(config.election_timeout_max),
         // By default, a restarted leader campaigns at once, although the read leases that it has granted may still
