@@ -20,6 +20,7 @@ pub fn scenarios() -> Vec<Scenario> {
         Scenario::new("slow_disks_on_three_continents", 3, |s| Box::pin(fail_over(s, ms(300), ms(500)))),
         Scenario::new("a_leader_that_moves_too_far", 3, |s| Box::pin(too_far(s))),
         Scenario::new("writes_to_distant_followers", 3, |s| Box::pin(steady_writes(s))),
+        Scenario::new("followers_see_a_commit_before_the_next_heartbeat", 3, |s| Box::pin(prompt_commits(s))),
     ]
 }
 
@@ -98,4 +99,25 @@ async fn steady_writes(stage: Arc<Stage>) {
     };
     let (lone, busy) = (median(9, ms(400)).await, median(200, ms(10)).await);
     assert!(busy < lone + ms(25), "progress: a put takes {lone:?} alone, and {busy:?} among others");
+}
+
+/// A commit is announced at once, although the announcement gets no reply.
+async fn prompt_commits(stage: Arc<Stage>) {
+    let leader = stage.leader(None).await;
+    for member in &stage.world().members {
+        stage.move_away(member.id, ms(2)).await;
+        member.disk.fix_sync_time(ms(1));
+    }
+    sleep(Duration::from_secs(3)).await;
+    let node = |id| stage.member(id).node().expect("the member runs");
+    let client = stage.client_for(&[leader], CALL_MAX);
+    for _ in 0..20 {
+        assert!(stage.put(&client, "k", 0).await);
+        sleep(ms(10)).await;
+        let revision = |id| node(id).header("").revision;
+        assert!(
+            stage.others(leader).into_iter().all(|id| revision(id) == revision(leader)),
+            "progress: a follower lags"
+        );
+    }
 }
