@@ -194,10 +194,17 @@ backup-s3: compiler ## Test backups in S3 with a local server
 	@scripts/interop/backup-s3.sh
 
 ##@ Benchmark
-.PHONY: bench bench-etcd bench-size bench-python bench-check failover growth million large soak
+.PHONY: bench bench-light yardsticks bench-etcd bench-size bench-python bench-check failover growth million large soak
 
 bench: build ## Run each workload briefly on three local members: make bench [ARGS='--clients 256']
 	@scripts/bench/run.sh workloads $(ARGS)
+
+bench-light: yardsticks ## Compare etcd and Quorate when idle, and with one client: make bench-light [ARGS='--rounds 1']
+	@scripts/bench/run.sh light $(ARGS)
+
+# Built together, these share the compiled libraries with the server.
+yardsticks: compiler
+	$(CARGO) build --release --locked -p quorate -p quorate-yardsticks --bins
 
 bench-etcd: build ## Compare etcd and Quorate under the same load: make bench-etcd [ARGS=--quick]
 	@scripts/bench/run.sh etcd $(ARGS)
@@ -209,7 +216,8 @@ bench-size: build ## Compare etcd and Quorate with 5,000 programs, and with a gi
 bench-python: compiler ## Compare the Python package with aetcd and PySyncObj: make bench-python [ARGS='--seconds 5']
 	@wheel=$$($(WHEEL)) && scripts/bench/run.sh python "$$wheel" $(ARGS)
 
-bench-check: build ## Fail if the CPU time per operation has grown
+bench-check: yardsticks ## Fail if the work or the CPU time per operation has grown
+	scripts/bench/run.sh counts --check
 	scripts/bench/run.sh measure check
 
 failover: build ## Compare etcd and Quorate while one member has a fault: make failover [ARGS='--members leader']

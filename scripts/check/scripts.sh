@@ -8,9 +8,9 @@ if can_check "the shell scripts" shellcheck; then
     find scripts examples deploy -name '*.sh' -exec shellcheck {} +
     shellcheck deploy/debian/p* .ci/run
 fi
-if can_check "the Python scripts" ruff; then ruff check --no-cache examples/torture scripts/bench/failover scripts/bench/size scripts/rig.py tests/hosts; fi
+if can_check "the Python scripts" ruff; then ruff check --no-cache examples/torture scripts/bench/failover scripts/bench/light scripts/bench/size scripts/rig.py tests/hosts; fi
 if can_check "the Python scripts" mypy; then
-    mypy --strict --cache-dir target/mypy scripts/bench/failover scripts/bench/size scripts/rig.py
+    mypy --strict --cache-dir target/mypy scripts/bench/failover scripts/bench/light scripts/bench/size scripts/rig.py
     # aetcd has no type information.
     mypy --strict --ignore-missing-imports --cache-dir target/mypy examples/torture
 fi

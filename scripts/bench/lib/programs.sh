@@ -3,12 +3,14 @@
 
 RELEASE_DIR=${CARGO_TARGET_DIR:-target}/release
 export QUORATE_BIN=${QUORATE_BIN:-$RELEASE_DIR/quorate}
+YARDSTICKS=${YARDSTICKS:-$RELEASE_DIR}
 ETCD_RELEASE=3.7.4
 PYTHON_PID=
 
 # need VARIABLE TARGET: fails unless the variable names a program. `make TARGET` builds that program.
 need() { [ -x "${!1}" ] || fail "${!1} does not exist: run \`make $2\`, or set $1"; }
 need_quorate() { need QUORATE_BIN build; }
+need_yardsticks() { [ -x "$YARDSTICKS/host" ] || fail "$YARDSTICKS/host does not exist: run \`make yardsticks\`, or set YARDSTICKS"; }
 
 # Sets ETCD_BIN and ETCD_VERSION.
 need_etcd() {

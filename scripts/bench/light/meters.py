@@ -1,0 +1,70 @@
+"""What the benchmarks of a light load share: embedded members, load, and the kernel's counters for a process."""
+
+import json
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Any
+
+import rig
+
+# A new cluster has finished its work after this long.
+SETTLE_SECONDS = 3
+
+
+class Hosts(rig.Cluster):
+    """Copies of the program `host`, which embeds a member."""
+
+    def quorate_words(self, member: int) -> list[str]:
+        peers = ",".join(each.peer for each in self.addresses.values())
+        return [f"{self.folder}/data{member}", *self.addresses[member], peers]
+
+    def own_counts(self, member: int) -> list[int]:
+        """Returns how many tasks the member has polled, and how many allocations it has made."""
+        file = self.folder / f"data{member}.counts"
+        file.unlink(missing_ok=True)
+        self.members[member].send_signal(signal.SIGUSR1)
+        if not rig.within(30, lambda: file.exists() and file.read_text().endswith("\n"), 0.002):
+            sys.exit(f"error: member {member} does not report its counts")
+        return [int(count) for count in file.read_text().split()]
+
+
+def bench(quorate: Path, cluster: rig.Cluster, seconds: float, words: Sequence[str]) -> dict[str, Any]:
+    """Calls etcd's API at the leader, and returns the report of `quorate bench`. By default there is one client."""
+    clients = [] if "--clients" in words else ["--clients", "1"]
+    command = [str(quorate), "bench", *words, *clients, "--etcd", cluster.endpoint(cluster.leader()), "--keys", "100"]
+    command += ["--duration", f"{seconds}s", "-o", "json", "--server-pids", ",".join(map(str, cluster.pids()))]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    if done.returncode:
+        sys.exit(f"error: quorate bench {' '.join(words)} has failed: {done.stdout}{done.stderr}")
+    return dict(json.loads(done.stdout))
+
+
+def cpu_seconds(pids: Iterable[int]) -> float:
+    """Returns the CPU time of these processes. Their clocks are exact, whereas /proc counts hundredths of a second."""
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
+def wake_ups(pid: int) -> int:
+    """Returns how often the threads of a process have gone to sleep. Threads that have ended do not count."""
+    total = 0
+    for status in Path(f"/proc/{pid}/task").glob("*/status"):
+        try:
+            total += int(status.read_text().split("\nvoluntary_ctxt_switches:")[1].split()[0])
+        except OSError:
+            continue
+    return total
+
+
+def print_table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
+    for cells in header, ["---"] * len(header), *rows:
+        print("| " + " | ".join(cells) + " |")
+    print(flush=True)
+
+
+def rounded(value: float) -> str:
+    """Keeps three digits of a large value, and two of a small one."""
+    return f"{float(f'{value:.3g}'):,.0f}" if value >= 100 else f"{float(f'{value:.2g}'):g}"
