@@ -5,7 +5,7 @@ use std::{collections::HashMap, ops::Range};
 use quorate_types::{Level, Mechanism, Revision};
 
 use super::{
-    effect::{self, Change},
+    effect::{self, Change, Effect},
     history::{Action, DeliveryKind, Found, History, Operation, Text},
 };
 
@@ -28,9 +28,19 @@ pub struct Index<'a> {
     pub lists: Vec<bool>,
     /// Whether the history acquires locks. Lock operations change keys that the history does not name.
     pub locks: bool,
-    /// Lowest revision in any answer, or 0 if answers contain none. A change at or before this revision may
-    /// predate the history.
-    pub first: Revision,
+    /// Whether any answer contains a revision.
+    pub has_revisions: bool,
+    /// The last revision that may predate the history, as [`past`] returns it.
+    pub past: Revision,
+}
+
+/// Returns the last revision that may predate the history, or 0 if the store began empty. A revision that a recorded
+/// write created is not part of the past. If answers contain no revisions, the store is assumed to have been empty.
+pub fn past(history: &History) -> Revision {
+    let answered = history.operations.iter().filter(|operation| operation.revision() > 0);
+    let found = answered.map(|one| one.revision() - u64::from(effect::effect(one) == Effect::Applied));
+    // The empty store is at revision 1.
+    found.min().filter(|revision| *revision > 1 && !history.about.complete).unwrap_or(0)
 }
 
 impl<'a> Index<'a> {
@@ -48,7 +58,6 @@ impl<'a> Index<'a> {
         let mut names: Vec<&str> = keys.keys().copied().collect();
         names.sort_unstable();
         keys.extend(names.iter().copied().zip(0..));
-        let revisions = history.operations.iter().map(Operation::revision).filter(|revision| *revision > 0);
         let mut index = Index {
             history,
             owned: vec![false; names.len()],
@@ -57,7 +66,8 @@ impl<'a> Index<'a> {
                 .operations
                 .iter()
                 .any(|operation| matches!(operation.action, Action::Acquire { .. })),
-            first: revisions.min().unwrap_or(0),
+            has_revisions: history.operations.iter().any(|operation| operation.revision() > 0),
+            past: past(history),
             names,
             keys,
         };
@@ -118,15 +128,14 @@ impl<'a> Index<'a> {
         self.owned[key as usize] || (self.history.about.complete && !self.locks)
     }
 
-    /// Returns whether the store may have contained data before the history began. If answers
-    /// contain no revisions, the store is assumed to have been empty.
+    /// Returns whether the store may have contained data before the history began.
     pub fn has_past(&self) -> bool {
-        !self.history.about.complete && self.first > 1
+        self.past > 0
     }
 
     /// Returns whether a value with this modification revision may predate the history.
     pub fn is_older(&self, mod_revision: Revision) -> bool {
-        self.has_past() && (1..=self.first).contains(&mod_revision)
+        (1..=self.past).contains(&mod_revision)
     }
 
     /// Returns the assumption, if any, that was broken by a fault during or shortly before the operation.

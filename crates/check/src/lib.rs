@@ -24,10 +24,12 @@
 //! time after its call, or never: a history is valid if any of these cases explains it. An
 //! inconclusive check never counts as a pass: a search that reaches its deadline or memory limit
 //! reports [`Verdict::Unknown`], and a history that proves nothing is [`Verdict::Void`].
+//! [`assumptions()`] lists what a verdict takes for granted.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod acked;
 mod append;
+mod assumptions;
 mod effect;
 pub mod format;
 pub mod history;
@@ -49,6 +51,7 @@ use std::time::Instant;
 
 use self::index::Index;
 pub use self::{
+    assumptions::assumptions,
     history::History,
     options::{Model, Options},
     recording::Recording,
@@ -76,6 +79,7 @@ pub fn check(history: &History, options: &Options) -> Findings {
         lease::check(history, findings);
         lock::check(history, options, findings);
     });
+    assumptions::check_excuses(history, &mut findings);
     let mut others = findings.tiers.iter().filter(|(name, _)| **name != wellformed::TIER);
     if findings.verdict() == Verdict::Ok && others.all(|(_, tier)| tier.checked == 0) {
         let tier = findings.tier(wellformed::TIER);

@@ -22,6 +22,7 @@ fn exit_codes_and_json_match_the_documentation() {
     let good = check("stale-read-good.jsonl", &["-o", "json"]).expect(0).json();
     assert_eq!(good["verdict"], "ok");
     assert_eq!(good["witness"].as_array().expect("an array").len(), 0);
+    assert_eq!(good["assumed"][0], "times are nanoseconds on one clock");
     let bad = check("split-brain-lock.jsonl", &["-o", "json"]).expect(1).json();
     assert_eq!((&bad["verdict"], &bad["tiers"]["t4"]["verdict"]), (&"violated".into(), &"violated".into()));
     assert_eq!(bad["guarantees"]["locks"]["mutual-exclusion"]["violations"], 1);
@@ -33,7 +34,9 @@ fn exit_codes_and_json_match_the_documentation() {
 #[test]
 fn the_text_output_shows_the_violation_and_its_operations() {
     let output = check("write-skew.edn", &[]).expect(1).stdout;
-    for part in ["VIOLATED", "write-skew", "did not observe 1's append to 1", "TIER", "process 0"] {
+    for part in
+        ["VIOLATED", "write-skew", "did not observe 1's append to 1", "TIER", "process 0", "assumed: "]
+    {
         assert!(output.contains(part), "{part}: {output}");
     }
     let output = check("stale-read-good.jsonl", &[]).expect(0).stdout;

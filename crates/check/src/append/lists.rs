@@ -90,8 +90,7 @@ pub(super) struct Lists<'a> {
 impl<'a> Lists<'a> {
     pub fn new(history: &'a History) -> Lists<'a> {
         let excluded = keys_with_other_writes(history);
-        let revisions = history.operations.iter().map(Operation::revision).filter(|revision| *revision > 0);
-        let has_past = !history.about.complete && revisions.min().is_some_and(|first| first > 1);
+        let has_past = crate::index::past(history) > 0;
         let mut lists = Lists { txns: vec![], keys: vec![], ids: HashMap::new(), internal: vec![], has_past };
         for operation in &history.operations {
             let Action::Txn { steps, applied, .. } = &operation.action else { continue };

@@ -74,7 +74,7 @@ pub fn load(input: impl BufRead, hints: &Hints) -> Result<Recording, ReadError> 
                 is_cut_off: history.about.title.starts_with("torture") && !has_end,
                 ..Caveats::default()
             };
-            Ok(Recording { history, accumulator: None, timing: Timing::Clock, caveats })
+            Ok(Recording { history, accumulator: None, model: None, timing: Timing::Clock, caveats })
         }
     }
 }

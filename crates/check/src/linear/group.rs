@@ -14,7 +14,7 @@ use crate::{
 /// The result is empty if answers contain revisions: tier T1 then checks all keys together. Groups of
 /// lists are left to tier T3, and groups of write-once keys to [`Elements`].
 pub fn groups(index: &Index<'_>, elements: &Elements<'_, '_>) -> Vec<Vec<Key>> {
-    if index.first > 0 {
+    if index.has_revisions {
         return vec![];
     }
     let mut sets = DisjointSets { parents: (0..index.len() as Key).collect() };

@@ -2,11 +2,13 @@
 
 mod doubts;
 mod initial;
+mod timing;
 
 use std::collections::BTreeSet;
 
+pub(crate) use self::timing::Timing;
 use crate::{
-    Findings, History, Options, Verdict,
+    Findings, History, Options, Verdict, assumptions,
     linear::{
         self,
         accumulate::{self, counter, string},
@@ -24,6 +26,8 @@ pub(crate) const INITIAL: &str = "initial value";
 pub struct Recording {
     pub(crate) history: History,
     pub(crate) accumulator: Option<Accumulator>,
+    /// What the keys hold, in the plural, if the rows leave that open.
+    pub(crate) model: Option<&'static str>,
     pub(crate) timing: Timing,
     pub(crate) caveats: Caveats,
 }
@@ -66,16 +70,6 @@ pub(crate) enum Accumulator {
     String,
 }
 
-/// What a file says about time.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Timing {
-    Clock,
-    /// Only the order of calls and completions is known.
-    RowOrder,
-    /// The file has no calls, so all operations count as concurrent.
-    CompletionsOnly,
-}
-
 impl Recording {
     /// Returns the history, to display it. Use [`Recording::check`] to check it.
     pub fn history(&self) -> &History {
@@ -98,12 +92,9 @@ impl Recording {
 
     /// Checks the history. If the recording or initial values are the likely cause of a violation, its explanation says so.
     pub fn check(&self, options: &Options) -> Findings {
-        let mut findings = match self.accumulator {
-            None => crate::check(&self.history, options),
-            Some(Accumulator::Counter) => self.check_with(counter::judge, "the keys are counters", options),
-            Some(Accumulator::String) => self.check_with(string::judge, "the keys are strings", options),
-        };
+        let mut findings = self.check_each_order(options);
         let verdict = findings.verdict();
+        let is_unit_doubtful = timing::rests_on_doubtful_unit(&self.history, &findings);
         let tier = findings.tier(wellformed::TIER);
         if verdict == Verdict::Ok && doubts::shows_no_write(&self.history) {
             tier.verdict = Verdict::Void;
@@ -111,9 +102,9 @@ impl Recording {
         }
         self.caveats.add_to(tier, verdict);
         match self.timing {
-            Timing::RowOrder if verdict == Verdict::Violated => {
-                tier.add_note("the rows have no :time, so each counts as 1 ms");
-            }
+            Timing::Clock if is_unit_doubtful => tier.undecided(
+                "stale reads pass only if the times are nanoseconds, and they look like a coarser unit: convert them",
+            ),
             Timing::CompletionsOnly => {
                 tier.undecided("the file has no :invoke rows, so the order in real time was not checked");
             }
@@ -133,8 +124,41 @@ impl Recording {
         findings
     }
 
-    fn check_with(&self, judge: accumulate::Judge, note: &str, options: &Options) -> Findings {
-        let (history, mut findings) = (&self.history, Findings::default());
+    /// Returns what the findings of [`Recording::check`] rely on, as one phrase for each assumption.
+    pub fn assumptions(&self, findings: &Findings) -> Vec<String> {
+        let model = self.model.map(|model| format!("the rows describe {model}"));
+        let time = self.timing.assumption().to_owned();
+        model.into_iter().chain([time]).chain(assumptions::apart_from_time(&self.history, findings)).collect()
+    }
+
+    /// If the times contradict the order of the rows, either may be right. No tolerance can tell which, because the
+    /// unit of the times is not certain. So the verdict is unknown if it depends on the choice.
+    fn check_each_order(&self, options: &Options) -> Findings {
+        let by_rows = self.check_history(&self.history, options);
+        let Timing::DisorderedRows(places) = &self.timing else { return by_rows };
+        let by_time = self.check_history(&timing::reordered(&self.history, places), options);
+        let (mut findings, why) = match (by_rows.verdict(), by_time.verdict()) {
+            (Verdict::Violated, Verdict::Ok) => {
+                (by_time, "the order of the rows shows a violation, and :time none")
+            }
+            (Verdict::Ok, Verdict::Violated) => {
+                (by_rows, ":time shows a violation, and the order of the rows none")
+            }
+            (Verdict::Ok, Verdict::Unknown) => (by_rows, "the check in the order of :time did not finish"),
+            _ => return by_rows,
+        };
+        let remedy = "sort the rows by :time, or pass --ignore-field time if their order is right";
+        findings.tier(wellformed::TIER).undecided(format!("{why}: {remedy}"));
+        findings
+    }
+
+    fn check_history(&self, history: &History, options: &Options) -> Findings {
+        let (judge, note): (accumulate::Judge, _) = match self.accumulator {
+            None => return crate::check(history, options),
+            Some(Accumulator::Counter) => (counter::judge, "the keys are counters"),
+            Some(Accumulator::String) => (string::judge, "the keys are strings"),
+        };
+        let mut findings = Findings::default();
         crate::timed(&mut findings, wellformed::TIER, |findings| wellformed::check_rows(history, findings));
         crate::timed(&mut findings, linear::TIER, |findings| {
             accumulate::check(history, judge, options, findings)

@@ -23,6 +23,8 @@ pub struct Page<'a> {
     headline: String,
     /// Notes on the result.
     remarks: Vec<String>,
+    /// What the verdict takes for granted.
+    assumed: &'a [String],
     /// Index into `violations` of the violation to show first.
     witness: Option<usize>,
     counts: Counts,
@@ -114,7 +116,7 @@ struct FaultRow<'a> {
 }
 
 impl<'a> Page<'a> {
-    pub fn new(history: &'a History, findings: &'a Findings) -> Page<'a> {
+    pub fn new(history: &'a History, findings: &'a Findings, assumed: &'a [String]) -> Page<'a> {
         let guarantees = guarantees(findings);
         let witness = findings.witness();
         Page {
@@ -122,6 +124,7 @@ impl<'a> Page<'a> {
             verdict: findings.verdict(),
             headline: headline(findings),
             remarks: remarks(history, findings),
+            assumed,
             witness: findings.violations.iter().position(|one| Some(one) == witness),
             counts: counts(history),
             classes: CLASSES.iter().map(|(name, meaning)| Named { name, meaning }).collect(),

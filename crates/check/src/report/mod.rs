@@ -25,7 +25,7 @@ use std::{
 use quorate_types::json;
 
 use super::{
-    Findings, History,
+    Findings, History, assumptions,
     history::{Operation, Outcome},
     recording::INITIAL,
 };
@@ -64,18 +64,31 @@ pub fn in_words(operation: &Operation) -> String {
 
 /// Writes the report to a file.
 pub fn save(history: &History, findings: &Findings, path: &Path) -> io::Result<()> {
+    save_assuming(history, findings, &assumptions(history, findings), path)
+}
+
+/// Like [`save`], with the assumptions of a [`Recording`](crate::Recording).
+pub fn save_assuming(
+    history: &History,
+    findings: &Findings,
+    assumed: &[String],
+    path: &Path,
+) -> io::Result<()> {
     let mut file = BufWriter::new(File::create(path)?);
-    write(history, findings, &mut file)?;
+    write_page(&data::Page::new(history, findings, assumed), &mut file)?;
     file.flush()
 }
 
 /// Writes the report for a history and its findings.
 pub fn write(history: &History, findings: &Findings, out: &mut impl Write) -> io::Result<()> {
-    let page = data::Page::new(history, findings);
+    write_page(&data::Page::new(history, findings, &assumptions(history, findings)), out)
+}
+
+fn write_page(page: &data::Page<'_>, out: &mut impl Write) -> io::Result<()> {
     let body = BODY.replace(PICTURE, &tradeoff::figure(&page.comparison));
     write!(out, "{HEAD}{THEME}{STYLE}</style>\n</head>\n{body}")?;
     out.write_all(b"<script type=\"application/json\" id=\"data\">")?;
-    json::write(Escaped(&mut *out), &page)?;
+    json::write(Escaped(&mut *out), page)?;
     out.write_all(b"</script>\n")?;
     for script in SCRIPTS {
         write!(out, "<script>\n{script}</script>\n")?;

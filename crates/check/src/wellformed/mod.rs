@@ -1,7 +1,8 @@
 //! T0: checks that the history is well-formed and has answers worth checking, that every value read was
 //! also written, and that the members' final states agree.
 
-mod phantom;
+mod creators;
+pub mod phantom;
 mod shape;
 mod void;
 

@@ -3,11 +3,11 @@
 //! Some operation must have written the value. That operation must not have failed, and its call
 //! must precede the end of the read. An operation with an unknown outcome may be the writer.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use quorate_types::Revision;
 
-use super::TIER;
+use super::{TIER, creators::Creators};
 use crate::{
     effect::{self, Change, Effect, Observed},
     history::{Delivery, DeliveryKind, Event, Nanos, Operation},
@@ -38,19 +38,42 @@ struct Observation<'a> {
 /// Reports values that no operation wrote, that only failed operations wrote, or that were read
 /// before they were written. O(n).
 pub fn check(index: &Index<'_>, findings: &mut Findings) {
+    let creators = Creators::new(index);
+    visit_observations(index, |observation, origin| {
+        let Observation { key, value, mod_revision, by, .. } = observation;
+        let violation = judge(index, observation, origin);
+        if let Some(violation) = violation.or_else(|| creators.judge(by?, key, value, mod_revision)) {
+            findings.violated(violation);
+        }
+    });
+}
+
+/// Returns the values that pass only because the store may have held them before the history began.
+pub fn predating<'a>(index: &Index<'a>) -> BTreeSet<(Key, &'a str)> {
+    let mut values = BTreeSet::new();
+    if index.has_past() {
+        visit_observations(index, |observation, origin| {
+            let is_written = origin.possible.is_some_and(|(call, _)| call <= observation.at);
+            if !is_written && index.is_known(observation.key) && may_predate_history(index, observation) {
+                values.insert((observation.key, observation.value));
+            }
+        });
+    }
+    values
+}
+
+/// Calls `visit` for each value, or each element of a list, that a read or a watch observed.
+fn visit_observations<'a>(index: &Index<'a>, mut visit: impl FnMut(Observation<'a>, Origin)) {
     let origins = origins(index);
-    let mut check = |observation: Observation<'_>| {
+    let mut check = |observation: Observation<'a>| {
         let is_list = index.lists[observation.key as usize];
         let texts =
             if is_list { effect::elements(observation.value).collect() } else { vec![observation.value] };
         // A list's modification revision does not say when its earlier elements were written, so ignore it.
         let mod_revision = if is_list { 0 } else { observation.mod_revision };
         for value in texts {
-            let observation = Observation { value, mod_revision, ..observation };
             let origin = origins.get(&(observation.key, value)).copied().unwrap_or_default();
-            if let Some(violation) = judge(index, observation, origin) {
-                findings.violated(violation);
-            }
+            visit(Observation { value, mod_revision, ..observation }, origin);
         }
     };
     for operation in &index.history.operations {

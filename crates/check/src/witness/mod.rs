@@ -50,7 +50,7 @@ pub struct ReplayedChange {
 /// O(n log n).
 pub fn check(index: &Index<'_>, findings: &mut Findings) -> Option<Replay> {
     let operations = &index.history.operations;
-    if !operations.iter().any(|operation| operation.revision() > 0) {
+    if !index.has_revisions {
         findings.tier(TIER).note = Some("the answers contain no revisions".to_owned());
         return None;
     }

@@ -4,6 +4,7 @@
 
 mod accumulators;
 mod anomalies;
+mod assumptions;
 mod brute;
 mod compare;
 mod documented;

@@ -3,6 +3,7 @@
 mod bench;
 mod check;
 mod torture;
+mod wrap;
 
 use std::{io::Write, process::ExitCode, time::Duration};
 
@@ -74,12 +75,13 @@ fn duration_from(min: Duration) -> impl Fn(&str) -> Result<Duration, String> + C
 
 const TORTURE: &str = "\
 Starts a cluster of real processes on loopback, with a proxy on each link. Clients run the \
-workloads while faults are injected; then the cluster heals, and the recorded history is checked. \
+workloads while faults are injected: the leader is isolated, a member is killed, and random faults \
+follow. Then the cluster heals, and the recorded history is checked. \
 With --endpoints the workloads run against an existing cluster, and --fault gives the commands that break it. Writes to --out: \
 history.jsonl (for `quorate check`), report.html, summary.json, and the log of each member.
 
 Exit codes: 0 all guarantees held, 1 a guarantee was violated, 2 inconclusive (the checker did \
-not finish, or there was too little traffic), 3 the run failed.
+not finish, there was too little traffic, or the faults showed no effect), 3 the run failed.
 
 Nemeses (--nemesis, comma-separated; `all` selects everything except clock-beyond):
   kill kill-all restart rolling-restart pause partition one-way slow drop reset client clock
@@ -141,8 +143,8 @@ It runs one checker per tier:
   t2  each key is linearizable, judging by its values alone
   t3  transactions over lists show no isolation anomaly
   t4  watches, leases, locks and elections keep their guarantees
-It also counts violations per consistency level. An operation of unknown outcome may or may not \
-have taken effect. The verdict is unknown if something could not be judged, for example because a \
+It also counts violations per consistency level, and states what it assumed. An operation of \
+unknown outcome may or may not have taken effect. The verdict is unknown if something could not be judged, for example because a \
 search reached --deadline or --memory, and void if the history proves nothing, for example because \
 no read succeeded.
 

@@ -18,6 +18,8 @@ use quorate_check::{
 use quorate_commands::{Failure, GlobalArgs, OutputForm, byte_size, output};
 use quorate_types::input::text::unreadable;
 
+use super::wrap;
+
 mod verdict;
 
 #[derive(Debug, Args)]
@@ -77,14 +79,15 @@ pub(super) fn check(args: &CheckArgs, global: &GlobalArgs, out: &mut dyn Write) 
         ..Options::default()
     };
     let findings = with_progress("checking", || recording.check(&options));
-    let history = recording.history();
+    let (history, assumed) = (recording.history(), recording.assumptions(&findings));
     if let Some(path) = &args.report {
-        let written = with_progress("writing the report", || check::report::save(history, &findings, path));
+        let save = || check::report::save_assuming(history, &findings, &assumed, path);
+        let written = with_progress("writing the report", save);
         written.map_err(|error| file_error(path, &error))?;
     }
     output::unless_closed(match global.output {
-        OutputForm::Json => output::json(out, &verdict::VerdictObject::new(history, &findings)),
-        _ => verdict::print(history, &findings, out),
+        OutputForm::Json => output::json(out, &verdict::VerdictObject::new(history, &findings, &assumed)),
+        _ => wrap::print(out, |out| verdict::print(history, &findings, &assumed, out)),
     })?;
     Ok(match findings.verdict() {
         Verdict::Ok => ExitCode::SUCCESS,

@@ -21,6 +21,8 @@ use serde_json::Value;
 pub(super) struct VerdictObject<'a> {
     verdict: Verdict,
     operations: usize,
+    /// What the verdict takes for granted.
+    assumed: &'a [String],
     tiers: &'a BTreeMap<&'static str, Tier>,
     guarantees: &'a BTreeMap<&'static str, BTreeMap<&'static str, GuaranteeCounts>>,
     violations: &'a [Violation],
@@ -30,11 +32,12 @@ pub(super) struct VerdictObject<'a> {
 }
 
 impl<'a> VerdictObject<'a> {
-    pub fn new(history: &History, findings: &'a Findings) -> VerdictObject<'a> {
+    pub fn new(history: &History, findings: &'a Findings, assumed: &'a [String]) -> VerdictObject<'a> {
         let witness = witness(findings).map(|violation| rows(history, violation)).unwrap_or_default();
         VerdictObject {
             verdict: findings.verdict(),
             operations: history.operations.len(),
+            assumed,
             tiers: &findings.tiers,
             guarantees: &findings.guarantees,
             violations: &findings.violations,
@@ -66,8 +69,13 @@ fn operations<'a>(history: &'a History, violation: &Violation) -> Vec<&'a Operat
     violation.operations.iter().filter_map(|index| found.get(index).copied()).collect()
 }
 
-/// Prints the verdict with a witness, the result of each check, and the guarantees of each consistency level.
-pub(super) fn print(history: &History, findings: &Findings, out: &mut dyn Write) -> io::Result<()> {
+/// Prints the verdict with a witness and its assumptions, the result of each check, and the guarantees of each level.
+pub(super) fn print(
+    history: &History,
+    findings: &Findings,
+    assumed: &[String],
+    out: &mut dyn Write,
+) -> io::Result<()> {
     let count = history.operations.len();
     let violations = findings.tiers.values().map(|tier| tier.violations);
     let why = findings.inconclusive().unwrap_or_default();
@@ -80,6 +88,8 @@ pub(super) fn print(history: &History, findings: &Findings, out: &mut dyn Write)
             witness(findings).map_or(Ok(()), |violation| print_violation(history, violation, out))?;
         }
     }
+    writeln!(out)?;
+    assumed.iter().try_for_each(|assumption| writeln!(out, "assumed: {}", printable(assumption)))?;
     let tiers = findings.tiers.iter().map(|(name, tier)| {
         let note = tier.note.clone().unwrap_or_default();
         let verdict = format!("{:?}", tier.verdict).to_lowercase();

@@ -23,6 +23,7 @@ pub(super) struct Call {
     pub process: u64,
     pub line: usize,
     pub call: Nanos,
+    stamp: Stamp,
     pub f: Node,
     pub function: Function,
     /// The field `:key`.
@@ -33,10 +34,14 @@ pub(super) struct Call {
 
 pub(super) struct End {
     pub at: Nanos,
+    stamp: Stamp,
     pub is: EndType,
     pub value: Node,
     pub error: String,
 }
+
+/// A row's `:time` as the file states it, and the number of the row. Stamps sort in the order of time.
+type Stamp = (u64, u64);
 
 impl Call {
     /// Returns the value of the completion, if the call succeeded.
@@ -66,7 +71,8 @@ const EPOCH_MIN: Nanos = 100_000_000_000_000_000;
 /// Maximum number of calls without a process that are in progress. Each completion is compared with them all.
 const UNNAMED_MAX: usize = 1_000;
 
-/// The tolerance for times that contradict the order of the rows. Threads write their rows slightly out of order.
+/// A file whose times contradict the order of its rows by more than this is rejected. Threads write their rows slightly
+/// out of order, so other files are checked in both orders ([`Timing::DisorderedRows`]).
 const DISORDER_MAX: Nanos = 100_000_000;
 
 #[derive(Default)]
@@ -80,6 +86,10 @@ pub(super) struct Calls {
     /// The `:time` at which the history begins, once a row has had one.
     origin: Option<Nanos>,
     rows: u64,
+    /// The `:time` of the last row that had one.
+    stated: u64,
+    /// Whether a `:time` was lower than the one before it.
+    is_disordered: bool,
     /// Whether the rows of clients name their process.
     is_named: Option<bool>,
     /// Position of each process's last call.
@@ -118,13 +128,41 @@ impl Calls {
         match (&self.orphan, self.origin) {
             (Some(orphan), _) if self.has_invokes => Err(orphan.clone()),
             (Some(_), _) => Ok(Timing::CompletionsOnly),
-            (None, Some(_)) => Ok(Timing::Clock),
+            (None, Some(_)) if self.ignores_times => Ok(Timing::IgnoredTimes),
+            (None, Some(_)) if self.is_disordered => Ok(Timing::DisorderedRows(self.places_by_time())),
+            (None, Some(_)) => Ok(Timing::TimedRows),
             (None, None) => Ok(Timing::RowOrder),
         }
     }
 
+    /// Returns the places of each call and its completion among all rows, sorted by time. The rows of one process keep
+    /// their order.
+    fn places_by_time(&self) -> HashMap<u64, (Nanos, Nanos)> {
+        let (mut rows, mut latest) = (Vec::new(), HashMap::new());
+        for call in &self.calls {
+            let end = call.end.as_ref().map_or((u64::MAX, u64::MAX), |end| end.stamp);
+            let latest: &mut u64 = latest.entry(call.process).or_default();
+            for (time, row) in [call.stamp, end] {
+                *latest = time.max(*latest);
+                rows.push((*latest, row, call.index));
+            }
+        }
+        rows.sort_unstable();
+        let mut places = HashMap::new();
+        for (place, (.., index)) in (1..).zip(rows) {
+            places.entry(index).or_insert((place, place)).1 = place;
+        }
+        places
+    }
+
+    fn stamp(&self) -> Stamp {
+        (self.stated, self.rows)
+    }
+
     /// Moves on to the next row. Its time is later than that of the previous row, whatever the file says.
     fn advance(&mut self, time: Option<Nanos>) {
+        self.is_disordered |= time.is_some_and(|time| time < self.stated);
+        self.stated = time.unwrap_or(self.stated);
         let time = match time {
             Some(time) => {
                 time.saturating_sub(*self.origin.get_or_insert(if time > EPOCH_MIN { time } else { 0 }))
@@ -167,7 +205,8 @@ impl Calls {
             None => return Err(row.form.error("expected a key :f, or a transaction as the :value")),
         };
         let function = Function::of(&f, &value)?;
-        self.calls.push(Call { index, process, line, call, f, function, key, value, end: None });
+        let stamp = self.stamp();
+        self.calls.push(Call { index, process, line, call, stamp, f, function, key, value, end: None });
         Ok(())
     }
 
@@ -186,7 +225,7 @@ impl Calls {
         let in_value = matches!(value.edn, Edn::Keyword(_)) && value != self.calls[at].value;
         let error = row.get("error").or(in_value.then_some(&value));
         let error = error.map(|error| text_of(&error.edn)).unwrap_or_default();
-        self.calls[at].end = Some(End { at: self.now, is, value, error });
+        self.calls[at].end = Some(End { at: self.now, stamp: self.stamp(), is, value, error });
         self.completions += 1;
         Ok(())
     }

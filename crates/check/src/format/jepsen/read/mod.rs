@@ -87,11 +87,13 @@ fn convert(calls: Calls, workload: Workload, caveats: Caveats) -> Result<Recordi
         if timing == Timing::RowOrder { "a Jepsen history, at 1 ms per row" } else { "a Jepsen history" };
     let about = About { quorate_history: 1, title: title.into(), complete: true, ..About::default() };
     let mut history = History { about, faults: calls.nemesis.end(), ..History::default() };
+    let model = Some(workload.model(&calls.calls));
     let (mut converter, mut lines) = (Converter::new(workload, calls.now), LineNumbers::default());
     for call in calls.calls {
         lines.add(call.index, call.line);
         history.operations.push(converter.operation(call)?);
     }
     order::finish(&mut history, lines)?;
-    Ok(Recording { history, accumulator: workload.accumulator(), timing, caveats })
+    nemesis::mark_landed(&mut history);
+    Ok(Recording { history, accumulator: workload.accumulator(), model, timing, caveats })
 }

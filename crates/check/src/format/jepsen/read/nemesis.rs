@@ -2,7 +2,7 @@
 
 use crate::{
     format::{edn::Edn, jepsen::value::text_of},
-    history::{Fault, FaultKind, Nanos},
+    history::{Action, Fault, FaultKind, History, Nanos, Operation},
 };
 
 #[derive(Default)]
@@ -34,12 +34,32 @@ impl Nemesis {
         } else if !self.faults.iter().any(|fault| fault.kind == kind && fault.to.is_none()) {
             let what = if *value == Edn::Nil { f.to_owned() } else { format!("{f} {}", text_of(value)) };
             let breaks = (kind == FaultKind::Clock).then(|| "clocks run at nearly the same rate".to_owned());
-            self.faults.push(Fault { kind, what, nodes: vec![], from: at, to: None, landed: true, breaks });
+            self.faults.push(Fault { kind, what, nodes: vec![], from: at, to: None, landed: false, breaks });
         }
     }
 
     pub fn end(self) -> Vec<Fault> {
         self.faults
+    }
+}
+
+/// Marks the faults during which a call timed out, or a plain read or write failed. A nemesis row alone shows only that
+/// a fault was attempted.
+pub(super) fn mark_landed(history: &mut History) {
+    let is_disturbed = |operation: &&Operation| {
+        let is_plain =
+            matches!(operation.action, Action::Read { .. } | Action::Range { .. } | Action::Write { .. });
+        operation.is_unknown() || is_plain && !operation.is_ok()
+    };
+    let mut ends: Vec<_> =
+        history.operations.iter().filter(is_disturbed).map(|one| (one.call, one.ret)).collect();
+    // The calls are in order. Each entry gets the latest end so far.
+    for at in 1..ends.len() {
+        ends[at].1 = ends[at].1.max(ends[at - 1].1);
+    }
+    for fault in &mut history.faults {
+        let called = ends.partition_point(|(call, _)| fault.to.is_none_or(|to| *call <= to));
+        fault.landed = ends[..called].last().is_some_and(|(_, end)| *end >= fault.from);
     }
 }
 

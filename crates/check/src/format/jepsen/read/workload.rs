@@ -114,6 +114,18 @@ impl Workload {
         })
     }
 
+    /// Names what the keys hold, in the plural.
+    pub fn model(self, calls: &[Call]) -> &'static str {
+        match self.data {
+            _ if with(calls, Function::Acquire).next().is_some() => "locks",
+            Data::Registers => "registers",
+            Data::Strings => "strings",
+            Data::Counters => "counters",
+            Data::Lists => "lists",
+            Data::Sets(_) => "sets",
+        }
+    }
+
     pub fn accumulator(self) -> Option<Accumulator> {
         match self.data {
             Data::Strings => Some(Accumulator::String),
