@@ -11,10 +11,10 @@ function showStaleness() {
     if (position !== undefined) points[OPS.class[position]].push(at);
   }
   const reads = measured().filter((level) => level.class < 8);
-  const never = reads.filter((level) => costOf(level).ok > 0 && points[level.class].length === 0);
+  const fresh = reads.filter((level) => costOf(level).ok > 0 && points[level.class].length === 0);
   const box = $('stale-charts');
-  if (never.length) {
-    box.append(el('p', {}, 'No stale reads: ', never.map((level, at) => [at ? ', ' : '', swatch(level.class),
+  if (fresh.length) {
+    box.append(el('p', {}, 'No stale read was seen at: ', fresh.map((level, at) => [at ? ', ' : '', swatch(level.class),
       el('b', {}, level.name), ` (${plural(costOf(level).ok, 'answer', 'answers')})`]), '.'));
   }
   charts = reads.filter((level) => points[level.class].length).map((level) => chart(level, points[level.class]));

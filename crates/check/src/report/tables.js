@@ -7,14 +7,13 @@ function showVerdict() {
   const facts = [
     [counts.operations, 'operations'], [counts.ok, 'answered'], [counts.failed, 'not applied'],
     [counts.unknown, 'outcome unknown'], [counts.sessions, 'client sessions'],
-    [`${counts.landed} / ${counts.faults}`, 'faults that took effect'],
+    [`${counts.landed} / ${counts.faults}`, 'faults seen to take effect'],
     [counts.elections, 'leader changes'], [counts.deliveries, 'watch messages'],
   ];
-  const kept = keptGuarantees();
   $('verdict').append(
     el('h1', {}, about.title || 'A recorded history'),
     el('div', { class: `verdict ${verdict}` },
-      el('p', {}, el('strong', {}, DATA.headline), ' ', kept),
+      el('p', {}, el('strong', {}, DATA.headline), ' ', scope()),
       DATA.remarks.length ? el('ul', {}, DATA.remarks.map((remark) => el('li', {}, remark))) : null,
       DATA.witness === null ? null : witness(DATA.violations[DATA.witness])));
   $('run').append(
@@ -24,17 +23,16 @@ function showVerdict() {
     conditions(about));
 }
 
-function keptGuarantees() {
-  let checked = 0, guarantees = 0;
-  const all = [...DATA.levels.flatMap((level) => level.cells), ...DATA.promises.map((promise) => promise.counts)];
-  for (const counts of all) {
-    if (counts && counts.promised && counts.violations === 0 && counts.checked > 0) {
-      checked += counts.checked;
-      guarantees += 1;
-    }
-  }
-  return guarantees === 0 ? '' : `${plural(guarantees, 'guarantee was', 'guarantees were')} upheld across ` +
-    `${plural(checked, 'test', 'tests')}.`;
+// Says in a sentence what was checked. The section "Guarantees" has the counts.
+function scope() {
+  const isTested = (counts) => counts && counts.promised && counts.checked > 0;
+  const levels = DATA.levels.filter((level) => level.class !== null && level.class < 8 && level.cells.some(isTested));
+  const reads = levels.reduce((sum, level) => sum + costOf(level).ok, 0);
+  const subjects = new Set(DATA.promises.filter((promise) => isTested(promise.counts)).map(({ subject }) => subject));
+  const others = new Intl.ListFormat('en-GB').format(subjects);
+  if (reads === 0) return others && `The history's ${others} were checked against their guarantees.`;
+  return `${plural(reads, 'read was', 'reads were')} checked against the promise of the consistency level ` +
+    `that the client asked for.${others && ` The ${others} were checked too.`}`;
 }
 
 function witness(violation) {
@@ -57,6 +55,7 @@ function conditions(about) {
     ['Duration', seconds(TIME.end)],
     ['Complete', about.complete ? 'yes, the history contains every change to the store'
       : 'no, the history may be missing changes to the store'],
+    ['Assumed', DATA.assumed.map((assumption) => el('div', {}, sentence(assumption)))],
   ];
   return el('dl', { class: 'about' },
     rows.filter(([, value]) => value).map(([name, value]) => [el('dt', {}, name), el('dd', {}, value)]));
@@ -160,7 +159,7 @@ function showCosts() {
         why: `The first change that it missed was acknowledged ${millis(stale.max_ms)} before the read was called.`,
       })),
       `${stale.p50_revisions} · ${stale.p99_revisions} · ${stale.max_revisions}`,
-    ] : [level.class < 8 && cost.ok > 0 ? 'none' : '–', '–', '–', '–', '–'];
+    ] : [level.class < 8 && cost.ok > 0 ? 'none seen' : '–', '–', '–', '–', '–'];
     return [levelHead(level), grouped(total(cost)), millis(cost.p50_ms), millis(cost.p99_ms), ...age];
   });
   $('costs').append(rows.length ? table(columns, rows)

@@ -15,7 +15,7 @@ use super::{
 /// The edges of the scale of staleness, in pixels from the top.
 const TOP: f64 = 34.0;
 const BOTTOM: f64 = 240.0;
-/// The height of a label. Each level that was never stale has a lane of this height below the scale.
+/// The height of a label. Each level without a stale read has a lane of this height below the scale.
 const LANE: f64 = 22.0;
 /// The edges of the scale of latency, in percent. Labels need the room on the left.
 const LEFT: f64 = 32.0;
@@ -38,12 +38,12 @@ pub fn figure(comparison: &Comparison) -> String {
     if points.len() < 2 {
         return String::new();
     }
-    let never_stale = points.iter().filter(|point| point.cost.stale.is_none()).count();
+    let fresh = points.iter().filter(|point| point.cost.stale.is_none()).count();
     let stale = points.iter().filter_map(|point| point.cost.stale.as_ref());
     let picture = Picture {
         latency: Scale::around(points.iter().flat_map(|point| [point.p50_ms, point.p99_ms]), LEFT, RIGHT),
         staleness: Scale::around(stale.map(|stale| stale.max_ms), BOTTOM - LANE / 2.0, TOP),
-        floor: BOTTOM + LANE * (never_stale as f64 + 0.5),
+        floor: BOTTOM + LANE * (fresh as f64 + 0.5),
     };
     format!(
         "<figure class=\"tradeoff\"><svg height=\"{}\" role=\"group\" aria-label=\"Latency against staleness\">\n\
@@ -69,7 +69,7 @@ impl Picture {
         let (middle, below) = ((BOTTOM + floor) / 2.0, floor + LANE * 0.6);
         let band = format!(
             "<rect class=\"fresh\" y=\"{BOTTOM}\" width=\"100%\" height=\"{}\" rx=\"7\"/>\
-             <text class=\"never\" x=\"8\" y=\"{middle}\">never</text>\
+             <text class=\"none-seen\" x=\"8\" y=\"{middle}\">none seen</text>\
              <text class=\"axis\" y=\"8\">↑ staleness</text>\
              <text class=\"axis\" x=\"100%\" y=\"{}\" text-anchor=\"end\">latency →</text>\n",
             floor - BOTTOM,
