@@ -26,14 +26,29 @@ async fn a_run_shows_its_faults_names_a_missing_member_and_deletes_only_its_keys
     let (mut cluster, dir) = (Cluster::three().await, tempfile::tempdir().unwrap());
     cluster.cli(&["put", "register/mine", "1"]).expect(0);
     cluster.kill(3);
-    let mut command = torture(&cluster, dir.path(), "touch broken", "mv broken mended");
-    command.args(["--duration", "6s"]);
+    let [start, end] = ["STOP", "CONT"].map(|signal| format!("kill -{signal} {}", cluster.pid(2)));
+    let mut command = torture(&cluster, dir.path(), &start, &end);
+    command.args(["--duration", "5s", "--fault-time", "2s"]);
     let done = cli::finish(command).expect(0);
     assert!(done.stdout.contains("not checked: the state of member 3"), "{done:?}");
     assert!(!done.stdout.contains("every guarantee held"), "{done:?}");
-    assert!(fs::read_to_string(dir.path().join("out/report.html")).unwrap().contains("ended by `mv broken"));
-    assert!(dir.path().join("mended").exists());
+    assert!(done.stdout.contains("1 of 1 faults landed"), "{done:?}");
+    let report = fs::read_to_string(dir.path().join("out/report.html")).unwrap();
+    assert!(report.contains(&format!("ended by `{end}`: member ")));
     assert_eq!(cluster.cli(&["get", "", "--prefix", "--keys-only"]).stdout, "register/mine\n");
+}
+
+#[tokio::test]
+async fn a_fault_that_touches_no_member_does_not_land_and_voids_the_run() {
+    let (mut cluster, dir) = (Cluster::three().await, tempfile::tempdir().unwrap());
+    // A member that is down already is no effect of the fault.
+    let follower = cluster.leader().await % 3 + 1;
+    cluster.kill(follower);
+    // A busy machine can stall a member during one turn, but not during most of them.
+    let mut command = torture(&cluster, dir.path(), "true", "true");
+    command.args(["--duration", "5s", "--fault-time", "500ms", "--workload", "register"]);
+    let done = cli::finish(command).expect(2);
+    assert!(done.stdout.contains("the fault `true`, whose effect was observed in"), "{done:?}");
 }
 
 #[tokio::test]

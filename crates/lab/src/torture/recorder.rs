@@ -148,6 +148,13 @@ impl Recorder {
         inner.history.operations.push(operation);
     }
 
+    /// Calls `inspect` with the operations that have ended since `from`, roughly in that order. Clients wait meanwhile.
+    pub fn since<T>(&self, from: Nanos, inspect: impl FnOnce(&[Operation]) -> T) -> T {
+        let inner = self.inner.lock();
+        let operations = &inner.history.operations;
+        inspect(&operations[operations.partition_point(|operation| operation.ret < from)..])
+    }
+
     /// Records an update that a watch has received.
     pub fn delivery(&self, delivery: Delivery) {
         let mut inner = self.inner.lock();

@@ -20,7 +20,7 @@ use quorate_commands::{Failure, GlobalArgs, OutputForm, note, output, progress::
 use quorate_types::Level;
 
 use self::{client::ClientArgs, deployment::DeploymentArgs};
-use super::duration_from;
+use super::{duration_from, wrap};
 use crate::torture::{
     self, Conclusion, Drill, LiveStats, Nemesis, Options, Phase, Script, Store, Subject, Summary,
     TortureError, etcd, external::LockCounts,
@@ -247,7 +247,7 @@ pub(super) async fn torture(
     let conclusion = conclusion?;
     output::unless_closed(match global.output {
         OutputForm::Json => output::json(out, &conclusion),
-        _ => print(&conclusion, subject.store, starts_members, out),
+        _ => wrap::print(out, |out| print(&conclusion, subject.store, starts_members, out)),
     })?;
     Ok(match conclusion.summary.verdict {
         torture::Outcome::Ok => ExitCode::SUCCESS,
@@ -302,7 +302,11 @@ fn print(conclusion: &Conclusion, store: Store, has_logs: bool, out: &mut dyn Wr
     let Summary { operations, unknown, faults, faults_landed, violations, .. } = summary;
     writeln!(out, "{operations} operations, {unknown} of unknown outcome, {violations} violations")?;
     let kinds = summary.faults_by_kind.iter();
-    let kinds = kinds.map(|(kind, (_, landed))| format!("{kind} {landed}")).collect::<Vec<_>>().join(", ");
+    let kinds = kinds.map(|(kind, (injected, landed))| match landed == injected {
+        true => format!("{kind} {landed}"),
+        false => format!("{kind} {landed} of {injected}"),
+    });
+    let kinds = kinds.collect::<Vec<_>>().join(", ");
     match faults {
         0 => writeln!(out, "no faults were injected")?,
         _ => writeln!(out, "{faults_landed} of {faults} faults landed: {kinds}")?,

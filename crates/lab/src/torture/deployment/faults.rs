@@ -19,6 +19,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
+use super::effect::Observer;
 use crate::torture::{monitor::Monitor, recorder::Recorder};
 
 /// The outer shell keeps the pipe open, without passing it on to a daemon that the command starts.
@@ -57,29 +58,50 @@ impl UserFaults {
         recorder: Arc<Recorder>,
         heal: CancellationToken,
     ) {
-        let (mut pause, mut injected) = (self.time.min(Duration::from_secs(2)), 0);
-        for fault in self.faults.iter().cycle() {
+        let (mut pause, mut turns) =
+            (self.time.min(Duration::from_secs(2)), vec![Vec::new(); self.faults.len()]);
+        for (at, fault) in self.faults.iter().enumerate().cycle() {
             if heal.run_until_cancelled(sleep(pause)).await.is_none() {
                 break;
             }
             let leader = monitor.reported_leader().await.map_or(0, |(leader, _)| leader);
-            if let Err(why) = self.inject_one(fault, leader, &recorder, &heal).await {
-                return recorder.void(format!("{why}; see {}", self.log.display()));
+            let observer = Observer::new(&monitor, &recorder, fault.kind, pause).await;
+            match self.inject_one(fault, leader, observer, &recorder, &heal).await {
+                // The end of the run may have cut a later turn short before it showed an effect.
+                Ok(false) if heal.is_cancelled() && !turns[at].is_empty() => {}
+                Ok(landed) => turns[at].push(landed),
+                Err(why) => return recorder.void(format!("{why}; see {}", self.log.display())),
             }
-            (pause, injected) = (self.time, injected + 1);
+            pause = self.time;
         }
-        for fault in self.faults.iter().skip(injected) {
-            recorder.not_checked(format!("the fault `{}`, because --duration is too short", fault.start));
+        self.faults.iter().zip(turns).for_each(|(fault, turns)| self.judge(fault, &turns, &recorder));
+    }
+
+    /// Reports a fault that had no turn, or that landed in fewer than half of its turns.
+    fn judge(&self, fault: &UserFault, turns: &[bool], recorder: &Recorder) {
+        let (start, landed) = (&fault.start, turns.iter().filter(|landed| **landed).count());
+        let seen =
+            format!("the fault `{start}`, whose effect was observed in {landed} of {} turns", turns.len());
+        match fault.kind {
+            _ if turns.is_empty() => {
+                recorder.not_checked(format!("the fault `{start}`, because --duration is too short"));
+            }
+            _ if landed * 2 >= turns.len() => {}
+            // A correct member shows no sign of a change to its wall clock.
+            FaultKind::Clock => recorder.not_checked(seen),
+            _ => recorder.void(format!("{seen}, may not reach the members; see {}", self.log.display())),
         }
     }
 
+    /// Starts, ends and records a fault. Returns whether its effect was observed.
     async fn inject_one(
         &self,
         fault: &UserFault,
         leader: u64,
+        observer: Observer<'_>,
         recorder: &Recorder,
         heal: &CancellationToken,
-    ) -> io::Result<()> {
+    ) -> io::Result<bool> {
         let UserFault { kind, start, end } = fault;
         let mut log = File::options().create(true).append(true).open(&self.log)?;
         writeln!(log, "--- at {:.1?}: {start}", recorder.elapsed())?;
@@ -96,24 +118,27 @@ impl UserFaults {
         let mut ending = shell(END_SCRIPT, end)?.stdin(closed).spawn()?;
         let from = recorder.now();
         let starting = shell(START_SCRIPT, start)?.stdin(open.try_clone()?).spawn()?;
-        let started = finish_start(starting, heal).await;
-        if started.is_ok() {
-            heal.run_until_cancelled(sleep(self.time)).await;
-        }
-        drop(open);
-        let ended = success(&mut ending).await;
-        let (what, to) = (format!("`{start}`, ended by `{end}`"), ended.is_ok().then(|| recorder.now()));
+        let lasting = async {
+            let started = finish_start(starting, heal).await;
+            if started.is_ok() {
+                heal.run_until_cancelled(sleep(self.time)).await;
+            }
+            drop(open);
+            (started, success(&mut ending).await, recorder.now())
+        };
+        let ((started, ended, to), effect) = observer.during(lasting).await;
+        let (landed, to) = (started.is_ok() && effect.is_some(), ended.is_ok().then_some(to));
+        let what =
+            format!("`{start}`, ended by `{end}`: {}", effect.as_deref().unwrap_or("no effect was observed"));
         let breaks = (*kind == FaultKind::Clock).then(|| "clocks run at nearly the same rate".to_owned());
-        recorder.fault(
-            kind.name(),
-            Fault { kind: *kind, what, nodes: vec![], from, to, landed: started.is_ok(), breaks },
-        );
+        recorder.fault(kind.name(), Fault { kind: *kind, what, nodes: vec![], from, to, landed, breaks });
         ended.map_err(|why| {
             io::Error::other(format!("a fault may still be active, because `{end}` failed ({why})"))
         })?;
         started.map_err(|why| {
             io::Error::other(format!("a fault did not start, because `{start}` failed ({why})"))
-        })
+        })?;
+        Ok(landed)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests the user's own cluster. Its members may be behind a balancer, and only the user's commands can break it
-//! (`faults`).
+//! (`faults`). Such a fault counts only if its effect is seen (`effect`).
 
+mod effect;
 pub mod faults;
 
 use std::{collections::BTreeSet, time::Duration};

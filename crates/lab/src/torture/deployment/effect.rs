@@ -1,0 +1,282 @@
+//! Looks for the effect of a user's fault. A command can succeed and touch no member, as a firewall rule for the wrong
+//! port does.
+//!
+//! An effect is a difference from the time just before the fault, in the members' status or in the clients' requests. A
+//! member that was down already therefore proves nothing.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures::future::join_all;
+use quorate_check::history::{Action, FaultKind, Nanos, Operation, nanos};
+use quorate_client::pb::v1::StatusResponse;
+use quorate_types::{CallOptions, Level, NodeId};
+use tokio::time::{Instant, sleep};
+
+use crate::torture::{monitor::Monitor, recorder::Recorder};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A member's uptime or log may fall behind by this much without a fault. It exceeds the timeout of a status request.
+const SLACK: Duration = Duration::from_secs(1);
+/// The share by which a member's clock may differ from that of the test.
+const DRIFT_MAX: f64 = 0.05;
+/// A follower that misses at most this many entries is keeping up.
+const ENTRIES_IN_FLIGHT: u64 = 10;
+
+/// Requests count as failing if at least this many fail, and their share is over twice the earlier one.
+const FAILURES_MIN: usize = 3;
+/// A member counts as slower if its upper quartile of latency is three times the earlier one, plus this time.
+const DELAY_MIN: Duration = Duration::from_millis(20);
+/// The number of answers that a quartile needs.
+const ANSWERS_MIN: usize = 8;
+
+/// Observes a cluster during one fault.
+pub struct Observer<'a> {
+    monitor: &'a Monitor,
+    recorder: &'a Recorder,
+    kind: FaultKind,
+    from: Nanos,
+    before: Sample,
+    load_before: Load,
+    /// The first effect in the members' status.
+    effect: Option<String>,
+}
+
+impl<'a> Observer<'a> {
+    /// Looks at the cluster before a fault. No fault has been active for the time `quiet`.
+    pub async fn new(monitor: &'a Monitor, recorder: &'a Recorder, kind: FaultKind, quiet: Duration) -> Self {
+        let (before, from) = (Sample::take(monitor, kind).await, recorder.now());
+        let load_before = recorder.since(from.saturating_sub(nanos(quiet)), Load::of);
+        Observer { monitor, recorder, kind, from, before, load_before, effect: None }
+    }
+
+    /// Polls the members until `fault` has ended, and returns its output together with the effect, if any was seen.
+    pub async fn during<T>(mut self, fault: impl Future<Output = T>) -> (T, Option<String>) {
+        tokio::pin!(fault);
+        let output = tokio::select! {
+            output = &mut fault => output,
+            () = self.poll() => fault.await,
+        };
+        if self.effect.is_none() {
+            self.effect = Sample::take(self.monitor, self.kind).await.change_from(&self.before);
+        }
+        let in_load = || self.recorder.since(self.from, Load::of).change_from(&self.load_before);
+        (output, self.effect.clone().or_else(in_load))
+    }
+
+    /// Returns once the members' status shows an effect.
+    async fn poll(&mut self) {
+        let (mut committed, mut committed_at) = (self.before.commit_index(), self.before.at);
+        while self.effect.is_none() {
+            sleep(POLL_INTERVAL).await;
+            let sample = Sample::take(self.monitor, self.kind).await;
+            self.effect = sample.change_from(&self.before);
+            if committed_at.elapsed() >= SLACK {
+                self.effect = self.effect.take().or_else(|| sample.straggler(&self.before, committed));
+                (committed, committed_at) = (sample.commit_index(), Instant::now());
+            }
+        }
+    }
+}
+
+/// The status of the members at one time.
+struct Sample {
+    at: Instant,
+    /// The answers, by the id under which the monitor knows the address. Behind a balancer, any member may answer.
+    members: BTreeMap<NodeId, StatusResponse>,
+    /// Each member and whether it votes. Only a fault of the kind `members` asks for them.
+    membership: Option<Vec<(NodeId, bool)>>,
+    /// Only a fault of the kind `compact` counts compactions, because members also compact by themselves.
+    compacted: Option<u64>,
+}
+
+impl Sample {
+    async fn take(monitor: &Monitor, kind: FaultKind) -> Sample {
+        let at = Instant::now();
+        let answers =
+            monitor.ids().into_iter().map(|id| async move { Some((id, monitor.status(id).await.ok()?)) });
+        let members: BTreeMap<_, _> = join_all(answers).await.into_iter().flatten().collect();
+        let compacted = members.values().map(|status| status.compact_revision).max();
+        let mut membership = None;
+        if kind == FaultKind::Members {
+            let listed =
+                monitor.client().members(CallOptions { timeout: Some(SLACK), ..CallOptions::default() });
+            membership =
+                listed.await.ok().map(|list| list.members.iter().map(|one| (one.id, one.voter)).collect());
+        }
+        Sample { at, members, membership, compacted: compacted.filter(|_| kind == FaultKind::Compact) }
+    }
+
+    fn leader(&self) -> Option<&StatusResponse> {
+        self.members.values().filter(|status| status.leader_id == status.id).max_by_key(|status| term(status))
+    }
+
+    fn term(&self) -> u64 {
+        self.members.values().map(term).max().unwrap_or(0)
+    }
+
+    fn commit_index(&self) -> u64 {
+        self.leader().map_or(0, |leader| leader.commit_index)
+    }
+
+    fn change_from(&self, before: &Sample) -> Option<String> {
+        let elapsed = self.at.duration_since(before.at);
+        let mut ready = before.members.iter().filter(|(_, status)| status.ready);
+        let had_leader = ready.clone().next().is_some();
+        let of_member = ready.find_map(|(id, earlier)| {
+            Some(format!("member {id} {}", symptom(earlier, self.members.get(id), elapsed)?))
+        });
+        let is_reconfigured =
+            self.membership.is_some() && before.membership.is_some() && self.membership != before.membership;
+        let of_cluster = [
+            (had_leader && self.term() > before.term(), "a new term began"),
+            (before.compacted.is_some() && self.compacted > before.compacted, "revisions were compacted"),
+            (is_reconfigured, "the members changed"),
+        ];
+        of_member
+            .or_else(|| of_cluster.into_iter().find_map(|(is_seen, what)| is_seen.then(|| what.to_owned())))
+    }
+
+    /// Names a follower that kept up before the fault, and still lacks the entry `committed`. The leader also knows
+    /// this of members that the test cannot reach.
+    fn straggler(&self, before: &Sample, committed: u64) -> Option<String> {
+        let earlier = &before.leader()?.lag;
+        let kept_up = |id| earlier.iter().any(|lag| lag.id == id && lag.entries <= ENTRIES_IN_FLIGHT);
+        let mut followers = self.leader()?.lag.iter().filter(|lag| kept_up(lag.id));
+        let behind = followers.find(|lag| lag.matched_index.is_some_and(|matched| matched < committed))?;
+        Some(format!("member {} fell behind", behind.id))
+    }
+}
+
+fn term(status: &StatusResponse) -> u64 {
+    status.header.as_ref().map_or(0, |header| header.term)
+}
+
+/// Returns what has happened to a member that was ready `elapsed` ago.
+fn symptom(before: &StatusResponse, now: Option<&StatusResponse>, elapsed: Duration) -> Option<&'static str> {
+    let Some(now) = now else { return Some("did not answer") };
+    let expected = Duration::from_millis(before.uptime_ms) + elapsed;
+    // etcd reports no uptime.
+    let has_jumped = now.id == before.id
+        && before.uptime_ms > 0
+        && expected.abs_diff(Duration::from_millis(now.uptime_ms)) > SLACK + elapsed.mul_f64(DRIFT_MAX);
+    let symptoms = [
+        (has_jumped, "restarted, or its clock changed"),
+        (!now.ready, "was not ready"),
+        (now.sickness.is_some() && before.sickness.is_none(), "was sick"),
+        (!now.low_space.is_empty() && before.low_space.is_empty(), "was low on space"),
+    ];
+    symptoms.into_iter().find_map(|(is_seen, what)| is_seen.then_some(what))
+}
+
+/// How the clients' reads and writes fared in a period.
+#[derive(Default)]
+struct Load {
+    requests: usize,
+    failures: usize,
+    /// The sorted latencies of the answers, by member. Answers that name no member are under 0.
+    latencies: BTreeMap<NodeId, Vec<Nanos>>,
+}
+
+impl Load {
+    fn of(operations: &[Operation]) -> Load {
+        // Other operations wait or fail in a healthy cluster too.
+        let is_plain = |operation: &&Operation| {
+            use Action::{Cas, Range, Read, Txn, Write};
+            matches!(operation.action, Read { .. } | Range { .. } | Write { .. } | Cas { .. } | Txn { .. })
+                && operation.level != Some(Level::LeaderLocal)
+        };
+        let mut load = Load::default();
+        for operation in operations.iter().filter(is_plain) {
+            load.requests += 1;
+            if operation.is_ok() {
+                let member = operation.seen.map_or(0, |seen| seen.node);
+                load.latencies.entry(member).or_default().push(operation.ret - operation.call);
+            } else {
+                load.failures += 1;
+            }
+        }
+        load.latencies.values_mut().for_each(|latencies| latencies.sort_unstable());
+        load
+    }
+
+    fn upper_quartile(&self, member: NodeId) -> Option<Nanos> {
+        let latencies = self.latencies.get(&member).filter(|latencies| latencies.len() >= ANSWERS_MIN)?;
+        Some(latencies[latencies.len() * 3 / 4])
+    }
+
+    fn change_from(&self, before: &Load) -> Option<String> {
+        if self.failures >= FAILURES_MIN
+            && self.failures * before.requests > 2 * (before.failures + 1) * self.requests
+        {
+            return Some(format!("{} of {} requests failed", self.failures, self.requests));
+        }
+        self.latencies.keys().find_map(|member| {
+            let (earlier, now) = (before.upper_quartile(*member)?, self.upper_quartile(*member)?);
+            let [earlier_ms, now_ms] = [earlier, now].map(|nanos| nanos / 1_000_000);
+            (now > 3 * earlier + nanos(DELAY_MIN))
+                .then(|| format!("latency rose from {earlier_ms} to {now_ms} ms"))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_client::pb::v1::status_response::Lag;
+
+    use super::*;
+
+    /// A healthy cluster, `seconds` after the first sample. Member 1 leads, and member 3 cannot be reached.
+    fn healthy(start: Instant, seconds: u64) -> Sample {
+        let (uptime_ms, commit_index) = (60_000 + seconds * 1000, 100 + seconds * 100);
+        let lag = vec![Lag { id: 3, matched_index: Some(commit_index), entries: 0 }];
+        let status = |id| {
+            let lag = lag.clone();
+            (
+                id,
+                StatusResponse {
+                    id,
+                    leader_id: 1,
+                    ready: true,
+                    uptime_ms,
+                    commit_index,
+                    lag,
+                    ..Default::default()
+                },
+            )
+        };
+        let at = start + Duration::from_secs(seconds);
+        Sample { at, members: [1, 2].map(status).into(), membership: None, compacted: None }
+    }
+
+    #[test]
+    fn only_a_change_in_the_status_is_an_effect() {
+        let start = Instant::now();
+        let effect = |before: fn(&mut StatusResponse), now: fn(&mut StatusResponse)| {
+            let (mut earlier, mut later) = (healthy(start, 0), healthy(start, 5));
+            earlier.members.values_mut().for_each(before);
+            later.members.values_mut().for_each(now);
+            later.change_from(&earlier).or_else(|| later.straggler(&earlier, 500)).unwrap_or_default()
+        };
+        assert_eq!(effect(|_| (), |_| ()), "");
+        assert_eq!(effect(|_| (), |now| now.ready = false), "member 1 was not ready");
+        assert_eq!(effect(|before| before.ready = false, |now| now.ready = false), "");
+        assert_eq!(effect(|_| (), |now| now.uptime_ms = 300), "member 1 restarted, or its clock changed");
+        assert_eq!(effect(|_| (), |now| now.header.get_or_insert_default().term = 1), "a new term began");
+        let stall = |now: &mut StatusResponse| now.lag[0].matched_index = Some(100);
+        assert_eq!(effect(|_| (), stall), "member 3 fell behind");
+        assert_eq!(effect(|before| before.lag[0].entries = 80, stall), "");
+    }
+
+    #[test]
+    fn only_a_clear_rise_in_failures_or_latency_is_an_effect() {
+        let load = |failures, latency_ms: u64| Load {
+            requests: 100,
+            failures,
+            latencies: [(1, vec![latency_ms * 1_000_000; 50])].into(),
+        };
+        assert_eq!(load(40, 20).change_from(&load(30, 2)), None);
+        assert_eq!(load(10, 2).change_from(&load(0, 2)).as_deref(), Some("10 of 100 requests failed"));
+        assert_eq!(load(0, 50).change_from(&load(0, 2)).as_deref(), Some("latency rose from 2 to 50 ms"));
+    }
+}
