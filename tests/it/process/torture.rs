@@ -39,7 +39,7 @@ fn history(dir: &Path) -> History {
 }
 
 #[test]
-fn a_run_finds_no_violation_and_writes_its_history_and_report() {
+fn a_run_opens_with_a_partition_finds_no_violation_and_writes_its_history_and_report() {
     let (done, answer, dir) =
         torture(&["--duration", "12s", "--seed", "4", "--nemesis", "kill,pause,partition", "--tls"]);
     done.expect(0);
@@ -52,6 +52,12 @@ fn a_run_finds_no_violation_and_writes_its_history_and_report() {
         assert_eq!(answer["levels"][level]["violations"], 0, "{level}: {answer:#}");
     }
     let history = history(dir.path());
+    let opening = history.faults.iter().filter(|fault| fault.landed).map(|fault| fault.kind);
+    let mut opening: Vec<_> = opening.collect();
+    // A busy machine may need several isolations.
+    opening.dedup();
+    assert!(opening.starts_with(&[FaultKind::Partition, FaultKind::Kill]), "{:?}", history.faults);
+    assert!(answer["levels"]["eventual"]["stale"].as_u64() > Some(0), "{answer:#}");
     assert_eq!(history.operations.len() as u64, answer["operations"].as_u64().expect("a number"));
     assert_eq!(
         check::check(&history, &check::Options::default()).verdict(),
@@ -64,7 +70,7 @@ fn a_run_finds_no_violation_and_writes_its_history_and_report() {
     assert!(history.deliveries.len() > 100, "watches delivered too few events");
     assert!(!history.leaders.is_empty() && history.finals.len() == 3);
     let report = fs::read_to_string(dir.path().join("run/report.html")).expect("a report");
-    assert!(report.contains("</html>") && report.contains("eventual"));
+    assert!(report.contains("</html>") && report.contains("eventual") && report.contains(">none seen<"));
 }
 
 #[test]

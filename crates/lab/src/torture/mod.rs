@@ -111,7 +111,7 @@ pub struct Options {
     pub duration: Duration,
     /// The seed for all random choices.
     pub seed: u64,
-    /// The kinds of faults to draw from.
+    /// The kinds of faults to draw from. The run opens with a partition and a kill, if they are among them.
     pub nemeses: Vec<Nemesis>,
     /// A fixed sequence of faults that replaces the random one.
     pub script: Option<Script>,
@@ -129,6 +129,12 @@ impl Options {
     /// Whether the run chooses faults at random, and `nemesis` is among the choices.
     fn may_draw(&self, nemesis: Nemesis) -> bool {
         self.script.is_none() && self.nemeses.contains(&nemesis)
+    }
+
+    /// The levels at which the workloads can read stale data from an isolated leader.
+    fn weak_levels(&self, store: Store) -> Vec<Level> {
+        let is_read = |level: &Level| self.parts.contains(&Part::Register) && store.levels().contains(level);
+        [Level::LeaderLocal, Level::Eventual].into_iter().filter(is_read).collect()
     }
 }
 

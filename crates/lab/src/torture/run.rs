@@ -350,7 +350,13 @@ impl Testbed {
                 (None, None) => Plan::random(&options.nemeses, options.duration, options.seed),
             };
             let (drills, seed) = (drills.to_vec(), options.seed);
-            faults.spawn(async move { injector.run(plan, &drills, seed).await });
+            let is_random = options.script.is_none() && fleet.is_none();
+            let opening = if is_random { options.nemeses.clone() } else { Vec::new() };
+            let weak_levels = options.weak_levels(self.store);
+            faults.spawn(async move {
+                let opened = injector.open(&opening, &weak_levels).await;
+                injector.run(plan, opened, &drills, seed).await;
+            });
         }
         let phase = report_until(options.duration, recorder, |live| on_progress(Phase::Faults, live));
         aborted.run_until_cancelled(subject.interrupted.run_until_cancelled(phase)).await;

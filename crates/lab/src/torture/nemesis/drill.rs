@@ -67,20 +67,21 @@ impl fmt::Display for Drill {
 
 impl FaultInjector {
     /// Alternates between the faults of `plan` and each of `drills` in turn, until `heal` is cancelled. Faults
-    /// that are due during a drill are skipped. A drill that has begun is completed.
-    pub async fn run(&self, plan: Plan, drills: &[Drill], seed: u64) {
+    /// that are due before `opened` or during a drill are skipped. A drill that has begun is completed.
+    pub async fn run(&self, mut plan: Plan, opened: Duration, drills: &[Drill], seed: u64) {
+        let length = if plan.faults.is_empty() { QUIET_TIME } else { ROUND };
+        plan.faults.retain(|fault| fault.start >= opened);
         if drills.is_empty() {
             return self.inject_all(plan.faults).await;
         }
-        let length = if plan.faults.is_empty() { QUIET_TIME } else { ROUND };
+        let mut start = Duration::ZERO;
         let (mut faults, mut rng) = (plan.faults.into_iter().peekable(), SmallRng::seed_from_u64(seed));
         for drill in drills.iter().cycle().skip(seed as usize % drills.len()) {
-            let start = self.recorder.elapsed();
             let due = iter::from_fn(|| faults.next_if(|fault| fault.start + FAULT_TIME_MIN < start + length));
             let due = due.filter(|fault| fault.start >= start).collect();
             let round = FaultInjector { heal: self.heal.child_token(), ..self.clone() };
             let end = async {
-                self.wait(length).await;
+                self.wait((start + length).saturating_sub(self.recorder.elapsed())).await;
                 round.heal.cancel();
             };
             tokio::join!(round.inject_all(due), end);
@@ -88,6 +89,7 @@ impl FaultInjector {
                 return;
             }
             self.drill(*drill, &mut rng).await;
+            start = self.recorder.elapsed();
         }
     }
 

@@ -11,6 +11,7 @@ mod hostile;
 mod machine;
 mod members;
 mod network;
+mod opening;
 mod plan;
 mod processes;
 mod sickness;
@@ -33,7 +34,7 @@ pub use self::{
     plan::{Plan, PlannedFault, Script, outlasting},
 };
 use super::{cluster::Cluster, recorder::Recorder};
-use quorate_check::history::{Fault, FaultKind};
+use quorate_check::history::{Fault, FaultKind, Nanos};
 use quorate_types::NodeId;
 
 /// A kind of fault, as chosen with `--nemesis`.
@@ -261,7 +262,7 @@ impl FaultInjector {
         let Some(nodes) = self.reserve(&planned).await else { return };
         let from = self.recorder.now();
         let injected = match planned.nemesis {
-            Nemesis::Kill | Nemesis::KillAll => self.kill(&planned, &nodes).await,
+            Nemesis::Kill | Nemesis::KillAll => self.kill(planned.duration, &nodes).await,
             Nemesis::Restart | Nemesis::RollingRestart => self.restart(&nodes).await,
             Nemesis::Pause => self.pause(&planned, &nodes).await,
             Nemesis::Clock | Nemesis::ClockBeyond => self.skew_clock(&planned, &nodes).await,
@@ -273,8 +274,13 @@ impl FaultInjector {
             _ => self.disturb_network(&planned, &nodes).await,
         };
         self.release(planned.nemesis, &nodes);
+        self.record(planned.nemesis, from, injected);
+    }
+
+    /// Records a fault that has just ended.
+    fn record(&self, nemesis: Nemesis, from: Nanos, injected: Injected) {
         let Injected { what, nodes, landed, breaks } = injected;
-        let kind = planned.nemesis.fault_kind();
+        let kind = nemesis.fault_kind();
         let to = Some(self.recorder.now());
         self.recorder.fault(kind.name(), Fault { kind, what, nodes, from, to, landed, breaks });
     }

@@ -93,9 +93,11 @@ pub(super) const QUIET_TIME: Duration = Duration::from_secs(3);
 /// The faults that leave a member's clients without answers, in the order in which [`Plan::for_clients`] uses them.
 const OUTAGES: [Nemesis; 4] = [Nemesis::Pause, Nemesis::Client, Nemesis::Kill, Nemesis::Partition];
 
-/// In [`Plan::for_clients`], the duration of the other faults, and the time after each fault.
+/// In [`Plan::for_clients`], the duration of the other faults.
 const DISTURBANCE_TIME: Duration = Duration::from_millis(1500);
-const RECOVERY_TIME: Duration = Duration::from_secs(1);
+
+/// The time after a fault that must not overlap the next one.
+pub(super) const RECOVERY_TIME: Duration = Duration::from_secs(1);
 
 /// Returns how long a fault must last for a lock to expire and pass to a rival, even if that needs an election.
 pub fn outlasting(ttl: Duration) -> Duration {

@@ -17,13 +17,13 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 const READY_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl FaultInjector {
-    /// Kills members, and restarts them after the duration of the fault.
-    pub(super) async fn kill(&self, planned: &PlannedFault, nodes: &[NodeId]) -> Injected {
+    /// Kills members, and restarts them after `duration`.
+    pub(super) async fn kill(&self, duration: Duration, nodes: &[NodeId]) -> Injected {
         let mut landed = true;
         for id in nodes {
             landed &= self.cluster.lock().await.kill(*id).unwrap_or(false);
         }
-        self.wait(planned.duration).await;
+        self.wait(duration).await;
         self.start(nodes).await;
         Injected::new(format!("{} killed", names(nodes)), nodes, landed)
     }
