@@ -11,8 +11,6 @@ NODES=3
 BASE_PORT=7400
 LOG_STORE=wal
 TLS=false
-# This script cannot isolate members, so they need no relay.
-export QUORATE_CLUSTER_DIRECT=${QUORATE_CLUSTER_DIRECT:-true}
 
 usage() {
     cat <<'USAGE'
@@ -24,10 +22,12 @@ usage: scripts/cluster.sh COMMAND [ID] [options]
   kill ID      kill a node (SIGKILL)
   pause ID     pause a node (SIGSTOP)
   resume ID    resume a paused node (SIGCONT)
+  isolate ID   cut the links between a node and the others; clients still reach it
+  heal         restore all links, and wait until the isolated nodes have caught up
   restart ID   stop the node if it is running, start it, and wait until it is ready
   clean        delete the directory of a stopped cluster
 
-For kill, pause and restart, ID may also be `leader`.
+For kill, pause, isolate and restart, ID may also be `leader`.
 
 options:
   --nodes 3|5            number of nodes (start only; default 3)
@@ -35,6 +35,7 @@ options:
   --base-port N          node i serves clients on port N+i and peers on N+100+i (start only; default 7400)
   --log-store wal|sled   implementation of the Raft log (start only; default wal)
   --tls                  encrypt all connections, with certificates in DIR/certs (start only)
+  --direct               connect the nodes without the relay that `isolate` needs, for benchmarks
 
 environment: QUORATE_BIN   the program to run (default target/release/quorate)
 USAGE
@@ -104,6 +105,7 @@ while [ $# -gt 0 ]; do
         shift 2
         ;;
     --tls) TLS=true; shift ;;
+    --direct) export QUORATE_CLUSTER_DIRECT=true; shift ;;
     -h | --help) COMMAND=help; shift ;;
     -*) fail "unknown option $1: see \`scripts/cluster.sh help\`" ;;
     *)
@@ -120,8 +122,8 @@ start)
     cluster --program="$BIN" --nodes="$NODES" --base-port="$BASE_PORT" --log-store="$LOG_STORE" --tls="$TLS"
     remember_launcher
     ;;
-stop | status | clean) cluster ;;
-kill | pause | resume) need_id; cluster "$ID" ;;
+stop | status | heal | clean) cluster ;;
+kill | pause | resume | isolate) need_id; cluster "$ID" ;;
 restart) need_id; need_binary; cluster --program="$BIN" "$ID" ;;
 help | -h | --help) usage ;;
 *)

@@ -28,7 +28,7 @@ fail() {
     exit 1
 }
 
-cluster() { "$ROOT/scripts/cluster.sh" "$@" --dir "$CLUSTER"; }
+cluster() { "$ROOT/scripts/cluster.sh" "$@" --direct --dir "$CLUSTER"; }
 
 # shellcheck disable=SC2317 # called by the trap
 cleanup() {

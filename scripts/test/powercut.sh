@@ -170,7 +170,7 @@ start_without_liar() {
     local id
     for id in $IDS; do
         if [ "$id" != "$LYING" ]; then
-            "$ROOT/scripts/cluster.sh" restart "$id" --dir "$CLUSTER" >>"$WORK/start.txt" 2>&1 &
+            "$ROOT/scripts/cluster.sh" restart "$id" --direct --dir "$CLUSTER" >>"$WORK/start.txt" 2>&1 &
         fi
     done
     wait
@@ -183,7 +183,7 @@ start_without_liar() {
 }
 
 start_nodes() {
-    "$ROOT/scripts/cluster.sh" start --dir "$CLUSTER" --base-port "$BASE_PORT" --log-store "$LOG_STORE" \
+    "$ROOT/scripts/cluster.sh" start --direct --dir "$CLUSTER" --base-port "$BASE_PORT" --log-store "$LOG_STORE" \
         >"$WORK/start.txt" 2>&1 || { cat "$WORK/start.txt" >&2; return 1; }
 }
 

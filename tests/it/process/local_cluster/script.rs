@@ -21,10 +21,13 @@ fn the_script_runs_a_cluster_with_tls() {
     let (base_port, dir) = (place.base_port.to_string(), place.dir.display());
     let started = script(&place, &["start", "--tls", "--base-port", &base_port]).expect(0);
     as_told(&started, &["get", "greeting"]).expect(1);
-    assert_eq!(names_in(&place.dir), ["certs", "node-1", "node-2", "node-3", "settings"]);
+    assert_eq!(names_in(&place.dir), ["certs", "node-1", "node-2", "node-3", "relay", "settings"]);
     assert_eq!(names_in(&place.dir.join("node-2")), ["data", "log", "pid"]);
     let settings = fs::read_to_string(place.dir.join("settings")).unwrap();
     assert_eq!(settings, format!("NODES=3\nBASE_PORT={base_port}\nLOG_STORE=wal\nTLS=yes\n"));
+
+    assert!(script(&place, &["isolate", "2"]).expect(0).stdout.contains("isolated"));
+    script(&place, &["heal"]).expect(0);
 
     assert_eq!(script(&place, &["kill", "3"]).expect(0).stdout, "node 3 was killed\n");
     assert_eq!(place.pid(3), None);
