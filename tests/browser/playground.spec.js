@@ -113,3 +113,36 @@ function readProc(pid, file) {
     return "";
   }
 }
+
+for (const nodes of ["3", "5"]) {
+  test(`no word is clipped at any width, with ${nodes} members`, async ({ page, start }) => {
+    await open(page, start("playground", "--nodes", nodes));
+    await page.getByRole("button", { name: "Show all eight levels" }).click();
+    await expect(page.getByText("current, local").first()).toBeVisible();
+    await page.getByRole("button", { name: "Cut off the leader" }).click();
+    await expect(page.locator('.reads [data-level="eventual"]')).toContainText(/\d\ss stale/);
+
+    for (const width of [1920, 1440, 1366, 1280, 1241, 1024, 768, 600, 390, 360]) {
+      await page.setViewportSize({ width, height: 768 });
+      expect.soft(await page.evaluate(clippedTexts), `at ${width} pixels`).toEqual([]);
+    }
+  });
+}
+
+/** Returns the texts that are cut off at the side of the window, or of an element that hides its overflow. */
+function clippedTexts() {
+  const clipped = new Set();
+  const texts = document.createTreeWalker(document.querySelector("#tab-playground") ?? document, NodeFilter.SHOW_TEXT);
+  while (texts.nextNode()) {
+    const range = new Range();
+    range.selectNode(texts.currentNode);
+    for (let frame = texts.currentNode.parentElement; frame; frame = frame.parentElement) {
+      if (frame !== document.documentElement && getComputedStyle(frame).overflowX === "visible") continue;
+      const { left, right, bottom } = frame.getBoundingClientRect();
+      const shown = [...range.getClientRects()].filter((line) => line.width > 0 && line.top < bottom - 1);
+      if (shown.some((line) => line.left < left - 1 || line.right > right + 1)) clipped.add(texts.currentNode.textContent);
+      if (shown.length === 0) break;
+    }
+  }
+  return [...clipped];
+}
