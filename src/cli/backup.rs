@@ -57,7 +57,7 @@ async fn save_to(context: &mut Context<'_>, location: &Location) -> Result<(), F
     let out: &mut dyn Write = if takes_output { &mut io::stderr() } else { context.out };
     print(out, context.global.output, &summary)?;
     if context.global.evidence && context.global.output != OutputForm::Json {
-        writeln!(out, "# {}", evidence::describe_read(&evidence))?;
+        writeln!(out, "{}", output::comment(&evidence::describe_read(&evidence)))?;
     }
     Ok(())
 }

@@ -209,6 +209,7 @@ fn fail(failure: Failure, form: OutputForm, out: &mut dyn Write) -> ExitCode {
         let _ = output::json(out, &FailureObject { error });
     }
     let _ = out.flush();
-    logs::print_error(&format!("quorate: {}", message.replace('\n', " ")));
+    let line = quorate_types::terminal::escape(message.replace('\n', " ").as_bytes());
+    logs::print_error(&format!("quorate: {line}"));
     ExitCode::from(code)
 }

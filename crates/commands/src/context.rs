@@ -72,7 +72,7 @@ impl<'a> Context<'a> {
 
     /// Prints the evidence, if it was requested.
     pub fn print_evidence(&mut self, description: &str) -> io::Result<()> {
-        if self.global.evidence { writeln!(self.out, "# {description}") } else { Ok(()) }
+        if self.global.evidence { writeln!(self.out, "{}", output::comment(description)) } else { Ok(()) }
     }
 
     pub(crate) fn print_pairs(&mut self, kvs: &[KeyValue], keys_only: bool) -> io::Result<()> {

@@ -36,8 +36,9 @@ use std::{
 };
 
 use futures::future::LocalBoxFuture;
-use quorate_types::MemberChange;
+use quorate_types::{MemberChange, terminal};
 
+use self::output::Escaping;
 pub use self::{
     args::{
         AccessCommand, ClientCommand, GlobalArgs, GuardLockedArgs, MemberCommand, OutputForm,
@@ -65,7 +66,8 @@ impl ClientCommand {
             // unknown outcome is then reported as `maybe_committed` instead of being retried.
             let needs_session =
                 matches!(&self, Self::Lock(_) | Self::Elect(_) | Self::Import(_) | Self::Load { .. });
-            let context = &mut Context::new(global, out, needs_session)?;
+            let mut out = Escaping::on_terminal(out);
+            let context = &mut Context::new(global, &mut out, needs_session)?;
             match self {
                 Self::Get(args) => kv::get(context, args).await,
                 Self::Put(args) => kv::put(context, args).await,
@@ -106,7 +108,8 @@ impl AccessCommand {
     ) -> LocalBoxFuture<'_, Result<ExitCode, Failure>> {
         // Boxed, so that the commands are compiled here and not again in the crate that awaits them.
         Box::pin(async move {
-            let context = &mut Context::new(global, out, false)?;
+            let mut out = Escaping::on_terminal(out);
+            let context = &mut Context::new(global, &mut out, false)?;
             match self {
                 Self::User(command) => auth::user::run(context, command).await,
                 Self::Role(command) => auth::role::run(context, command).await,
@@ -118,7 +121,7 @@ impl AccessCommand {
 
 /// Prints a note on standard error. Errors are ignored.
 pub fn note(message: impl Display) {
-    let _ = writeln!(io::stderr(), "quorate: {message}");
+    let _ = writeln!(io::stderr(), "quorate: {}", terminal::escape(message.to_string().as_bytes()));
 }
 
 /// Prints a note that only a person at a terminal needs.

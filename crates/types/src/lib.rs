@@ -27,6 +27,8 @@ pub mod mutant;
 mod read;
 mod same_fields;
 #[doc(hidden)]
+pub mod terminal;
+#[doc(hidden)]
 pub mod ttl_lease;
 mod watch;
 mod work_error;

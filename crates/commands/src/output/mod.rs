@@ -4,6 +4,7 @@ mod json;
 mod lease;
 mod lock;
 mod table;
+mod terminal;
 mod watch;
 
 use std::io::{self, Write};
@@ -17,11 +18,13 @@ pub(crate) use self::{
     },
     lease::{LeaseObject, LeaseRevokeObject, LeaseSummaryObject, LeaseTtlObject, OwnerFields},
     lock::{HeldObject, LeaderObject, LockEntryObject, LockQueueObject},
+    terminal::Escaping,
     watch::{EventObject, ProgressObject},
 };
 pub use self::{
     json::{ErrorObject, FailureObject},
-    table::{bytes, duration, is_terminal, keys, ranked_table, size, table},
+    table::{bytes, duration, keys, ranked_table, size, table},
+    terminal::{comment, is_terminal},
 };
 use quorate_types::KeyValue;
 

@@ -1,12 +1,14 @@
-//! Tables, which fit a terminal, and are plain columns elsewhere.
+//! Tables of plain columns. In a terminal, they are made to fit.
 
-use std::{
-    io::{self, IsTerminal},
-    time::Duration,
-};
+use std::time::Duration;
 
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, presets};
-use quorate_types::KeyRange;
+use quorate_types::{KeyRange, terminal::is_control};
+
+use super::terminal;
+
+/// A longer cell is cut, because the time to wrap it grows with the square of its length.
+const CELL_CHARS_MAX: usize = 1000;
 
 /// A table that is too wide wraps its cells if it has at most this many columns. Otherwise it is split.
 const WRAPPED_COLUMNS_MAX: usize = 6;
@@ -14,25 +16,15 @@ const WRAPPED_COLUMNS_MAX: usize = 6;
 /// A column up to this width is not wrapped, so that numbers and addresses can be copied.
 const UNWRAPPED_WIDTH_MAX: u16 = 16;
 
-/// Whether a person reads standard output.
-pub fn is_terminal() -> bool {
-    io::stdout().is_terminal()
-}
-
-fn terminal_width() -> Option<u16> {
-    let columns = rustix::termios::tcgetwinsize(io::stdout()).ok()?.ws_col;
-    Some(if columns == 0 { u16::MAX } else { columns })
-}
-
 /// Formats a table for standard output.
 pub fn table(head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
-    render(head, rows, terminal_width())
+    render(head, rows, terminal::width())
 }
 
 /// Like [`table`], but a terminal gets the columns named in `first` first, and only as many as fit.
 pub fn ranked_table(head: &[&str], first: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
-    let Some(width) = terminal_width() else { return render(head, rows, None) };
-    let (cells, mut columns) = (Cells { head, rows: rows.collect() }, Vec::from_iter(0..head.len()));
+    let Some(width) = terminal::width() else { return render(head, rows, None) };
+    let (cells, mut columns) = (Cells::new(head, rows), Vec::from_iter(0..head.len()));
     columns.sort_by_key(|column| first.iter().position(|name| *name == head[*column]).unwrap_or(usize::MAX));
     let (shown, hidden) = columns.split_at(cells.fitting(&columns, width));
     let more = format!("\n({} more columns: widen the window, or add `| less -S`)", hidden.len());
@@ -41,7 +33,7 @@ pub fn ranked_table(head: &[&str], first: &[&str], rows: impl Iterator<Item = Ve
 
 /// Formats a table for a terminal of this width, or for a pipe.
 pub(super) fn render(head: &[&str], rows: impl Iterator<Item = Vec<String>>, width: Option<u16>) -> String {
-    let (cells, mut columns) = (Cells { head, rows: rows.collect() }, Vec::from_iter(0..head.len()));
+    let (cells, mut columns) = (Cells::new(head, rows), Vec::from_iter(0..head.len()));
     let Some(width) = width else { return text(&cells.plain(&columns)) };
     if head.len() <= WRAPPED_COLUMNS_MAX {
         return cells.fit(&columns, width);
@@ -62,7 +54,11 @@ struct Cells<'a> {
     rows: Vec<Vec<String>>,
 }
 
-impl Cells<'_> {
+impl<'a> Cells<'a> {
+    fn new(head: &'a [&'a str], rows: impl Iterator<Item = Vec<String>>) -> Self {
+        Cells { head, rows: rows.map(|row| row.into_iter().map(cell).collect()).collect() }
+    }
+
     fn plain(&self, columns: &[usize]) -> Table {
         let mut table = Table::new();
         table.load_style(presets::NOTHING);
@@ -78,7 +74,7 @@ impl Cells<'_> {
         table
     }
 
-    /// How many of these columns fit without borders. It is at least one.
+    /// How many of these columns fit. It is at least one.
     fn fitting(&self, columns: &[usize], width: u16) -> usize {
         let (widths, mut used) = (self.plain(columns).column_max_content_widths(), 0);
         let fits = |column: &u16| {
@@ -88,28 +84,28 @@ impl Cells<'_> {
         widths.into_iter().take_while(fits).count().max(1)
     }
 
-    /// Draws borders if there is room for the whole table, and wraps long cells if there is too little.
+    /// Wraps long cells if there is too little room.
     fn fit(&self, columns: &[usize], width: u16) -> String {
         let mut table = self.plain(columns);
         let widths = table.column_max_content_widths();
-        let sum =
-            |each: fn(u16) -> u16| widths.iter().map(|column| usize::from(each(*column)) + 3).sum::<usize>();
-        let has_borders = columns.len() == self.head.len() && sum(|column| column) < width.into();
-        let has_room = sum(|column| column.min(UNWRAPPED_WIDTH_MAX)) <= usize::from(width) + widths.len();
+        let unwrapped = widths.iter().map(|content| usize::from(UNWRAPPED_WIDTH_MAX.min(*content)) + 2);
+        let has_room = unwrapped.sum::<usize>() <= usize::from(width);
         for (column, content) in table.column_iter_mut().zip(&widths) {
-            if has_borders {
-                column.set_padding((1, 1));
-            } else if has_room && *content <= UNWRAPPED_WIDTH_MAX {
+            if has_room && *content <= UNWRAPPED_WIDTH_MAX {
                 column.set_constraint(ColumnConstraint::ContentWidth);
             }
         }
-        if has_borders {
-            table.load_style(presets::UTF8_FULL_CONDENSED);
-        } else {
-            table.set_content_arrangement(ContentArrangement::Dynamic).set_width(width);
-        }
+        table.set_content_arrangement(ContentArrangement::Dynamic).set_width(width);
         text(&table)
     }
+}
+
+/// Cuts a long text, and escapes what could control a terminal.
+fn cell(mut text: String) -> String {
+    if let Some((end, _)) = text.char_indices().nth(CELL_CHARS_MAX) {
+        text.replace_range(end.., "… (cut: see -o json)");
+    }
+    quorate_types::terminal::escape(text.as_bytes())
 }
 
 fn text(table: &Table) -> String {
@@ -119,7 +115,7 @@ fn text(table: &Table) -> String {
 /// Formats bytes as one line of text. Input that contains control characters or invalid UTF-8 is escaped.
 pub fn bytes(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
-        Ok(text) if !text.chars().any(char::is_control) => text.to_owned(),
+        Ok(text) if !text.contains(is_control) => text.to_owned(),
         _ => bytes.escape_ascii().to_string(),
     }
 }

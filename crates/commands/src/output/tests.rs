@@ -171,10 +171,28 @@ fn a_status_has_all_documented_fields() {
 }
 
 #[test]
-fn tables_have_borders_only_on_a_terminal() {
+fn a_table_looks_the_same_in_a_terminal_and_in_a_pipe() {
     let rows = || [vec!["a".to_owned(), "long value".to_owned()], vec!["bb".to_owned()]].into_iter();
     assert_eq!(render(&["KEY", "VALUE"], rows(), None), "KEY  VALUE\na    long value\nbb");
-    assert!(render(&["KEY", "VALUE"], rows(), Some(80)).contains('│'));
+    assert_eq!(render(&["KEY", "VALUE"], rows(), Some(80)), render(&["KEY", "VALUE"], rows(), None));
+}
+
+#[test]
+fn a_long_cell_is_cut_and_says_so() {
+    let table = render(&["VALUE"], [vec!["ä".repeat(100_000)]].into_iter(), Some(80));
+    assert_eq!(table.matches('ä').count(), 1000);
+    assert!(table.ends_with("json)"), "{table}");
+}
+
+#[test]
+fn a_comment_breaks_between_its_clauses_or_else_between_words() {
+    let text = "lease via local by member 2, leader 1, read index 40";
+    assert_eq!(terminal::wrap_comment(text, 80), format!("# {text}"));
+    assert_eq!(terminal::wrap_comment(text, 45), "# lease via local by member 2, leader 1,\n# read index 40");
+    assert_eq!(
+        terminal::wrap_comment(text, 20),
+        "# lease via local by\n# member 2,\n# leader 1,\n# read index 40"
+    );
 }
 
 #[test]
@@ -182,6 +200,7 @@ fn cells_are_short_and_fit_on_one_line() {
     assert_eq!(bytes("häuser".as_bytes()), "häuser");
     assert_eq!(bytes(b"a\nb"), "a\\nb");
     assert_eq!(bytes(b"\xff"), "\\xff");
+    assert_eq!(bytes("a\u{202e}".as_bytes()), r"a\xe2\x80\xae");
     let sizes = [0, 1023, 1024, 10 << 10, 1536 << 10, u64::MAX].map(size);
     assert_eq!(sizes, ["0 B", "1023 B", "1.0 KiB", "10 KiB", "1.5 MiB", "16 EiB"]);
     let times = [0, 999, 1_200, 1_500_000].map(|micros| duration(Duration::from_micros(micros)));

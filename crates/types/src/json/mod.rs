@@ -1,7 +1,8 @@
 //! JSON encoding that keeps integers exact in every parser.
 //!
 //! jq, JavaScript and many others read numbers as doubles, which are exact only up to 2^53. Larger
-//! integers are therefore written as strings of digits, and accepted in that form.
+//! integers are therefore written as strings of digits, and accepted in that form. Strings are safe to show in a
+//! terminal.
 
 #[doc(hidden)]
 pub mod objects;
@@ -10,6 +11,8 @@ use std::{fmt, io};
 
 use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::ser::{Formatter, Serializer};
+
+use crate::terminal::is_control;
 
 /// The largest integer that is written as a number: JavaScript's `Number.MAX_SAFE_INTEGER`.
 const NUMBER_MAX: u64 = (1 << 53) - 1;
@@ -20,18 +23,31 @@ const NUMBER_MAX: u64 = (1 << 53) - 1;
 /// # Errors
 /// Fails if `out` returns an error.
 pub fn write(out: impl io::Write, value: &(impl Serialize + ?Sized)) -> io::Result<()> {
-    value.serialize(&mut Serializer::with_formatter(out, ExactNumbers)).map_err(io::Error::from)
+    value.serialize(&mut Serializer::with_formatter(out, Portable)).map_err(io::Error::from)
 }
 
-struct ExactNumbers;
+struct Portable;
 
-impl Formatter for ExactNumbers {
+impl Formatter for Portable {
     fn write_u64<W: io::Write + ?Sized>(&mut self, out: &mut W, value: u64) -> io::Result<()> {
         if value > NUMBER_MAX { write!(out, "\"{value}\"") } else { write!(out, "{value}") }
     }
 
     fn write_u128<W: io::Write + ?Sized>(&mut self, out: &mut W, value: u128) -> io::Result<()> {
         if value > NUMBER_MAX.into() { write!(out, "\"{value}\"") } else { write!(out, "{value}") }
+    }
+
+    /// JSON requires escapes only below U+0020, but a terminal acts on other characters too.
+    fn write_string_fragment<W: io::Write + ?Sized>(&mut self, out: &mut W, text: &str) -> io::Result<()> {
+        if text.is_ascii() && !text.contains('\x7f') {
+            return out.write_all(text.as_bytes());
+        }
+        let mut written = 0;
+        for (at, c) in text.char_indices().filter(|(_, c)| is_control(*c)) {
+            write!(out, "{}\\u{:04x}", &text[written..at], u32::from(c))?;
+            written = at + c.len_utf8();
+        }
+        out.write_all(&text.as_bytes()[written..])
     }
 }
 
@@ -125,6 +141,14 @@ mod tests {
         let read: (Vec<Number>, serde::de::IgnoredAny, i64, f64) =
             serde_json::from_slice(&text).expect("JSON");
         assert_eq!(read.0, numbers.map(Number));
+    }
+
+    #[test]
+    fn a_string_cannot_control_a_terminal_and_reads_back_unchanged() {
+        let (stored, mut text) = (["ä\u{9b}2J\u{202e}\x1bz", "\x7f"], Vec::new());
+        write(&mut text, &stored).expect("writing to a Vec cannot fail");
+        assert_eq!(str::from_utf8(&text), Ok(r#"["ä\u009b2J\u202e\u001bz","\u007f"]"#));
+        assert_eq!(serde_json::from_slice::<[String; 2]>(&text).expect("JSON"), stored);
     }
 
     #[test]

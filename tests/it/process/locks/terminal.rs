@@ -65,6 +65,20 @@ async fn a_command_reads_from_the_terminal_and_gives_it_back() {
     }
 }
 
+#[tokio::test]
+async fn stored_text_cannot_control_the_terminal() {
+    needs::require!(tool("bash"), script());
+    let (jobs, text) = (Jobs::new().await, "a\x1b[2J\u{9b}\u{202e}z");
+    jobs.cluster.cli(&["put", text, text]).expect(0);
+    let commands =
+        ["get a --prefix", "scan a -o table", "export", "watch a --prefix --from-revision 1 --count 1"];
+    let script = commands.map(|command| format!(r#""$PROGRAM" {command}; "#)).concat();
+    let screen = Terminal::run(&jobs, &(script + r#""$PROGRAM" load $'a\e[2J'"#)).rest();
+    assert_eq!(screen.matches("[2J").count(), 9, "{screen:?}");
+    assert!(!screen.contains(['\x1b', '\u{9b}', '\u{202e}']), "{screen:?}");
+    assert_eq!(jobs.cluster.cli(&["get", text, "--raw"]).stdout, text);
+}
+
 /// As with `quorate lock -- JOB | less`, in a shell with job control.
 #[tokio::test]
 async fn the_reader_of_a_pipe_gets_the_terminal_back_while_the_command_runs() {
