@@ -39,6 +39,19 @@ def test_a_forked_child_leaves_its_parents_handles_alone(python, cluster, client
     assert python(source, cluster.env, cwd=tmp_path).communicate() == ("refused\n" * 4 + "b'child' b'parent'\n", "")
 
 
+def test_forked_workers_begin_with_different_members(python, cluster):
+    source = """
+        import os, quorate
+        quorate.connect().close()
+        for _ in range(20):
+            if os.fork() == 0:
+                print(quorate.connect().get("key", consistency="eventual").evidence.served_by, flush=True)
+                os._exit(0)
+            os.wait()
+    """
+    assert len(set(python(source, cluster.env).communicate()[0].split())) > 1
+
+
 @pytest.mark.parametrize("wait", ["quorate.connect().{}", "asyncio.run(quorate.aio.connect().{})"])
 def test_ctrl_c_leaves_the_queue(python, cluster, client, wait):
     with client.lock("ledger"):

@@ -44,7 +44,7 @@ pub struct Env {
 impl Env {
     /// The environment for production: the machine's clock, TCP and random numbers.
     pub fn real() -> Env {
-        Env::new(Arc::new(SystemClock), Arc::new(Tcp), Arc::new(random))
+        Env::new(Arc::new(SystemClock), Arc::new(Tcp), Arc::new(simulation::random_of_process()))
     }
 
     /// Builds an environment from a custom clock, network and random number source.

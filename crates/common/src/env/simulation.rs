@@ -31,6 +31,13 @@ pub fn random() -> u64 {
     }
 }
 
+/// Returns [`random`], with numbers that differ between processes. A forked child inherits its parent's generator, so
+/// all workers of a server would otherwise begin with the same member and the same request ids.
+pub(super) fn random_of_process() -> impl Fn() -> u64 + Send + Sync {
+    let salt = mix(std::process::id().into());
+    move || if is_simulated() { random() } else { random() ^ salt }
+}
+
 /// The output function of SplitMix64 (Steele, Lea and Flood, "Fast splittable pseudorandom number
 /// generators", OOPSLA 2014, figure 10).
 fn mix(seed: u64) -> u64 {
