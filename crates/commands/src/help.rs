@@ -124,7 +124,8 @@ stopped, killed or told to terminate, COMMAND and all that it has started get SI
 --kill-after, and before the lock expires. If the lock is revoked, they are killed at once.
 
 With --once-per, the first host that tries in a period runs COMMAND. The others wait for it, and then exit with 0 \
-without running COMMAND. If COMMAND fails or its host dies, the next host runs it.
+without running COMMAND. If COMMAND fails or its host dies, the next host runs it. Jobs with different periods can \
+share a lock. If they have the same period, name each with --job.
 
 When COMMAND exits, the lock stays held for the processes that it left running. After --grace they get \
 SIGTERM, and 3 s later SIGKILL. A process that reads a pipe, such as gzip in `tee >(gzip > FILE)`, may continue \

@@ -98,5 +98,11 @@ async fn a_job_runs_once_per_period_and_again_after_a_failure() -> Result<(), Er
     let last = once::last_run(&store, &"job".into(), options()).await?.expect("a run");
     assert!(matches!(runners[..], [host] if last.value == host), "{runners:?}");
     assert_eq!(last.state, once::RunState::Succeeded);
+    for ran in [Some(()), None] {
+        let work = async |_| Ok::<_, Error>(());
+        assert_eq!(store.lock("job").once_per(century / 2, work).await?, ran);
+        assert_eq!(store.lock("job").job("other").once_per(century, work).await?, ran);
+        assert_eq!(run("d").await?, None);
+    }
     Ok(())
 }

@@ -97,6 +97,8 @@ impl<A: Api> LockRequest<'_, A> {
     /// clock: a day begins at local midnight, and a week on Monday. For the calendar's months and years, use
     /// [`once::MONTH`] and [`once::YEAR`]. The call waits at most until its period ends. docs/locks.md has the details.
     ///
+    /// Jobs with different periods can share a lock. If they have the same period, name each with [`job`](Self::job).
+    ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
     /// # use std::time::Duration;
@@ -116,7 +118,43 @@ impl<A: Api> LockRequest<'_, A> {
         period: Duration,
         work: impl FnOnce(Tenure<A>) -> W,
     ) -> Result<Option<T>, E> {
-        once::run(self.api, self.lock, period, work).await
+        once::run(self.api, self.lock, None, period, work).await
+    }
+}
+
+impl<'a, A: Api> LockRequest<'a, A> {
+    /// Names the job of [`once_per`](Self::once_per), so that it can share its lock and its period with other jobs.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client, day: std::time::Duration)
+    /// # -> Result<(), quorate_client::Error> {
+    /// let vacuum = async |tenure| store.put("vacuumed", "yes").guarded(&tenure).await;
+    /// store.lock("db").job("vacuum").once_per(day, vacuum).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn job(self, name: impl Into<String>) -> JobRequest<'a, A> {
+        JobRequest { request: self, name: name.into() }
+    }
+}
+
+/// A named job under a lock. Returned by [`LockRequest::job`].
+#[must_use = "call `once_per` to run the job"]
+pub struct JobRequest<'a, A: Api> {
+    request: LockRequest<'a, A>,
+    name: String,
+}
+
+impl<A: Api> JobRequest<'_, A> {
+    /// Like [`LockRequest::once_per`], but only a success under the same name counts.
+    ///
+    /// # Errors
+    /// Also `Invalid` unless the name has 1 to 128 bytes, and no control characters.
+    pub async fn once_per<T, E: From<Error>, W: Future<Output = Result<T, E>>>(
+        self,
+        period: Duration,
+        work: impl FnOnce(Tenure<A>) -> W,
+    ) -> Result<Option<T>, E> {
+        once::run(self.request.api, self.request.lock, Some(self.name), period, work).await
     }
 }
 

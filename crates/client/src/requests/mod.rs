@@ -55,7 +55,7 @@ use std::pin::Pin;
 #[doc(hidden)]
 pub use self::turns::Turns;
 pub use self::{
-    lock::{AcquireRequest, ElectRequest, LockRequest},
+    lock::{AcquireRequest, ElectRequest, JobRequest, LockRequest},
     methods::Store,
     mirror::MirrorRequest,
     read::{GetAnswer, GetRequest, RangeRequest, ReadRequest},

@@ -31,6 +31,9 @@ pub struct LockArgs {
     #[arg(long, value_parser = positive_duration, value_name = "PERIOD")]
     #[arg(conflicts_with_all = ["shared", "permits"])]
     pub once_per: Option<Duration>,
+    /// Name of the job, which tells it apart from other jobs with the same lock and period.
+    #[arg(long, requires = "once_per", value_name = "NAME")]
+    pub job: Option<String>,
     #[command(flatten)]
     pub hold: HoldArgs,
 }

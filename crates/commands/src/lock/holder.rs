@@ -106,7 +106,7 @@ impl<'a> Holder<'a, '_> {
         if let Some(attempt) = &self.attempt
             && let Some(run) = attempt.done_already(&self.context.client, &mut self.options.wait).await?
         {
-            last_run::report_skip(&run);
+            last_run::report_skip(attempt, &run);
             return Ok(ExitCode::SUCCESS);
         }
         loop {
@@ -237,7 +237,7 @@ impl<'a> Holder<'a, '_> {
         let run = match attempt.is_due(&self.context.client).await? {
             Due::Yes(last) => attempt.start(&tenure, last).await?,
             Due::No(run) => {
-                last_run::report_skip(&run);
+                last_run::report_skip(&attempt, &run);
                 return Ok(Exit::Code(0));
             }
         };

@@ -7,7 +7,7 @@ use quorate_client::{
     Client,
     recipes::{
         lock::inspect,
-        once::{Due, JobAttempt, LastRun, RunState},
+        once::{Due, Job, JobAttempt, LastRun, RunState},
     },
 };
 use quorate_types::CallOptions;
@@ -34,10 +34,38 @@ pub struct LastRunObject {
     fencing_token: u64,
     #[serde(flatten)]
     value: BytesField,
+    #[serde(flatten)]
+    job: JobFields,
+    jobs: Vec<SuccessObject>,
+}
+
+/// Identifies a job. Both fields are `null` if an earlier release has run it.
+#[derive(Serialize)]
+struct JobFields {
+    job: Option<String>,
+    period_ms: Option<u64>,
+}
+
+impl JobFields {
+    fn new(job: Option<&Job>) -> JobFields {
+        let period_ms = job.map(|job| job.period().as_secs() * 1000);
+        JobFields { job: job.and_then(Job::name).map(str::to_owned), period_ms }
+    }
+}
+
+#[derive(Serialize)]
+struct SuccessObject {
+    #[serde(flatten)]
+    job: JobFields,
+    last_success: String,
 }
 
 impl LastRunObject {
     pub(super) fn new(run: &LastRun, is_held: bool) -> LastRunObject {
+        let jobs = run.successes().iter().map(|success| SuccessObject {
+            job: JobFields::new(success.job.as_ref()),
+            last_success: time(success.due()),
+        });
         LastRunObject {
             state: state(run, is_held),
             started: time(run.started()),
@@ -45,6 +73,8 @@ impl LastRunObject {
             last_success: run.last_success().map(time),
             fencing_token: run.token,
             value: BytesField("value", run.value.clone()),
+            job: JobFields::new(run.job()),
+            jobs: jobs.collect(),
         }
     }
 }
@@ -57,15 +87,35 @@ pub(super) fn line(run: &LastRun, is_held: bool) -> String {
     let success = run.last_success().filter(|_| run.state != RunState::Succeeded);
     let success = success.map_or_else(String::new, |success| format!("; last success at {}", time(success)));
     let host = if host.is_empty() { host } else { format!(" on {host}") };
-    format!("last run: {state}{host}, started at {started}{took}{success}")
+    let job = run.job().filter(|_| is_shared(run)).map_or_else(String::new, |job| format!("; {job}"));
+    format!("last run: {state}{host}, started at {started}{took}{success}{job}")
 }
 
-pub(super) fn report_skip(run: &LastRun) {
-    note(format_args!("skipped: the command has already succeeded in this period ({})", line(run, false)));
+/// Describes the last success of each job, if several share the lock.
+pub(super) fn job_lines(run: &LastRun) -> impl Iterator<Item = String> {
+    let successes = if is_shared(run) { run.successes() } else { &[] };
+    let lines = successes.iter().map(|success| (&success.job, time(success.due())));
+    lines.filter_map(|(job, due)| Some(format!("{}: last success at {due}", job.as_ref()?)))
+}
+
+fn is_shared(run: &LastRun) -> bool {
+    run.successes().iter().any(|success| success.job.is_some() && success.job.as_ref() != run.job())
+}
+
+/// Says which success makes `attempt` needless, and warns if that may have been another job's.
+pub(super) fn report_skip(attempt: &JobAttempt, run: &LastRun) {
+    let Some(success) = attempt.success_in(run) else { return };
+    let when = if attempt.owns(run) { line(run, false) } else { format!("due at {}", time(success.due())) };
+    note(format_args!("skipped: the command has already succeeded in this period ({when})"));
+    if success.job.is_none() {
+        note("an earlier release has recorded that success, so it counts for every job of this lock");
+    } else if attempt.is_other_command(success) {
+        note("warning: that was a different command; if these are two jobs, give each its own --job NAME");
+    }
 }
 
 /// Says why the lock was busy. Returns whether another host is running the command, or has succeeded.
-/// Fails if the holder is the job of an earlier period.
+/// Fails if the holder is the same job of an earlier period.
 pub(super) async fn report_busy(
     client: &Client,
     name: &Bytes,
@@ -76,12 +126,18 @@ pub(super) async fn report_busy(
     for _ in 0..RECORD_READS_MAX {
         match attempt.is_due(client).await? {
             Due::No(run) => {
-                report_skip(&run);
+                report_skip(attempt, &run);
                 return Ok(true);
             }
             Due::Yes(Some(run))
                 if run.state == RunState::Started && holder.is_some_and(|token| run.token >= token) =>
             {
+                if let Some(other) = run.job().filter(|_| !attempt.owns(&run)) {
+                    note(format_args!(
+                        "timed out waiting for the lock; the command is still due, and the {other} is running"
+                    ));
+                    return Ok(false);
+                }
                 if attempt.is_after(&run) {
                     let why = "the command has not run in this period, because that of an earlier period still holds the lock";
                     return Err(Failure::new(3, format!("{why} ({})", line(&run, true))));

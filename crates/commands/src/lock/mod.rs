@@ -11,7 +11,12 @@ pub mod job;
 pub mod last_run;
 pub mod list;
 
-use std::{ffi::OsString, io, os::unix::ffi::OsStringExt, process::ExitCode};
+use std::{
+    ffi::{OsStr, OsString},
+    io,
+    os::unix::ffi::OsStringExt,
+    process::ExitCode,
+};
 
 use futures::StreamExt;
 use quorate_client::recipes::{
@@ -49,7 +54,16 @@ pub(super) async fn lock(context: &mut Context<'_>, args: LockArgs) -> Result<Ex
     // clap requires a name unless there is a subcommand.
     let options = options(args.name.unwrap_or_default(), mode, value.unwrap_or_default(), &args.hold);
     let attempt = args.once_per.map(|period| JobAttempt::begin(&options, period)).transpose()?;
+    let attempt = match (attempt, &args.job) {
+        (Some(attempt), Some(name)) => Some(attempt.named(name)?),
+        (attempt, _) => attempt.map(|attempt| attempt.with_command(checksum(&args.hold.command))),
+    };
     hold(context, options, args.hold, None, attempt).await
+}
+
+/// Returns a checksum of a command. The command itself is not stored, because it may contain a secret.
+fn checksum(command: &[OsString]) -> u32 {
+    crc32fast::hash(command.join(OsStr::new("\0")).as_encoded_bytes())
 }
 
 pub(super) async fn elect(context: &mut Context<'_>, args: ElectArgs) -> Result<ExitCode, Failure> {
@@ -99,6 +113,7 @@ async fn inspect(context: &mut Context<'_>, name: OsString) -> Result<ExitCode, 
         }
         if let Some(run) = run {
             writeln!(context.out, "{}", last_run::line(&run, is_held(&run)))?;
+            last_run::job_lines(&run).try_for_each(|line| writeln!(context.out, "{line}"))?;
         }
     }
     Ok(code)

@@ -46,6 +46,44 @@ async fn a_job_runs_again_until_it_has_succeeded() {
 }
 
 #[tokio::test]
+async fn a_success_counts_only_for_its_own_job() {
+    needs::require!(tool("bash"));
+    let jobs = Jobs::new().await;
+    let named = [&ONCE[..], &["--job", "b"]].concat();
+    let all = [&ONCE[..], &["lock", "job", "--once-per", "50years"], &named];
+    for printed in ["ran\n", ""] {
+        for job in all {
+            let done = jobs.run(job, "echo ran").expect(0);
+            assert!(done.stdout == printed && !done.stderr.contains("warning"), "{done:?}");
+        }
+    }
+    assert!(inspect(&jobs).contains("\njob once per 50years: last success at 20"));
+    assert!(jobs.run(&ONCE, "exit 7").expect(0).stderr.contains("give each its own --job"));
+}
+
+#[tokio::test]
+async fn another_job_that_holds_the_lock_is_not_taken_for_a_runner() {
+    needs::require!(tool("bash"));
+    let jobs = Jobs::new().await;
+    let other = jobs.arguments(&["lock", "job", "--once-per", "50years"], r#"echo > "$0"; sleep 600"#);
+    let _runner = Started(quorate(&jobs.cluster, &other).spawn().expect("the program starts"));
+    written_line(&jobs.file).await;
+    let late = jobs.run(&[&ONCE[..], &["--wait", "0s"]].concat(), "true").expect(1);
+    assert!(late.stderr.contains("still due, and the job once per 50years is running"), "{late:?}");
+}
+
+#[tokio::test]
+async fn the_success_of_an_earlier_release_outlasts_the_runs_of_other_jobs() {
+    needs::require!(tool("bash"));
+    let jobs = Jobs::new().await;
+    let record =
+        "state: succeeded\ntoken: 2\nstarted: 2021-01-01T00:00:00Z\nlast-success: 2021-01-01T00:00:00Z\n\n";
+    jobs.cluster.cli(&["put", "job.last-run", record]).expect(0);
+    assert_eq!(jobs.run(&["lock", "job", "--once-per", "1d"], "echo ran").expect(0).stdout, "ran\n");
+    assert!(jobs.run(&ONCE, "exit 7").expect(0).stderr.contains("an earlier release"));
+}
+
+#[tokio::test]
 async fn a_waiting_host_takes_over_from_a_runner_that_is_killed_or_interrupted() {
     needs::require!(tool("bash"));
     for sent in [Signal::KILL, Signal::TERM] {

@@ -2,10 +2,12 @@
 //!
 //! Each machine works out the period from its own clock, the one that its scheduler reads too. So machines that
 //! start the job at the same time of day agree on the period, however far their clocks are apart. The runner holds
-//! the lock of the job's name, and records its run in the key `<name>.last-run`.
+//! a lock, and records its run in the key `<lock>.last-run`. Jobs with different periods or names can share a lock, and
+//! a success counts only for its own job.
 //!
 //! Start with [`LockRequest::once_per`](crate::requests::LockRequest::once_per).
 
+mod job;
 mod period;
 mod record;
 
@@ -15,9 +17,10 @@ use bytes::Bytes;
 use chrono::{DateTime, FixedOffset, Local, TimeDelta};
 use quorate_types::{CallOptions, Error, KeyRange, Level, LockMode, Put, Range, error::printable};
 
-use self::period::Period;
 pub use self::period::{MONTH, YEAR};
 pub use self::record::{LastRun, RunState};
+#[doc(hidden)]
+pub use self::{job::Job, record::Success};
 use super::{LockOptions, Recipes, Tenure, backoff::Backoff, leaving::call_timeout, lock::check_name};
 use crate::api::Api;
 
@@ -27,7 +30,10 @@ const SKEW_MAX: TimeDelta = TimeDelta::minutes(15);
 /// An attempt that begins just before the end of its period may still wait this long for the lock.
 const WAIT_MIN: Duration = Duration::from_secs(2);
 
-/// Reads the last run of the job `name`. Returns `None` if it has never run.
+/// The record is not under `<name>/`, because etcd's clients wait for every key there.
+const KEY_SUFFIX: &[u8] = b".last-run";
+
+/// Reads the last run under the lock `name`. Returns `None` if no job has run yet.
 ///
 /// # Errors
 /// `Invalid` for an empty name, or if the key holds other data; any error from a linearizable read.
@@ -40,9 +46,14 @@ pub async fn last_run<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Re
     found.map(|kv| LastRun::decode(&kv.value).ok_or_else(|| foreign(printable(&kv.key)))).transpose()
 }
 
-/// The record is not under `<name>/`, because etcd's clients wait for every key there.
+/// Whether a pair is the record of a run, and not an application's data.
+#[doc(hidden)]
+pub fn is_record(key: &[u8], value: &Bytes) -> bool {
+    key.ends_with(KEY_SUFFIX) && LastRun::decode(value).is_some()
+}
+
 fn key_of(name: &[u8]) -> Bytes {
-    [name, b".last-run"].concat().into()
+    [name, KEY_SUFFIX].concat().into()
 }
 
 fn now() -> DateTime<FixedOffset> {
@@ -54,7 +65,8 @@ fn now() -> DateTime<FixedOffset> {
 pub struct JobAttempt {
     name: Bytes,
     value: Bytes,
-    period: Period,
+    job: Job,
+    command: Option<u32>,
     began: DateTime<FixedOffset>,
 }
 
@@ -73,7 +85,36 @@ impl JobAttempt {
     /// `Invalid` unless the period is a whole number of seconds, and at least one.
     pub fn begin(options: &LockOptions, period: Duration) -> Result<JobAttempt, Error> {
         let (name, value) = (options.name.clone(), options.value.clone());
-        Ok(JobAttempt { name, value, period: Period::new(period)?, began: now() })
+        Ok(JobAttempt { name, value, job: Job::unnamed(period)?, command: None, began: now() })
+    }
+
+    /// Tells the job apart from others with the same lock and period.
+    ///
+    /// # Errors
+    /// `Invalid` if the name is empty, too long or not printable.
+    pub fn named(self, name: &str) -> Result<JobAttempt, Error> {
+        Ok(JobAttempt { job: self.job.named(name)?, ..self })
+    }
+
+    /// Records a checksum of the job's command with its success. The command does not identify the job, because it may
+    /// contain a host's name or the time.
+    pub fn with_command(self, checksum: u32) -> JobAttempt {
+        JobAttempt { command: Some(checksum), ..self }
+    }
+
+    /// Returns the last success in `record` that counts for this job.
+    pub fn success_in<'a>(&self, record: &'a LastRun) -> Option<&'a Success> {
+        record.success_of(Some(&self.job))
+    }
+
+    /// Whether `run` counts as one of this job. That of an earlier release counts for every job.
+    pub fn owns(&self, run: &LastRun) -> bool {
+        run.job().is_none_or(|job| *job == self.job)
+    }
+
+    /// Whether `success` is known to be that of a different command.
+    pub fn is_other_command(&self, success: &Success) -> bool {
+        self.command.zip(success.command).is_some_and(|(own, other)| own != other)
     }
 
     /// # Errors
@@ -84,10 +125,11 @@ impl JobAttempt {
 
     async fn is_due_within<A: Api>(&self, api: &A, timeout: Option<Duration>) -> Result<Due, Error> {
         let last = last_run(api, &self.name, CallOptions { timeout, ..CallOptions::default() }).await?;
-        let Some((success, run)) = last.as_ref().and_then(|run| Some((run.last_success?, run))) else {
+        let Some((success, run)) = last.as_ref().and_then(|run| Some((self.success_in(run)?.due, run)))
+        else {
             return Ok(Due::Yes(last));
         };
-        if success - now() > self.period.length().max(SKEW_MAX) {
+        if success - now() > self.job.period.length().max(SKEW_MAX) {
             return Err(Error::Invalid(format!(
                 "the job last succeeded at {success}, but this machine's clock shows {}: correct the clock that is \
                  wrong, and if it was the runner's, delete the key {}",
@@ -95,7 +137,7 @@ impl JobAttempt {
                 printable(&key_of(&self.name))
             )));
         }
-        let is_done = self.period.number_of(success) >= self.period.number_of(self.began);
+        let is_done = self.job.period.number_of(success) >= self.job.period.number_of(self.began);
         Ok(if is_done { Due::No(run.clone()) } else { Due::Yes(last) })
     }
 
@@ -128,30 +170,29 @@ impl JobAttempt {
     /// How much longer this attempt may start the job.
     fn time_left(&self) -> Duration {
         let elapsed = (now() - self.began).to_std().unwrap_or_default();
-        self.period.rest_after(self.began).max(WAIT_MIN).saturating_sub(elapsed)
+        self.job.period.rest_after(self.began).max(WAIT_MIN).saturating_sub(elapsed)
     }
 
     /// Whether `run` started before the period of this attempt.
     pub fn is_after(&self, run: &LastRun) -> bool {
-        self.period.number_of(run.started) < self.period.number_of(self.began)
+        self.job.period.number_of(run.started) < self.job.period.number_of(self.began)
     }
 
     /// Records that the job starts under `tenure`. `last` is the previous run, as [`JobAttempt::is_due`] read it while
     /// the lock was held.
     ///
     /// # Errors
-    /// `LockLost`, or a refusal of the write. `Deadline` if the period is over.
+    /// `LockLost`, or a refusal of the write. `Deadline` if the period is over. `Invalid` if too many jobs share the lock.
     pub async fn start<A: Api>(&self, tenure: &Tenure<A>, last: Option<LastRun>) -> Result<LastRun, Error> {
         if self.time_left().is_zero() {
             return Err(Error::deadline("the lock until the period was over"));
         }
-        let last_success = last.and_then(|last| last.last_success);
         // Other machines derive the period of a run from its start time. Because of `WAIT_MIN`, the job can start just
         // after its period has ended. The record then shows when the attempt began, which lies in the right period.
-        let started =
-            Some(now()).filter(|now| self.period.number_of(*now) == self.period.number_of(self.began));
-        let run =
-            LastRun::begin(tenure.token(), self.value.clone(), started.unwrap_or(self.began), last_success);
+        let started = Some(now())
+            .filter(|now| self.job.period.number_of(*now) == self.job.period.number_of(self.began));
+        let started = started.unwrap_or(self.began);
+        let run = LastRun::begin(self.job.clone(), tenure.token(), self.value.clone(), started, last)?;
         self.record(tenure, &run).await.map(|()| run)
     }
 
@@ -165,7 +206,8 @@ impl JobAttempt {
         run: LastRun,
         succeeded: bool,
     ) -> Result<(), Error> {
-        self.record(tenure, &run.end(now(), succeeded.then_some(self.began))).await
+        let success = Success { job: Some(self.job.clone()), due: self.began, command: self.command };
+        self.record(tenure, &run.end(now(), succeeded.then_some(success))).await
     }
 
     /// Writes the record, and tries again for as long as the lock is held.
@@ -189,13 +231,17 @@ impl JobAttempt {
 pub(crate) async fn run<A: Api, T, E: From<Error>, W: Future<Output = Result<T, E>>>(
     api: &A,
     mut options: LockOptions,
+    job: Option<String>,
     period: Duration,
     work: impl FnOnce(Tenure<A>) -> W,
 ) -> Result<Option<T>, E> {
     if options.mode != LockMode::Exclusive {
         return Err(Error::Invalid(format!("once_per needs an exclusive lock, not {}", options.mode)).into());
     }
-    let attempt = JobAttempt::begin(&options, period)?;
+    let mut attempt = JobAttempt::begin(&options, period)?;
+    if let Some(name) = job {
+        attempt = attempt.named(&name)?;
+    }
     if attempt.done_already(api, &mut options.wait).await?.is_some() {
         return Ok(None);
     }

@@ -18,7 +18,7 @@ pub const MONTH: Duration = Duration::from_secs(2_630_016);
 /// As a period, this and its multiples stand for years of the calendar. It is what `1year` parses to.
 pub const YEAR: Duration = Duration::from_secs(31_557_600);
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Period {
     seconds: u32,
 }
@@ -32,6 +32,10 @@ impl Period {
                 humantime::format_duration(length)
             ))),
         }
+    }
+
+    pub fn duration(self) -> Duration {
+        Duration::from_secs(self.seconds.into())
     }
 
     pub fn length(self) -> TimeDelta {

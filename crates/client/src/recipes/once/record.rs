@@ -1,10 +1,23 @@
-//! The record of a job's last run. It is stored as lines of `name: text`, an empty line, and the runner's value.
+//! The record of a lock's last run, and of each job's last success. It is stored as lines of `name: text`, an empty
+//! line, and the runner's value.
+//!
+//! Releases up to 0.1.2 know only one success per lock, the line `last-success`, and drop the lines `job` and
+//! `success` when they write the record. Their success may be that of any job, so it counts for all. In turn,
+//! `last-success` always holds the latest success of any job, so that those releases repeat none.
 
 use std::{fmt, time::SystemTime};
 
 use bytes::Bytes;
 use chrono::{DateTime, FixedOffset, SecondsFormat};
-use quorate_types::Revision;
+use quorate_types::{Error, Revision};
+
+use super::job::Job;
+
+/// The number of jobs that can share a lock. At this bound, the jobs whose period is over are forgotten.
+const JOBS_MAX: usize = 256;
+
+/// Stands for a missing part of a `success` line.
+const UNKNOWN: &str = "-";
 
 /// How far a run has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +41,41 @@ impl fmt::Display for RunState {
     }
 }
 
-/// The last run of a job. Its times are those of the runner's clock.
+/// The last success of a job.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Success {
+    /// `None` if an earlier release has recorded the success.
+    pub job: Option<Job>,
+    /// When the attempt began.
+    pub(super) due: DateTime<FixedOffset>,
+    /// A checksum of the command, if the job was one.
+    pub(super) command: Option<u32>,
+}
+
+impl Success {
+    pub fn due(&self) -> SystemTime {
+        self.due.into()
+    }
+
+    fn encode(&self) -> String {
+        let command = self.command.map_or(UNKNOWN.to_owned(), |checksum| format!("{checksum:08x}"));
+        let job = self.job.as_ref().map_or(UNKNOWN.to_owned(), Job::encode);
+        format!("{} {command} {job}", encode_time(self.due))
+    }
+
+    fn decode(text: &str) -> Option<Success> {
+        let (due, rest) = text.split_once(' ')?;
+        let (command, job) = rest.split_once(' ')?;
+        Some(Success {
+            job: if job == UNKNOWN { None } else { Some(Job::decode(job)?) },
+            due: DateTime::parse_from_rfc3339(due).ok()?,
+            command: u32::from_str_radix(command, 16).ok(),
+        })
+    }
+}
+
+/// The last run under a lock, by any of its jobs. Its times are those of the runner's clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LastRun {
@@ -40,8 +87,8 @@ pub struct LastRun {
     pub value: Bytes,
     pub(super) started: DateTime<FixedOffset>,
     finished: Option<DateTime<FixedOffset>>,
-    /// When the last try that succeeded began. That may have been an earlier run.
-    pub(super) last_success: Option<DateTime<FixedOffset>>,
+    job: Option<Job>,
+    successes: Vec<Success>,
 }
 
 impl LastRun {
@@ -55,75 +102,168 @@ impl LastRun {
         self.finished.map(Into::into)
     }
 
-    /// When the last successful run was due. That may have been an earlier run than this one.
+    /// When the last successful run of the same job was due. That may have been an earlier run than this one.
     pub fn last_success(&self) -> Option<SystemTime> {
-        self.last_success.map(Into::into)
+        self.success_of(self.job.as_ref()).map(Success::due)
     }
 
+    /// The job that has run. `None` if an earlier release has run it.
+    #[doc(hidden)]
+    pub fn job(&self) -> Option<&Job> {
+        self.job.as_ref()
+    }
+
+    #[doc(hidden)]
+    pub fn successes(&self) -> &[Success] {
+        &self.successes
+    }
+
+    /// Returns the job's own last success, or else that of an unknown job, which is always the older one.
+    pub(super) fn success_of(&self, job: Option<&Job>) -> Option<&Success> {
+        let find = |job| self.successes.iter().find(|success| success.job.as_ref() == job);
+        find(job).or_else(|| find(None))
+    }
+
+    /// Returns the record of a run that follows `last`.
     pub(super) fn begin(
+        job: Job,
         token: Revision,
         value: Bytes,
         started: DateTime<FixedOffset>,
-        last_success: Option<DateTime<FixedOffset>>,
-    ) -> LastRun {
-        LastRun { state: RunState::Started, token, value, started, finished: None, last_success }
+        last: Option<LastRun>,
+    ) -> Result<LastRun, Error> {
+        let mut successes = last.map(|last| last.successes).unwrap_or_default();
+        let others = |successes: &[Success]| {
+            successes.iter().filter_map(|success| success.job.as_ref()).filter(|other| **other != job).count()
+        };
+        if others(&successes) >= JOBS_MAX {
+            // The extra period allows for hosts whose clocks are behind.
+            successes.retain(|Success { job, due, .. }| {
+                job.as_ref().is_none_or(|job| job.period.number_of(*due) + 1 >= job.period.number_of(started))
+            });
+        }
+        if others(&successes) >= JOBS_MAX {
+            return Err(Error::Invalid(format!("{JOBS_MAX} jobs share this lock already: use another lock")));
+        }
+        Ok(LastRun {
+            state: RunState::Started,
+            token,
+            value,
+            started,
+            finished: None,
+            job: Some(job),
+            successes,
+        })
     }
 
-    pub(super) fn end(
-        self,
-        finished: DateTime<FixedOffset>,
-        success: Option<DateTime<FixedOffset>>,
-    ) -> LastRun {
+    pub(super) fn end(mut self, finished: DateTime<FixedOffset>, success: Option<Success>) -> LastRun {
         let state = if success.is_some() { RunState::Succeeded } else { RunState::Failed };
-        LastRun { state, finished: Some(finished), last_success: success.or(self.last_success), ..self }
+        if let Some(success) = success {
+            self.successes.retain(|earlier| earlier.job != success.job);
+            self.successes.push(success);
+        }
+        LastRun { state, finished: Some(finished), ..self }
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        let times = [
-            ("started", Some(self.started)),
-            ("finished", self.finished),
-            ("last-success", self.last_success),
+        let latest = self.successes.iter().map(|success| success.due).max();
+        let fields = [
+            ("state", Some(self.state.to_string())),
+            ("token", Some(self.token.to_string())),
+            ("started", Some(encode_time(self.started))),
+            ("finished", self.finished.map(encode_time)),
+            ("last-success", latest.map(encode_time)),
+            ("job", self.job.as_ref().map(Job::encode)),
         ];
-        let line = |(name, time): (_, Option<DateTime<FixedOffset>>)| {
-            Some(format!("{name}: {}\n", time?.to_rfc3339_opts(SecondsFormat::Millis, true)))
-        };
-        let times: String = times.into_iter().filter_map(line).collect();
-        [format!("state: {}\ntoken: {}\n{times}\n", self.state, self.token).as_bytes(), &self.value]
-            .concat()
-            .into()
+        let successes = self.successes.iter().map(|success| ("success", Some(success.encode())));
+        let line = |(name, text): (&str, Option<String>)| Some(format!("{name}: {}\n", text?));
+        let lines: String = fields.into_iter().chain(successes).filter_map(line).collect();
+        [lines.as_bytes(), b"\n", &self.value].concat().into()
     }
 
     /// Ignores lines that it does not know, so that a later release can add some.
     pub(super) fn decode(stored: &Bytes) -> Option<LastRun> {
         let end = stored.windows(2).position(|pair| pair == b"\n\n")?;
         let lines = str::from_utf8(&stored[..end]).ok()?.lines();
-        let field = |name: &str| lines.clone().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+        let fields = |name: &'static str| {
+            lines.clone().filter_map(move |line| line.strip_prefix(name)?.strip_prefix(": "))
+        };
+        let field = |name| fields(name).next();
         let time = |name| field(name).map(DateTime::parse_from_rfc3339).transpose().ok();
         let (states, state) = ([RunState::Started, RunState::Succeeded, RunState::Failed], field("state")?);
+        let (job, successes) = match field("job") {
+            Some(job) => {
+                (Some(Job::decode(job)?), fields("success").map(Success::decode).collect::<Option<_>>()?)
+            }
+            None => (
+                None,
+                Vec::from_iter(time("last-success")?.map(|due| Success { job: None, due, command: None })),
+            ),
+        };
         Some(LastRun {
             state: states.into_iter().find(|known| known.to_string() == state)?,
             token: field("token")?.parse().ok()?,
             value: stored.slice(end + 2..),
             started: time("started")??,
             finished: time("finished")?,
-            last_success: time("last-success")?,
+            job,
+            successes,
         })
     }
 }
 
+fn encode_time(time: DateTime<FixedOffset>) -> String {
+    time.to_rfc3339_opts(SecondsFormat::Millis, true)
+}
+
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
+    fn job(hours: u64) -> Job {
+        Job::unnamed(Duration::from_hours(hours)).unwrap()
+    }
+
+    fn succeed(job: Job, at: &str, last: Option<LastRun>) -> Result<LastRun, Error> {
+        let due = at.parse().unwrap();
+        let run = LastRun::begin(job.clone(), 9, "host".into(), due, last)?;
+        Ok(run.end(due, Some(Success { job: Some(job), due, command: Some(0xabc) })))
+    }
+
     #[test]
-    fn a_stored_record_is_read_and_written_unchanged() {
+    fn a_record_of_an_earlier_release_is_read_and_its_success_is_kept() {
         let stored = Bytes::from_static(
             b"state: failed\ntoken: 7\nstarted: 2027-01-05T02:00:00.000+01:00\nfinished: 2027-01-05T02:10:00.500+01:00\n\
               last-success: 2027-01-04T02:00:00.000+01:00\n\nhost\n\nstate: succeeded\xff",
         );
         let run = LastRun::decode(&stored).unwrap();
         assert_eq!((run.state, run.token, &run.value[..4]), (RunState::Failed, 7, &b"host"[..]));
-        assert_eq!(run.encode(), stored);
         assert_eq!(LastRun::decode(&"state: failed\n\n".into()), None);
+
+        let run = succeed(job(1), "2027-01-05T03:00:00Z", Some(run)).unwrap();
+        let run = succeed(job(24).named("full backup").unwrap(), "2027-01-05T02:59:00Z", Some(run)).unwrap();
+        let expected = "state: succeeded\ntoken: 9\nstarted: 2027-01-05T02:59:00.000Z\n\
+                        finished: 2027-01-05T02:59:00.000Z\nlast-success: 2027-01-05T03:00:00.000Z\n\
+                        job: 86400 full backup\nsuccess: 2027-01-04T02:00:00.000+01:00 - -\n\
+                        success: 2027-01-05T03:00:00.000Z 00000abc 3600\n\
+                        success: 2027-01-05T02:59:00.000Z 00000abc 86400 full backup\n\nhost";
+        assert_eq!(run.encode(), expected);
+        assert_eq!(LastRun::decode(&expected.into()), Some(run));
+    }
+
+    #[test]
+    fn a_full_record_forgets_only_jobs_whose_period_is_over() {
+        let named = |number: usize| job(1).named(&number.to_string()).unwrap();
+        let mut last = succeed(job(24), "2027-01-05T00:00:00Z", None).ok();
+        for number in 1..JOBS_MAX {
+            last = Some(succeed(named(number), "2027-01-05T00:00:00Z", last).unwrap());
+        }
+        assert!(succeed(named(0), "2027-01-05T01:00:00Z", last.clone()).is_err());
+        assert!(succeed(named(1), "2027-01-05T01:00:00Z", last.clone()).is_ok());
+        let later = succeed(named(0), "2027-01-05T02:00:00Z", last).unwrap();
+        let jobs: Vec<_> = later.successes.into_iter().filter_map(|success| success.job).collect();
+        assert_eq!(jobs, [job(24), named(0)]);
     }
 }
