@@ -2,8 +2,9 @@
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
+use quorate_node::Node;
 use quorate_types::{
-    KeyRange, Range, RangeAnswer, Revision,
+    ClusterId, Header, KeyRange, Level, Range, RangeAnswer, Revision,
     json::{
         Number,
         objects::{AnswerObject, RangeObject},
@@ -12,6 +13,7 @@ use quorate_types::{
 use serde::{Deserialize, Serialize};
 
 use super::{
+    cursor::Cursor,
     input::invalid,
     kv::GetArgs,
     reply::{self, Reply},
@@ -19,6 +21,12 @@ use super::{
 };
 
 const DEFAULT_LIMIT: u64 = 1000;
+
+/// Begins a page token that names its cluster. A revision never begins with a zero.
+const TAGGED: &str = "0";
+
+/// Separates the last key from the cluster's id in a page token.
+const SEPARATOR: [u8; 4] = [0; 4];
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -40,27 +48,54 @@ struct PageObject {
     next_page: Option<String>,
 }
 
-pub async fn list(rpc: &Rpc, prefix: Bytes, args: ListArgs) -> Reply {
+pub async fn list(rpc: &Rpc, node: &Node, prefix: Bytes, args: ListArgs) -> Reply {
     let ListArgs { limit, page, keys_only, consistency, max_age_ms, min_revision } = args;
     let limit = limit.map_or(DEFAULT_LIMIT, |Number(limit)| limit);
     let mut range = Range { limit, keys_only, ..Range::new(KeyRange::prefix(prefix.clone())) };
     if let Some(page) = page.filter(|page| !page.is_empty()) {
         let position = parse_page(&page).filter(|(_, last)| last.starts_with(&prefix));
-        let (revision, last) =
-            position.ok_or_else(|| invalid("page must be a `next_page` of this prefix"))?;
-        (range.revision, range.keys.start) = (revision, [&last[..], &[0]].concat().into());
+        let (cursor, last) = position.ok_or_else(|| invalid("page must be a `next_page` of this prefix"))?;
+        cursor.check(rpc, node, &prefix).await?;
+        (range.revision, range.keys.start) = (cursor.revision, after(&last));
     }
     let (fixed, level) = (range.revision, GetArgs { consistency, max_age_ms, min_revision }.level()?);
     let RangeAnswer { header, result, evidence } = rpc.range(range, level).await?;
     let revision = if fixed == 0 { header.revision } else { fixed };
-    let last = result.kvs.last().filter(|_| result.more);
-    let next_page = last.map(|last| format!("{revision}.{}", URL_SAFE_NO_PAD.encode(&last.key)));
+    let next_page = match result.kvs.last().filter(|_| result.more) {
+        Some(last) => Some(page_token(rpc, &header, revision, &last.key).await),
+        None => None,
+    };
     let page = PageObject { range: RangeObject::new(result, keys_only), revision, next_page };
     reply::ok(&AnswerObject::read(header, page, evidence))
 }
 
-/// Returns the listing's revision, and the last key of the previous page.
-fn parse_page(text: &str) -> Option<(Revision, Vec<u8>)> {
-    let (revision, last) = text.split_once('.')?;
-    Some((revision.parse().ok()?, URL_SAFE_NO_PAD.decode(last).ok()?))
+fn after(key: &[u8]) -> Bytes {
+    [key, &[0]].concat().into()
+}
+
+/// Returns `REVISION.KEY`, with the cluster's id appended to the key.
+///
+/// During a rolling upgrade, a member of 0.1.2 may get the token. It takes the id for a part of the key, and continues
+/// after both. In the rare case that this would skip a key, the token has no id.
+async fn page_token(rpc: &Rpc, header: &Header, revision: Revision, last: &[u8]) -> String {
+    let tagged = [last, &SEPARATOR, &header.cluster_id.to_be_bytes()].concat();
+    let between = KeyRange::interval(after(last), Some(after(&tagged)));
+    let between =
+        rpc.range(Range { revision, count_only: true, ..Range::new(between) }, Level::Eventual).await;
+    match between.is_ok_and(|between| between.result.count == 0) {
+        true => format!("{TAGGED}{revision}.{}", URL_SAFE_NO_PAD.encode(tagged)),
+        false => format!("{revision}.{}", URL_SAFE_NO_PAD.encode(last)),
+    }
+}
+
+/// Returns the listing's cluster and revision, and the last key of the previous page.
+fn parse_page(text: &str) -> Option<(Cursor, Vec<u8>)> {
+    let (digits, position) = text.split_once('.')?;
+    let (revision, position) = (digits.parse().ok()?, URL_SAFE_NO_PAD.decode(position).ok()?);
+    if !digits.starts_with(TAGGED) {
+        return Some((Cursor { cluster: None, revision }, position));
+    }
+    let (last, id) = position.split_last_chunk()?;
+    let cluster = Some(ClusterId::from_be_bytes(*id));
+    Some((Cursor { cluster, revision }, last.strip_suffix(&SEPARATOR)?.to_vec()))
 }

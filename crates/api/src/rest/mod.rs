@@ -5,6 +5,7 @@
 
 mod acquire;
 mod browser;
+mod cursor;
 mod grant;
 mod input;
 mod kv;
@@ -64,8 +65,8 @@ async fn serve(grpc: Grpc, node: &Node, head: &Parts, body: Body) -> Reply {
         ("kv/", "DELETE") => kv::delete(rpc, name, input.query()?).await,
         ("kv/", _) => Err(HttpError::Method("GET, PUT, DELETE")),
         ("raw/", "GET" | "HEAD") => kv::get_raw(rpc, name, input.query()?).await,
-        ("list/", "GET" | "HEAD") => list::list(rpc, name, input.query()?).await,
-        ("watch/", "GET" | "HEAD") => watch::watch(rpc, memory, name, input.query()?).await,
+        ("list/", "GET" | "HEAD") => list::list(rpc, node, name, input.query()?).await,
+        ("watch/", "GET" | "HEAD") => watch::watch(rpc, node, memory, name, input.query()?).await,
         ("locks/", "GET" | "HEAD") => locks::inspect(rpc, name, input.query()?).await,
         ("locks/", "POST") => acquire::acquire(rpc, name, input.body()?).await,
         ("locks/", "DELETE") => acquire::withdraw(rpc, name, input.query()?).await,

@@ -26,6 +26,8 @@ pub enum HttpError {
     Condition,
     #[error("the lock is taken; entries ahead in its queue: {ahead}")]
     Busy { ahead: u64 },
+    #[error("{0}, so the cluster was rebuilt or replaced: list the keys again")]
+    ForeignCursor(String),
     #[error("web pages may not use this API: {0}")]
     Page(String),
     #[error("this path takes only {0}")]
@@ -47,6 +49,8 @@ impl HttpError {
             HttpError::Call(error) => (status_of(error), ErrorObject::new(error)),
             HttpError::Condition => (StatusCode::PRECONDITION_FAILED, local("condition_failed")),
             HttpError::Busy { .. } => (StatusCode::LOCKED, local("lock_busy")),
+            // Every program that follows a prefix already starts again after this status and reason.
+            HttpError::ForeignCursor(_) => (StatusCode::GONE, local("compacted")),
             HttpError::Page(_) => (StatusCode::FORBIDDEN, local("web_page")),
             HttpError::Method(_) => (StatusCode::METHOD_NOT_ALLOWED, local("wrong_method")),
             HttpError::NoRoute => (StatusCode::NOT_FOUND, local("no_route")),

@@ -9,6 +9,7 @@ use quorate_client::pb::{
     convert,
     v1::{self, watch_request::Request},
 };
+use quorate_node::Node;
 use quorate_transport::CallMemory;
 use quorate_types::{
     Error, KeyRange, Revision, Watch, WatchEvent,
@@ -22,6 +23,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    cursor::Cursor,
     reply::{self, Reply},
     rpc::Rpc,
 };
@@ -39,6 +41,7 @@ const FULL_BYTES: usize = 256 << 10;
 #[serde(deny_unknown_fields)]
 pub struct WatchArgs {
     after_revision: Number,
+    cluster_id: Option<Number>,
     #[serde(default)]
     prefix: bool,
     wait_ms: Option<Number>,
@@ -50,8 +53,10 @@ struct ChangesObject {
     revision: Revision,
 }
 
-pub async fn watch(rpc: &Rpc, memory: &CallMemory, key: Bytes, args: WatchArgs) -> Reply {
-    let mut changes = ChangesObject { events: Vec::new(), revision: args.after_revision.0 };
+pub async fn watch(rpc: &Rpc, node: &Node, memory: &CallMemory, key: Bytes, args: WatchArgs) -> Reply {
+    let cursor = Cursor { cluster: args.cluster_id.map(|Number(id)| id), revision: args.after_revision.0 };
+    cursor.check(rpc, node, &key).await?;
+    let mut changes = ChangesObject { events: Vec::new(), revision: cursor.revision };
     let watch = Watch {
         start_revision: changes.revision.saturating_add(1),
         progress_interval: Some(PROGRESS_INTERVAL),
