@@ -77,7 +77,7 @@ impl ClientCommand {
                 Self::Lease(command) => lease::run(context, command).await,
                 Self::Lock(args) => lock::lock(context, args).await,
                 Self::Elect(args) => lock::elect(context, args).await,
-                Self::Observe { name, after } => lock::observe(context, name, after).await,
+                Self::Observe { name, after, cluster } => lock::observe(context, name, after, cluster).await,
                 Self::Scan(args) => kv::scan(context, args).await,
                 Self::Compact { revision } => kv::compact(context, revision).await,
                 Self::Import(args) => import::run(context, args).await,

@@ -5,17 +5,20 @@ use std::{
     io::{self, Write},
     os::unix::ffi::OsStrExt,
     process::{Command, ExitCode, ExitStatus, Stdio},
+    time::Duration,
 };
 
 use futures::StreamExt;
-use quorate_client::api::WatchApi;
-use quorate_types::{Error, Revision, Watch, WatchEvent, WatchUpdate};
+use quorate_client::api::{KvApi, WatchApi};
+use quorate_types::{
+    CallOptions, Consistency, Error, FIRST_REVISION, Range, Revision, Watch, WatchEvent, WatchUpdate,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{task::spawn_blocking, time::sleep};
 
 use super::{
     Context, Failure,
-    args::{OutputForm, WatchArgs},
+    args::{ClusterArgs, OutputForm, WatchArgs},
     credentials::withhold,
     note,
     output::{self, EventObject, ProgressObject},
@@ -25,6 +28,9 @@ use super::{
 /// Maximum size of a key or value in a command's environment, in bytes, because operating systems
 /// limit the environment. Standard input carries the whole value.
 const ENV_BYTES_MAX: usize = 64 << 10;
+
+/// The timeout of the read that finds the cluster's revision. It only serves a warning, and a watch needs no quorum.
+const REVISION_READ_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs `watch` until a signal arrives or the reader closes the output.
 pub(super) async fn watch(context: &mut Context<'_>, args: WatchArgs) -> Result<ExitCode, Failure> {
@@ -37,8 +43,15 @@ pub(super) async fn watch(context: &mut Context<'_>, args: WatchArgs) -> Result<
         progress_interval: args.progress,
         ..Watch::new(args.keys.range())
     };
+    let start = async {
+        args.cluster.check(context).await?;
+        if args.cluster.cluster_id.is_none() {
+            warn_if_ahead(context, &watch).await;
+        }
+        context.client.watch_with(watch).await
+    };
     let mut updates = tokio::select! {
-        updates = context.client.watch_with(watch) => updates?,
+        updates = start => updates?,
         _ = signals.next() => return Ok(ExitCode::SUCCESS),
     };
     if context.global.output == OutputForm::Table && args.command.is_empty() {
@@ -69,6 +82,38 @@ pub(super) async fn watch(context: &mut Context<'_>, args: WatchArgs) -> Result<
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+impl ClusterArgs {
+    /// Fails if the endpoints lead to another cluster. Otherwise the client is bound to this one from now on.
+    pub(crate) async fn check(&self, context: &Context<'_>) -> Result<(), Error> {
+        let Some(wanted) = self.cluster_id else { return Ok(()) };
+        match context.client.members(context.options()).await?.header.unwrap_or_default().cluster_id {
+            found if found == wanted => Ok(()),
+            found => Err(Error::WrongCluster(format!(
+                "this is cluster {found}, but --cluster-id is {wanted}: start again without the stored revision"
+            ))),
+        }
+    }
+}
+
+/// A watch may start in the future, but such a revision is more often left over from a cluster that was rebuilt.
+async fn warn_if_ahead(context: &Context<'_>, watch: &Watch) {
+    if watch.start_revision <= FIRST_REVISION + 1 {
+        return;
+    }
+    let range = Range { keys_only: true, limit: 1, ..Range::new(watch.keys.clone()) };
+    let options = CallOptions { timeout: Some(REVISION_READ_TIMEOUT), ..CallOptions::default() };
+    let read = context.client.range_with(range, Consistency::default(), options).await;
+    if let Some(current) =
+        read.ok().map(|read| read.header.revision).filter(|at| at + 1 < watch.start_revision)
+    {
+        note(format_args!(
+            "warning: waiting for revision {}, but the cluster is at {current}; if it was rebuilt, start again without \
+             --from-revision",
+            watch.start_revision
+        ));
+    }
 }
 
 fn print(context: &mut Context<'_>, update: WatchUpdate) -> io::Result<()> {

@@ -81,9 +81,14 @@ class BaseStore(Writes, Generic[LeaseT, LockT, LeadershipT]):
         return self._store.scan(keys, keys_only, revision, at, (timeout, ()))
 
     @request
-    def watch(self, keys: Keys, *, from_revision: int = 0, prev_kv: bool = False) -> Call[Stream[Event]]:
-        """Streams every change after this call returns, or from an earlier revision, across failovers."""
-        return self._store.watch(keys, from_revision, prev_kv)
+    def watch(
+        self, keys: Keys, *, from_revision: int = 0, prev_kv: bool = False, cluster_id: int | None = None
+    ) -> Call[Stream[Event]]:
+        """Streams every change after this call returns, or from an earlier revision, across failovers.
+
+        With a stored revision, pass the `cluster_id` of its header. A rebuilt cluster then raises `wrong_cluster`.
+        """
+        return self._store.watch(keys, from_revision, prev_kv, cluster_id)
 
     @request
     def compact(self, revision: int, *, timeout: float | None = None) -> Call[None]:

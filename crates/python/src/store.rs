@@ -6,12 +6,12 @@ use futures::{FutureExt, StreamExt, TryStreamExt, future::ready, stream};
 use parking_lot::Mutex;
 use pyo3::prelude::*;
 use quorate::{
-    Bytes, CallOptions, Client, ClientBuilder, Compare, Consistency, Credentials, Delete, Error, GetAnswer,
-    Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Member, Node, Op, Put, Range, Revision, Scan,
-    ScanAnswer, Server, StartCause, TlsFiles, Txn, Watch, WatchApi, WatchStream, WatchUpdate,
+    Bytes, CallOptions, Client, ClientBuilder, ClusterId, Compare, Consistency, Credentials, Delete, Error,
+    GetAnswer, Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Member, Node, Op, Put, Range, Revision,
+    Scan, ScanAnswer, Server, StartCause, TlsFiles, Txn, WatchStream, WatchUpdate,
     cli::config_from_json,
     recipes::{LockOptions, Recipes, election, leave},
-    requests::PutRequest,
+    requests::{PutRequest, WatchRequest},
 };
 use quorate_client::api::Api;
 use tokio::time::Instant;
@@ -274,10 +274,24 @@ impl Store {
         request!(self, write, |api| api.compact(revision, options.0).await.map(drop))
     }
 
-    fn watch(&self, keys: Arg<KeyRange>, from_revision: Revision, prev_kv: bool) -> PyResult<Call> {
-        let watch = Watch { start_revision: from_revision, prev_kv, ..Watch::new(keys.0) };
+    fn watch(
+        &self,
+        keys: Arg<KeyRange>,
+        from_revision: Revision,
+        prev_kv: bool,
+        cluster_id: Option<ClusterId>,
+    ) -> PyResult<Call> {
         let worker = self.0.get()?.0.clone();
-        request!(self, read, |api| Ok(events(worker, api.watch_with(watch).await?)))
+        request!(self, read, |api| {
+            let mut watch = WatchRequest::new(&api, keys.0).from_revision(from_revision);
+            if prev_kv {
+                watch = watch.prev_kv();
+            }
+            if let Some(id) = cluster_id {
+                watch = watch.in_cluster(id);
+            }
+            Ok(events(worker, watch.await?))
+        })
     }
 
     fn grant(&self, ttl: Seconds, options: Arg<CallOptions>) -> PyResult<Call> {

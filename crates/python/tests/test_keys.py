@@ -101,3 +101,12 @@ def test_a_closed_store_raises_an_error_that_can_cross_processes(store):
     with pytest.raises(quorate.Closed) as raised:
         store.put("key", "value")
     assert pickle.loads(pickle.dumps(raised.value)).reason == "closed"
+
+
+def test_a_watch_with_another_clusters_id_is_refused(store):
+    header = store.put("k", "v").header
+    with store.watch("k", from_revision=header.revision, cluster_id=header.cluster_id) as events:
+        assert events.next(timeout=30).kv.value == b"v"
+    with pytest.raises(quorate.Error) as refused:
+        store.watch("k", from_revision=header.revision, cluster_id=header.cluster_id ^ 1)
+    assert refused.value.reason == "wrong_cluster"

@@ -1,9 +1,10 @@
 //! `watch`.
 
-use quorate_types::{Error, KeyRange, Revision, Watch};
+use futures::StreamExt;
+use quorate_types::{ClusterId, Error, KeyRange, Revision, Watch, WatchUpdate};
 
 use super::Answer;
-use crate::api::{WatchApi, WatchStream};
+use crate::api::{WatchApi, WatchStream, started_watch};
 
 /// Opens a stream of changes. Returned by [`Client::watch`](crate::Client::watch).
 ///
@@ -23,18 +24,27 @@ use crate::api::{WatchApi, WatchStream};
 pub struct WatchRequest<'a, A> {
     api: &'a A,
     watch: Watch,
+    cluster: Option<ClusterId>,
 }
 
 impl<'a, A> WatchRequest<'a, A> {
     #[doc(hidden)]
     pub fn new(api: &'a A, keys: KeyRange) -> Self {
-        WatchRequest { api, watch: Watch::new(keys) }
+        WatchRequest { api, watch: Watch::new(keys), cluster: None }
     }
 
     /// Starts with the changes at this revision, which may be in the past or in the future. Default: the next
     /// change.
     pub fn from_revision(mut self, revision: Revision) -> Self {
         self.watch.start_revision = revision;
+        self
+    }
+
+    /// Fails with [`Error::WrongCluster`] in any other cluster than this one. A rebuilt cluster counts its revisions
+    /// from 1 again, so store [`Header::cluster_id`](quorate_types::Header::cluster_id) with a revision that outlives
+    /// this process, and pass both.
+    pub fn in_cluster(mut self, id: ClusterId) -> Self {
+        self.cluster = Some(id);
         self
     }
 
@@ -50,6 +60,19 @@ impl<'a, A: WatchApi> IntoFuture for WatchRequest<'a, A> {
     type IntoFuture = Answer<'a, WatchStream>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.api.watch_with(self.watch))
+        let started = self.api.watch_with(self.watch);
+        let Some(wanted) = self.cluster else { return Box::pin(started) };
+        Box::pin(async move {
+            let mut updates = started.await?;
+            match updates.next().await.unwrap_or(Err(Error::ShuttingDown)) {
+                Ok(WatchUpdate::Created(header)) if header.cluster_id != wanted => {
+                    Err(Error::WrongCluster(format!(
+                        "this is cluster {}, but the watch is for cluster {wanted}: read the keys again",
+                        header.cluster_id
+                    )))
+                }
+                first => started_watch(first, updates),
+            }
+        })
     }
 }

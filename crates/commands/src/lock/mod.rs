@@ -28,7 +28,7 @@ use quorate_types::{ElectionLeader, Error, LockEntry, LockMode, LockState, Revis
 use self::{holder::hold, http::LeaderEndpoint, last_run::LastRunObject};
 use super::{
     Context, Failure,
-    args::{ElectArgs, HoldArgs, LockArgs, LockCommand, OutputForm},
+    args::{ClusterArgs, ElectArgs, HoldArgs, LockArgs, LockCommand, OutputForm},
     hint, note,
     output::{self, AnswerObject, LeaderObject, LockEntryObject, LockQueueObject},
     signals::Signals,
@@ -135,7 +135,9 @@ pub(super) async fn observe(
     context: &mut Context<'_>,
     name: OsString,
     after: Revision,
+    cluster: ClusterArgs,
 ) -> Result<ExitCode, Failure> {
+    cluster.check(context).await?;
     let mut signals = Signals::new()?;
     let name = name.into_vec().into();
     let mut leaders = election::observe(&context.client, &name, after, context.options()).await?;

@@ -11,6 +11,7 @@
 
 mod command;
 mod readers;
+mod rebuilt;
 
 use std::{
     collections::BTreeSet,

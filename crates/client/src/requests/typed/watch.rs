@@ -7,7 +7,7 @@ use futures::{
     StreamExt,
     stream::{self, BoxStream},
 };
-use quorate_types::{Error, KeyRange, Revision, WatchEvent, WatchUpdate};
+use quorate_types::{ClusterId, Error, KeyRange, Revision, WatchEvent, WatchUpdate};
 use serde::de::DeserializeOwned;
 
 use super::json::decode;
@@ -61,6 +61,11 @@ impl<'a, A, T> WatchRequest<'a, A, T> {
     /// change.
     pub fn from_revision(self, revision: Revision) -> Self {
         WatchRequest { request: self.request.from_revision(revision), ..self }
+    }
+
+    /// Fails in any other cluster than this one. See [`requests::WatchRequest::in_cluster`].
+    pub fn in_cluster(self, id: ClusterId) -> Self {
+        WatchRequest { request: self.request.in_cluster(id), ..self }
     }
 
     /// Includes the previous value in each event, unless it has been compacted.

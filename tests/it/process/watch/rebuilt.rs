@@ -1,0 +1,56 @@
+//! Cursors that outlive their cluster.
+
+use std::fs;
+
+use futures::TryStreamExt;
+use quorate::{Error, KeyRange};
+use quorate_client::pb::{
+    metadata::CLUSTER_ID,
+    v1::{self, watch_client::WatchClient},
+};
+use tokio::time::timeout;
+
+use crate::support::{
+    SOON,
+    cluster::{Cluster, Spec},
+    load::connect,
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_watcher_of_a_rebuilt_cluster_gets_an_error() -> Result<(), Error> {
+    let mut cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
+    let (old, key) = (connect(&cluster), || KeyRange::key("k"));
+    let stored = old.put("k", "old").await?.header;
+    let (next, id) = (stored.revision + 1, stored.cluster_id.to_string());
+    let mut running = old.watch(key()).from_revision(next).in_cluster(stored.cluster_id).await?;
+    running.try_next().await?;
+
+    cluster.kill(1);
+    fs::remove_dir_all(cluster.data_dir(1)).expect("its data");
+    cluster.launch(1, &[]);
+    cluster.wait_ready(1).await;
+    let (new, mut current) = (connect(&cluster), stored.clone());
+    while current.revision <= next {
+        current = new.put("k", "new").await?.header;
+    }
+
+    let ended = timeout(SOON, running.try_next()).await.expect("the watch ends");
+    assert!(matches!(ended, Err(Error::WrongCluster(_))), "{ended:?}");
+    let resumed = new.watch(key()).from_revision(next).in_cluster(stored.cluster_id).await.map(drop);
+    assert!(matches!(resumed, Err(Error::WrongCluster(_))), "{resumed:?}");
+
+    let mut grpc =
+        WatchClient::connect(format!("http://{}", cluster.client_addr(1))).await.expect("a connection");
+    let mut request = tonic::Request::new(futures::stream::pending::<v1::WatchRequest>());
+    request.metadata_mut().insert(CLUSTER_ID, id.parse().expect("digits"));
+    assert!(grpc.watch(request).await.is_err_and(|status| status.message().contains("wrong cluster")));
+
+    let watch = ["watch", "k", "--count", "1", "--from-revision", "3"];
+    for command in [&watch[..], &["observe", "k", "--after", "2"]] {
+        let refused = cluster.cli(&[command, &["--cluster-id", &id, "-o", "json"]].concat()).expect(3);
+        assert_eq!(refused.json()["error"]["reason"], "wrong_cluster");
+    }
+    let own = cluster.cli(&[&watch[..], &["--cluster-id", &current.cluster_id.to_string()]].concat());
+    assert_eq!(own.expect(0).stdout, "put\tk\tnew\n");
+    Ok(())
+}
