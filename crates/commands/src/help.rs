@@ -209,12 +209,18 @@ Examples:
   quorate locks jobs/ -o json";
 
 pub(super) const EXPORT: &str = "\
-An export has one line of JSON for each key, all from one revision. It leaves out locks and other keys that expire. \
-`load` checks the form of the whole file first, and overwrites existing keys. It is not atomic, but can be repeated.
+An export has one line of JSON for each key, all from one revision. `load` also reads the output of `consul kv export` \
+and `etcdctl get -w json`, with or without gzip. Both commands leave out keys that expire, the queues of locks, and \
+the records of --once-per.
+
+`load` first checks the whole file, the sizes and the permissions. It then puts the keys whose values differ. It is \
+not atomic, but can be repeated.
 
 Examples:
   quorate export app/ > app.jsonl
-  quorate load app.jsonl --endpoints db1:7401";
+  quorate load app.jsonl --endpoints db1:7401
+  consul kv export app/ | quorate load -
+  etcdctl get app/ --prefix -w json | quorate load -";
 
 pub(super) const HEALTH: &str = "\
 Exit codes: 0 if all members are ready, 1 if the cluster has a quorum but a member has a problem, 3 if it has no \

@@ -39,5 +39,6 @@ mod torture;
 mod torture_client;
 mod torture_endpoints;
 mod trace;
+mod transfer;
 mod ttl;
 mod watch;

@@ -2,8 +2,6 @@
 
 use std::fs;
 
-use quorate::bytes;
-
 use crate::support::{NEVER, SOON, cli, cluster::Cluster, eventually, load::connect};
 
 #[tokio::test]
@@ -44,28 +42,6 @@ async fn a_job_has_its_callers_settings_and_finds_its_host_among_the_locks() {
 
     let _list = connect(&cluster).lock("list").ttl(NEVER).await.unwrap();
     assert!(cluster.cli(&["lock", "list", "--wait", "0s"]).expect(1).stderr.contains("`quorate locks`"));
-}
-
-#[tokio::test]
-async fn an_export_loads_only_if_it_is_complete() {
-    let (cluster, file) = (Cluster::three().await, tempfile::NamedTempFile::new().unwrap());
-    let client = connect(&cluster);
-    client.put("app/text", "a \"b\"\r\n").await.unwrap();
-    client.put(bytes(b"app/\xff"), bytes(b"\0\xfe")).await.unwrap();
-    let _lock = client.lock("app/job").ttl(NEVER).await.unwrap();
-    let export = cluster.cli(&["export", "app/"]).expect(0).stdout;
-    cluster.cli(&["del", "app/", "--prefix"]).expect(0);
-    let load = |text: &str| {
-        fs::write(&file, text).unwrap();
-        cluster.cli(&["load", file.path().to_str().unwrap()])
-    };
-    assert!(load(export.trim_end().rsplit_once('\n').unwrap().0).expect(2).stderr.contains("cut off"));
-    assert_eq!(cluster.cli(&["get", "app/", "--prefix", "--missing-ok"]).expect(0).stdout, "");
-    assert_eq!(load(&format!("\u{feff}{}", export.replace('\n', "\r\n"))).expect(0).stdout, "2 loaded\n");
-    assert_eq!(cluster.cli(&["export", "app/"]).expect(0).stdout, export);
-    let first =
-        cluster.cli(&["watch", "app/text", "--from-revision", "1", "--count", "1", "-o", "json"]).expect(0);
-    assert_eq!(first.json()["type"], "put");
 }
 
 #[test]

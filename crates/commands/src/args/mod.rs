@@ -17,7 +17,7 @@ use clap::Subcommand;
 use quorate_types::Revision;
 
 pub use self::{auth::*, global::*, import::*, kv::*, lease::*, lock::*, member::*};
-use crate::help;
+use crate::{byte_size, help};
 
 /// The commands that only call a cluster.
 #[derive(Debug, Subcommand)]
@@ -82,11 +82,14 @@ pub enum ClientCommand {
         #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
         prefix: OsString,
     },
-    /// Put the keys from a file that `export` has written.
+    /// Put the keys from an export of Quorate, Consul or etcd.
     #[command(after_help = help::EXPORT)]
     Load {
         /// The file, or `-` for standard input.
         file: PathBuf,
+        /// Refuse a file that is larger than this after decompression, because it is checked in memory.
+        #[arg(long, value_parser = byte_size::parse::<u64>, default_value = "256MiB", value_name = "SIZE")]
+        bytes_max: u64,
     },
     /// Check the quorum and every member, for scripts.
     #[command(after_help = help::HEALTH)]

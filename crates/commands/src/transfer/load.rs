@@ -1,0 +1,179 @@
+//! Writes the pairs of a file: finds those that differ, has the cluster check them, and puts them.
+
+use std::{path::Path, process::ExitCode};
+
+use bytes::Bytes;
+use quorate_client::{
+    api::{AuthApi, KvApi},
+    recipes::leave,
+};
+use quorate_types::{Error, KeyRange, Op, OpResult, Refusal, Txn, error::printable};
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::{
+    file,
+    formats::{self, Contents},
+};
+use crate::{Context, Failure, OutputForm, note, output};
+
+/// The number of pairs per transaction. It is lowered if the cluster finds one too large.
+const BATCH_PAIRS: usize = 128;
+const BATCH_BYTES: usize = 1 << 20;
+
+type Pair = (Bytes, Bytes);
+
+pub async fn load(context: &mut Context<'_>, path: &Path, bytes_max: u64) -> Result<ExitCode, Failure> {
+    let contents = file::read(path, bytes_max).and_then(|text| formats::parse(&text));
+    let Contents { pairs, left_out, flagged } =
+        contents.map_err(|why| Failure::usage(format!("{}: {why}; nothing was loaded", path.display())))?;
+    let (pairs, mut loader) = (Vec::from_iter(pairs), Loader { context, batch_pairs: BATCH_PAIRS });
+    let written = loader.write(&pairs).await;
+    // A session that stays open expires by itself.
+    leave(Instant::now(), context.client.close_session()).await;
+    let (loaded, unchanged) = (pairs.len(), pairs.len() - written?);
+
+    left_out.report(loaded);
+    if flagged > 0 {
+        note(format_args!("Quorate stores no flags, so it dropped those of {flagged} keys"));
+    }
+    if context.global.output == OutputForm::Json {
+        let counts = json!({ "loaded": loaded, "unchanged": unchanged, "left_out": left_out.total() });
+        output::json(context.out, &counts)?;
+    } else {
+        if unchanged > 0 {
+            note(format_args!("{unchanged} of {loaded} keys were unchanged, and were not written again"));
+        }
+        writeln!(context.out, "{loaded} loaded")?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The step of a load for which a batch is sent.
+#[derive(Clone, Copy, PartialEq)]
+enum Step {
+    Compare,
+    /// A member checks the sizes and permissions in both branches of a transaction. So puts in the branch that is not
+    /// taken meet the checks of the real ones, and change nothing.
+    Rehearse,
+    Put,
+}
+
+impl Step {
+    fn txn(self, batch: &[Pair]) -> Txn {
+        let puts = || batch.iter().map(|(key, value)| Op::put(key.clone(), value.clone())).collect();
+        let gets = || batch.iter().map(|(key, _)| Op::get(KeyRange::key(key.clone()))).collect();
+        match self {
+            Step::Compare => Txn { then_ops: gets(), ..Txn::default() },
+            Step::Rehearse => Txn { else_ops: puts(), ..Txn::default() },
+            Step::Put => Txn { then_ops: puts(), ..Txn::default() },
+        }
+    }
+}
+
+struct Loader<'a, 'c> {
+    context: &'a Context<'c>,
+    batch_pairs: usize,
+}
+
+impl Loader<'_, '_> {
+    /// Returns the number of pairs that it had to write.
+    async fn write(&mut self, pairs: &[Pair]) -> Result<usize, Failure> {
+        let changed = self.changed(pairs).await?;
+        self.check(&changed).await?;
+        self.send_all(Step::Put, &changed).await?;
+        Ok(changed.len())
+    }
+
+    /// Returns the pairs that the store does not hold yet. A key that expires differs from one that does not.
+    async fn changed(&mut self, mut pairs: &[Pair]) -> Result<Vec<Pair>, Failure> {
+        let mut changed = Vec::new();
+        while let Some((first, _)) = pairs.first() {
+            let (mut count, results) = self.send(Step::Compare, pairs).await;
+            let results = match results {
+                // A user may be allowed to write keys without reading them.
+                Err(error) if error.refusal() == Some(Refusal::PermissionDenied) => Vec::new(),
+                results => results.map_err(|error| refused(first, error))?,
+            };
+            // Large stored values can fill the response. The next batch reads the remaining keys.
+            let is_cut = |result: &OpResult| matches!(result, OpResult::Range(found) if found.more);
+            count = results.iter().position(is_cut).map_or(count, |complete| complete.max(1));
+            for (index, pair) in pairs[..count].iter().enumerate() {
+                let is_stored = matches!(results.get(index), Some(OpResult::Range(found))
+                    if found.kvs.first().is_some_and(|kv| kv.value == pair.1 && kv.lease == 0));
+                changed.extend((!is_stored).then(|| pair.clone()));
+            }
+            pairs = &pairs[count..];
+        }
+        Ok(changed)
+    }
+
+    /// Fails if the cluster would refuse a pair for its size, or for a missing permission.
+    async fn check(&mut self, pairs: &[Pair]) -> Result<(), Failure> {
+        let sizes: [fn(&Pair) -> usize; 3] =
+            [|(key, _)| key.len(), |(_, value)| value.len(), |(key, value)| key.len() + value.len()];
+        let mut largest =
+            Vec::from_iter(sizes.iter().filter_map(|size| pairs.iter().max_by_key(|pair| size(pair))));
+        largest.dedup();
+        for pair in largest {
+            self.send_all(Step::Rehearse, std::slice::from_ref(pair)).await?;
+        }
+        if !pairs.is_empty() && self.context.client.auth_status(self.context.options()).await?.enabled {
+            let keys: Vec<Pair> = pairs.iter().map(|(key, _)| (key.clone(), Bytes::new())).collect();
+            self.send_all(Step::Rehearse, &keys).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_all(&mut self, step: Step, pairs: &[Pair]) -> Result<(), Failure> {
+        let mut done = 0;
+        while let Some((first, _)) = pairs.get(done) {
+            match self.send(step, &pairs[done..]).await {
+                (count, Ok(_)) => done += count,
+                (_, Err(error)) if step == Step::Put => {
+                    let (first, total) = (printable(first), pairs.len());
+                    note(format_args!("stopped at {first}, after {done} of {total} keys"));
+                    return Err(error.into());
+                }
+                (_, Err(error)) => return Err(refused(first, error)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a batch of the first pairs, and returns its length with the results. A batch that may have failed because
+    /// of one pair is halved until that pair is alone.
+    async fn send(&mut self, step: Step, pairs: &[Pair]) -> (usize, Result<Vec<OpResult>, Error>) {
+        loop {
+            let batch = batch(pairs, self.batch_pairs);
+            match self.context.client.txn_with(step.txn(batch), self.context.options()).await {
+                Err(error) if batch.len() > 1 && concerns_one_pair(step, &error) => {
+                    self.batch_pairs = batch.len() / 2
+                }
+                answer => return (batch.len(), answer.map(|answer| answer.result.results)),
+            }
+        }
+    }
+}
+
+fn concerns_one_pair(step: Step, error: &Error) -> bool {
+    matches!(error, Error::TooLarge { .. })
+        || (step == Step::Rehearse && error.refusal() == Some(Refusal::PermissionDenied))
+}
+
+/// Reports a failure before the first write. `key` is the first one of the batch.
+fn refused(key: &[u8], error: Error) -> Failure {
+    let is_culprit = concerns_one_pair(Step::Rehearse, &error);
+    let culprit = if is_culprit { format!("the key {} is refused: ", printable(key)) } else { String::new() };
+    let failure = Failure::from(error);
+    Failure { message: format!("{culprit}{}; nothing was loaded", failure.message), ..failure }
+}
+
+fn batch(pairs: &[Pair], pairs_max: usize) -> &[Pair] {
+    let mut bytes = 0;
+    let fitting = pairs.iter().take(pairs_max).take_while(|(key, value)| {
+        bytes += key.len() + value.len();
+        bytes <= BATCH_BYTES
+    });
+    &pairs[..fitting.count().max(1)]
+}
