@@ -8,7 +8,8 @@ use std::{
 
 use tokio::time::{Sleep, sleep};
 
-/// Interval at which the progress of a waiting call is checked.
+/// Interval at which the progress of a waiting call is checked. While memory is low, a call that has stalled for this
+/// long is aborted if its connection uses more memory than average.
 pub const INTERVAL: Duration = Duration::from_secs(2);
 
 /// A client that transfers fewer bytes than this in one interval counts as stalled.
