@@ -4,23 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import math
-import select
-import sys
-import time
 from collections.abc import Callable, Coroutine
 from functools import wraps
-from importlib import import_module
 from types import MethodType
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, get_args, overload
 from weakref import WeakKeyDictionary
 
+from . import _green
 from ._native import Call, Wakeups
 
 P = ParamSpec("P")
 T = TypeVar("T")
-
-_GREEN_WAIT_MAX = 3600
 
 
 def block(call: Call[T], timeout: float | None = None) -> T:
@@ -33,36 +27,10 @@ def block(call: Call[T], timeout: float | None = None) -> T:
 def poll(call: Call[T], timeout: float | None) -> tuple[T] | None:
     """Waits like `block`, but returns None when the time is up. Other greenlets run meanwhile."""
     try:
-        if not (wait_readable := _green_wait()):
-            return call.wait(timeout)
-        wakeups, deadline = Wakeups(), time.monotonic() + (math.inf if timeout is None else timeout)
-        while not (answer := call.poll(wakeups, 0)) and (left := deadline - time.monotonic()) > 0:
-            wait_readable(wakeups.fileno(), min(left, _GREEN_WAIT_MAX))
-            wakeups.take()
-        return answer
+        scheduler = _green.scheduler()
+        return _green.poll(call, timeout, scheduler) if scheduler else call.wait(timeout)
     finally:
         call.cancel()
-
-
-def _green_wait() -> Callable[[int, float], object] | None:
-    """Returns how to wait for a descriptor, if gevent or a similar library shares this thread among its tasks."""
-    if "gevent.hub" in sys.modules and (
-        select.select.__module__ == "gevent.select" or isinstance(_gevent().getcurrent(), _gevent().Greenlet)
-    ):
-        return _wait_with_gevent
-    if inspect.isfunction(select.select):
-        return lambda descriptor, seconds: select.select([descriptor], [], [], seconds)
-    return None
-
-
-def _gevent() -> Any:
-    return import_module("gevent")
-
-
-def _wait_with_gevent(descriptor: int, seconds: float) -> None:
-    # gevent's `select` fails for descriptors above 1023.
-    with _gevent().Timeout(seconds, False):
-        import_module("gevent.socket").wait_read(descriptor)
 
 
 class _Waiters:

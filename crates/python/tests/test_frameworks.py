@@ -58,6 +58,47 @@ def test_gunicorn_serves_two_requests_that_wait_for_one_lock(cluster, client, tm
         assert list(pages) == ["done", "done"]
 
 
+GREENLETS = """
+from gevent import monkey; monkey.patch_all()
+import gevent, os, quorate, resource
+store = quorate.connect(timeout=60)
+streams = [store.watch("start") for _ in range(200)]
+resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
+readers = [gevent.spawn(stream.next, 60) for stream in streams]
+gevent.sleep(0.1)
+readers.pop(0).kill()
+if not os.fork():
+    store.get("start")
+    os._exit(0)
+assert os.wait()[1] == 0
+store.put("start", "now")
+print(sum(reader.get().kv.text == "now" for reader in readers))
+"""
+
+WITHOUT_PATCHES = """
+import gevent, quorate
+store = quorate.connect(timeout=60)
+first, second = (gevent.spawn(store.watch(key).next, 60) for key in ("never", "start"))
+gevent.sleep(0.1)
+first.kill()
+gevent.sleep(0.1)
+store.put("start", "now")
+print(second.get(timeout=30).kv.text)
+"""
+
+
+def test_waiting_greenlets_share_their_descriptors(cluster, python):
+    pytest.importorskip("gevent", reason="needs gevent")
+    output, errors = python(GREENLETS, cluster.env).communicate()
+    assert output == "199\n", errors
+
+
+def test_a_greenlet_is_woken_after_the_first_waiter_has_left(cluster, python):
+    pytest.importorskip("gevent", reason="needs gevent")
+    output, errors = python(WITHOUT_PATCHES, cluster.env).communicate()
+    assert output == "now\n", errors
+
+
 TASKS = """
 import celery, quorate
 store = quorate.connect()
