@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import warnings
 from collections.abc import Callable, Coroutine
 from functools import wraps
 from types import MethodType
@@ -98,6 +99,26 @@ def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
     raise AssertionError("a blocking coroutine was suspended")
 
 
+def has_loop() -> bool:
+    """Returns whether an event loop runs in this thread."""
+    try:
+        return asyncio.get_running_loop() is not None
+    except RuntimeError:
+        return False
+
+
+def warn_of_blocking(form: str, remedy: str, *, stacklevel: int = 3) -> None:
+    """Warns if a blocking read stops an event loop. By default, the warning names the line that called the caller."""
+    if has_loop():
+        warnings.warn(f"{form} blocks the event loop: use {remedy}", RuntimeWarning, stacklevel=stacklevel)
+
+
+class Iterated:
+    """An answer that can be read with `for`, and must know whether it comes from an asyncio store."""
+
+    _is_async = False
+
+
 class request(Generic[P, T]):
     """Turns a method that starts a call into one that waits for it, in the way that the object's class marks."""
 
@@ -108,7 +129,10 @@ class request(Generic[P, T]):
 
         @wraps(start)
         async def coroutine(this: object, /, *args: P.args, **kwargs: P.kwargs) -> T:
-            return await wait(start(this, *args, **kwargs))
+            answer = await wait(start(this, *args, **kwargs))
+            if isinstance(answer, Iterated):
+                answer._is_async = True
+            return answer
 
         # `help` should show the type of the answer.
         signature = inspect.signature(start)

@@ -6,7 +6,7 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 from ._answers import Evidence, Header, KeyValue
-from ._calls import block, wait
+from ._calls import Iterated, block, wait, warn_of_blocking
 from ._errors import create
 from ._stream import Stream
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from typing_extensions import Self
 
 
-class Scan:
+class Scan(Iterated):
     """The pairs of a range at one revision, in key order. Read them with `for`, or under asyncio with `async for`.
 
     The loop ends only after the last pair. It raises if the scan is interrupted, or if it or its store is closed.
@@ -48,6 +48,8 @@ class Scan:
 
     def __next__(self) -> KeyValue:
         if not (self._pairs or self._is_complete):
+            if self._is_async:
+                warn_of_blocking("`for`", "`async for`")
             self._add(block(self._chunks.next()))
         if not self._pairs:
             raise StopIteration

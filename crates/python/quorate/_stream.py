@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
+import sys
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
-from ._calls import block, wait
+from ._calls import block, has_loop, wait, warn_of_blocking
 from ._native import Feed
+from ._next import Next, expects_item
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -62,26 +63,24 @@ class Stream(Generic[T]):
 
 
 class AsyncStream(Stream[T]):
-    """A stream of an asyncio store. It never blocks an event loop."""
+    """A stream of an asyncio store. `for`, and `next` without `await`, work too, but block the event loop and warn."""
 
     def next(self, timeout: float | None = None) -> Coroutine[Any, Any, T]:  # type: ignore[override]
         """Await this for the next change. Raises `TimeoutError` after `timeout` seconds."""
-        # A thread without an event loop can still read the stream in the blocking way.
-        return self._next(timeout) if _has_loop() else cast(Any, super().next(timeout))
+        caller = sys._getframe(1)
+        if not has_loop() or expects_item(caller.f_code, caller.f_lasti):
+            return cast(Coroutine[Any, Any, T], self._block(timeout, stacklevel=4))
+        return Next(lambda: self._wait(timeout), lambda: self._block(timeout, stacklevel=6))
 
-    async def _next(self, timeout: float | None) -> T:
+    def _block(self, timeout: float | None, *, stacklevel: int) -> T:
+        warn_of_blocking("`stream.next()`", "`await stream.next()`", stacklevel=stacklevel)
+        return super().next(timeout)
+
+    async def _wait(self, timeout: float | None) -> T:
         if (item := await wait(self._feed.next(), timeout)) is None:
             raise StopAsyncIteration
         return item
 
     def __next__(self) -> T:
-        if _has_loop():
-            raise TypeError("`for` would block the event loop: use `async for`")
+        warn_of_blocking("`for`", "`async for`")
         return super().next()
-
-
-def _has_loop() -> bool:
-    try:
-        return asyncio.get_running_loop() is not None
-    except RuntimeError:
-        return False

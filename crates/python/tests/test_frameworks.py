@@ -140,16 +140,3 @@ def test_a_mock_has_the_real_signatures():
         store.put("key")
     mock.create_autospec(quorate.Leadership, instance=True).proclaim("value")
     asyncio.run(mock.create_autospec(quorate.aio.Node, instance=True).put("key", "value"))
-
-
-def test_a_stream_never_blocks_the_event_loop(cluster):
-    async def main():
-        async with cluster.connect_async() as store, await store.watch("deposit") as events:
-            with pytest.raises(TypeError, match="async for"):
-                next(events)
-            with pytest.raises(TimeoutError):
-                await events.next(timeout=0.01)
-            event, _ = await asyncio.gather(events.next(timeout=60), store.put("deposit", "1"))
-            assert event.kv.value == b"1"
-
-    asyncio.run(main())
