@@ -160,9 +160,14 @@ class Store(BaseStore[Lease, Lock, Leadership], _Updates, Async):
     _lock_class = Lock
     _leadership_class = Leadership
 
-    async def watch(self, keys: Keys, *, from_revision: int = 0, prev_kv: bool = False) -> Stream[Event]:
-        """Streams every change after this call returns, or from an earlier revision, across failovers."""
-        return Stream((await wait(self._store.watch(keys, from_revision, prev_kv)))._feed)
+    async def watch(
+        self, keys: Keys, *, from_revision: int = 0, prev_kv: bool = False, cluster_id: int | None = None
+    ) -> Stream[Event]:
+        """Streams every change after this call returns, or from an earlier revision, across failovers.
+
+        With a stored revision, pass the `cluster_id` of its header. A rebuilt cluster then raises `wrong_cluster`.
+        """
+        return Stream((await wait(self._store.watch(keys, from_revision, prev_kv, cluster_id)))._feed)
 
     async def observe(self, name: Data) -> Stream[LeaderAnswer]:
         """Streams the leader of an election, and then every change of the leader or its value."""
