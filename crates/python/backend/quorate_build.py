@@ -29,6 +29,9 @@ PYTHON_MIN = (3, 10)
 # With the packages of `cargo test` and one of its tests, Cargo picks the same features, and reuses that build.
 LIKE_THE_TESTS = ["--workspace", "--exclude=quorate-codegen", "--exclude=quorate-model", "--test=sim"]
 
+# As on Alpine, Rust links musl statically by default, and then builds no shared library.
+LINK_MUSL_DYNAMICALLY = """--config=target.'cfg(target_env="musl")'.rustflags=["-Ctarget-feature=-crt-static"]"""
+
 
 class UnsupportedOperation(Exception):
     """Tells a front end that there is no source distribution."""
@@ -88,7 +91,7 @@ def run(*command: str) -> bytes:
 def compile_binaries(profile: str) -> tuple[bytes, bytes]:
     """Returns the extension and the program."""
     packages = LIKE_THE_TESTS if profile == "checked" else ["--package=quorate", "--package=quorate-python"]
-    options = ["--locked", f"--profile={profile}", "--message-format=json-render-diagnostics"]
+    options = ["--locked", f"--profile={profile}", "--message-format=json-render-diagnostics", LINK_MUSL_DYNAMICALLY]
     messages = map(json.loads, run(CARGO, "build", *options, *packages, "--lib", "--bin=quorate").splitlines())
     built = {
         (message["target"]["kind"][0], message["target"]["name"]): Path(message["filenames"][0])
