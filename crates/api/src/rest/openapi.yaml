@@ -28,11 +28,11 @@ paths:
         - name: max_age_ms
           in: query
           description: For the level bounded, the maximum age of the answer.
-          schema: { $ref: "#/components/schemas/Number" }
+          schema: { $ref: "#/components/schemas/Digits" }
         - name: min_revision
           in: query
           description: For the level session, the highest revision that the client has seen.
-          schema: { $ref: "#/components/schemas/Number" }
+          schema: { $ref: "#/components/schemas/Digits" }
       responses:
         "200":
           description: The key and its value.
@@ -77,14 +77,14 @@ paths:
       summary: Read a key's bare value
       parameters:
         - { name: consistency, in: query, schema: { $ref: "#/components/schemas/Level" } }
-        - { name: max_age_ms, in: query, schema: { $ref: "#/components/schemas/Number" } }
-        - { name: min_revision, in: query, schema: { $ref: "#/components/schemas/Number" } }
+        - { name: max_age_ms, in: query, schema: { $ref: "#/components/schemas/Digits" } }
+        - { name: min_revision, in: query, schema: { $ref: "#/components/schemas/Digits" } }
       responses:
         "200":
           description: The value.
           headers:
-            Quorate-Revision: { schema: { $ref: "#/components/schemas/Number" } }
-            Quorate-Mod-Revision: { schema: { $ref: "#/components/schemas/Number" } }
+            Quorate-Revision: { schema: { $ref: "#/components/schemas/Digits" } }
+            Quorate-Mod-Revision: { schema: { $ref: "#/components/schemas/Digits" } }
             Quorate-Level-Served: { schema: { $ref: "#/components/schemas/Level" } }
           content: { application/octet-stream: {} }
         "404":
@@ -99,12 +99,12 @@ paths:
       operationId: list
       summary: List the keys with a prefix, in pages
       parameters:
-        - { name: limit, in: query, schema: { type: integer, default: 1000 } }
+        - { name: limit, in: query, schema: { type: integer, format: int64, default: 1000 } }
         - { name: page, in: query, description: The next_page of the previous answer., schema: { type: string } }
         - { name: keys_only, in: query, schema: { type: boolean, default: false } }
         - { name: consistency, in: query, schema: { $ref: "#/components/schemas/Level" } }
-        - { name: max_age_ms, in: query, schema: { $ref: "#/components/schemas/Number" } }
-        - { name: min_revision, in: query, schema: { $ref: "#/components/schemas/Number" } }
+        - { name: max_age_ms, in: query, schema: { $ref: "#/components/schemas/Digits" } }
+        - { name: min_revision, in: query, schema: { $ref: "#/components/schemas/Digits" } }
       responses:
         "200":
           description: One page.
@@ -119,9 +119,13 @@ paths:
       operationId: watch
       summary: Wait for the changes after a revision
       parameters:
-        - { name: after_revision, in: query, required: true, schema: { $ref: "#/components/schemas/Number" } }
+        - { name: after_revision, in: query, required: true, schema: { $ref: "#/components/schemas/Digits" } }
+        - name: cluster_id
+          in: query
+          description: The header.cluster_id of the answer that had the revision.
+          schema: { type: string, pattern: "^[0-9]+$" }
         - { name: prefix, in: query, schema: { type: boolean, default: false } }
-        - { name: wait_ms, in: query, schema: { type: integer, default: 30000 } }
+        - { name: wait_ms, in: query, schema: { type: integer, format: int64, default: 30000 } }
       responses:
         "200":
           description: The changes in order, or none if wait_ms has passed.
@@ -242,7 +246,7 @@ components:
       description: The lock is not held, and nothing was changed. Stop the work that it protects.
       content: { application/json: { schema: { $ref: "#/components/schemas/Failure" } } }
     Compacted:
-      description: The history at this revision is gone. List the keys again.
+      description: The revision was compacted, or belongs to another cluster. List the keys again.
       content: { application/json: { schema: { $ref: "#/components/schemas/Failure" } } }
     ConditionFailed:
       description: A condition does not hold, and nothing was changed.
@@ -254,9 +258,14 @@ components:
   schemas:
     Number:
       description: An unsigned 64-bit integer. Answers have a string of digits from 2^53. Requests may use either form.
-      type: [integer, string]
+      # Generators drop the format from a list of types, and then choose 32 bits.
+      oneOf: [{ type: integer, format: int64 }, { type: string }]
     NumberOrNull:
-      type: [integer, string, "null"]
+      oneOf: [{ type: integer, format: int64 }, { type: string }, { type: "null" }]
+    Digits:
+      description: A number in a URL or a header. Generated clients cannot put a choice of types there.
+      type: integer
+      format: int64
     Base64: { type: string, contentEncoding: base64 }
     Level:
       type: string
@@ -275,7 +284,8 @@ components:
       type: string
     IfModRevision:
       description: Write only if the key was last changed at this revision. 0 means that it must not exist.
-      $ref: "#/components/schemas/Number"
+      type: integer
+      format: int64
 
     Put:
       description: Needs either value or value_base64.
@@ -284,19 +294,29 @@ components:
       properties:
         value: { type: string }
         value_base64: { $ref: "#/components/schemas/Base64" }
-        ttl_ms: { type: integer, description: Delete the key after this time unless it is put again. }
+        ttl_ms: { type: integer, format: int64, description: Delete the key after this time unless it is put again. }
         guard: { $ref: "#/components/schemas/Grant" }
         if_value: { $ref: "#/components/schemas/IfValue" }
-        if_mod_revision: { $ref: "#/components/schemas/IfModRevision" }
+        if_mod_revision:
+          description: Write only if the key was last changed at this revision. 0 means that it must not exist.
+          $ref: "#/components/schemas/Number"
     Acquire:
       type: object
       additionalProperties: false
       properties:
-        ttl_ms: { type: integer, default: 10000, description: How long the lock lasts without a renewal. }
-        wait_ms: { type: integer, default: 0, description: How long to wait for a lock that is taken. }
+        ttl_ms:
+          type: integer
+          format: int64
+          default: 10000
+          description: How long the lock lasts without a renewal.
+        wait_ms: { type: integer, format: int64, default: 0, description: How long to wait for a lock that is taken. }
         id: { $ref: "#/components/schemas/Id" }
         shared: { type: boolean, default: false, description: Exclude only holders that are not shared. }
-        permits: { type: integer, minimum: 1, description: Make the lock a semaphore with this many holders. }
+        permits:
+          type: integer
+          format: int64
+          minimum: 1
+          description: Make the lock a semaphore with this many holders.
         value: { type: string, description: What inspect and leader show about the holder. }
         value_base64: { $ref: "#/components/schemas/Base64" }
     Holder:
@@ -319,7 +339,7 @@ components:
       properties:
         header: { $ref: "#/components/schemas/Header" }
         kvs: { type: array, items: { $ref: "#/components/schemas/Pair" } }
-        count: { type: integer }
+        count: { type: integer, format: int64 }
         more: { type: boolean }
         evidence: { $ref: "#/components/schemas/Evidence" }
         error: { $ref: "#/components/schemas/Error" }
@@ -329,7 +349,7 @@ components:
       properties:
         header: { $ref: "#/components/schemas/Header" }
         kvs: { type: array, items: { $ref: "#/components/schemas/Pair" } }
-        count: { type: integer, description: The number of keys on this page and the later ones. }
+        count: { type: integer, format: int64, description: The number of keys on this page and the later ones. }
         more: { type: boolean }
         revision: { $ref: "#/components/schemas/Number", description: The revision that all pages show. }
         next_page: { type: string, description: Absent on the last page. }
@@ -358,14 +378,17 @@ components:
       required: [header, deleted]
       properties:
         header: { $ref: "#/components/schemas/Header" }
-        deleted: { type: integer, description: The number of deleted keys. }
+        deleted: { type: integer, format: int64, description: The number of deleted keys. }
     Held:
       type: object
       required: [header, grant, valid_ms, fencing_token, lease]
       properties:
         header: { $ref: "#/components/schemas/Header" }
         grant: { $ref: "#/components/schemas/Grant" }
-        valid_ms: { type: integer, description: How long to trust the lock. Count from before the request was sent. }
+        valid_ms:
+          type: integer
+          format: int64
+          description: How long to trust the lock. Count from before the request was sent.
         fencing_token: { $ref: "#/components/schemas/Number" }
         owner_key: { type: string }
         owner_key_base64: { $ref: "#/components/schemas/Base64" }
@@ -394,7 +417,7 @@ components:
       properties:
         header: { $ref: "#/components/schemas/Header" }
         token: { type: string }
-        ttl_ms: { type: integer }
+        ttl_ms: { type: integer, format: int64 }
     Failure:
       type: object
       required: [error]
@@ -438,7 +461,7 @@ components:
       properties:
         holds: { type: boolean }
         mode: { type: string, enum: [exclusive, shared, permits] }
-        permits: { type: integer }
+        permits: { type: integer, format: int64 }
         owner_key: { type: string }
         owner_key_base64: { $ref: "#/components/schemas/Base64" }
         fencing_token: { $ref: "#/components/schemas/Number" }
@@ -462,4 +485,7 @@ components:
         leader_contact_age_ms: { $ref: "#/components/schemas/NumberOrNull" }
         waited_us:
           type: object
-          properties: { quorum: { type: integer }, apply: { type: integer }, queue: { type: integer } }
+          properties:
+            quorum: { type: integer, format: int64 }
+            apply: { type: integer, format: int64 }
+            queue: { type: integer, format: int64 }

@@ -105,3 +105,24 @@ async fn each_route_takes_exactly_the_arguments_in_the_file() {
     curl.call("GET /v1/keys/a").fails(404, "no_route");
     assert!(curl.call("POST /v1/kv/a").fails(405, "wrong_method").contains("PUT"));
 }
+
+/// Generators choose 32 bits for an integer without a format, and ignore the format in a list of types.
+#[test]
+fn generated_clients_get_64_bits_for_each_integer() {
+    fn assert_wide(part: &Value) {
+        assert!(items(&part["type"]).all(|kind| kind != "integer"), "use oneOf: {part}");
+        assert!(part["type"] != "integer" || part["format"] == "int64", "add a format: {part}");
+        items(part).chain(fields(part).map(|(_, field)| field)).for_each(assert_wide);
+    }
+    assert_wide(&FILE);
+}
+
+/// A generated client would send the name of a union's type instead of its value.
+#[test]
+fn each_parameter_has_one_type() {
+    for (route, operation) in operations() {
+        for parameter in items(&operation["parameters"]) {
+            assert!(resolve(&parameter["schema"])["type"].is_string(), "{route}: {parameter}");
+        }
+    }
+}

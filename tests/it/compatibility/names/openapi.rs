@@ -32,6 +32,10 @@ impl<'a> Reader<'a> {
             let parameter = self.resolve(parameter);
             let [location, key] = ["in", "name"].map(|field| parameter[field].as_str().unwrap());
             self.add_schema(&format!("{name} {location} {key}"), &parameter["schema"]);
+            // In a URL, an integer is a string of digits.
+            if self.resolve(&parameter["schema"])["type"].as_str() == Some("integer") {
+                self.names.insert(format!("{name} {location} {key}: string"));
+            }
         }
         self.add_body(&format!("{name} request"), &operation["requestBody"]);
         for (status, response) in fields(&operation["responses"]) {
