@@ -190,6 +190,7 @@ prometheus: build ## Check the dashboard and alerts with a real Prometheus
 	@scripts/interop/prometheus.sh $(ARGS)
 
 backup-s3: compiler ## Test backups in S3 with a local server
+	$(CARGO) test --locked --package quorate-backup --features cloud
 	$(CARGO) build --locked --features cloud --bin quorate
 	@scripts/interop/backup-s3.sh
 

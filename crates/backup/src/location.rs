@@ -121,6 +121,10 @@ impl Location {
     }
 
     pub(super) fn error(&self, action: &'static str, why: io::Error) -> StorageError {
+        let why = match &self.place {
+            Place::Local(_) => why,
+            Place::Object(object) => object.explain(why),
+        };
         StorageError { action, location: self.shown.clone(), why }
     }
 }

@@ -22,7 +22,7 @@ use super::{
 const STANDARD_OUTPUT: &str = "-";
 
 /// The part size for multipart uploads. Object stores accept up to 10,000 parts, so a backup can be
-/// up to 156 GiB. About one part is held in memory.
+/// up to 156 GiB. About one part is held in memory, and two on a slow link.
 const UPLOAD_PART_BYTES: usize = 16 << 20;
 
 /// The part size for files and streams. Each part is fsynced, because one large fsync would stall the log

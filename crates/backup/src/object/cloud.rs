@@ -5,43 +5,68 @@ use super::Object;
 /// The URL schemes of object stores.
 pub const SCHEMES: [&str; 6] = ["s3", "s3a", "gs", "az", "azure", "abfss"];
 
+/// The timeout for uploading one part, in which a link of 28 KiB per second carries 16 MiB. Other requests keep
+/// the 30 s of `object_store`.
+#[cfg(feature = "cloud")]
+const UPLOAD_TIME_MAX: std::time::Duration = std::time::Duration::from_secs(600);
+
+/// Variables that users of AWS's tools expect to work, and that `object_store` does not read.
+#[cfg(feature = "cloud")]
+const IGNORED_BY_S3: [&str; 2] = ["AWS_PROFILE", "AWS_CA_BUNDLE"];
+
 /// Returns the object at `url`. Does not access the network.
 #[cfg(feature = "cloud")]
 pub fn open(url: &str) -> Result<Object, String> {
+    let variables = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    open_with(url, &variables.collect::<Vec<_>>())
+}
+
+/// Like [`open`], with these environment variables.
+#[cfg(feature = "cloud")]
+pub(super) fn open_with(url: &str, variables: &[(String, String)]) -> Result<Object, String> {
     use std::sync::Arc;
 
     use object_store::{
-        ObjectStoreScheme, aws::AmazonS3Builder, azure::MicrosoftAzureBuilder, gcp::GoogleCloudStorageBuilder,
+        ClientOptions, ObjectStoreScheme, RetryConfig, aws::AmazonS3Builder, azure::MicrosoftAzureBuilder,
+        gcp::GoogleCloudStorageBuilder,
     };
-
-    fn shared(store: impl super::Store) -> Arc<dyn super::Store> {
-        Arc::new(store)
-    }
 
     // The TLS library needs a default cryptography provider. An error means that one is already set.
     let _ = Arc::unwrap_or_clone(quorate_common::tls::provider()).install_default();
     let parsed = url.parse().map_err(|error| format!("not a URL: {error}"))?;
     let (scheme, path) = ObjectStoreScheme::parse(&parsed).map_err(|error| error.to_string())?;
-    let variables = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let store = match scheme {
-        ObjectStoreScheme::AmazonS3 => settings(variables, vendor::AWS)
-            .fold(AmazonS3Builder::new().with_url(url), |s3, (key, value)| s3.with_config(key, value))
-            .build()
-            .map(shared),
-        ObjectStoreScheme::GoogleCloudStorage => settings(variables, vendor::GOOGLE)
-            .fold(GoogleCloudStorageBuilder::new().with_url(url), |gs, (key, value)| {
-                gs.with_config(key, value)
-            })
-            .build()
-            .map(shared),
-        ObjectStoreScheme::MicrosoftAzure => settings(variables, vendor::AZURE)
-            .fold(MicrosoftAzureBuilder::new().with_url(url), |az, (key, value)| az.with_config(key, value))
-            .build()
-            .map(shared),
-        _ => return Err("not the URL of an object store".to_owned()),
+    let connect = |timeout: Option<std::time::Duration>| {
+        let mut retry = RetryConfig::default();
+        retry.retry_timeout += timeout.unwrap_or_default();
+        // The builders share no trait. The variables come last, so that they override the timeout.
+        macro_rules! build {
+            ($builder:expr, $options:expr, $vendor:expr) => {{
+                let options = timeout.into_iter().fold($options, ClientOptions::with_timeout);
+                let builder = $builder.with_url(url).with_client_options(options).with_retry(retry);
+                settings(variables.iter().cloned(), $vendor)
+                    .fold(builder, |builder, (key, value)| builder.with_config(key, value))
+                    .build()
+                    .map(|store| Arc::new(store) as Arc<dyn super::Store>)
+                    .map_err(|error| error.to_string())
+            }};
+        }
+        let options = ClientOptions::new();
+        match scheme {
+            ObjectStoreScheme::AmazonS3 => build!(AmazonS3Builder::new(), options, vendor::AWS),
+            // Allowing HTTP is this builder's own default.
+            ObjectStoreScheme::GoogleCloudStorage => {
+                build!(GoogleCloudStorageBuilder::new(), options.with_allow_http(true), vendor::GOOGLE)
+            }
+            ObjectStoreScheme::MicrosoftAzure => build!(MicrosoftAzureBuilder::new(), options, vendor::AZURE),
+            _ => Err("not the URL of an object store".to_owned()),
+        }
     };
-    Ok(Object { store: store.map_err(|error| error.to_string())?, path })
+    let is_ignored = |ignored: &&str| {
+        scheme == ObjectStoreScheme::AmazonS3 && variables.iter().any(|(name, _)| name == ignored)
+    };
+    let ignored = IGNORED_BY_S3.into_iter().filter(is_ignored).collect();
+    Ok(Object { store: connect(None)?, uploads: connect(Some(UPLOAD_TIME_MAX))?, path, ignored })
 }
 
 /// Fails, because this build has no client for object stores.

@@ -22,13 +22,27 @@ impl<S: ObjectStore + PaginatedListStore> Store for S {}
 #[derive(Clone, Debug)]
 pub struct Object {
     store: Arc<dyn Store>,
+    /// The same store, with the patience for large requests.
+    uploads: Arc<dyn Store>,
     path: Path,
+    /// The variables that are set, and that only the vendor's own tools read.
+    ignored: Vec<&'static str>,
 }
 
 impl Object {
     /// Returns the object `name` in this directory.
     pub fn child(&self, name: &str) -> Object {
-        Object { store: self.store.clone(), path: self.path.clone().join(name) }
+        Object { path: self.path.clone().join(name), ..self.clone() }
+    }
+
+    /// Adds the ignored variables to an error, because they may be its cause.
+    pub fn explain(&self, error: io::Error) -> io::Error {
+        if self.ignored.is_empty() {
+            return error;
+        }
+        let ignored = self.ignored.join(" and ");
+        let text = format!("{error}. Quorate ignores {ignored} (docs/runbook.md, \"Back up to S3\")");
+        io::Error::new(error.kind(), text)
     }
 
     /// Returns the names in this directory that begin with `prefix`. The store selects them, because a list
@@ -64,9 +78,11 @@ impl Object {
 
     /// Begins an upload that will replace the object.
     pub async fn upload(&self) -> io::Result<Box<dyn MultipartUpload>> {
-        Ok(self.store.put_multipart(&self.path).await?)
+        Ok(self.uploads.put_multipart(&self.path).await?)
     }
 }
 
+#[cfg(all(test, feature = "cloud"))]
+mod s3_tests;
 #[cfg(test)]
 mod tests;

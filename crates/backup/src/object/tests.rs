@@ -1,15 +1,17 @@
 //! Tests of backups in an object store, against a store in memory.
 
 use std::{
+    convert::Infallible,
     fmt,
     future::{pending, ready},
     io::Read,
     sync::atomic::{AtomicUsize, Ordering::SeqCst},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use futures::{
-    StreamExt, TryStreamExt,
+    FutureExt, StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
 use object_store::{
@@ -17,10 +19,14 @@ use object_store::{
     PutOptions, PutPayload, PutResult, Result, UploadPart, list::PaginatedListResult, memory::InMemory,
 };
 use quorate_common::env::blocking;
+use tokio::{
+    task::yield_now,
+    time::{Instant, advance, sleep},
+};
 use tonic::async_trait;
 
 use super::{download::RANGE_BYTES, *};
-use crate::{BackupReader, Location, SaveError, Sink, location::Place, save};
+use crate::{BackupReader, Location, SaveError, Sink, location::Place, reader::PartReader, save};
 
 /// A store with the limits of a real one.
 #[derive(Debug)]
@@ -30,12 +36,15 @@ struct Bucket {
     response_bytes_max: AtomicUsize,
     /// The number of uploads that are neither complete nor aborted.
     uploads: Arc<AtomicUsize>,
+    /// How many seconds the upload of a part takes.
+    part_seconds: AtomicUsize,
 }
 
 #[derive(Debug)]
 struct Upload {
     parts: Box<dyn MultipartUpload>,
     uploads: Arc<AtomicUsize>,
+    part_seconds: usize,
 }
 
 fn failure(why: &'static str) -> object_store::Error {
@@ -70,7 +79,8 @@ impl ObjectStore for Bucket {
         _: PutMultipartOptions,
     ) -> Result<Box<dyn MultipartUpload>> {
         self.uploads.fetch_add(1, SeqCst);
-        Ok(Box::new(Upload { parts: self.objects.put_multipart(path).await?, uploads: self.uploads.clone() }))
+        let (parts, part_seconds) = (self.objects.put_multipart(path).await?, self.part_seconds.load(SeqCst));
+        Ok(Box::new(Upload { parts, uploads: self.uploads.clone(), part_seconds }))
     }
 
     fn delete_stream(&self, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
@@ -113,7 +123,8 @@ impl PaginatedListStore for Bucket {
 #[async_trait]
 impl MultipartUpload for Upload {
     fn put_part(&mut self, part: PutPayload) -> UploadPart {
-        self.parts.put_part(part)
+        let stored = self.parts.put_part(part);
+        sleep(Duration::from_secs(self.part_seconds as u64)).then(|()| stored).boxed()
     }
 
     async fn complete(&mut self) -> Result<PutResult> {
@@ -130,8 +141,10 @@ impl MultipartUpload for Upload {
 /// Returns an empty bucket, and a directory in it.
 fn bucket() -> (Arc<Bucket>, Location) {
     let (objects, response_bytes_max) = (InMemory::new(), usize::MAX.into());
-    let bucket = Arc::new(Bucket { objects, response_bytes_max, uploads: Arc::default() });
-    let place = Place::Object(Object { store: bucket.clone(), path: "backups".into() });
+    let bucket =
+        Arc::new(Bucket { objects, response_bytes_max, uploads: Arc::default(), part_seconds: 0.into() });
+    let (store, uploads) = (bucket.clone(), bucket.clone());
+    let place = Place::Object(Object { store, uploads, path: "backups".into(), ignored: Vec::new() });
     (bucket, Location { place, shown: "s3://bucket/backups".to_owned() })
 }
 
@@ -212,4 +225,43 @@ async fn a_backup_that_is_stopped_aborts_its_upload() {
     let saved = save(stream::pending().boxed(), sink, |_| Ok(()), ready("a test".to_owned())).await;
     assert!(matches!(saved, Err(SaveError::Stopped(_))), "{saved:?}");
     assert_eq!(bucket.uploads.load(SeqCst), 0);
+}
+
+/// Advances a paused clock whenever the verification, which takes real time, has caught up.
+async fn run_clock(unverified: &AtomicUsize) -> Infallible {
+    loop {
+        match unverified.load(SeqCst) {
+            0 => advance(Duration::from_secs(1)).await,
+            _ => yield_now().await,
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_keeps_being_read_during_a_slow_upload() {
+    static UNVERIFIED: AtomicUsize = AtomicUsize::new(0);
+    let (bucket, directory) = bucket();
+    bucket.part_seconds.store(128, SeqCst);
+    let (file, sent) = (directory.file("slow"), Bytes::from([content(0), content(1), content(2)].concat()));
+    let parts = Vec::from_iter(sent.chunks(512 << 10).map(|part| sent.slice_ref(part)));
+    let mut last_read = Instant::now();
+    let parts = stream::iter(parts).map(move |part| {
+        let unread = std::mem::replace(&mut last_read, Instant::now()).elapsed();
+        assert!(unread < Duration::from_secs(60), "a member would have ended the backup");
+        UNVERIFIED.fetch_add(part.len(), SeqCst);
+        Ok(part)
+    });
+    let verify = |mut parts: PartReader| {
+        while let length @ 1.. = parts.read(&mut [0; 1 << 16])? {
+            UNVERIFIED.fetch_sub(length, SeqCst);
+        }
+        Ok(())
+    };
+    let sink = Sink::open(&file).await.expect("an upload");
+    tokio::select! {
+        saved = save(parts.boxed(), sink, verify, pending()) => saved.expect("a backup"),
+        never = run_clock(&UNVERIFIED) => match never {},
+    }
+    let (_, saved) = read(open(&file).await, u64::MAX).await.expect("the object");
+    assert!(saved == sent);
 }
