@@ -1,4 +1,4 @@
-//! Tests that the process exits even if the member hangs.
+//! Tests that the process exits even if the member hangs or its disk fails.
 
 use std::{
     fs,
@@ -11,7 +11,7 @@ use tokio::net::unix::pipe;
 use crate::support::{
     SOON, cli,
     cluster::{Cluster, Spec, signal},
-    eventually,
+    eventually, needs,
 };
 
 /// To make the member hang, the test creates a FIFO at the path of a file that it reads first. Reading the
@@ -36,4 +36,35 @@ async fn a_hung_member_exits_on_a_signal() {
     signal(member.id(), Signal::TERM);
     let ended = member.wait().expect("its exit status");
     assert_eq!(ended.code(), Some(3));
+}
+
+/// A library that makes every fsync fail while the file in the variable `BROKEN` exists.
+const FAILING_DISK: &str = r#"
+#include <errno.h>
+#include <stdlib.h>
+#include <unistd.h>
+int fsync(int file) { return access(getenv("BROKEN"), F_OK) ? 0 : (errno = EIO, -1); }
+int fdatasync(int file) { return fsync(file); }
+"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_fsync_ends_a_member_with_3() {
+    needs::require!(tool("cc"));
+    let dir = tempfile::tempdir().expect("a directory");
+    let [source, library, broken] = ["disk.c", "disk.so", "broken"].map(|name| dir.path().join(name));
+    fs::write(&source, FAILING_DISK).expect("the source");
+    let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status();
+    assert!(compiled.expect("cc runs").success());
+
+    for log_store in ["wal", "sled"] {
+        let mut cluster = Cluster::prepare(Spec { members: 1, log_store, ..Spec::default() }).await;
+        let mut command = cluster.serve_command(1, &[]);
+        command.env("LD_PRELOAD", &library).env("BROKEN", &broken);
+        cluster.spawn(1, command);
+        cluster.wait_ready(1).await;
+        fs::write(&broken, "").expect("a file");
+        assert_ne!(cluster.cli(&["put", "key", "value", "--timeout", "1s"]).code, Some(0));
+        assert_eq!(cluster.wait_exit(1), Some(3), "{}", cluster.log(1));
+        fs::remove_file(&broken).expect("the file");
+    }
 }

@@ -60,6 +60,8 @@ pub struct SledEngine {
     /// The error from the first failed write. Writes hold the lock exclusively, so that no other call can
     /// enter sled before the error is recorded.
     failure: RwLock<Option<EngineError>>,
+    // Must follow the other handles of the database.
+    _closer: Closer,
     // Must come last, so that the database is closed before its files are removed.
     directory: Directory,
 }
@@ -80,6 +82,7 @@ impl SledEngine {
         guarded("open", || placeholders::remove_leftovers(&db))?;
         let padding = guarded("open", || db.open_tree("padding"))?;
         Ok(SledEngine {
+            _closer: Closer(Some(db.clone())),
             db,
             evictor,
             padding,
@@ -219,6 +222,16 @@ impl Drop for SledEngine {
         {
             tracing::warn!(%error, "cannot truncate the old state: its space is freed when the process exits");
         }
+    }
+}
+
+/// The last handle of a database. sled's destructor panics if its fsync fails.
+struct Closer(Option<Db>);
+
+impl Drop for Closer {
+    fn drop(&mut self) {
+        // The panic hook reports the failure, and the Raft log has every entry that the state may lack.
+        let _ = catch_unwind(AssertUnwindSafe(|| drop(self.0.take())));
     }
 }
 

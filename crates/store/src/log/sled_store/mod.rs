@@ -107,6 +107,13 @@ struct SledStore {
     is_of_first_release: bool,
 }
 
+impl Drop for SledStore {
+    /// A log that has failed is not closed, and sled's destructor panics if its fsync fails.
+    fn drop(&mut self) {
+        let _ = catch_unwind(AssertUnwindSafe(|| self.close()));
+    }
+}
+
 /// A summary of what has been written so far.
 #[derive(Default)]
 struct Written {
