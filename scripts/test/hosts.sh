@@ -5,7 +5,7 @@ cd "$(dirname "$0")/../.."
 . scripts/lib.sh
 
 name="the tests on separate hosts"
-for tool in python3 ip nft haproxy curl; do can_check "$name" $tool || exit 0; done
+for tool in python3 ip nft haproxy nginx kubectl curl; do can_check "$name" $tool || exit 0; done
 if ! unshare --net --mount --pid --fork nft add table bridge faults 2>/dev/null; then
     skip "$name" "root, network namespaces and nftables for bridges"
     exit 0

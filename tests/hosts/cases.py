@@ -8,6 +8,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+import proxies
+import rollout
 from network import BALANCER, CLIENTS, background
 from rig import within
 
@@ -198,6 +200,15 @@ CASES = {
     "balancer": Case(put_through_balancer, balancer=3, suits_etcd=False),
     "balancer-member-cut-off": lasting(12, lambda net: net.sever([3], [1, 2]), balancer=3),
     "balancer-member-loses-power": Case(power_cut(3, seconds=12), balancer=3),
+    "balancer-member-hangs": Case(proxies.hang(3), balancer=3),
+    "balancer-without-dns": Case(proxies.balancer_without_names, balancer=0),
+    "nginx-member-hangs": Case(proxies.behind_nginx(proxies.hanging, 3), suits_etcd=False),
+    "nginx-leader-cut-off": Case(proxies.behind_nginx(proxies.cut_off, 1), suits_etcd=False),
+    "nginx-member-killed": Case(proxies.behind_nginx(proxies.killed, 3), suits_etcd=False),
+    "nginx-without-quorum": Case(proxies.nginx_without_quorum, suits_etcd=False, **OUTAGE),
+    "rollout-corrected-image": Case(rollout.corrected_image, suits_etcd=False),
+    "rollout-faulty-image": Case(rollout.faulty_image, suits_etcd=False, **OUTAGE),
+    "rollout-without-quorum": Case(rollout.no_quorum, suits_etcd=False, **OUTAGE),
     "ipv6-only": Case(power_cut(1, seconds=1), ipv6=True),
     "own-name-is-loopback": Case(warns("127.0.1.1 db9\n", [], "set listen_peer"), suits_etcd=False),
     "listens-only-on-ipv4": Case(warns("::1 db9\n", ["--listen-peer=0.0.0.0:7501"], "only IPv6"), suits_etcd=False),
@@ -205,6 +216,11 @@ CASES = {
 
 # These run in CI: one for each kind of fault that no other test has.
 SHORT = [
+    "rollout-faulty-image",
+    "rollout-corrected-image",
+    "balancer-without-dns",
+    "nginx-member-hangs",
+    "nginx-leader-cut-off",
     "clients-dropped-16s",
     "clients-dropped-5s",
     "swapped-addresses",

@@ -9,7 +9,9 @@ from network import BALANCER, CLIENTS, Network
 from rig import Addresses, generate_certificates, within
 from rig import Cluster as Rig
 
-BALANCER_CONFIG = Path(__file__).resolve().parents[2] / "deploy/haproxy/members.cfg"
+DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
+# These replace HAProxy's defaults of 30 s, so that a case need not wait that long. The file's own settings follow them.
+SHORT_HOLDS = "".join(f"    hold {status} 1s\n" for status in ("timeout", "refused", "nx", "other"))
 
 
 def addresses(size: int, peer_port: int = 7501) -> dict[int, Addresses]:
@@ -30,15 +32,19 @@ class Cluster(Rig):
             return subprocess.Popen(self.network.on(host, *words), stdin=subprocess.DEVNULL, stdout=out, stderr=log)
 
     def power_on_all(self) -> None:
-        self.network.names = {f"db{member}": member for member in self.ids} | {"quorate": BALANCER}
+        self.network.names = {f"db{member}": member for member in self.ids}
         for member in self.ids:
             self.power_on(member)
         assert within(60, self.all_serve), "the cluster did not start"
 
     def power_on(self, member: int, address: int | None = None, peer_port: int = 7501) -> None:
         self.network.boot(member, address)
-        self.addresses, self.wrapper = addresses(len(self.ids), peer_port), self.network.on(member)
+        self.addresses = addresses(len(self.ids), peer_port)
         self.start(member)
+
+    def start(self, member, flags=(), env=None):
+        self.wrapper = self.network.on(member)
+        super().start(member, flags, env)
 
     def power_off(self, *members: int) -> None:
         for member in members:
@@ -47,13 +53,17 @@ class Cluster(Rig):
 
     def start_balancer(self, preferred):
         """Runs the manual's configuration. While the `preferred` member is ready, it gets all connections."""
-        lines = [line for line in BALANCER_CONFIG.read_text().splitlines() if not line.startswith("    server ")]
+        config = (DEPLOY / "haproxy/members.cfg").read_text()
+        config = config.replace("\nresolvers system\n", f"\nresolvers system\n{SHORT_HOLDS}")
+        lines = [line for line in config.splitlines() if not line.startswith("    server ")]
         for member in self.ids:
             lines.append(f"    server db{member} {self.endpoint(member)}" + " backup" * (preferred not in (0, member)))
         Path("haproxy.cfg").write_text("\n".join(lines) + "\n")
         self.network.boot(BALANCER)
         self.spawn(BALANCER, "balancer", "haproxy", "-db", "-n", 500, "-f", "haproxy.cfg")
         self.endpoints = ["quorate.example.com:7401"]
+        with open("hosts", "a") as hosts:
+            hosts.write(f"{self.network.address(BALANCER)} quorate.example.com\n")
         self.network.hide_members()
         assert within(30, lambda: self.post(self.endpoints[0], "kv/range", {"key": "aw=="})), "no balancer"
 
@@ -71,6 +81,10 @@ class Cluster(Rig):
         url = f"{'https' if self.tls else 'http'}://127.0.0.1:7401/v3/{route}"
         command = self.network.on(member, "curl", "-sfk", "--max-time", timeout, "-d", json.dumps(body), url)
         return json.loads(subprocess.run(command, capture_output=True, check=False).stdout or "{}")
+
+    def is_ready(self, member: int) -> bool:
+        command = self.network.on(member, "curl", "-sf", "--max-time", 1, "http://127.0.0.1:7601/readyz")
+        return subprocess.run(command, capture_output=True, check=False).returncode == 0
 
     def all_serve(self) -> bool:
         return all(map(self.serves, self.members))

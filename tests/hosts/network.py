@@ -15,6 +15,8 @@ import threading
 import time
 
 BALANCER, CLIENTS, SWITCH = 7, 9, "switch"
+# The response codes of DNS for the ways in which a name server can fail.
+LOOKUP_FAILURES = {"failed": 2, "unknown": 3, "refused": 5}
 
 
 def background(target, *args):
@@ -26,6 +28,8 @@ class Network:
         assert os.getpid() == 1, "start the cases with run.py"
         self.folder, self.ipv6 = folder, ipv6
         self.names, self.lookup_seconds, self.delays = {}, 0, {}
+        # "silent", or a key of LOOKUP_FAILURES.
+        self.lookup_failure = None
         self.shell(CLIENTS, f"touch net-{SWITCH} && unshare --net=net-{SWITCH} true")
         self.shell(SWITCH, "ip link add lan up type bridge mcast_snooping 0")
         self.nft("add table bridge faults; add chain bridge faults wire { type filter hook forward priority 0; }")
@@ -119,10 +123,12 @@ class Network:
         query, connection = request
         question = query[12 : query.index(0, 12) + 5]
         number, kind = self.names.get(question[1 : 1 + question[0]].decode()), question[-3]
-        record = b""
-        if number and kind == (28 if self.ipv6 else 1):
+        if self.lookup_failure == "silent":
+            return
+        record, code = b"", LOOKUP_FAILURES.get(self.lookup_failure if number else "unknown", 0)
+        if not code and kind == (28 if self.ipv6 else 1):
             packed = ipaddress.ip_address(self.address(number)).packed
             record = struct.pack(">HHHIH", 0xC00C, kind, 1, 1, len(packed)) + packed
         time.sleep(self.lookup_seconds)
-        head = struct.pack(">5H", 0x8580 if number else 0x8583, 1, bool(record), 0, 0)
+        head = struct.pack(">5H", 0x8580 + code, 1, bool(record), 0, 0)
         connection.sendto(query[:2] + head + question + record, client)
