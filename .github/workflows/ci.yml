@@ -101,7 +101,9 @@ jobs:
           done
       - run: make kubernetes-storage
         if: ${{ !cancelled() }}
-      - uses: actions/upload-artifact@v4
+      - run: make haproxy backup-s3
+        if: ${{ !cancelled() }}
+      - uses: actions/upload-artifact@v6
         if: failure()
         with:
           name: etcd-robustness
@@ -128,7 +130,7 @@ jobs:
           rustflags: ""
       - run: make package
       - run: make wheel
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: packages-${{ github.ref_name }}-${{ runner.arch }}
           path: target/dist
