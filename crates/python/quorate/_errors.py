@@ -4,16 +4,16 @@ from threading import current_thread, main_thread
 from typing import Literal
 
 StartCause = Literal[
-    "settings",
-    "data_dir",
-    "data_dir_in_use",
-    "address",
-    "lost_data",
-    "recovery",
-    "other_cluster",
-    "copy",
-    "removed",
-    "other",
+    "settings",  # A setting is wrong.
+    "data_dir",  # The data directory cannot be written, or does not fit the settings.
+    "data_dir_in_use",  # Another member uses the data directory.
+    "address",  # The member cannot listen on one of its addresses.
+    "lost_data",  # The data directory is empty, but the cluster of these `members` already exists.
+    "recovery",  # The log or the state cannot be recovered.
+    "other_cluster",  # The data belongs to another cluster than the settings describe.
+    "copy",  # Another process already runs as this member.
+    "removed",  # The member was removed from its cluster.
+    "other",  # None of the other causes.
 ]
 """Why a member did not start. Later releases may add causes."""
 
