@@ -27,7 +27,7 @@ pub struct BackupReader {
 enum Kind {
     File(File),
     /// A download that has not begun, and a reader over a copy of it.
-    Object(Download, PartReader),
+    Object(Box<Download>, PartReader),
 }
 
 impl BackupReader {
@@ -37,7 +37,7 @@ impl BackupReader {
             Place::Local(path) => open_file(path).map(Kind::File),
             Place::Object(object) => Handle::current()
                 .block_on(Download::of(object.clone()))
-                .map(|download| Kind::Object(download.clone(), reader(download))),
+                .map(|download| Kind::Object(Box::new(download.clone()), reader(download))),
         };
         Ok(BackupReader {
             kind: kind.map_err(|why| location.error("read", why))?,
@@ -59,7 +59,7 @@ impl BackupReader {
     pub fn rewind(&mut self) -> Result<(), StorageError> {
         match &mut self.kind {
             Kind::File(file) => file.rewind().map_err(|why| self.location.error("read", why))?,
-            Kind::Object(download, parts) => *parts = reader(download.clone()),
+            Kind::Object(download, parts) => *parts = reader(Download::clone(download)),
         }
         Ok(())
     }
