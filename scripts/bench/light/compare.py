@@ -14,7 +14,15 @@ from collections import defaultdict
 from pathlib import Path
 
 import rig
-from meters import SETTLE_SECONDS, Hosts, bench, cpu_seconds, print_table, rounded, wake_ups
+from meters import (
+    SETTLE_SECONDS,
+    Hosts,
+    bench,
+    cpu_seconds,
+    print_table,
+    rounded,
+    wake_ups,
+)
 
 Figures = dict[str, float]
 

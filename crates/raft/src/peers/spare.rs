@@ -92,25 +92,25 @@ mod tests {
         assert_eq!(resting(&leader(&[300, 100]).await, [2, 3]), [2]);
         assert_eq!(resting(&leader(&[100, 100]).await, [2, 3]), [2]);
         assert_eq!(resting(&leader(&[100, 400, 200, 300]).await, [2, 3, 4, 5]), [3, 5]);
-        assert_eq!(resting(&leader(&[100]).await, [2]), []);
+        assert!(resting(&leader(&[100]).await, [2]).is_empty());
     }
 
     #[tokio::test(start_paused = true)]
     async fn no_follower_rests_while_the_quicker_one_fails_or_hangs() {
         let peers = leader(&[100, 300]).await;
         peers.heartbeat_failed(2);
-        assert_eq!(resting(&peers, [2, 3]), []);
+        assert!(resting(&peers, [2, 3]).is_empty());
 
         let peers = leader(&[100, 300]).await;
-        assert_eq!(resting(&peers, [2]), []);
+        assert!(resting(&peers, [2]).is_empty());
         advance(Duration::from_millis(1)).await;
-        assert_eq!(resting(&peers, [3]), []);
+        assert!(resting(&peers, [3]).is_empty());
     }
 
     #[tokio::test(start_paused = true)]
     async fn regular_heartbeats_are_never_held_back() {
         let peers = leader(&[100, 300]).await;
         advance(REST).await;
-        assert_eq!(resting(&peers, [2, 3]), []);
+        assert!(resting(&peers, [2, 3]).is_empty());
     }
 }

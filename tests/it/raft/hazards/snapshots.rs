@@ -117,6 +117,7 @@ impl PeerCaller {
         };
         let request = pb::AppendRequest {
             majority_delay_us: None,
+            is_notice: false,
             vote: Some(pb::Vote { term, node_id: self.envelope.from, committed: true }),
             prev: Some(prev),
             commit: None,

@@ -86,6 +86,7 @@ fn a_member_can_rejoin_after_years_offline() {
 fn invalid_appends_are_refused() {
     let valid = pb::AppendRequest {
         majority_delay_us: None,
+        is_notice: false,
         vote: vote(true),
         prev: Some(at(1, 7)),
         commit: Some(at(1, 7)),
@@ -119,6 +120,7 @@ fn an_append_commits_at_most_its_own_entries() {
         let entries = entries.iter().map(|index| blank(3, *index)).collect();
         let request = pb::AppendRequest {
             majority_delay_us: None,
+            is_notice: false,
             vote: vote(true),
             prev,
             commit: Some(at(3, 20)),
