@@ -1,6 +1,6 @@
 //! The known bugs that can be switched on deliberately (mutants, see `crates/types/src/mutant.rs`), and
 //! the runs that must catch them. A bug counts as caught if a run within the given number of seeds
-//! reports the expected violation. The same seeds must pass without the bug. docs/mutants.md describes
+//! reports the expected violation. The same seeds must pass without the bug. `Mutant` describes
 //! each bug.
 
 use std::{
