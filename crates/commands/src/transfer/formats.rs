@@ -143,23 +143,23 @@ impl Contents {
     }
 
     fn add_etcd(&mut self, text: &[u8]) -> Result<(), String> {
-        let mut has_value = false;
         for response in Deserializer::from_slice(text).into_iter::<EtcdResponse>() {
             let response = response.map_err(|error| malformed("JSON, but not etcdctl's output", &error))?;
             if response.more {
                 return Err("etcdctl has left out some keys: run it again without --limit".to_owned());
             }
+            // Loading the output of --keys-only would erase the stored values.
+            if !response.kvs.is_empty() && response.kvs.iter().all(|pair| pair.value.is_none()) {
+                return Err("etcdctl has listed keys without any value: run it again without --keys-only. If the values \
+                            are empty, put them instead"
+                    .to_owned());
+            }
             for EtcdPair { key, value, lease } in response.kvs {
                 let key = base64(&key)
                     .ok_or_else(|| format!("the key {} is not base64", printable(key.as_bytes())))?;
-                has_value |= value.is_some();
                 let value = value_of(&key, value)?;
                 self.add(key, value, lease.is_some_and(|id| id != 0 && id != "0"))?;
             }
-        }
-        // Loading the output of --keys-only would erase the stored values.
-        if !has_value && !self.pairs.is_empty() {
-            return Err("none of its keys has a value: run etcdctl again without --keys-only".to_owned());
         }
         Ok(())
     }

@@ -61,6 +61,10 @@ fn a_file_whose_values_could_be_garbled_or_lost_is_refused() {
         (r#"{"header":{"term":2},"kvs":[{"key":"port","value":"8080"}],"evidence":{}}"#, "`quorate get`"),
         (r#"{"header":{"term":2},"kvs":[{"key":"port","value":"8080"}]}"#, "not etcdctl's output"),
         (r#"{"header":{"raft_term":2},"kvs":[{"key":"YQ=="}]}"#, "--keys-only"),
+        (
+            r#"{"header":{"raft_term":2},"kvs":[{"key":"YQ=="}]} {"header":{"raft_term":2},"kvs":[{"key":"Yg==","value":"Yg=="}]}"#,
+            "--keys-only",
+        ),
         (r#"{"header":{"raft_term":2},"kvs":[{"key":"YQ==","value":"YQ=="}],"more":true}"#, "--limit"),
         (r#"{"header":{"raft_term":2}}"#, "no keys"),
         (r#"{"key":"a","value":"1"}{"key":"a","value":"2"}"#, "two values"),
