@@ -134,7 +134,9 @@ fn print_violation(history: &History, violation: &Violation, out: &mut dyn Write
 /// Escapes control characters, so that a recorded value cannot break the line or control the terminal.
 fn printable(text: &str) -> String {
     text.chars()
-        .map(|one| if one.is_control() { one.escape_debug().to_string() } else { one.into() })
+        .map(|one| {
+            if quorate_types::terminal::is_control(one) { one.escape_debug().to_string() } else { one.into() }
+        })
         .collect()
 }
 
