@@ -29,7 +29,9 @@ pub struct Publisher {
 
 impl CommitSink for Publisher {
     fn committed(&self, committed: Committed, view: &View, began: Instant) {
-        self.deadlines.update(&committed.leases, self.deadlines.clock.read(self.env.now()));
+        if !committed.leases.is_empty() {
+            self.deadlines.update(&committed.leases, self.deadlines.clock.wake(self.env.now()));
+        }
         if committed.has_auth_changes {
             self.auth_changed.notify_one();
         }

@@ -32,6 +32,15 @@ impl Tick {
     fn reading_at(&self, now: Moment) -> Moment {
         self.reading + self.served(now).saturating_sub(self.owed)
     }
+
+    fn moved_to(&self, now: Moment) -> Tick {
+        Tick {
+            at: now,
+            reading: self.reading_at(now),
+            owed: self.owed.saturating_sub(self.served(now)),
+            ..*self
+        }
+    }
 }
 
 impl ServiceClock {
@@ -40,15 +49,23 @@ impl ServiceClock {
         self.0.lock().map_or(now, |tick| tick.reading_at(now))
     }
 
+    /// Like [`ServiceClock::read`], and makes the time from `now` on count although the last tick was long ago. Ticks are
+    /// rare while there are no leases.
+    pub fn wake(&self, now: Moment) -> Moment {
+        let mut last = self.0.lock();
+        *last = last.map(|tick| tick.moved_to(now));
+        last.map_or(now, |tick| tick.reading)
+    }
+
     /// Decides whether the time until the next tick counts. `unserved_for` is set if it does not, and says how long
     /// ago renewals became impossible.
     pub fn tick(&self, now: Moment, unserved_for: Option<Duration>) {
         let mut last = self.0.lock();
         let tick = last.unwrap_or(Tick { at: now, reading: now, is_running: true, owed: Duration::ZERO });
         let counted_in_vain = unserved_for.filter(|_| tick.is_running).unwrap_or_default();
-        let owed = tick.owed.saturating_sub(tick.served(now)).max(counted_in_vain);
+        let tick = tick.moved_to(now);
         *last =
-            Some(Tick { at: now, reading: tick.reading_at(now), is_running: unserved_for.is_none(), owed });
+            Some(Tick { is_running: unserved_for.is_none(), owed: tick.owed.max(counted_in_vain), ..tick });
     }
 }
 
@@ -69,5 +86,11 @@ mod tests {
         assert_eq!(clock.read(at(10_000)), at(2000), "the quorum was lost from 1 s to 9 s");
         clock.tick(at(60_000), None);
         assert_eq!(clock.read(at(60_000)), at(2250), "the process was paused");
+        let granted = clock.wake(at(60_900));
+        assert_eq!(
+            clock.read(at(60_940)).since(granted),
+            Duration::from_millis(40),
+            "the first lease runs at once"
+        );
     }
 }
