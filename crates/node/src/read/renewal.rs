@@ -66,8 +66,8 @@ impl Reads {
         let (interval, heartbeat) = (self.base.config.staleness_interval, self.base.config.heartbeat);
         let pulse = &self.leadership.peers.pulse;
         if self.can_await_heartbeats() {
-            // The answer takes up to one heartbeat interval.
-            sleep_until(began + interval - heartbeat).await;
+            // The answer takes up to one heartbeat interval. With the default settings, this moment has then passed.
+            sleep_until(began + interval - heartbeat * 11 / 10).await;
         } else if self.follows_heartbeats() && !self.leadership.leads() {
             // The heartbeat after this one would be too late.
             while began.elapsed() + heartbeat < interval + heartbeat / 5 {
