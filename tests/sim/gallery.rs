@@ -137,10 +137,12 @@ impl MutantCase {
 
     fn replicas((mutant, violation): (Mutant, &'static str)) -> MutantCase {
         let play = move |seed, protected: bool| {
-            run(&Setup { mutant: Some(mutant).filter(|_| !protected), replicas: true, ..Setup::of(seed) })
+            // These bugs show when a cluster begins or ends, so many short runs find them sooner.
+            let mutant = Some(mutant).filter(|_| !protected);
+            run(&Setup { mutant, replicas: true, seconds: 8, ..Setup::of(seed) })
         };
         let by = "random, replicas".to_owned();
-        MutantCase { twin: Twin { mutant, violation }, by, seeds: RANDOM_SEEDS, play: Box::new(play) }
+        MutantCase { twin: Twin { mutant, violation }, by, seeds: RANDOM_SEEDS * 3, play: Box::new(play) }
     }
 
     fn random((mutant, violation, parts): (Mutant, &'static str, Parts)) -> MutantCase {
