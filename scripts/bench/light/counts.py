@@ -61,7 +61,7 @@ def system_calls(cluster: Hosts, members: dict[str, int], load: Load) -> dict[st
 
 
 def instructions(cluster: Hosts, members: dict[str, int], load: Load) -> dict[str, Counts]:
-    """The members must run under Valgrind. The kernel's instructions do not count."""
+    """The members must run under Valgrind. They may then fall behind the rate. The kernel's instructions do not count."""
 
     def control(*words: str) -> None:
         subprocess.run(["callgrind_control", *words, *map(str, cluster.pids())], check=True, capture_output=True)
@@ -113,7 +113,9 @@ def main() -> None:
     host, folder, env = options.yardsticks / "host", options.dir / "hosts", rig.default_environment()
     found = measure(options, Hosts(host, folder, env=env), system_calls, own_work)
     if options.instructions:
-        valgrind = ["valgrind", "--tool=callgrind", "--fair-sched=yes", f"--callgrind-out-file={folder}/callgrind.%p"]
+        # With prctl, rustix would find the kernel's vDSO, which Valgrind has unmapped.
+        valgrind = ["strace", "-D", "-o", "/dev/null", "-e", "trace=prctl", "-e", "inject=prctl:error=EINVAL"]
+        valgrind += ["valgrind", "--tool=callgrind", "--fair-sched=yes", f"--callgrind-out-file={folder}/callgrind.%p"]
         for column, counts in measure(options, Hosts(host, folder, env=env, wrapper=valgrind), instructions).items():
             found[column].update(counts)
     names = next(iter(found.values()))
