@@ -85,7 +85,9 @@ impl Node {
     /// Begins a call that relies on the queue entry `key`. Returns `None` while the cluster's log format has no
     /// claims.
     pub fn claim_entry(&self, key: Bytes) -> Option<Box<dyn EntryClaim>> {
-        if self.inner.members.log_format() < CLAIMS_FORMAT {
+        // A member that is still replaying its log sees an old format. Its call would rely on an entry without claiming
+        // it, and the withdrawal of an earlier call would take the lock away.
+        if self.inner.members.log_format() < CLAIMS_FORMAT && self.inner.base.lifecycle.is_ready() {
             return None;
         }
         let claimant =
