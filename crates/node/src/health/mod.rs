@@ -123,10 +123,9 @@ pub async fn examine(monitor: Arc<Monitor>) -> Infallible {
             true => Instant::now() + monitor.peers.pulse.overdue_after(),
             false => monitor.base.next_tick(timeouts.examination()),
         };
-        if is_calm {
-            _ = monitor.peers.pulse.next().await
-        } else {
-            sleep_until(due).await
+        match is_calm {
+            true => monitor.peers.pulse.next().await,
+            false => sleep_until(due).await,
         }
         let (passed, worked) = (examined.elapsed(), processor_time().saturating_sub(used));
         (examined, used) = (examined + passed, used + worked);

@@ -66,10 +66,10 @@ impl Reads {
         let (interval, heartbeat) = (self.base.config.staleness_interval, self.base.config.heartbeat);
         let pulse = &self.leadership.peers.pulse;
         if self.can_await_heartbeats() {
-            // The answer takes up to one heartbeat interval. With the default settings, this moment has then passed.
+            // Ask early, because the answer takes up to one heartbeat interval.
             sleep_until(began + interval - heartbeat * 11 / 10).await;
         } else if self.follows_heartbeats() && !self.leadership.leads() {
-            // The heartbeat after this one would be too late.
+            // Ask at the last heartbeat before the interval ends.
             while began.elapsed() + heartbeat < interval + heartbeat / 5 {
                 pulse.next().await;
             }

@@ -28,7 +28,8 @@ const ROUND_TRIP_PER_APPEND: Duration = Duration::from_millis(1);
 /// No further append is sent while this much awaits its reply. It keeps the largest window of `link` full.
 const BYTES_MAX: usize = 2 << 20;
 
-/// Sends `appends` to a follower, and returns its replies in order. A notice gets none. Ends after the first one that is no success.
+/// Sends `appends` to a follower, and returns its replies in order. A notice gets none. Ends after the first reply that is
+/// no success.
 pub fn replicate<'a>(
     peer: &'a mut PeerNetwork,
     appends: impl Stream<Item = AppendEntriesRequest> + Send + Unpin + 'a,
@@ -57,7 +58,7 @@ struct Pipeline<'a, S> {
     in_flight: VecDeque<Sent>,
     /// Taken from `peer` while appends are in flight. If the pipeline is dropped, their replies are dropped too.
     stream: Option<AppendStream>,
-    /// Until then, every append gets a reply. Raft backs off if it sees unanswered appends and no progress.
+    /// Notices are sent only after entries, because Raft backs off if it sees unanswered appends and no progress.
     has_sent_entries: bool,
 }
 

@@ -35,8 +35,8 @@ impl Pulse {
         self.interval * 5 / 2
     }
 
-    /// Waits for the next beat. Returns false if that is overdue.
-    pub async fn next(&self) -> bool {
-        timeout(self.overdue_after(), self.beats.notified()).await.is_ok()
+    /// Waits for the next beat, or until it is overdue.
+    pub async fn next(&self) {
+        let _ = timeout(self.overdue_after(), self.beats.notified()).await;
     }
 }
