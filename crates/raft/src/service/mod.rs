@@ -9,6 +9,7 @@ mod counted;
 mod non_members;
 mod refusals;
 mod snapshot;
+mod transfer;
 mod validate;
 
 use std::{
@@ -461,8 +462,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
         let (context, caller) = self.admit(&request)?;
         let transfer = context.validator(caller.from).transfer(request.into_inner());
         let transfer = transfer.map_err(|why| self.refusals.refuse(Some(caller), Error::Invalid(why)))?;
-        context.leader.expect_successor();
-        let response = context.raft.handle_transfer_leader(transfer).await.map_err(fatal)?;
+        let response = transfer::receive(context, self.me, transfer).await.map_err(fatal)?;
         Ok(Response::new(codec::transfer_reply_to_pb(response)))
     }
 

@@ -10,6 +10,7 @@ mod elections;
 mod embedded;
 mod fixture;
 mod forged;
+mod handover;
 mod installations;
 mod members;
 mod read_index_stream;
