@@ -84,16 +84,23 @@ struct RunningCall {
 impl Node {
     /// Begins a call that relies on the queue entry `key`. Returns `None` while the cluster's log format has no
     /// claims.
-    pub fn claim_entry(&self, key: Bytes) -> Option<Box<dyn EntryClaim>> {
-        // A member that is still replaying its log sees an old format. Its call would rely on an entry without claiming
-        // it, and the withdrawal of an earlier call would take the lock away.
-        if self.inner.members.log_format() < CLAIMS_FORMAT && self.inner.base.lifecycle.is_ready() {
-            return None;
+    ///
+    /// # Errors
+    /// Fails if the format cannot be confirmed. Without its claim, this call would lose the lock as soon as an earlier
+    /// attempt is withdrawn.
+    pub async fn claim_entry(
+        &self,
+        key: Bytes,
+        options: &mut CallOptions,
+    ) -> Result<Option<Box<dyn EntryClaim>>, Error> {
+        if !self.confirm_log_format(CLAIMS_FORMAT, options).await? {
+            return Ok(None);
         }
         let claimant =
             Claimant { member: self.id(), number: self.inner.base.env.random(), is_granted: false };
         self.inner.lock_calls.known.running.lock().insert(claimant.number);
-        Some(Box::new(RunningCall { node: self.clone(), call: LockCall { key, claimant }, has_claim: false }))
+        let call = LockCall { key, claimant };
+        Ok(Some(Box::new(RunningCall { node: self.clone(), call, has_claim: false })))
     }
 }
 

@@ -106,7 +106,7 @@ impl Entry {
         let is_empty = Compare { keys: keys(name), ..is_entry(key.clone(), 0) };
         let txn =
             Txn { compares: vec![is_empty], then_ops: vec![Op::Put(put)], else_ops: vec![Op::Txn(join)] };
-        let mut claim = node.claim_entry(key.clone());
+        let mut claim = node.claim_entry(key.clone(), &mut options).await?;
         let answer = match &mut claim {
             Some(claim) => claim.confirm(txn, options).await?,
             None => node.txn_with(txn, options).await?,

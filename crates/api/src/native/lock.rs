@@ -12,7 +12,7 @@ use quorate_client::{
     recipes::lock::{self, CleanUp},
 };
 use quorate_node::Node;
-use quorate_types::{Acquire, Error, Guard, LockKey, LockProgress};
+use quorate_types::{Acquire, CallOptions, Error, Guard, LockKey, LockProgress};
 use tokio::time::timeout;
 use tonic::Request;
 
@@ -22,8 +22,9 @@ use crate::{Handlers, Messages, Reply, context::RpcContext};
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Chooses how a failed call leaves the queue.
-fn clean_up(node: &Node, acquire: &Acquire) -> CleanUp {
-    node.claim_entry(LockKey::requested_by(acquire)).map_or(CleanUp::Entry, CleanUp::Claim)
+async fn clean_up(node: &Node, acquire: &Acquire, options: &mut CallOptions) -> Result<CleanUp, Error> {
+    let claim = node.claim_entry(LockKey::requested_by(acquire), options).await?;
+    Ok(claim.map_or(CleanUp::Entry, CleanUp::Claim))
 }
 
 /// Repeats the last position, so that a client can tell a long wait from a member that is paused or cut off.
@@ -51,10 +52,12 @@ impl Handlers {
         request: v1::LockAcquireRequest,
         call: &RpcContext,
     ) -> Result<Messages<v1::LockAcquireResponse>, Error> {
-        let (acquire, options) = (request.try_into()?, call.options()?);
+        let (acquire, mut options) = (request.try_into()?, call.options()?);
         let (node, now) = (self.node(call).without_failover(), self.node(call));
-        let clean_up = clean_up(&node, &acquire);
-        let queue = async move { lock::acquire_with(&node, acquire, clean_up, options).await };
+        let queue = async move {
+            let clean_up = clean_up(&node, &acquire, &mut options).await?;
+            lock::acquire_with(&node, acquire, clean_up, options).await
+        };
         let progress = queue.map_ok(lock::Waiter::into_stream).try_flatten_stream().boxed();
         let progress = with_repeats(progress, self.node(call))
             .map_ok(move |progress| convert::lock::progress(progress, now.header("")));
@@ -78,8 +81,9 @@ impl v1::lock_server::Lock for Handlers {
         let (call, request) = RpcContext::split(request)?;
         let acquire = async {
             let (node, acquire) = (self.node(&call).without_failover(), request.try_into()?);
-            let clean_up = clean_up(&node, &acquire);
-            lock::try_acquire_with(&node, acquire, clean_up, call.options()?).await
+            let mut options = call.options()?;
+            let clean_up = clean_up(&node, &acquire, &mut options).await?;
+            lock::try_acquire_with(&node, acquire, clean_up, options).await
         };
         call.respond(acquire.await.map(|(header, held)| v1::LockTryAcquireResponse {
             header: Some(header.into()),

@@ -4,7 +4,7 @@ use quorate_store::state::{GENERATED_IDS, GENERATED_IDS_V1};
 use quorate_types::{Error, LeaseId};
 
 /// The first log format in which the generator skips the ids that clients have chosen.
-const SKIPPING_FORMAT: u32 = 3;
+pub const SKIPPING_FORMAT: u32 = 3;
 
 /// The API through which a lease is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -32,7 +32,7 @@ use tokio::{task::yield_now, time::sleep};
 
 pub(super) use self::ids::Requester;
 use super::{
-    Node,
+    Node, Origin,
     call::{Call, cooperate},
     write::result_of,
 };
@@ -169,9 +169,14 @@ impl Node {
         &self,
         requester: Requester,
         grant: Grant,
-        options: CallOptions,
+        mut options: CallOptions,
     ) -> Result<WriteAnswer<Granted>, Error> {
         cooperate().await;
+        // An older format refuses some of etcd's ids, and generates ids that JavaScript rounds. Neither harms the
+        // embedding program, whose write must wait for a quorum until its deadline.
+        if self.origin != Origin::Program {
+            self.confirm_log_format(ids::SKIPPING_FORMAT, &mut options).await?;
+        }
         self.write(self.grant_operation(requester, grant)?, options, result_of!(Grant)).await
     }
 

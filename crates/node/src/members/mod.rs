@@ -9,6 +9,7 @@
 //! they survive a leader change.
 
 mod addresses;
+mod log_format;
 mod moves;
 mod plan;
 mod replicas;

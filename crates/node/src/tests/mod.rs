@@ -31,6 +31,7 @@ mod backup;
 mod disk;
 mod index;
 mod liveness;
+mod log_format;
 
 use super::{read::index::Proof, *};
 use crate::peers::NodeHandler;
