@@ -62,7 +62,8 @@ impl Node {
     /// program runs several of them, it must start them concurrently. Founding takes seven heartbeat
     /// intervals, in which the founder makes sure that no existing cluster counts it as a member.
     ///
-    /// You can cancel this call, for example with a timeout, and then repeat it.
+    /// You can cancel this call, for example with a timeout, and then repeat it. If the cluster has admitted
+    /// the member by then, it stays listed as a stopped member does, and the next start resumes under its id.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), quorate::Error> {

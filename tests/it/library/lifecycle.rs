@@ -73,6 +73,36 @@ async fn a_cancelled_start_or_shutdown_leaves_nothing_behind() -> Result<(), Err
 }
 
 #[tokio::test]
+async fn a_start_that_is_cancelled_after_its_admission_is_resumed_under_the_same_id() -> Result<(), Error> {
+    let (dir, peers) = (tempfile::tempdir().unwrap(), [free_addr(), free_addr()]);
+    let config = |own: &String, peers: &[String]| Config {
+        shutdown_timeout: SOON,
+        ..Config::replica(dir.path().join(own), own, peers)
+    };
+    let alone = Node::start(config(&peers[0], &peers[..1])).await?;
+    alone.ready().await?;
+    alone.shutdown().await?;
+    drop(alone);
+    let first = Node::start(config(&peers[0], &peers)).await?;
+
+    let mut starting = Box::pin(Node::start(config(&peers[1], &peers)));
+    let mut members = Vec::new();
+    while members.len() < 2 {
+        tokio::select! {
+            biased;
+            changed = first.members_changed(&members) => members = changed?,
+            started = &mut starting => panic!("the admission was not noticed: {started:?}"),
+        }
+    }
+    drop(starting);
+
+    let second = Node::start(config(&peers[1], &peers)).await?;
+    second.ready().await?;
+    assert_eq!((second.id(), first.members_changed(&[]).await?.len()), (2, 2));
+    try_join_all([&first, &second].map(Node::shutdown)).await.map(drop)
+}
+
+#[tokio::test]
 async fn a_member_that_has_left_is_noticed_and_does_not_start_again() -> Result<(), Error> {
     let cluster = start(3).await?;
     let (stayer, leaver) = (cluster.node(1), cluster.node(3));
