@@ -29,6 +29,11 @@ pub fn escape(bytes: &[u8]) -> String {
     escaped
 }
 
+/// Escapes control characters, line ends included, so that a text can be quoted within one line.
+pub fn escape_line(text: &str) -> String {
+    text.chars().map(|c| if is_control(c) { c.escape_default().to_string() } else { c.into() }).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -39,5 +44,10 @@ mod tests {
         assert_eq!(escape(plain.as_bytes()), plain);
         assert_eq!(escape("\x1b[2J\r\u{9b}\u{202e}".as_bytes()), r"\x1b[2J\r\xc2\x9b\xe2\x80\xae");
         assert_eq!(escape(b"a\x9b\xffb"), r"a\x9b\xffb");
+    }
+
+    #[test]
+    fn a_quoted_text_can_neither_end_its_line_nor_reverse_it() {
+        assert_eq!(escape_line("ä\n\x1b[2J\u{202e}"), r"ä\n\u{1b}[2J\u{202e}");
     }
 }

@@ -13,6 +13,7 @@ use quorate_check::{
     verdict::{GuaranteeCounts, Tier, Violation},
 };
 use quorate_commands::output;
+use quorate_types::terminal::escape_line;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -89,7 +90,7 @@ pub(super) fn print(
         }
     }
     writeln!(out)?;
-    assumed.iter().try_for_each(|assumption| writeln!(out, "assumed: {}", printable(assumption)))?;
+    assumed.iter().try_for_each(|assumption| writeln!(out, "assumed: {}", escape_line(assumption)))?;
     let tiers = findings.tiers.iter().map(|(name, tier)| {
         let note = tier.note.clone().unwrap_or_default();
         let verdict = format!("{:?}", tier.verdict).to_lowercase();
@@ -115,29 +116,20 @@ pub(super) fn print(
 /// Prints a violation and its operations.
 fn print_violation(history: &History, violation: &Violation, out: &mut dyn Write) -> io::Result<()> {
     let level = violation.level.map(|level| format!(" at {level}")).unwrap_or_default();
-    writeln!(out, "\n{}{level}: {}", violation.anomaly, printable(&violation.why))?;
+    writeln!(out, "\n{}{level}: {}", violation.anomaly, escape_line(&violation.why))?;
     for operation in operations(history, violation) {
         let [call, ret] = [operation.call, operation.ret].map(|nanos| nanos as f64 / 1e6);
         let (index, process) = (operation.index, operation.process);
         writeln!(
             out,
             "  {index}: process {process}, {call:.3} to {ret:.3} ms: {}",
-            printable(&in_words(operation))
+            escape_line(&in_words(operation))
         )?;
     }
     if violation.level.is_none_or(|level| level == "linearizable") && violation.tier != "t4" {
         writeln!(out, "\nThe standard is linearizability, and for transactions strict serializability.")?;
     }
     Ok(())
-}
-
-/// Escapes control characters, so that a recorded value cannot break the line or control the terminal.
-fn printable(text: &str) -> String {
-    text.chars()
-        .map(|one| {
-            if quorate_types::terminal::is_control(one) { one.escape_debug().to_string() } else { one.into() }
-        })
-        .collect()
 }
 
 /// Prints, for each level and guarantee, the number of violations and the number of checks. Guarantees that

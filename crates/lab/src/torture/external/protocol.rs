@@ -123,10 +123,7 @@ const QUOTED_CHARS_MAX: usize = 200;
 
 /// Shortens a client's text, and escapes its control characters.
 pub fn printable(text: &str) -> String {
-    let escape = |c: char| {
-        if quorate_types::terminal::is_control(c) { c.escape_default().to_string() } else { c.to_string() }
-    };
     let mut chars = text.chars();
-    let start: String = chars.by_ref().take(QUOTED_CHARS_MAX).map(escape).collect();
-    start + chars.next().map_or("", |_| "…")
+    let start: String = chars.by_ref().take(QUOTED_CHARS_MAX).collect();
+    quorate_types::terminal::escape_line(&start) + chars.next().map_or("", |_| "…")
 }
