@@ -24,7 +24,7 @@ pub(crate) use self::{
 pub use self::{
     json::{ErrorObject, FailureObject},
     table::{bytes, duration, keys, ranked_table, size, table},
-    terminal::{comment, is_terminal},
+    terminal::{comment, is_terminal, width},
 };
 use quorate_types::KeyValue;
 

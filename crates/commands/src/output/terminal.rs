@@ -10,7 +10,7 @@ pub fn is_terminal() -> bool {
 }
 
 /// The number of columns, if standard output is a terminal.
-pub(super) fn width() -> Option<u16> {
+pub fn width() -> Option<u16> {
     let columns = rustix::termios::tcgetwinsize(io::stdout()).ok()?.ws_col;
     Some(if columns == 0 { u16::MAX } else { columns })
 }

@@ -2,12 +2,11 @@
 
 use std::io::{self, Write};
 
+use quorate_commands::output;
+
 /// Passes on what `write` prints, fitted to standard output if that is a terminal. A pipe gets each line whole.
 pub fn print(out: &mut dyn Write, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
-    let width = rustix::termios::tcgetwinsize(io::stdout()).map_or(0, |size| usize::from(size.ws_col));
-    if width == 0 {
-        return write(out);
-    }
+    let Some(width) = output::width().map(usize::from) else { return write(out) };
     let mut text = Vec::new();
     write(&mut text)?;
     String::from_utf8_lossy(&text).lines().try_for_each(|line| writeln!(out, "{}", wrapped(line, width)))
