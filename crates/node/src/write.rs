@@ -299,6 +299,9 @@ impl Writes {
     ) -> Result<(), Attempt> {
         if self.leadership.is_far_from_quorum() {
             Box::pin(self.leadership.await_recent_quorum(call)).await;
+        } else if self.leadership.awaits_first_quorum() {
+            // After a refusal, the write would be repeated only a heartbeat later.
+            Box::pin(self.leadership.first_quorum(self.base.config.heartbeat.min(call.left() / 2))).await;
         }
         let sent =
             call.within("Raft to accept the write", self.raft.client_write_ff(proposal, Some(responder)));

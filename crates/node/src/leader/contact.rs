@@ -67,6 +67,18 @@ impl Leadership {
         }
     }
 
+    /// Whether this member has just been elected, and no quorum has answered it yet. Raft refuses writes until then
+    /// (hazard H15 in ADR 0002).
+    pub fn awaits_first_quorum(&self) -> bool {
+        let is_unanswered = self.raft.metrics().borrow_watched().last_quorum_acked.is_none();
+        is_unanswered && !self.is_only_voter() && self.leads()
+    }
+
+    /// Waits up to `limit` for a quorum's first answer to this leader.
+    pub async fn first_quorum(&self, limit: Duration) {
+        let _ = self.raft.wait(Some(limit)).metrics(|now| now.last_quorum_acked.is_some(), "a quorum").await;
+    }
+
     /// Whether this member is the leader, but no quorum has answered for longer than `duration`.
     pub fn is_cut_off_for(&self, duration: Duration) -> bool {
         self.leads() && self.quorum_contact_age().is_some_and(|age| age > duration)
