@@ -35,7 +35,7 @@ pub async fn load(context: &mut Context<'_>, path: &Path, bytes_max: u64) -> Res
 
     left_out.report(loaded);
     if flagged > 0 {
-        note(format_args!("Quorate stores no flags, so it dropped those of {flagged} keys"));
+        note(format_args!("Quorate stores no flags, so it dropped the flags of {flagged} key(s)"));
     }
     if context.global.output == OutputForm::Json {
         let counts = json!({ "loaded": loaded, "unchanged": unchanged, "left_out": left_out.total() });
