@@ -117,7 +117,7 @@ async fn serve(
     stop: CancellationToken,
 ) -> Result<(), ServerError> {
     let _stop_on_exit = stop.clone().drop_guard();
-    serve_port(node, port, listener.incoming, stop.cancelled()).await;
+    serve_port(node, port, listener, stop.cancelled()).await;
     if let Some(probes) = probes {
         probes.close().await;
     }

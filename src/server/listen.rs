@@ -3,12 +3,16 @@
 use std::{
     io,
     net::{SocketAddr, ToSocketAddrs},
+    pin::Pin,
+    task::{Context, Poll},
 };
 
+use futures::{Stream, StreamExt};
 use quorate_client::env::{BACKLOG, bind_any};
 use quorate_config::{Config, explain_listening};
+use quorate_platform::ListenGuard;
 use quorate_types::input::Address;
-use tokio::net::{TcpListener, TcpSocket, lookup_host};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 use tonic::transport::server::TcpIncoming;
 
 use super::ServerError;
@@ -78,7 +82,7 @@ fn listen_address(config: &Config) -> Option<ListenAddress> {
 impl BoundPort {
     /// Starts listening.
     pub fn listen(self) -> Result<Listener, ServerError> {
-        self.socket.listen(BACKLOG).and_then(Listener::new).map_err(|why| self.address.error(why))
+        self.socket.listen(BACKLOG).and_then(Listener::guarded).map_err(|why| self.address.error(why))
     }
 }
 
@@ -86,20 +90,33 @@ impl BoundPort {
 pub(super) struct Listener {
     /// The bound address. It includes the actual port if port 0 was configured.
     pub address: SocketAddr,
-    pub incoming: TcpIncoming,
+    incoming: TcpIncoming,
+    /// `None` for a listener of the program, which may share it with other processes on purpose.
+    _guard: Option<ListenGuard>,
 }
 
 impl Listener {
     pub fn new(listener: TcpListener) -> io::Result<Listener> {
         let address = listener.local_addr()?;
-        Ok(Listener { address, incoming: TcpIncoming::from(listener).with_nodelay(Some(true)) })
+        Ok(Listener { address, incoming: TcpIncoming::from(listener).with_nodelay(Some(true)), _guard: None })
+    }
+
+    fn guarded(listener: TcpListener) -> io::Result<Listener> {
+        let guard = ListenGuard::new(&listener)?;
+        Ok(Listener { _guard: Some(guard), ..Listener::new(listener)? })
+    }
+}
+
+impl Stream for Listener {
+    type Item = io::Result<TcpStream>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.incoming.poll_next_unpin(context)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::TcpStream;
-
     use super::*;
 
     fn config(listen_client: String) -> Config {

@@ -37,13 +37,8 @@ impl ProbePort {
         };
         let settings = Settings { calls_max: CALLS_PER_CONNECTION_MAX, ..super::clients::settings(0, None) };
         let (address, pages, never) = (listener.address, ProbePages::default(), CancellationToken::new());
-        let serving = quorate_transport::serve(
-            Connections::new(&limits),
-            settings,
-            pages.clone(),
-            listener.incoming,
-            never,
-        );
+        let serving =
+            quorate_transport::serve(Connections::new(&limits), settings, pages.clone(), listener, never);
         tracing::info!(%address, "serving probes and metrics");
         Ok(Some(ProbePort { address, pages, serving: AbortOnDropHandle::new(tokio::spawn(serving)) }))
     }

@@ -13,6 +13,7 @@ mod ctrl_c;
 pub mod descriptors;
 #[cfg(target_os = "linux")]
 mod linux;
+mod listen_guard;
 #[cfg(target_os = "macos")]
 mod macos;
 pub mod ports;
@@ -28,6 +29,7 @@ use self::linux as system;
 use self::macos as system;
 pub use self::{
     ctrl_c::CtrlC,
+    listen_guard::ListenGuard,
     process::Process,
     system::{
         OWN_TERMINATING_SIGNALS, abstract_socket, act_as, adopt_orphans, anonymous_file_flags,

@@ -3,12 +3,15 @@
 
 use std::{
     collections::BTreeSet,
-    net::{TcpListener, UdpSocket},
+    io,
+    net::{TcpListener, ToSocketAddrs, UdpSocket},
     ops::Range,
     process,
 };
 
 use parking_lot::Mutex;
+
+use crate::ListenGuard;
 
 const HOST: &str = "127.0.0.1";
 const FIRST_PORT: u16 = 10_000;
@@ -29,7 +32,7 @@ pub fn free_addr() -> Option<String> {
     let mut untried = UNTRIED.lock();
     loop {
         match untried.next().map(|port| format!("{HOST}:{port}")) {
-            Some(addr) if TcpListener::bind(&addr).is_ok() => return Some(addr),
+            Some(addr) if probe(&addr).is_ok() => return Some(addr),
             Some(_) => {}
             None => *untried = claim_block()?,
         }
@@ -52,10 +55,15 @@ pub fn free_base(offsets: &[u16]) -> Option<u16> {
     first_ports().filter(|base| blocks.iter().all(|block| *block < end - base)).find_map(|base| {
         let claims = blocks.iter().map(|block| UdpSocket::bind((HOST, base + block)).ok());
         let claims: Vec<_> = claims.collect::<Option<_>>()?;
-        offsets.iter().try_for_each(|offset| TcpListener::bind((HOST, base + offset)).map(drop)).ok()?;
+        offsets.iter().try_for_each(|offset| probe((HOST, base + offset))).ok()?;
         CLAIMS.lock().extend(claims);
         Some(base)
     })
+}
+
+/// Fails unless a server could listen on `addr`.
+fn probe(addr: impl ToSocketAddrs) -> io::Result<()> {
+    ListenGuard::new(&TcpListener::bind(addr)?).map(drop)
 }
 
 fn claim_block() -> Option<Range<u16>> {

@@ -1,4 +1,6 @@
 import asyncio
+import multiprocessing
+import signal
 import socket
 from contextlib import ExitStack
 
@@ -22,6 +24,20 @@ def test_closing_frees_the_directory_whatever_handles_remain(node, tmp_path):
         again.ready()
         assert (again.get("key").text, again.status().keys, again.client_address) == ("value", 1, None)
     assert not lock.held and list(events) == []
+
+
+def test_closing_frees_the_ports_that_a_forked_child_has_inherited(tmp_path, addresses):
+    ports = {setting: addresses.pop() for setting in ("advertise_peer", "listen_client", "listen_probes")}
+    child = multiprocessing.get_context("fork").Process(target=signal.pause)
+    with quorate.Node.start(tmp_path / "first", **ports) as node:
+        node.ready()
+        child.start()
+    try:
+        with quorate.Node.start(tmp_path / "second", **ports) as again:
+            again.ready()
+    finally:
+        child.kill()
+        child.join()
 
 
 def test_three_members_replicate_and_serve_clients(tmp_path, members):

@@ -13,6 +13,7 @@ use futures::{
     future::{BoxFuture, ready, select_all},
     stream::{self, FuturesUnordered},
 };
+use quorate_platform::ListenGuard;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpListener, TcpStream, lookup_host},
@@ -219,9 +220,10 @@ impl Net for Tcp {
     fn listen(&self, addr: String) -> BoxFuture<'static, io::Result<Listener>> {
         Box::pin(async move {
             let listener = bind_any(lookup_host(addr).await?)?.listen(BACKLOG)?;
-            let addr = listener.local_addr()?;
-            let incoming =
-                stream::unfold(listener, |listener| async move { Some((accept(&listener).await, listener)) });
+            let (addr, guard) = (listener.local_addr()?, ListenGuard::new(&listener)?);
+            let incoming = stream::unfold((listener, guard), |(listener, guard)| async move {
+                Some((accept(&listener).await, (listener, guard)))
+            });
             Ok(Listener { addr, incoming: Box::pin(incoming) })
         })
     }
