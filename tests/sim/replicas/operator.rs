@@ -236,7 +236,11 @@ impl Operator {
         sim.crash(IMPOSTOR);
         let wanted = self.fleet.facts().wanted.clone();
         let voters = self.voters(sim.elapsed()).filter(|voters| self.ends_in_disaster && voters.len() > 2);
-        let survivor = voters.into_iter().flatten().rfind(|host| !self.fleet.facts().replicas[*host].is_lost);
+        // A founding voter that has not run Raft yet has no data, so sparing it would be the loss of all disks.
+        let has_data = |host: &usize| {
+            self.member_on_disk(*host).is_some() && !self.fleet.facts().replicas[*host].is_lost
+        };
+        let survivor = voters.into_iter().flatten().rfind(has_data);
         self.fleet.facts().is_majority_lost = survivor.is_some();
         for host in wanted {
             match survivor {
