@@ -172,8 +172,8 @@ impl Node {
         mut options: CallOptions,
     ) -> Result<WriteAnswer<Granted>, Error> {
         cooperate().await;
-        // An older format refuses some of etcd's ids, and generates ids that JavaScript rounds. Neither harms the
-        // embedding program, whose write must wait for a quorum until its deadline.
+        // An older format refuses some of etcd's ids, and generates ids that JavaScript rounds. Neither affects the
+        // embedding program. It skips this read, which could fail in an outage that its write would outlast.
         if self.origin != Origin::Program {
             self.confirm_log_format(ids::SKIPPING_FORMAT, &mut options).await?;
         }
