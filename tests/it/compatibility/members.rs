@@ -1,7 +1,8 @@
 //! Runs members on data directories that can be moved to another machine.
 //!
 //! A data directory holds the addresses of all members. These are placeholders with port 0, and each run
-//! chooses free ports with `--listen-peer`, `--listen-client` and `--peer-dial`.
+//! chooses free ports with `--listen-peer`, `--listen-client` and `--peer-dial`. Replicas cannot use placeholders,
+//! so each run moves them to new addresses.
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +17,7 @@ use quorate_commands::launcher::Process;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use super::release::{DataSet, Release, files};
+use super::release::{DataSet, REPLICAS, Release, files};
 use crate::support::{SOON, cli, eventually, ports};
 
 /// The members of a [`DataSet`]. Dropping this kills them.
@@ -41,6 +42,12 @@ impl Members {
     /// Prepares to run this build on a copy of what a release has stored.
     pub fn of(release: &Release, set: DataSet) -> Members {
         Members::new(cli::binary(), set, release.unpack(set))
+    }
+
+    /// Gives the peer ports another loopback address.
+    pub fn with_peers_on(mut self, host: &str) -> Members {
+        self.addrs.values_mut().for_each(|[peer, _]| *peer = peer.replace("127.0.0.1", host));
+        self
     }
 
     pub fn program(&self) -> &Path {
@@ -84,12 +91,18 @@ impl Members {
     /// Returns a command of the program that takes a member's configuration: `serve` or `restore`.
     pub fn command(&self, name: &str, id: NodeId) -> Command {
         let mut command = cli::isolated(Command::new(&self.program));
-        command.args([name, "--id", &id.to_string(), "--log-store", self.set.log_store]);
+        command.args([name, "--log-store", self.set.log_store]);
         command.args(["--listen-peer", self.peer_addr(id), "--listen-client", self.client_addr(id)]);
         command.args(["--election-timeout-min", "700ms", "--election-timeout-max", "1s"]);
-        for id in self.ids() {
-            command.args(["--member", &format!("{id}=127.0.0.{id}:0")]);
-            command.args(["--peer-dial", &format!("{id}={}", self.peer_addr(id))]);
+        if self.set.name == REPLICAS.name {
+            let peers: Vec<_> = self.ids().into_iter().map(|id| self.peer_addr(id)).collect();
+            command.args(["--peers", &peers.join(","), "--advertise-peer", self.peer_addr(id)]);
+        } else {
+            command.args(["--id", &id.to_string()]);
+            for id in self.ids() {
+                command.args(["--member", &format!("{id}=127.0.0.{id}:0")]);
+                command.args(["--peer-dial", &format!("{id}={}", self.peer_addr(id))]);
+            }
         }
         // The recorded history must not be compacted, however old it is.
         command.env("QUORATE_HISTORY_KEPT", "0s").arg("--data-dir").arg(self.data_dir(id));
@@ -112,6 +125,10 @@ impl Members {
     /// Starts all members, and waits until each answers a linearizable read.
     pub async fn start(&mut self, flags: &[&str]) {
         self.ids().into_iter().for_each(|id| self.launch(id, flags));
+        self.wait_until_all_answer().await;
+    }
+
+    pub async fn wait_until_all_answer(&self) {
         for id in self.ids() {
             let node = crate::support::node::NodeClient::new(self.client_addr(id));
             eventually(&format!("member {id} is ready"), SOON, async || {

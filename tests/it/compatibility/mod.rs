@@ -11,6 +11,7 @@ mod names;
 mod newer_formats;
 mod record;
 mod release;
+mod replicas;
 mod rolling_upgrade;
 mod rotation;
 mod rust_api;

@@ -49,6 +49,9 @@ async fn record_a_release() {
     if release.has_rotation() {
         super::rotation::record(&release, &program).await;
     }
+    if release.has_replicas() {
+        super::replicas::record(&release, &program).await;
+    }
     names::record(&release, &program, &source).await;
 }
 
@@ -99,7 +102,7 @@ async fn record_cluster(release: &Release, program: &Path) {
 }
 
 /// Writes every kind of command, with keys below `prefix`.
-async fn write_one_of_everything(client: &Client, prefix: &str) {
+pub async fn write_one_of_everything(client: &Client, prefix: &str) {
     let key = |name: &str| format!("{prefix}/{name}");
     client.put(key("history"), "compacted").await.unwrap();
     let revision = client.put(key("history"), "oldest").await.unwrap().header.revision;

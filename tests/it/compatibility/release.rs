@@ -39,6 +39,10 @@ pub const ROTATION_LOG: DataSet = DataSet { name: "rotation-log", members: 1, lo
 /// The member of [`ROTATION_LOG`], with its state, after it has taken a snapshot and purged its log.
 pub const ROTATION_SNAPSHOT: DataSet = DataSet { name: "rotation-snapshot", members: 1, log_store: "wal" };
 
+/// Three replicas with the setting `peers` that were killed. One has replaced its lost disk, and one has joined again
+/// after its removal.
+pub const REPLICAS: DataSet = DataSet { name: "replicas", members: 3, log_store: "wal" };
+
 /// A release, named by its commit.
 #[derive(Clone, Debug)]
 pub struct Release(pub String);
@@ -69,6 +73,11 @@ impl Release {
     /// Whether the release has log format 4, and so the sets [`ROTATION_LOG`] and [`ROTATION_SNAPSHOT`].
     pub fn has_rotation(&self) -> bool {
         self.has_users() && self.0 != "d703110e"
+    }
+
+    /// Whether the release has the setting `peers`, and so the set [`REPLICAS`].
+    pub fn has_replicas(&self) -> bool {
+        self.has_rotation() && !["41c31bc5", "2d6edac8"].contains(&self.0.as_str())
     }
 
     pub fn file(&self, name: &str) -> PathBuf {
