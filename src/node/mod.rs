@@ -77,8 +77,8 @@ impl Node {
     /// # Errors
     /// [`Error::Invalid`] if the configuration, the data directory, its disk or an address cannot
     /// be used. The message gives the reason. [`Node::try_start`] gives it as a type.
-    pub async fn start(config: Config) -> Result<Node, Error> {
-        Ok(Node::try_start(config).await?)
+    pub fn start(config: Config) -> impl Future<Output = Result<Node, Error>> + Send + 'static {
+        Node::try_start(config).err_into()
     }
 
     /// Like [`Node::start`], for a program that treats some causes of a failure differently.
@@ -94,7 +94,12 @@ impl Node {
     ///
     /// # Errors
     /// See [`StartCause`].
-    pub async fn try_start(config: Config) -> Result<Node, StartError> {
+    pub fn try_start(config: Config) -> impl Future<Output = Result<Node, StartError>> + Send + 'static {
+        // The program may change its working directory before it polls the future.
+        Node::start_cancellable(config.with_absolute_paths())
+    }
+
+    async fn start_cancellable(config: Config) -> Result<Node, StartError> {
         unattended::await_all(config.shutdown_timeout).await;
         quorate_node::warn_about_plaintext(&config.clone().with_plain_addresses());
         let abandoned = CancellationToken::new();
@@ -113,7 +118,8 @@ impl Node {
         env: Env,
         config: Config,
     ) -> BoxFuture<'static, Result<Node, Error>> {
-        let starting = quorate_node::Node::start_on(stores, env, config, CancellationToken::new());
+        let starting =
+            quorate_node::Node::start_on(stores, env, config.with_absolute_paths(), CancellationToken::new());
         starting.map_ok(|inner| Node { inner }).err_into().boxed()
     }
 
@@ -148,7 +154,7 @@ impl Node {
         self.inner.limits()
     }
 
-    /// The configuration that this member was started with.
+    /// The configuration that this member was started with. Its paths are absolute.
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {

@@ -93,8 +93,12 @@ pub enum ServerError {
 ///
 /// # Errors
 /// Fails if the member does not start, fails while running, or does not shut down cleanly.
-pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(), ServerError> {
-    run_observed(config, shutdown, |_| ()).await
+pub fn run(
+    config: Config,
+    shutdown: impl Future<Output = ()>,
+) -> impl Future<Output = Result<(), ServerError>> {
+    // The program may change its working directory before it polls the future.
+    run_observed(config.with_absolute_paths(), shutdown, |_| ())
 }
 
 /// Like [`run`], but calls `on_start` once the member has started.

@@ -221,8 +221,8 @@ impl ClientBuilder {
     }
 
     /// Encrypts all connections. Each member's certificate must be signed by the CA and valid for the host in
-    /// its endpoint. The client's own certificate is needed only if the members require one. Default: no
-    /// encryption.
+    /// its endpoint. The client's own certificate is needed only if the members require one. Relative paths
+    /// refer to the working directory at the time of this call. Default: no encryption.
     ///
     /// ```no_run
     /// use quorate_client::{ClientBuilder, TlsFiles};
@@ -230,7 +230,7 @@ impl ClientBuilder {
     /// let client = ClientBuilder::new(["db1.example.com:7401"]).tls(files).build();
     /// ```
     pub fn tls(mut self, files: impl Into<Option<TlsFiles>>) -> ClientBuilder {
-        self.tls = files.into().map(Tls::Files);
+        self.tls = files.into().map(TlsFiles::with_absolute_paths).map(Tls::Files);
         self
     }
 

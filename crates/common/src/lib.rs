@@ -8,5 +8,7 @@
 pub mod env;
 #[doc(hidden)]
 pub mod log_limit;
+#[doc(hidden)]
+pub mod paths;
 pub mod pb;
 pub mod tls;

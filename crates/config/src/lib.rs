@@ -20,6 +20,7 @@
 mod addresses;
 mod discovery;
 pub mod machine;
+mod paths;
 mod replica;
 
 use std::{
@@ -71,6 +72,8 @@ pub struct MemberAddr {
 }
 
 /// The configuration of a member.
+///
+/// Relative paths refer to the working directory at the time of the call that starts the member.
 ///
 /// ```
 /// # use quorate_config as quorate;

@@ -62,7 +62,9 @@ class BaseClient:
             raise create("invalid", "a login needs either both user and password, or only a token")
         secret = token if password is None else password
         addresses = [endpoints] if isinstance(endpoints, str) else list(endpoints)
-        self._connect = partial(_connect, addresses, timeout, tls, user, secret)
+        # A forked child connects again, perhaps in another working directory.
+        files = None if tls is None else (_absolute(tls.ca), _absolute(tls.cert), _absolute(tls.key))
+        self._connect = partial(_connect, addresses, timeout, files, user, secret)
         self._stores = {os.getpid(): self._connect()}
 
     @property
@@ -75,11 +77,20 @@ class BaseClient:
         return self._stores.setdefault(os.getpid(), self._connect())
 
 
+def _absolute(file: str | os.PathLike[str]) -> str:
+    """Keeps an empty path, which means no file. `os.path.abspath` would misread `..` after a symbolic link."""
+    path = os.fspath(file)
+    return os.path.join(os.getcwd(), path) if path and not os.path.isabs(path) else path
+
+
 def _connect(
-    endpoints: list[str], timeout: float, tls: Tls | None, user: str | None, secret: str | Callable[[], str] | None
+    endpoints: list[str],
+    timeout: float,
+    files: tuple[str, str, str] | None,
+    user: str | None,
+    secret: str | Callable[[], str] | None,
 ) -> Store:
     store = new_store()
-    files = None if tls is None else (os.fspath(tls.ca), os.fspath(tls.cert), os.fspath(tls.key))
     first_secret = secret() if callable(secret) else secret
     if requests := store.connect(endpoints, timeout, files, user, first_secret, callable(secret)):
         Thread(target=_reload, args=(Stream(requests), secret), name="quorate-secret", daemon=True).start()

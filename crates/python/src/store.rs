@@ -135,8 +135,10 @@ impl Store {
         let config = config_from_json(settings)
             .map_err(|why| CallError::Start(StartCause::Settings, Error::Invalid(why)))?;
         claim_storage_engine()?;
+        // This call fixes the paths, before Python can change its working directory.
+        let starting = Node::try_start(config);
         let start = async move {
-            let node = Node::try_start(config).await?;
+            let node = starting.await?;
             opened.lock().backend = Some(Backend::Member(node.clone()));
             if !open::serves(node.config()) {
                 return Ok((node.id(), None));

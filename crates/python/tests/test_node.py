@@ -1,5 +1,6 @@
 import asyncio
 import multiprocessing
+import os
 import signal
 import socket
 from contextlib import ExitStack
@@ -88,3 +89,24 @@ def test_settings_take_the_forms_of_the_configuration_file(tmp_path):
         node.ready()
         with pytest.raises(quorate.Invalid, match="value"):
             node.put("key", "x" * 1025)
+
+
+@pytest.mark.quorate_cluster(tls=True)
+def test_a_node_and_a_forked_client_keep_their_files_in_another_working_directory(quorate_cluster, python, tmp_path):
+    source = """
+        import os, shutil, quorate
+        files = [shutil.copy(os.environ[f"QUORATE_CLIENT_TLS_{name}"], name) for name in ("CA", "CERT", "KEY")]
+        client, node = quorate.Client(tls=quorate.Tls(*files), timeout=30), quorate.Node.start("data")
+        os.mkdir("elsewhere")
+        os.chdir("elsewhere")
+        node.ready()
+        for number in range(20):
+            node.put(f"k{number}", os.urandom(100_000))
+        node.close()
+        if os.fork() == 0:
+            client.put("key", "value")
+            os._exit(0)
+        print(os.wait()[1], os.listdir())
+    """
+    output, errors = python(source, os.environ | quorate_cluster.env, cwd=tmp_path).communicate(timeout=60)
+    assert output == "0 []\n", errors

@@ -10,5 +10,6 @@ mod programs;
 mod server;
 mod service;
 mod vacated_leases;
+mod working_directory;
 
 use crate::support::embedded::start;

@@ -84,6 +84,13 @@ impl TlsFiles {
         (self != TlsFiles::default()).then_some(self)
     }
 
+    /// Returns the same files, with paths that do not depend on the working directory.
+    #[doc(hidden)]
+    pub fn with_absolute_paths(self) -> TlsFiles {
+        let [ca, cert, key] = [self.ca, self.cert, self.key].map(|path| crate::paths::absolute(&path));
+        TlsFiles { ca, cert, key }
+    }
+
     /// Returns the user whom the certificate names, if there is a certificate that can be read.
     pub fn user(&self) -> Option<String> {
         user_name(files::certificates(&self.cert).ok()?.first()?)

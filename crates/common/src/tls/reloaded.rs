@@ -47,6 +47,7 @@ impl<C> Reloaded<C> {
     /// # Errors
     /// Fails if a file cannot be read or used. The error names the file.
     pub fn new(files: TlsFiles, configure: Configure<C>) -> Result<Reloaded<C>, String> {
+        let files = files.with_absolute_paths();
         let in_use = files.read()?;
         let config = create(&files, configure, &in_use)?;
         let latest = Mutex::new(Latest { read_at: Instant::now(), in_use, config, refusal: None });

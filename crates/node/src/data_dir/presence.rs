@@ -18,10 +18,8 @@ use crate::{
 /// Returns the reason once the data directory, or one of the folders that the member writes to, is gone.
 pub async fn watch_directory(base: Arc<Base>, dir: Arc<DataDir>) -> String {
     let folders = [dir.path().to_owned(), dir.join("log"), dir.join("state")];
-    // An embedding program may change its working directory.
-    let folders = folders.into_iter().filter_map(|path| std::path::absolute(path).ok());
     let known: Arc<[(PathBuf, Inode)]> =
-        folders.filter_map(|path| Some((path.clone(), inode(&path).ok()?))).collect();
+        folders.into_iter().filter_map(|path| Some((path.clone(), inode(&path).ok()?))).collect();
     loop {
         base.tick(IDLE_TICK).await;
         let known = known.clone();
