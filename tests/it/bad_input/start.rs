@@ -77,6 +77,30 @@ async fn a_directory_with_foreign_files_is_refused_and_left_unchanged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn placeholders_do_not_make_a_directory_foreign_but_other_hidden_files_do() {
+    let mut cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
+    let dir = cluster.data_dir(1);
+    for folder in [".snapshot/hourly.0", ".Trash-1000", "@eaDir"] {
+        fs::create_dir_all(dir.join(folder)).expect("a folder");
+    }
+    for (name, text) in [(".gitkeep", ""), (".any-marker", ""), (".gitignore", "*"), (".DS_Store", "Bud1")] {
+        fs::write(dir.join(name), text).expect("a file");
+    }
+    for foreign in [".bashrc", ".git"] {
+        fs::write(dir.join(foreign), "text").expect("a file");
+        refuses(cluster.serve_command(1, &[]), FAILED, &["not a quorate data directory", foreign]);
+        fs::remove_file(dir.join(foreign)).expect("the file");
+    }
+    fs::create_dir(dir.join(".ssh")).expect("a folder");
+    refuses(cluster.serve_command(1, &[]), FAILED, &["not a quorate data directory", ".ssh"]);
+    fs::remove_dir(dir.join(".ssh")).expect("the folder");
+
+    cluster.launch(1, &[]);
+    cluster.wait_ready(1).await;
+    assert_eq!(fs::read_to_string(dir.join(".gitignore")).expect("the placeholder"), "*");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_configuration_error_names_the_field() {
     let cluster = Cluster::prepare(Spec { members: 3, ..Spec::default() }).await;
     let dir = cluster.data_dir(1);

@@ -27,6 +27,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     permissions,
+    placeholders::is_placeholder,
     stores::{FreeSpace, Stores},
 };
 use crate::{StartCause, StartError};
@@ -49,9 +50,8 @@ const DATA: [&str; 3] = ["log", "state", "snapshots"];
 const JOIN_KEY: &str = "join.key";
 /// The file that exists while a backup is being restored.
 const RESTORING: &str = "restoring";
-/// The files that an unused directory may contain: leftovers from an interrupted startup or recovery, and the
-/// file system's `lost+found`.
-const HARMLESS: [&str; 11] = [
+/// The files that an unused directory may contain: leftovers from an interrupted startup or recovery.
+const HARMLESS: [&str; 10] = [
     LOCK,
     RESTORING,
     JOIN_KEY,
@@ -59,7 +59,6 @@ const HARMLESS: [&str; 11] = [
     "identity.tmp",
     FORMER_CLUSTER,
     "former-cluster.tmp",
-    "lost+found",
     SET_ASIDE,
     REMOVED,
     RECOVERY,
@@ -500,8 +499,9 @@ fn refuse_foreign(path: &Path) -> Result<(), Error> {
         Error::Invalid(format!("cannot read data directory {}: {}", path.display(), unusable(path, &error)))
     };
     for entry in fs::read_dir(path).map_err(fail)? {
-        let name = entry.map_err(fail)?.file_name();
-        if !HARMLESS.iter().any(|known| name == **known) {
+        let entry = entry.map_err(fail)?;
+        let name = entry.file_name();
+        if !HARMLESS.iter().any(|known| name == **known) && !is_placeholder(&entry) {
             return Err(Error::Invalid(format!(
                 "data directory {} is not empty and not a quorate data directory: it holds {}",
                 path.display(),

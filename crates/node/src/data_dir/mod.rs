@@ -24,6 +24,7 @@ pub mod disaster_recovery;
 pub mod identity;
 pub mod join;
 mod permissions;
+mod placeholders;
 pub mod presence;
 pub mod replica;
 pub mod restore_backup;
