@@ -371,6 +371,11 @@ impl Config {
         if !self.join.is_empty() {
             return self.check_join();
         }
+        if self.id == 0 && self.members.is_empty() {
+            return Err(
+                "peers is empty: list the peer addresses of all replicas there, or set id and members, or join".into(),
+            );
+        }
         if self.id == 0 {
             return Err(
                 "id is 0: give each member a positive id, or list existing members in join, or all in peers"

@@ -49,7 +49,10 @@ impl Config {
         }
         if !self.peers.contains(&self.advertise_peer) {
             let (own, peers) = (&self.advertise_peer, self.peers.join(", "));
-            return Err(format!("advertise_peer is {own}, which is not among the peers ({peers})"));
+            return Err(format!(
+                "advertise_peer is {own}, which is not among the peers ({peers}): each replica needs its own name in \
+                 that list, and a name that leads to several replicas does not work"
+            ));
         }
         Ok(())
     }

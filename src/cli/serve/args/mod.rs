@@ -487,9 +487,9 @@ impl ConfigArgs {
             let standalone = Config::standalone(STANDALONE_DIR);
             let standalone = toml::to_string(&standalone).map_err(|error| fail(&error))?;
             let mut defaults: toml::Table = toml::from_str(&standalone).map_err(|error| fail(&error))?;
-            let has_peers =
-                table.get("peers").is_some_and(|peers| peers.as_array().is_none_or(|all| !all.is_empty()));
-            let founds = !table.contains_key("join") && !has_peers;
+            // An empty list counts too, and validation refuses it. Otherwise each replica whose template has rendered
+            // no address would run alone.
+            let founds = !table.contains_key("join") && !table.contains_key("peers");
             defaults.retain(|field, _| field == "data_dir" || founds && ["id", "members"].contains(&field));
             overlay(&mut defaults, table);
             table = defaults;

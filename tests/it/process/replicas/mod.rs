@@ -2,6 +2,7 @@
 
 mod example;
 mod serve;
+mod settings;
 
 use std::{
     fs,
