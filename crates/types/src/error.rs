@@ -231,8 +231,8 @@ pub enum Error {
     ChangeRefused(String),
     /// This member was removed from its cluster. Its id is never reused.
     #[error(
-        "member {0} was removed from its cluster: to add this machine again, start it with its --peers, or delete \
-         its data directory and start it with --join"
+        "member {0} was removed from its cluster: to add this machine again, restart it if it has --peers. Any other \
+         member must join with an empty data directory (docs/runbook.md, \"Replace a member\")"
     )]
     Removed(NodeId),
 }

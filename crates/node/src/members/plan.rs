@@ -62,7 +62,7 @@ impl Current<'_> {
             MemberChange::Demote(id) => self.demote(*id),
             MemberChange::Remove(id) => self.remove(*id),
             MemberChange::Update { id, peer_addr, client_addr } => {
-                self.check_unused(*id, [peer_addr, client_addr])?;
+                self.check_unused(*id, peer_addr)?;
                 self.announce(*id, [peer_addr, client_addr])
             }
             MemberChange::Upgrade => {
@@ -93,11 +93,11 @@ impl Current<'_> {
             let why = "the new member runs an older version than the cluster: upgrade it first";
             return Err(Error::Invalid(why.to_owned()));
         }
-        let joined = Joined::With(key);
-        if let Some((id, _)) = self.membership.nodes().find(|(_, peer)| peer.joined == joined) {
-            self.check_unused(*id, [&member.peer_addr, &member.client_addr])?;
-            return self.announce(*id, [&member.peer_addr, &member.client_addr]);
+        if let Some(id) = self.joined_with(key) {
+            self.check_unused(id, &member.peer_addr)?;
+            return self.announce(id, [&member.peer_addr, &member.client_addr]);
         }
+        let joined = Joined::With(key);
         let expected = self.membership.nodes().find(|(_, peer)| is_expected_at(peer, &member.peer_addr));
         let Some((id, peer)) = expected else {
             return self.add(member, joined);
@@ -136,7 +136,17 @@ impl Current<'_> {
             member.replaces = 0;
         }
         member.is_replica = !is_expected && member.replaces == 0 && !has_vacancy(self.membership, voters_max);
+        // `join` would refuse this too, but with advice that does not work with the setting `peers`.
+        let owner = self.joined_with(key).or((!is_expected).then_some(member.replaces));
+        if let Some(other) = owner.and_then(|owner| self.other_member_at(owner, &member.peer_addr)) {
+            return Err(address_taken(&member.peer_addr, other, &advise_removal(other)));
+        }
         self.join(&member, key, format).map(Admit::Join)
+    }
+
+    /// Returns the member whose data directory `key` identifies.
+    fn joined_with(&self, key: u64) -> Option<NodeId> {
+        self.membership.nodes().find(|(_, peer)| peer.joined == Joined::With(key)).map(|(id, _)| *id)
     }
 
     /// Returns the members that have run at an address, with another data directory than the one that `key` identifies.
@@ -170,7 +180,7 @@ impl Current<'_> {
             return Err(Error::too_large(Limit::Members, MEMBERS_MAX, count + 1));
         }
         check_syntax(&peer_addr, &client_addr)?;
-        self.check_unused(replaces, [&peer_addr, &client_addr])?;
+        self.check_unused(replaces, &peer_addr)?;
         let peer = Peer { peer_addr, client_addr, is_replica, replaces, joined, format: self.format() };
         let id = self.highest_id + 1;
         let change = Some(ChangeMembers::AddNodes([(id, peer)].into()));
@@ -264,27 +274,36 @@ impl Current<'_> {
         }
     }
 
-    /// Checks that the addresses belong to no member other than `owner`, or the one that it is replacing.
-    fn check_unused(&self, owner: NodeId, addresses: [&String; 2]) -> Result<(), Error> {
-        let replaced = self.membership.get_node(&owner).map_or(0, |peer| peer.replaces);
-        let taken: BTreeMap<_, _> = self
-            .membership
-            .nodes()
-            .filter(|(id, _)| ![owner, replaced].contains(id))
-            .flat_map(|(id, peer)| [(&peer.peer_addr, id), (&peer.client_addr, id)])
-            .collect();
-        let mut present = addresses.into_iter().filter(|address| !address.is_empty());
-        let Some((address, other)) = present.find_map(|address| Some((address, taken.get(address)?))) else {
-            return Ok(());
-        };
-        let remedy = match self.voters().contains(other) {
+    /// Checks that a peer address belongs to no member other than `owner`, or the one that it is replacing.
+    ///
+    /// No change checks a client address in this way, because members may share one, such as a load balancer's.
+    fn check_unused(&self, owner: NodeId, peer_addr: &str) -> Result<(), Error> {
+        let Some(other) = self.other_member_at(owner, peer_addr) else { return Ok(()) };
+        let remedy = match self.voters().contains(&other) {
             true => format!("replace it (--replace {other})"),
-            false => format!("remove it first (quorate member remove {other})"),
+            false => advise_removal(other),
         };
-        Err(Error::Invalid(format!(
-            "{address} is the address of member {other}: if that member has lost its data, {remedy}"
-        )))
+        Err(address_taken(peer_addr, other, &remedy))
     }
+
+    /// Returns a member that has `address`, other than `owner` and the one that it is replacing.
+    fn other_member_at(&self, owner: NodeId, address: &str) -> Option<NodeId> {
+        let replaced = self.membership.get_node(&owner).map_or(0, |peer| peer.replaces);
+        let has_address =
+            |peer: &Peer| !address.is_empty() && (peer.peer_addr == address || peer.client_addr == address);
+        let mut others = self.membership.nodes().filter(|(id, _)| ![owner, replaced].contains(id));
+        others.find(|(_, peer)| has_address(peer)).map(|(id, _)| *id)
+    }
+}
+
+fn address_taken(address: &str, other: NodeId, remedy: &str) -> Error {
+    Error::Invalid(format!(
+        "{address} is the address of member {other}: if that member has lost its data, {remedy}"
+    ))
+}
+
+fn advise_removal(id: NodeId) -> String {
+    format!("remove it first (quorate member remove {id})")
 }
 
 /// The error for a change that would leave no voter.
@@ -368,6 +387,30 @@ mod tests {
         assert_eq!(added(2, 3), (2, false));
         let at_learner = current.admit(new_member(4), 77, LOG_FORMAT, 5);
         assert!(matches!(at_learner, Ok(Admit::RemoveFirst(Plan { id: 4, .. }))), "{at_learner:?}");
+    }
+
+    #[test]
+    fn members_may_share_a_client_address() {
+        let membership = four_members();
+        let current = Current { membership: &membership, log_id: None, highest_id: 4 };
+        let sharing = |id| NewMember { client_addr: peer(1).client_addr, ..new_member(id) };
+        current.admit(sharing(2), 77, LOG_FORMAT, 5).expect("a replica heals");
+        current.join(&sharing(5), 77, LOG_FORMAT).expect("a member joins");
+        let NewMember { peer_addr, client_addr, .. } = sharing(2);
+        current
+            .plan(&MemberChange::Update { id: 2, peer_addr, client_addr })
+            .expect("an operator assigns it");
+    }
+
+    #[test]
+    fn a_replica_is_not_advised_to_use_a_setting_that_conflicts_with_peers() {
+        let peers = BTreeMap::from([(1, peer(1)), (2, peer(2)), (3, peer(2))]);
+        let membership = Membership::new(vec![[1, 2, 3].into()], peers).expect("a membership");
+        let current = Current { membership: &membership, log_id: None, highest_id: 3 };
+        let refused =
+            current.admit(new_member(2), 77, LOG_FORMAT, 5).expect_err("two voters have its address");
+        assert!(refused.to_string().ends_with("(quorate member remove 3)"), "{refused}");
+        assert!(!Error::Removed(2).to_string().contains("--join"));
     }
 
     #[test]

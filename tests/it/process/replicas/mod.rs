@@ -1,5 +1,6 @@
 //! Replicas that have only their own addresses and the list of all peers, as real processes.
 
+mod balancer;
 mod example;
 mod serve;
 mod settings;
