@@ -258,6 +258,8 @@ pub(super) const MEMBER: &str = "\
 The leader makes one change at a time. It refuses a change that would leave the voters without a majority \
 that is reachable and up to date; --force overrides this check. Exit code 1 if there is no member with this id.
 
+A removed replica with --peers joins again when it is restarted, so stop it for good before you remove it.
+
 Examples:
   quorate member list
   quorate member remove 3

@@ -74,8 +74,16 @@ pub(super) async fn change(
     change: MemberChange,
     force: bool,
 ) -> Result<ExitCode, Failure> {
-    let answer = context.client.change_members(change.clone(), force, context.options()).await?;
+    let (answer, rejoins) =
+        context.client.change_members_noting_rejoin(change.clone(), force, context.options()).await?;
     cluster::print_members(context, answer.header, answer.members)?;
+    if let Some(address) = rejoins {
+        note(format_args!(
+            "warning: {address} is among the `peers`, so that replica will join again if it is started, as by a \
+             supervisor. Stop it for good, remove it again if `quorate members` still shows it, and then take it out \
+             of `peers` (docs/replicas.md#shrink)"
+        ));
+    }
     if let MemberChange::Add(member) = change
         && context.global.output != OutputForm::Json
     {

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use futures::{FutureExt, future::try_join};
 use quorate_client::pb::{
     convert,
-    metadata::{REQUEST_ID, REQUEST_ID_BYTES_MAX},
+    metadata::{REJOINS, REQUEST_ID, REQUEST_ID_BYTES_MAX},
     v1,
 };
-use quorate_node::{ScheduledBackups, Status};
+use quorate_node::{Node, ScheduledBackups, Status};
 use quorate_transport::Connections;
-use quorate_types::{Header, Limits};
-use tonic::{Request, Response};
+use quorate_types::{Header, Limits, MemberChange};
+use tonic::{Request, Response, metadata::BinaryMetadataValue};
 
 use crate::{Handlers, Reply, context::RpcContext};
 
@@ -103,6 +104,12 @@ fn named(limits: &Limits, connections: &Connections) -> BTreeMap<String, u64> {
     named.into_iter().map(|(name, limit)| (name.into(), limit as u64)).collect()
 }
 
+/// Returns the peer address of the member that `change` removes, if it is a replica that would join again.
+async fn rejoining_address(node: &Node, change: MemberChange) -> Option<String> {
+    let MemberChange::Remove(id) = change else { return None };
+    node.listed_address(id).await
+}
+
 #[tonic::async_trait]
 impl v1::cluster_server::Cluster for Handlers {
     async fn members(&self, request: Request<v1::MembersRequest>) -> Reply<v1::MembersResponse> {
@@ -118,10 +125,18 @@ impl v1::cluster_server::Cluster for Handlers {
         let (call, request) = RpcContext::split(request)?;
         let changed = async {
             let change = convert::member_change(request.change)?;
-            self.node(&call).change_members(change, request.force, call.options()?).await
+            let (node, options) = (self.node(&call), call.options()?);
+            // A removed member stops, so it is asked at the same time.
+            let rejoins = rejoining_address(&self.node, change.clone()).map(Ok);
+            try_join(rejoins, node.change_members(change, request.force, options)).await
         };
         let header = Some(self.node.header(call.id()).into());
-        call.respond(changed.await.map(|changed| v1::ChangeMembersResponse { header, ..changed }))
+        let (rejoins, changed) = changed.await.map_err(|error| call.status(&error))?;
+        let mut response = Response::new(v1::ChangeMembersResponse { header, ..changed });
+        if let Some(address) = rejoins {
+            response.metadata_mut().insert_bin(REJOINS, BinaryMetadataValue::from_bytes(address.as_bytes()));
+        }
+        Ok(response)
     }
 
     async fn status(&self, request: Request<v1::StatusRequest>) -> Reply<v1::StatusResponse> {

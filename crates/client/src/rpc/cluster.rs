@@ -21,6 +21,7 @@ use crate::{
     connection::{Connection, not_connected, pipeline::Transport, services},
     pb::{
         convert::{self, RequestKind},
+        metadata::REJOINS,
         v1::{self, maintenance_client::MaintenanceClient},
     },
 };
@@ -81,11 +82,25 @@ impl Client {
         force: bool,
         options: CallOptions,
     ) -> BoxFuture<'_, Result<v1::ChangeMembersResponse, Error>> {
+        boxed(async move { Ok(self.change_members_noting_rejoin(change, force, options).await?.0) })
+    }
+
+    /// Like [`Client::change_members`]. Also returns the peer address of a removed replica that would join again.
+    #[doc(hidden)]
+    pub fn change_members_noting_rejoin(
+        &self,
+        change: MemberChange,
+        force: bool,
+        options: CallOptions,
+    ) -> BoxFuture<'_, Result<(v1::ChangeMembersResponse, Option<String>), Error>> {
         boxed(async move {
             let plan = self.plan(Kind::Write, Route::Leader, options)?;
             let request = v1::ChangeMembersRequest { change: Some(change.into()), force };
             let send = |to: Transport, request| async move {
-                services::cluster(to.channel).change_members(request).await
+                let response = services::cluster(to.channel).change_members(request).await?;
+                let rejoins = response.metadata().get_bin(REJOINS).and_then(|value| value.to_bytes().ok());
+                let rejoins = rejoins.map(|address| String::from_utf8_lossy(&address).into_owned());
+                Ok(response.map(|changed| (changed, rejoins)))
             };
             let answered = self.call(&plan, || request.clone(), send).await?;
             Ok(answered.message)

@@ -50,3 +50,7 @@ fn check_request_id(id: &str) -> Result<(), Error> {
     }
     Ok(())
 }
+
+/// In the response to the removal of a replica that would join again: its peer address.
+#[doc(hidden)]
+pub const REJOINS: &str = "quorate-rejoins-bin";

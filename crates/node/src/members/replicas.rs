@@ -10,7 +10,7 @@ use quorate_raft::{
 };
 use quorate_telemetry::info;
 use quorate_types::{CallOptions, Error, MemberChange, NewMember, NodeId, input::Address, mutant::Mutant};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     JOIN_TIMEOUT, MembershipChanges, in_progress, listed,
@@ -24,7 +24,26 @@ use crate::{
 /// The pause before a member asks again to be removed.
 const LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How long the answer to a removal waits for the other members' `peers`. A member that is down never sends them.
+const LISTS_TIMEOUT: Duration = Duration::from_millis(500);
+
 impl Node {
+    /// Returns the peer address of member `id` if that member, or any other, has it in its `peers`. After its
+    /// removal, such a replica asks to join again whenever it starts.
+    pub async fn listed_address(&self, id: NodeId) -> Option<String> {
+        let leadership = &self.inner.leadership;
+        let addrs = leadership.peer_addrs();
+        let address = Address::tidy(addrs.get(&id)?);
+        if self.config().peers.contains(&address) {
+            return Some(address);
+        }
+        let others = addrs.iter().filter(|(other, _)| **other != self.id());
+        let answers = others
+            .map(|(other, addr)| timeout(LISTS_TIMEOUT, identify(&leadership.peer_clients, *other, addr)));
+        let mut replies = join_all(answers).await.into_iter().flatten().flatten();
+        replies.any(|reply| reply.peers.contains(&address)).then_some(address)
+    }
+
     /// Hands the program's locks over, and removes this member from its cluster.
     pub async fn leave(&self) -> Result<(), Error> {
         self.check_others_suffice().await?;

@@ -4,6 +4,7 @@ mod balancer;
 mod example;
 mod serve;
 mod settings;
+mod shrink;
 
 use std::{
     fs,

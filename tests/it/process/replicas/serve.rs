@@ -7,7 +7,7 @@ use quorate::Client;
 use super::{Machine, list, voters};
 use crate::support::{SOON, cli, eventually};
 
-fn serve(machine: &mut Machine, peers: &str, flags: &[&str]) {
+pub(super) fn serve(machine: &mut Machine, peers: &str, flags: &[&str]) {
     let mut command = cli::command();
     command.args(["serve", "--data-dir", "data", "--peers", peers]).args(flags);
     command.args(["--advertise-peer", &machine.peer, "--advertise-client", &machine.client]);
@@ -21,7 +21,7 @@ fn three() -> ([Machine; 3], String) {
 }
 
 /// Starts a cluster of three replicas that has the key `greeting`.
-async fn cluster(flags: &[&str]) -> ([Machine; 3], String) {
+pub(super) async fn cluster(flags: &[&str]) -> ([Machine; 3], String) {
     let (mut machines, peers) = three();
     machines.iter_mut().for_each(|machine| serve(machine, &peers, flags));
     voters(&machines, &[]).await;
