@@ -59,3 +59,16 @@ async fn health_fails_if_the_endpoints_belong_to_two_clusters() {
     let health = cli::run(&["--endpoints", &both, "health"]).expect(3);
     assert!(health.stderr.contains("cluster"), "{health:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_warns_that_a_new_member_has_too_little_memory_to_vote() {
+    let mut cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
+    cluster.cli(&["put", &"k".repeat(2000), "v"]).expect(0);
+    cluster.launch_joining(2, 1, &["--index-bytes-max", "1KiB"]);
+    let is_warning = |line: &&str| line.contains("WARN") && line.contains("member 2's index_bytes_max");
+    let warnings = || cluster.log(1).lines().filter(is_warning).count();
+    eventually("the leader warns", SOON, async || (warnings() > 0).then_some(()).ok_or(String::new())).await;
+    // The leader tries four times a second.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    assert_eq!(warnings(), 1);
+}

@@ -335,8 +335,10 @@ impl MembershipChanges {
         if promotes && lagging.contains(&plan.id) {
             return Err(lagging_error(plan.id));
         }
-        let limit = self.peers.row(plan.id).last_probe.map_or(0, |probe| probe.index_bytes_max);
-        if promotes && (1..self.state.index_use().live).contains(&limit) {
+        if promotes
+            && let Some(limit) = self.index_limit_of(plan.id).await
+            && (1..self.state.index_use().live).contains(&limit)
+        {
             return Err(Error::ChangeRefused(format!(
                 "the keys need more memory than member {}'s index_bytes_max of {limit} bytes, so the cluster would \
                  refuse all puts if that member voted. Give it more memory",
@@ -352,6 +354,15 @@ impl MembershipChanges {
             listed(&plan.voters),
             listed(&lagging)
         )))
+    }
+
+    /// Returns another member's `index_bytes_max`. A new member can catch up before a probe has reached it.
+    async fn index_limit_of(&self, id: NodeId) -> Option<u64> {
+        if let Some(probe) = self.peers.row(id).last_probe {
+            return Some(probe.index_bytes_max);
+        }
+        let addr = self.leadership.peer_addrs().remove(&id)?;
+        Some(identify(&self.peer_clients, id, &addr).await?.index_bytes_max)
     }
 }
 

@@ -48,6 +48,7 @@ pub async fn complete_changes(changes: Arc<MembershipChanges>, mut ticker: Ticke
             && let Err(error) = changes.complete_next(committed).await
         {
             debug!(%error, "cannot complete a membership change yet");
+            warnings.note_refusal(&error);
         }
     }
 }

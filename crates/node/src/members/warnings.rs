@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use openraft::async_runtime::WatchReceiver;
 use quorate_raft::types::Joined;
 use quorate_telemetry::warn;
-use quorate_types::NodeId;
+use quorate_types::{Error, NodeId};
 use tokio::time::Instant;
 
 use super::MembershipChanges;
@@ -28,17 +28,40 @@ enum Problem {
     TwoVoters,
 }
 
-/// The current problems, each with the time at which it is logged next.
+/// A series of failed attempts to complete a membership change, each within [`PATIENCE`] of the one before.
+struct Refusals {
+    latest: Instant,
+    /// When the series is logged next.
+    due: Instant,
+}
+
+/// Decides when each problem is logged.
 #[derive(Default)]
-pub struct Warnings(BTreeMap<Problem, Instant>);
+pub struct Warnings {
+    /// The current problems, each with the time at which it is logged next.
+    problems: BTreeMap<Problem, Instant>,
+    refusals: Option<Refusals>,
+}
 
 impl Warnings {
+    /// Records that this leader could not complete a membership change, and warns if that keeps happening.
+    pub fn note_refusal(&mut self, error: &Error) {
+        let now = Instant::now();
+        let series = self.refusals.take().filter(|series| now - series.latest < PATIENCE);
+        let mut due = series.map_or(now + PATIENCE, |series| series.due);
+        if due <= now {
+            due = now + REMINDER_INTERVAL;
+            warn!(%error, "the leader cannot complete a membership change, such as giving a new member its vote");
+        }
+        self.refusals = Some(Refusals { latest: now, due });
+    }
+
     pub fn update(&mut self, changes: &MembershipChanges) {
         let (problems, now) = (problems(changes), Instant::now());
-        self.0.retain(|problem, _| problems.contains(problem));
+        self.problems.retain(|problem, _| problems.contains(problem));
         for problem in problems {
             let patience = if problem == Problem::TwoVoters { Duration::ZERO } else { PATIENCE };
-            let due = self.0.entry(problem.clone()).or_insert(now + patience);
+            let due = self.problems.entry(problem.clone()).or_insert(now + patience);
             if *due <= now {
                 *due =
                     now + if problem == Problem::TwoVoters { TWO_VOTERS_INTERVAL } else { REMINDER_INTERVAL };
