@@ -3,7 +3,7 @@
 
 use std::{
     env,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
@@ -11,7 +11,9 @@ use std::{
     time::Duration,
 };
 
-use quorate::{CallOptions, Client, ClientBuilder, Grant, KeyRange, LeaseApi, raft::format::LOG_FORMAT};
+use quorate::{
+    CallOptions, Client, ClientBuilder, Grant, KeyRange, LeaseApi, NodeId, raft::format::LOG_FORMAT,
+};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -124,9 +126,20 @@ async fn assert_members_agree(cluster: &Cluster, client: &Client) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a build of the last release: make upgrade-test"]
 async fn no_request_fails_during_a_rolling_upgrade_and_rollback() {
+    upgrade_and_roll_back(Cluster::prepare(Spec::stable_leader()).await, Cluster::launch_program).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a build of the last release: make upgrade-test"]
+async fn no_request_fails_during_a_rolling_upgrade_of_replicas_with_peers() {
+    let cluster = Cluster::prepare(Spec::stable_leader()).await.with_sorted_addresses();
+    upgrade_and_roll_back(cluster, Cluster::launch_replica).await;
+}
+
+/// `launch` starts a member of the prepared cluster with a binary.
+async fn upgrade_and_roll_back(mut cluster: Cluster, launch: fn(&mut Cluster, NodeId, &Path)) {
     let (old, new) = (PathBuf::from(env::var_os("QUORATE_OLD_BIN").expect("QUORATE_OLD_BIN")), cli::binary());
-    let mut cluster = Cluster::prepare(Spec::stable_leader()).await;
-    cluster.ids().into_iter().for_each(|id| cluster.launch_program(id, &old));
+    cluster.ids().into_iter().for_each(|id| launch(&mut cluster, id, &old));
     cluster.wait_all_ready().await;
     let (client, writes, locks) = (connect(&cluster), SteadyLoad::start(&cluster), LockLoad::start(&cluster));
     let has_older_format = log_format(&cluster) < u64::from(LOG_FORMAT);
@@ -134,8 +147,9 @@ async fn no_request_fails_during_a_rolling_upgrade_and_rollback() {
         for id in cluster.ids() {
             writes.wait_for_progress().await;
             assert_eq!(cluster.stop(id), Some(0), "member {id}");
-            cluster.launch_program(id, program);
+            launch(&mut cluster, id, program);
             cluster.wait_ready(id).await;
+            assert_eq!(cluster.node(id).status().await.unwrap().id, id, "the member has another id");
             // The versions are mixed until the last member is replaced. Both get to lead in each direction.
             if id < 3 {
                 cluster

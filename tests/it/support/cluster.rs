@@ -340,6 +340,24 @@ impl Cluster {
         self.spawn(id, command);
     }
 
+    /// Reorders the addresses of a prepared cluster, so that replicas which bootstrap with `peers` get the same ids.
+    pub fn with_sorted_addresses(mut self) -> Cluster {
+        let mut sorted: Vec<_> = self.members.values().map(|member| member.addrs.clone()).collect();
+        sorted.sort_by(|one, other| one.peer.cmp(&other.peer));
+        self.members.values_mut().zip(sorted).for_each(|(member, addrs)| member.addrs = addrs);
+        self
+    }
+
+    /// Like [`launch_program`](Self::launch_program), with the setting `peers` instead of `id` and `members`.
+    pub fn launch_replica(&mut self, id: NodeId, program: &Path) {
+        let peers: Vec<_> = self.ids().into_iter().map(|id| self.peer_addr(id)).collect();
+        let mut command = cli::isolated(Command::new(program));
+        command.args(["serve", "--peers", &peers.join(","), "--data-dir"]).arg(self.data_dir(id));
+        command.args(["--advertise-peer", self.peer_addr(id), "--advertise-client", self.client_addr(id)]);
+        command.args(["--log-format", "json", "--log-store", self.spec.log_store]).args(&self.spec.flags);
+        self.spawn(id, command);
+    }
+
     pub fn spawn(&mut self, id: NodeId, command: Command) {
         let member = self.member(id);
         assert!(member.process.is_none(), "member {id} is already running");
