@@ -7,6 +7,7 @@ mod jobs_and_owners;
 mod lab;
 mod losses_and_scopes;
 mod node;
+mod replicas_and_mirrors;
 mod signatures;
 mod types;
 mod users_and_embedding;
