@@ -146,7 +146,7 @@ sweep: compiler ## Simulate many seeds: make sweep SEEDS=10000 [FIRST=1] [PROFIL
 mutants: compiler ## Check that the simulator catches each planted bug
 	@scripts/test/sim.sh mutants $(ARGS)
 
-model: compiler ## Model-check leases and local reads, with large bounds
+model: compiler ## Model-check leases, local reads and identity, with large bounds
 	$(CARGO) test --locked --profile checked -p quorate-model -- --include-ignored --nocapture --test-threads=1
 
 torture: build ## Inject faults into real processes, and check the history: make torture MINUTES=10 [SEED=7] [NODES=5] [OUT=target/torture/…]

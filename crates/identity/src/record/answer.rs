@@ -1,0 +1,85 @@
+//! What a member hears from other processes.
+
+use quorate_types::{ClusterId, NodeId, Revision};
+
+use super::directory::Origin;
+
+/// An address to ask.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Target {
+    /// The address of a member of this cluster. The call names the cluster and that member, so that a process which has
+    /// lost the member's data learns of it.
+    Member(NodeId, String),
+    /// The same, with a call that names nobody. The membership of a starting member may be years old, so its call must not
+    /// make a newcomer at that address believe that it has lost its data.
+    InPlaceOf(NodeId, String),
+    /// An address in the settings, at which only the member with this id may answer.
+    Expected(NodeId, String),
+    /// An address in the settings, at which any process may answer.
+    Listed(String),
+    /// This replica's own address. Each host that its name stands for is asked.
+    OwnName(String),
+}
+
+impl Target {
+    pub fn address(&self) -> &String {
+        let (Target::Member(_, address)
+        | Target::InPlaceOf(_, address)
+        | Target::Expected(_, address)
+        | Target::Listed(address)
+        | Target::OwnName(address)) = self;
+        address
+    }
+}
+
+/// What a process says about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Answer {
+    /// A random number that tells the process from all others.
+    pub process: u64,
+    pub member_id: NodeId,
+    /// The cluster that has given it its id, or 0.
+    pub cluster_id: ClusterId,
+    /// Whether it has run Raft in that cluster.
+    pub has_data: bool,
+    /// Whether it would found a cluster with its `peers`.
+    pub is_vacant: bool,
+    /// The cluster from which it was removed, if it has not joined one since.
+    pub left: Option<ClusterId>,
+    /// Its setting `peers`.
+    pub peers: Vec<String>,
+    /// How many of those it would make voters of a new cluster.
+    pub founders: u32,
+    /// The newest log format that it can read, or 0 for the first release.
+    pub log_format: u32,
+    pub is_serving: bool,
+    pub leads: bool,
+    pub revision: Revision,
+    pub origin: Option<Origin>,
+    /// The peer addresses of its cluster's voters. Releases before 0.1.4 name none.
+    pub voters: Vec<String>,
+}
+
+impl Answer {
+    /// Returns the cluster whose data the process has.
+    pub(crate) fn cluster(&self) -> Option<ClusterId> {
+        self.has_data.then_some(self.cluster_id)
+    }
+}
+
+/// The process that a member finds at another member's address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Found {
+    pub address: String,
+    pub process: u64,
+}
+
+/// A call from a cluster that this member does not belong to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Call {
+    pub cluster_id: ClusterId,
+    pub caller: NodeId,
+    /// The member that the caller expects here.
+    pub called: NodeId,
+    pub is_from_leader: bool,
+}

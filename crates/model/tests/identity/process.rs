@@ -1,0 +1,146 @@
+//! What a process does: it starts, and in each round it asks its targets and takes the step that the real decision
+//! returns.
+
+use quorate_identity::{MoveStep, Step};
+
+use crate::{
+    properties::DATA_KEPT,
+    rules::{Rule, Rules},
+    world::{Disk, Host, Process, Store, World},
+};
+
+impl World {
+    /// Starts the process on `host`, as its supervisor does whenever it has exited.
+    pub fn start(&mut self, host: Host, rules: Rules) {
+        let (stored, disk) = (self.stored_writes(), &mut self.machines[host].disk);
+        if let Some(removed) = disk.store.take_if(|store| store.is_removed) {
+            disk.left = Some((removed.cluster, removed.writes));
+        }
+        self.check_kept(stored);
+        self.machines[host].process = Some(Process::default());
+        self.process_mut(host).is_serving = self.record(host, rules).is_serving();
+    }
+
+    fn check_kept(&mut self, before: u64) {
+        if before & !self.stored_writes() != 0 {
+            self.breaks(DATA_KEPT);
+        }
+    }
+
+    /// Lets the process on `host` decide once. Returns its step.
+    pub fn round(&mut self, host: Host, rules: Rules) -> Step {
+        let (mut record, stored) = (self.survey(host, rules), self.stored_writes());
+        let step = match record.next_step() {
+            Step::StandAside(conflict)
+                if !rules.has(Rule::TieStopsBoth) && conflict.to_string().contains("None of") =>
+            {
+                Step::Serve(Some(conflict))
+            }
+            step => step,
+        };
+        self.judge_step(host, &step);
+        let stands_aside = matches!(step, Step::StandAside(_));
+        if self.store(host).is_some() {
+            record.observe_standing(stands_aside);
+            self.store_mut(host).memory = record.memory().clone();
+            let process = self.process_mut(host);
+            (process.has_decided, process.stands_aside) = (true, stands_aside);
+            process.is_serving = record.is_serving();
+        }
+        match &step {
+            Step::Bootstrap(_) => self.bootstrap(host),
+            Step::Join(members) => self.join(host, members, rules),
+            Step::Serve(_) => self.serve(host, rules),
+            Step::StandAside(_) if !rules.has(Rule::LoserKeepsData) => {
+                (self.machines[host].disk, self.machines[host].process) = (Disk::default(), None);
+            }
+            Step::Stop(_) => self.machines[host].process = None,
+            Step::Resume | Step::Wait(_) | Step::StandAside(_) => {}
+        }
+        self.check_kept(stored);
+        step
+    }
+
+    fn bootstrap(&mut self, host: Host) {
+        let own = self.own_address(host);
+        if let Some(prepared) = &mut self.machines[host].disk.store {
+            (prepared.is_prepared, prepared.members) = (false, [(1, host)].into());
+            prepared.memory.origin.iter_mut().for_each(|origin| origin.address = own.clone());
+            return;
+        }
+        let founders = self.machines[host].list.clone();
+        let first = self.new_cluster((1..).zip(founders).collect(), 0);
+        for (id, founder) in first.members.clone() {
+            self.machines[founder].disk.store = Some(Store { id, ..first.clone() });
+        }
+    }
+
+    /// The leader admits a replica under a new id, in place of the member at its address.
+    fn join(&mut self, host: Host, members: &[String], rules: Rules) {
+        let asked = members.iter().flat_map(|address| self.hosts_behind(address));
+        let leader = asked.filter_map(|member| self.leader_of(member)).find(|it| self.is_linked(host, *it));
+        if let Some(leader) = leader {
+            self.admit(leader, host, host, rules);
+        }
+    }
+
+    /// Makes the process on `host` a member, in place of the one that the cluster has on `replaced`.
+    pub fn admit(&mut self, leader: Host, host: Host, replaced: Host, rules: Rules) {
+        self.commit(leader, rules, |store| {
+            store.members.retain(|_, at| *at != replaced && *at != host);
+            store.highest_id += 1;
+            store.members.insert(store.highest_id, host);
+        });
+        let Store { cluster, members, highest_id, writes, .. } = self.store_mut(leader).clone();
+        let store = Store { cluster, id: highest_id, members, highest_id, writes, ..Store::default() };
+        self.machines[host].disk.store = Some(store);
+    }
+
+    fn serve(&mut self, host: Host, rules: Rules) {
+        if self.learns_of_removal(host) {
+            self.store_mut(host).is_removed = true;
+            self.machines[host].process = None;
+            return;
+        }
+        self.announce(host, rules);
+        let Some(leader) = self.leader_of(host) else { return };
+        self.process_mut(host).has_been_ready = true;
+        self.process_mut(host).is_serving = self.record(host, rules).is_serving();
+        match (leader == host, self.written.contains(&host)) {
+            (true, false) => self.commit(host, rules, |_| {}),
+            (true, true) => self.replicate(host, self.called_by(host), rules),
+            (false, _) => {}
+        }
+    }
+
+    /// Tells the members on the list and in the membership where this member runs.
+    fn announce(&mut self, host: Host, rules: Rules) {
+        let Store { cluster, id, members, .. } = self.store_mut(host).clone();
+        if self.quorum(host).is_some() && members[&id] != host {
+            return self.commit(host, rules, |store| _ = store.members.insert(id, host));
+        }
+        for judge in self.hosts().filter(|judge| *judge != host) {
+            let is_called =
+                self.machines[host].list.contains(&judge) || members.values().any(|at| *at == judge);
+            let is_member = self.active(judge).is_some_and(|it| it.cluster == cluster && it.id != id);
+            if !(is_called && is_member && self.is_linked(host, judge)) || self.dials(judge, id) == Some(host)
+            {
+                continue;
+            }
+            // While there is a leader, it alone decides.
+            let judge = self
+                .leader_of(judge)
+                .filter(|it| self.store(*it).is_some_and(|it| it.id != id))
+                .unwrap_or(judge);
+            let Some((record, change)) = self.hearing(judge, host, rules) else { continue };
+            match record.judge(&change) {
+                MoveStep::Refuse(_) => continue,
+                MoveStep::Follow => _ = self.process_mut(judge).followed.insert(id, host),
+                MoveStep::Commit => {}
+            }
+            if self.quorum(judge).is_some() && self.store_mut(judge).members.get(&id) != Some(&host) {
+                self.commit(judge, rules, |store| _ = store.members.insert(id, host));
+            }
+        }
+    }
+}
