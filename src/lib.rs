@@ -106,8 +106,8 @@ pub use quorate_types::{
 pub use self::{
     metrics::Metrics,
     node::{
-        Node, ScheduledBackups, ScopedNode, Sickness, SicknessCause, StartCause, StartError, StateHash,
-        Status, TimeoutAdvice,
+        Conflict, ConflictCause, Node, ScheduledBackups, ScopedNode, Sickness, SicknessCause, StartCause,
+        StartError, StateHash, Status, TimeoutAdvice,
     },
     server::{Server, ServerError, run as serve},
 };

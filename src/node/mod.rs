@@ -16,9 +16,10 @@ use futures::{FutureExt, TryFutureExt, future::BoxFuture};
 use quorate_client::env::Env;
 use quorate_config::Config;
 pub use quorate_node::{
-    Disks, FreeSpace, LOG_FORMAT, Load, Origin, QueueLoad, RestorePoint, RestoredCluster, RevisionLimit,
-    ScheduledBackups, Sickness, SicknessCause, StartCause, StartError, StateHash, Status, Stores, Survivor,
-    TimeoutAdvice, WatchOutputs, inspect_backup, reset_root_password, restore,
+    Conflict, ConflictCause, Disks, FreeSpace, LOG_FORMAT, Load, Origin, QueueLoad, RestorePoint,
+    RestoredCluster, RevisionLimit, ScheduledBackups, Sickness, SicknessCause, StartCause, StartError,
+    StateHash, Status, Stores, Survivor, TimeoutAdvice, WatchOutputs, inspect_backup, reset_root_password,
+    restore,
 };
 use quorate_types::{Error, Header, Limits, NodeId};
 use tokio::sync::watch;
@@ -179,7 +180,8 @@ impl Node {
     }
 
     /// Subscribes to this member's readiness. The value becomes true once the member has recovered and a
-    /// quorum has confirmed its position, and false when the member fails or shuts down. To wait
+    /// quorum has confirmed its position, and false when the member fails, shuts down, or stands aside because of a
+    /// [conflict](Node::conflict). To wait
     /// once, use [`Node::ready`].
     ///
     /// ```no_run
@@ -204,6 +206,23 @@ impl Node {
     /// ```
     pub fn is_removed(&self) -> bool {
         self.inner.is_removed()
+    }
+
+    /// The conflict that this member is a part of: another cluster answers on its list, or a member has writes that the
+    /// others have lost. Only an operator can end it.
+    ///
+    /// A member that may not serve meanwhile is not [ready](Node::readiness), refuses requests with [`Error::NotReady`],
+    /// and ends the guards of its locks and elections. It serves again by itself once the conflict is over.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// if let Some(conflict) = node.conflict() {
+    ///     eprintln!("{:?}, and this member serves: {}. {conflict}", conflict.cause(), conflict.is_serving());
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub fn conflict(&self) -> Option<Conflict> {
+        self.inner.conflict()
     }
 
     /// Resolves with the reason if this member fails. From then on it serves nothing and takes no part in

@@ -131,7 +131,7 @@ async fn serve(
 pub(super) async fn wait_for_end(node: &Node, shutdown: impl Future<Output = ()>) -> Result<(), ServerError> {
     let ended = tokio::select! {
         () = shutdown => Ok(()),
-        reason = node.failed() => Err(match node.is_removed() {
+        reason = node.failed() => Err(match node.is_removed() && !node.inner.should_rejoin() {
             true => ServerError::Removed(reason),
             false => ServerError::Failed(reason),
         }),

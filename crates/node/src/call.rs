@@ -45,6 +45,7 @@ impl Node {
     pub(super) async fn enter(&self, options: CallOptions) -> Result<Call, Error> {
         cooperate().await;
         check_options(&options)?;
+        self.inner.guard.check_serves()?;
         Ok(self.begin(options))
     }
 }

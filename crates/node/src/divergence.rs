@@ -32,7 +32,7 @@ use tokio::time::{Instant, sleep};
 use super::Node;
 use crate::applied::ApplyProgress;
 use crate::base::Base;
-use crate::data_dir::bootstrap::Bootstrap;
+use crate::data_dir::identity_file::IdentityFile;
 use crate::leader::Leadership;
 
 /// Why a member has stopped, and refuses to start.
@@ -61,7 +61,7 @@ pub struct Comparison {
     pub state: StateReader,
     pub applied: Arc<ApplyProgress>,
     pub peer_clients: Arc<PeerClients>,
-    pub bootstrap: Arc<Bootstrap>,
+    pub identity: Arc<IdentityFile>,
     pub divergence: Arc<Divergence>,
 }
 
@@ -146,7 +146,7 @@ pub async fn compare_states(comparison: Arc<Comparison>) -> &'static str {
         others.rotate_left(turn);
         let answers = comparison.collect_fingerprints(&others, &request).await;
         if is_outvoted(&own, &answers, &comparison.leadership.voters()) {
-            if let Err(error) = comparison.bootstrap.record_diverged() {
+            if let Err(error) = comparison.identity.record_diverged() {
                 warn!(%error, "cannot record that this member must not start again");
             }
             return DIVERGED;
@@ -159,7 +159,7 @@ pub async fn compare_states(comparison: Arc<Comparison>) -> &'static str {
         unanimous_since = pass_began.filter(|_| confirmations == others.len());
         if let Some(since) = unanimous_since.filter(|_| after.is_none() && comparison.has_copied_state())
             && let Err(error) = comparison
-                .bootstrap
+                .identity
                 .record(&comparison.base.lifecycle, move |identity| identity.record_confirmed(since))
                 .await
         {
@@ -187,7 +187,7 @@ impl Comparison {
     }
 
     fn has_copied_state(&self) -> bool {
-        self.bootstrap.identity().is_some_and(|own| own.copied_at.is_some())
+        self.identity.identity().is_some_and(|own| own.copied_at.is_some())
     }
 
     fn other_voters(&self) -> Vec<NodeId> {

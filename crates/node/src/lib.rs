@@ -44,7 +44,8 @@
 //! | a write | `write` (validation, admission, and the proposal, here or at the leader) |
 //! | a write of the embedding program, during a failover | `exactly_once` |
 //! | a transaction that only reads, or a write with a large answer | `txn` |
-//! | startup | `start`, then `data_dir` (a new cluster, a new member, a restart, a wiped disk, a restore) |
+//! | startup | `start`, then `data_dir` (a restart, a restore) |
+//! | a new cluster, a new member, a wiped disk, a copy, or two clusters on one list | `identity` |
 //! | who leads, and a leadership transfer | `leader` |
 //! | membership changes | `members` |
 //! | client leases, and their expiry | `leases` |
@@ -70,6 +71,7 @@ mod divergence;
 mod etcd;
 mod exactly_once;
 mod health;
+mod identity;
 mod kv;
 mod leader;
 mod leases;
@@ -134,10 +136,11 @@ pub use self::status::{StateHash, Status};
 pub use self::txn::{only_delete, only_put, only_range};
 pub use self::watches::{RevisionLimit, WatchOutputs};
 use self::{
-    admission::Admission, backup::Backups, base::Base, call::Call, data_dir::bootstrap::Bootstrap,
-    divergence::Comparison, health::Monitor, leader::Leadership, leases::Leases, lock_calls::LockCalls,
-    login::Logins, members::MembershipChanges, read::Reads, room::Room, write::Writes,
+    admission::Admission, backup::Backups, base::Base, call::Call, data_dir::identity_file::IdentityFile,
+    divergence::Comparison, health::Monitor, identity::guard::Guard, leader::Leadership, leases::Leases,
+    lock_calls::LockCalls, login::Logins, members::MembershipChanges, read::Reads, room::Room, write::Writes,
 };
+pub use quorate_identity::{Conflict, ConflictCause};
 pub use quorate_raft::format::LOG_FORMAT;
 pub use quorate_raft::health::{Sickness, SicknessCause};
 
@@ -168,17 +171,18 @@ struct Inner {
     changes: Arc<MembershipChanges>,
     monitor: Arc<Monitor>,
     comparison: Arc<Comparison>,
+    guard: Arc<Guard>,
     admission: Arc<Admission>,
     /// The session, the leases and the updates of the embedding program.
     sessions: Sessions,
-    holders: Holders,
+    holders: Arc<Holders>,
     update_turns: Turns,
     watches: Hub,
     logins: Logins,
     backups: Backups,
     state: StateReader,
     members: Arc<Members>,
-    bootstrap: Arc<Bootstrap>,
+    identity: Arc<IdentityFile>,
     audit_log: Option<Arc<AuditLog>>,
     /// Accepts the TLS connections of peers, if they use TLS.
     peer_tls: Option<Arc<Acceptor>>,
@@ -266,12 +270,22 @@ impl Node {
 
     /// Whether this member was removed from its cluster.
     pub fn is_removed(&self) -> bool {
-        self.inner.bootstrap.identity().is_some_and(|own| own.removed)
+        self.inner.identity.identity().is_some_and(|own| own.removed)
+    }
+
+    /// Whether this member was removed, and should be started again so that it joins anew.
+    pub fn should_rejoin(&self) -> bool {
+        self.is_removed() && self.inner.changes.was_removed_while_down()
+    }
+
+    /// The conflict that this member is a part of, if there is one.
+    pub fn conflict(&self) -> Option<Conflict> {
+        self.inner.guard.conflict()
     }
 
     /// Resolves with the reason if this member fails.
     pub fn failed(&self) -> impl Future<Output = String> + Send + 'static {
-        let (dir, failure) = (self.inner.bootstrap.dir.clone(), self.inner.base.lifecycle.failure());
+        let (dir, failure) = (self.inner.identity.dir().clone(), self.inner.base.lifecycle.failure());
         async move { dir.explain(failure.await) }
     }
 }
@@ -297,7 +311,7 @@ impl Api for Node {
     }
 
     fn holders(&self) -> Option<&Holders> {
-        Some(&self.inner.holders).filter(|_| self.origin == Origin::Program)
+        Some(&*self.inner.holders).filter(|_| self.origin == Origin::Program)
     }
 
     fn update_turns(&self) -> Option<&Turns> {
@@ -366,6 +380,7 @@ impl Inner {
     /// members elect a new leader if necessary.
     fn stop_serving(&self, reason: &str) {
         self.watches.close(Error::Stopped(reason.to_owned()));
+        self.holders.set_refusal(Some(Error::Stopped(reason.to_owned())));
         self.admission.close();
         let raft = self.leadership.raft.clone();
         // This runs in its own task, because the caller may be a task that Raft waits for.

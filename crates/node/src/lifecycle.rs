@@ -7,11 +7,13 @@
 use std::{
     fmt::Display,
     future::{Future, pending},
+    mem,
     panic::AssertUnwindSafe,
     sync::{Arc, OnceLock},
 };
 
 use futures::{FutureExt, future::BoxFuture};
+use parking_lot::Mutex;
 use quorate_telemetry::error;
 use quorate_types::error::panic_text;
 use tokio::sync::watch;
@@ -21,6 +23,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 #[derive(Clone, Default)]
 pub struct Lifecycle {
     ready: watch::Sender<bool>,
+    conditions: Arc<Mutex<Conditions>>,
     failed: watch::Sender<Option<String>>,
     on_failure: Arc<OnceLock<OnFailure>>,
     stop: CancellationToken,
@@ -29,20 +32,48 @@ pub struct Lifecycle {
 
 type OnFailure = Box<dyn Fn(&str) + Send + Sync>;
 
+/// What a member's readiness depends on.
+#[derive(Default)]
+struct Conditions {
+    has_been_ready: bool,
+    /// Whether the member stands aside. This one can end.
+    is_suspended: bool,
+    /// Whether the member has failed or begun to stop.
+    is_over: bool,
+}
+
 impl Lifecycle {
-    /// Whether a quorum has confirmed this member's position, and it has neither failed nor begun
-    /// to stop.
+    /// Whether a quorum has confirmed this member's position, and it neither stands aside, nor has failed or begun to stop.
     pub fn is_ready(&self) -> bool {
         *self.ready.borrow()
     }
 
-    /// Declares the member ready, unless it has failed.
-    pub fn set_ready(&self) {
-        self.ready.send_modify(|ready| *ready = self.failed.borrow().is_none());
+    /// Whether a quorum has confirmed this member's position since it started.
+    pub fn has_been_ready(&self) -> bool {
+        self.conditions.lock().has_been_ready
     }
 
+    /// Notes that a quorum has confirmed this member's position.
+    pub fn set_ready(&self) {
+        self.change(|conditions| conditions.has_been_ready = true);
+    }
+
+    /// Makes the member unready for good.
     pub fn set_unready(&self) {
-        self.ready.send_replace(false);
+        self.change(|conditions| conditions.is_over = true);
+    }
+
+    /// Makes the member unready while `is_suspended`. Returns whether that is a change for a member that still runs.
+    pub fn suspend(&self, is_suspended: bool) -> bool {
+        self.change(|it| mem::replace(&mut it.is_suspended, is_suspended) != is_suspended && !it.is_over)
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Conditions) -> T) -> T {
+        let mut conditions = self.conditions.lock();
+        let result = change(&mut conditions);
+        let is_ready = conditions.has_been_ready && !conditions.is_suspended && !conditions.is_over;
+        self.ready.send_if_modified(|ready| mem::replace(ready, is_ready) != is_ready);
+        result
     }
 
     pub fn readiness(&self) -> watch::Receiver<bool> {

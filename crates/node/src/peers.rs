@@ -19,7 +19,7 @@ use quorate_raft::{
 use quorate_store::state::{Applied, Caller};
 use quorate_telemetry::{debug, warn};
 use quorate_transport::{Acceptor, Connections};
-use quorate_types::{CallOptions, ClusterId, Error, NodeId};
+use quorate_types::{CallOptions, ClusterId, Error, LogId, NodeId, Revision};
 
 use super::{
     Inner, StartCause, StartError,
@@ -58,7 +58,7 @@ impl LeaderHandler for NodeHandler {
 
     async fn expect_snapshot(&self, index: u64) -> Result<(), Error> {
         let node = self.node()?;
-        node.bootstrap.record(&node.base.lifecycle, move |identity| identity.record_copied(index)).await
+        node.identity.record(&node.base.lifecycle, move |identity| identity.record_copied(index)).await
     }
 
     fn has_forgotten(&self, acknowledged: RaftLogId) -> Error {
@@ -71,12 +71,29 @@ impl LeaderHandler for NodeHandler {
             return Error::Invalid(format!("member {} never acknowledged {entry}", node.base.config.id));
         }
         let why = format!("the leader reports that it had reached {entry}, but {}", end_of_log(last));
-        if let Err(error) = node.bootstrap.record_lost_entry(Some(entry)) {
+        if let Err(error) = node.identity.record_lost_entry(Some(entry)) {
             warn!(%error, "cannot record that the log has lost entries");
         }
         let error = RecoverError::LostEntries { why, entry: Some(entry) };
         node.base.lifecycle.fail(&error.to_string());
         Error::Stopped("it has lost entries that it had acknowledged".to_owned())
+    }
+
+    fn has_lost_writes(&self) -> Error {
+        self.node().iter().for_each(|node| node.guard.note_lost_writes());
+        Error::Stopped("it has committed entries that the leader lacks".to_owned())
+    }
+
+    fn milestones(&self) -> Vec<LogId> {
+        self.node().map(|node| node.guard.milestones()).unwrap_or_default()
+    }
+
+    fn note_survivor(&self, from: NodeId, revision: Revision) {
+        self.node().iter().for_each(|node| node.guard.note_survivor(from, revision));
+    }
+
+    fn check_leader(&self, from: NodeId, address: &str) -> Result<(), Error> {
+        self.node()?.guard.check_leader(from, address)
     }
 
     async fn propose(

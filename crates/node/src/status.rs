@@ -17,7 +17,7 @@ use quorate_transport::Acceptor;
 use quorate_types::{CallOptions, Error, Header, MemberRole, NodeId, Revision};
 
 use super::{
-    Node, ScheduledBackups, TimeoutAdvice,
+    Conflict, Node, ScheduledBackups, TimeoutAdvice,
     admission::{Load, ReadQueue},
     call::cooperate,
 };
@@ -86,6 +86,9 @@ pub struct Status {
     pub ready: bool,
     /// Set while the member is stuck, or much slower than a majority of the voters.
     pub sickness: Option<Sickness>,
+    /// Set while another cluster answers where this member expects its own, or a member has writes that the others have
+    /// lost.
+    pub conflict: Option<Conflict>,
     /// Set while this voter is too far from a majority to serve `lease` reads as the leader.
     pub timeout_advice: Option<TimeoutAdvice>,
     /// The time since the member started.
@@ -195,6 +198,7 @@ impl Node {
             index_limited_by: index_limit.member,
             ready: self.has_recovered_and_a_quorum() && is_in_contact && sickness.is_none(),
             sickness,
+            conflict: self.conflict(),
             timeout_advice: *node.monitor.vitals.timeout_advice.lock(),
             uptime: node.base.env.now().since(node.leadership.contact.started),
             leader_contact_age: node.leadership.leader_contact_age(),

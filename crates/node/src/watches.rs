@@ -149,6 +149,7 @@ impl Node {
     ) -> Result<(WatchOutputs, ProgressRequest), Error> {
         let node = &self.inner;
         state::validate_range(&Range::new(watch.keys.clone()), &node.base.config.limits)?;
+        node.guard.check_serves()?;
         if !node.reads.is_recovered() {
             return Err(Error::NotReady("it has not applied its log yet".to_owned()));
         }
@@ -195,6 +196,7 @@ impl Node {
             .staleness(&self.inner.state.view())
             .is_none_or(|age| age > self.unconfirmed_time_max())
             || self.inner.leadership.sickness_to_avoid().is_some()
+            || self.inner.leadership.peers.stands_aside()
     }
 
     /// Returns whether no leader with a quorum has answered this member for several election timeouts. Unlike
@@ -207,6 +209,7 @@ impl Node {
         // A member that is stuck can follow no leader.
         node.reads.is_recovered() && is_unconfirmed
             || node.leadership.sickness_to_avoid().is_some_and(|sickness| sickness.is_stuck)
+            || node.leadership.peers.stands_aside()
     }
 
     fn unconfirmed_time_max(&self) -> Duration {

@@ -23,6 +23,9 @@ const CLUSTER: &str = "quorate-cluster-id";
 const FROM: &str = "quorate-from";
 const TO: &str = "quorate-to";
 const PROCESS: &str = "quorate-process";
+const ADVERTISED: &str = "quorate-advertised";
+/// The address that a call is meant for, as the caller knows it: before `peer_dial` and name servers.
+pub const DIALLED: &str = "quorate-dialled";
 const CALLER: &str = "quorate-caller-bin";
 const TIMEOUT_MS: &str = "quorate-timeout-ms";
 
@@ -70,6 +73,24 @@ pub fn with_process<T>(mut request: Request<T>, process: u64) -> Request<T> {
 /// Reads the number of the sending process, if the request has one.
 pub fn process(metadata: &MetadataMap) -> Option<u64> {
     metadata.get(PROCESS)?.to_str().ok()?.parse().ok().filter(|process| *process != 0)
+}
+
+/// Attaches the address that the sender advertises, if it has named one.
+pub fn with_advertised<T>(mut request: Request<T>, address: Option<&AsciiMetadataValue>) -> Request<T> {
+    if let Some(address) = address {
+        request.metadata_mut().insert(ADVERTISED, address.clone());
+    }
+    request
+}
+
+/// Reads the address that the sender advertises, if the request has one.
+pub fn advertised(metadata: &MetadataMap) -> Option<&str> {
+    metadata.get(ADVERTISED)?.to_str().ok()
+}
+
+/// Reads the address that the caller has dialled. Releases before 0.1.4 do not name it.
+pub fn dialled(metadata: &MetadataMap) -> Option<&str> {
+    metadata.get(DIALLED)?.to_str().ok()
 }
 
 /// Attaches the current span, if there is one.

@@ -18,11 +18,13 @@ use quorate_common::{
 use quorate_store::state::{Applied, Caller};
 use quorate_types::{ClusterId, Error, LogId, NodeId, input::Address};
 use tokio::{sync::watch, time::Instant};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, metadata::AsciiMetadataValue};
 
 use crate::{
     codec,
-    envelope::{Envelope, with_client, with_process, with_request_id, with_timeout, with_trace},
+    envelope::{
+        Envelope, with_advertised, with_client, with_process, with_request_id, with_timeout, with_trace,
+    },
     link::{Link, PacedChannel, Pacing},
     members::Members,
     request_stream::RequestStream,
@@ -46,6 +48,8 @@ pub struct PeerClients {
     me: NodeId,
     /// The random number that tells this process from copies of the same member.
     process: u64,
+    /// The peer address that this member advertises.
+    own_addr: Option<AsciiMetadataValue>,
     cluster_id: ClusterId,
     net: Arc<dyn Net>,
     /// Addresses that replace the published ones, for members behind a proxy or address
@@ -74,6 +78,7 @@ pub struct PeerClient {
     pub grpc: GrpcClient<PeerChannel>,
     pub link: Arc<Link>,
     own_process: u64,
+    own_addr: Option<AsciiMetadataValue>,
     removed: watch::Sender<bool>,
 }
 
@@ -91,6 +96,7 @@ impl PeerClients {
         PeerClients {
             me,
             process: 0,
+            own_addr: None,
             cluster_id,
             net,
             dial_overrides,
@@ -114,9 +120,9 @@ impl PeerClients {
         PeerClients { pacing: Pacing { heartbeat, ..self.pacing }, ..self }
     }
 
-    /// Makes the clients name this process in the calls that count toward a quorum.
-    pub fn with_process(self, process: u64) -> PeerClients {
-        PeerClients { process, ..self }
+    /// Makes the clients name this process in the calls that count toward a quorum, and its address in those of a leader.
+    pub fn with_process(self, process: u64, own_addr: &str) -> PeerClients {
+        PeerClients { process, own_addr: own_addr.parse().ok(), ..self }
     }
 
     /// Makes the clients look up current addresses in `members`. The address that openraft passes can be
@@ -130,12 +136,12 @@ impl PeerClients {
     pub fn to(&self, target: NodeId, addr: &str) -> Result<PeerClient, String> {
         let newest = self.members.peer_addr(target);
         let addr = newest.as_deref().unwrap_or(addr);
-        let addr = self.dial_overrides.get(&target).map_or(addr, String::as_str);
-        let link = self.link(target, addr)?;
+        let link = self.link(target, self.dial_overrides.get(&target).map_or(addr, String::as_str), addr)?;
         let grpc = GrpcClient::new(link.channel.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        Ok(PeerClient { grpc, link, own_process: self.process, removed: self.removed.clone() })
+        let (own_process, own_addr) = (self.process, self.own_addr.clone());
+        Ok(PeerClient { grpc, link, own_process, own_addr, removed: self.removed.clone() })
     }
 
     /// Returns the link to a member, if this member has called it before.
@@ -172,7 +178,8 @@ impl PeerClients {
         known.get(&member).filter(|(in_term, _)| *in_term == term).map(|(_, entry)| *entry)
     }
 
-    fn link(&self, target: NodeId, addr: &str) -> Result<Arc<Link>, String> {
+    /// `meant_for` is the member's own address, for which `addr` may stand in.
+    fn link(&self, target: NodeId, addr: &str, meant_for: &str) -> Result<Arc<Link>, String> {
         let mut links = self.links.lock();
         let dialer = match links.get(&target).filter(|known| known.addr == addr) {
             Some(known) if known.link.is_misdirected() && known.at.elapsed() >= REDIAL_INTERVAL => {
@@ -183,8 +190,9 @@ impl PeerClients {
             None => Dialer::new(self.net.clone(), &Address::tidy(addr))?,
         };
         let envelope = Envelope { cluster_id: self.cluster_id, from: self.me, to: target };
-        let channel = dialer.clone().channel();
-        let link = Link::new(PeerChannel::new(channel, self.traffic.with(target)), envelope, self.pacing);
+        let meant_for = Address::tidy(meant_for).parse().ok();
+        let channel = PeerChannel::new(dialer.clone().channel(), self.traffic.with(target), meant_for);
+        let link = Link::new(channel, envelope, self.pacing);
         links.insert(
             target,
             Dialled { addr: addr.to_owned(), link: link.clone(), at: Instant::now(), dialer },
@@ -202,6 +210,11 @@ impl PeerClient {
     /// Creates a request that the peer accepts only from the process at this member's address.
     pub fn checked_request<T>(&self, message: T) -> Request<T> {
         with_process(self.request(message), self.own_process)
+    }
+
+    /// Creates a request with entries or a snapshot, which says where this leader runs.
+    pub fn leader_request<T>(&self, message: T) -> Request<T> {
+        with_advertised(self.request(message), self.own_addr.as_ref())
     }
 
     /// Returns a client for messages that may be large enough to delay heartbeats.
@@ -282,8 +295,8 @@ impl PeerClient {
         self.answered(reply, RequestKind::Read).map(Response::into_inner)
     }
 
-    pub async fn identify(&mut self) -> Result<pb::IdentifyReply, Error> {
-        let request = self.request(pb::IdentifyRequest {});
+    pub async fn identify(&mut self, request: pb::IdentifyRequest) -> Result<pb::IdentifyReply, Error> {
+        let request = self.request(request);
         let reply = self.grpc.identify(request).await;
         let reply = self.answered(reply, RequestKind::Read).map(Response::into_inner);
         match &reply {

@@ -105,8 +105,14 @@ impl Timeouts {
         self.calm * 5
     }
 
-    /// How long a peer may take to answer a probe.
+    /// How long a peer may take to answer a probe, or to say who it is. With TLS, a new connection and its first answer
+    /// take four round trips.
     pub fn probe(&self) -> Duration {
         self.election.max(PROBE_INTERVAL) * 3
+    }
+
+    /// How long a starting member waits for the answers of its list. It hears later ones while it runs.
+    pub fn first_answers(&self) -> Duration {
+        self.probe() / 2
     }
 }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use http::{Request, Response};
+use http::{HeaderValue, Request, Response};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use quorate_telemetry::stages::Histogram;
@@ -86,11 +86,13 @@ fn counted(body: Body, add: impl Fn(u64) -> u64 + Send + 'static) -> Body {
 pub struct PeerChannel {
     channel: Channel,
     pub traffic: Arc<PeerTraffic>,
+    /// The member's address, which every call names.
+    meant_for: Option<HeaderValue>,
 }
 
 impl PeerChannel {
-    pub fn new(channel: Channel, traffic: Arc<PeerTraffic>) -> PeerChannel {
-        PeerChannel { channel, traffic }
+    pub fn new(channel: Channel, traffic: Arc<PeerTraffic>, meant_for: Option<HeaderValue>) -> PeerChannel {
+        PeerChannel { channel, traffic, meant_for }
     }
 }
 
@@ -103,7 +105,10 @@ impl Service<Request<Body>> for PeerChannel {
         self.channel.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        if let Some(address) = &self.meant_for {
+            request.headers_mut().insert(crate::envelope::DIALLED, address.clone());
+        }
         let traffic = self.traffic.clone();
         let response = self.channel.call(request.map(|body| traffic.clone().sending(body)));
         Box::pin(async move {

@@ -32,8 +32,19 @@ pub fn files(dir: &Path, ext: &str) -> Vec<PathBuf> {
 
 /// The Rust files of the root crate, and of the crates that run only inside a member.
 pub fn member_sources() -> Vec<PathBuf> {
-    let crates =
-        ["api", "audit", "backup", "config", "node", "raft", "store", "telemetry", "transport", "watch"];
+    let crates = [
+        "api",
+        "audit",
+        "backup",
+        "config",
+        "identity",
+        "node",
+        "raft",
+        "store",
+        "telemetry",
+        "transport",
+        "watch",
+    ];
     let dirs = crates.iter().map(|name| format!("crates/{name}/src")).chain(["src".into()]);
     dirs.flat_map(|dir| files(&root().join(dir), "rs")).collect()
 }

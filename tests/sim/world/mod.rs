@@ -27,7 +27,7 @@ pub use self::{
     clock::SimClock,
     disk::{Broken, Flip, Loss, SimDisk, SimStores},
     ledger::{Entry as LedgerEntry, Ledger},
-    member::{COPY, Member, MemberCopy, Stray, client_addr, compare, host},
+    member::{COPY, Member, MemberCopy, Stray, client_addr, compare, copy_files, host},
     net::{SimNet, set_keepalive, swap_names},
     trace::{Trace, WireHash},
 };

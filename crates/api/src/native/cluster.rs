@@ -51,6 +51,11 @@ fn response(
         watch_bytes: status.watch_bytes,
         session_bytes: status.session_bytes,
         log_format: status.log_format,
+        conflict: status.conflict.map(|conflict| v1::status_response::Conflict {
+            cause: conflict.cause().name().into(),
+            is_serving: conflict.is_serving(),
+            description: conflict.to_string(),
+        }),
         sickness: status.sickness.map(|sickness| v1::status_response::Sickness {
             cause: sickness.cause.name().into(),
             delay_ms: sickness.delay.as_millis() as u64,

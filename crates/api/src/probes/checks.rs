@@ -31,7 +31,7 @@ pub enum Check {
     Member,
     /// The member's disk or state has not been stuck for long.
     Progress,
-    /// The member is not sick.
+    /// The member is not sick, and does not stand aside because of a conflict.
     Health,
     Recovery,
     Leader,
@@ -88,7 +88,10 @@ impl Check {
         match self {
             Check::Member | Check::StateReadable => node.failed().now_or_never().map_or(Ok(()), Err),
             Check::Progress => node.lasting_hang().map_or(Ok(()), |why| Err(why.to_string())),
-            Check::Health => node.status_now().sickness.map_or(Ok(()), |why| Err(why.to_string())),
+            Check::Health => match node.conflict().filter(|conflict| !conflict.is_serving()) {
+                Some(conflict) => Err(conflict.to_string()),
+                None => node.status_now().sickness.map_or(Ok(()), |why| Err(why.to_string())),
+            },
             Check::Recovery => expect(
                 node.has_recovered_and_a_quorum(),
                 "the member has not recovered or cannot reach a quorum",

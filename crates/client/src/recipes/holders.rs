@@ -6,7 +6,11 @@
 use std::future::pending;
 
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout_at};
+use quorate_types::Error;
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout_at},
+};
 use tokio_util::{
     sync::CancellationToken,
     task::{TaskTracker, task_tracker::TaskTrackerToken},
@@ -18,6 +22,8 @@ use crate::api::Api;
 #[derive(Default)]
 pub struct Holders {
     dismissed: Mutex<CancellationToken>,
+    /// Why the member refuses all requests, while it does.
+    refusal: watch::Sender<Option<Error>>,
     /// Counts each lease until it is revoked, or left to expire.
     leases: TaskTracker,
 }
@@ -37,6 +43,12 @@ impl Holders {
         *self.dismissed.lock() = CancellationToken::new();
     }
 
+    /// Makes all leases count as lost while the member refuses every request with `refusal`. Another cluster may be handing
+    /// out the same locks, so their holders must not wait for the time to live.
+    pub fn set_refusal(&self, refusal: Option<Error>) {
+        self.refusal.send_replace(refusal);
+    }
+
     pub(super) fn count_lease(&self) -> TaskTrackerToken {
         self.leases.token()
     }
@@ -51,4 +63,14 @@ pub(super) fn dismissal<A: Api>(api: &A) -> impl Future<Output = ()> + use<A> {
             None => pending().await,
         }
     }
+}
+
+/// Resolves with the reason when the member behind `api` refuses all requests. Never resolves for a client.
+pub(super) async fn refusal<A: Api>(api: &A) -> Error {
+    if let Some(mut refusal) = api.holders().map(|holders| holders.refusal.subscribe())
+        && let Some(error) = refusal.wait_for(Option::is_some).await.ok().and_then(|error| error.clone())
+    {
+        return error;
+    }
+    pending().await
 }

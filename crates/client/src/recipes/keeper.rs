@@ -30,7 +30,12 @@ use tokio_util::{
     task::{AbortOnDropHandle, task_tracker::TaskTrackerToken},
 };
 
-use super::{Holders, Loss, holders::dismissal, leaving::LEAVING_TIME_MAX, own_key::entry_gone};
+use super::{
+    Holders, Loss,
+    holders::{dismissal, refusal},
+    leaving::LEAVING_TIME_MAX,
+    own_key::entry_gone,
+};
 use crate::{api::Api, env::Moment};
 
 /// The safety margin for clock drift is the time to live divided by this number (5%).
@@ -417,7 +422,8 @@ fn check_interval(ttl: Duration) -> Duration {
 async fn keep_until_lost<A: Api>(shared: Arc<SharedLease<A>>, sent: Moment) {
     let tasks = async {
         let dismissed = dismissal(&shared.api).map(|()| shared.lose(Loss::ShuttingDown));
-        tokio::join!(send_keep_alives(&shared, sent), check_clock(&shared), dismissed)
+        let refused = refusal(&shared.api).map(|error| shared.lose(Loss::NotRenewed(Some(error))));
+        tokio::join!(send_keep_alives(&shared, sent), check_clock(&shared), dismissed, refused)
     };
     shared.lost.run_until_cancelled(tasks).await;
     // A dismissed holder may still be working, so its lease lasts until it is dropped or the member has stopped.

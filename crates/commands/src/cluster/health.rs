@@ -35,6 +35,9 @@ pub async fn health(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
 fn problem(status: Option<v1::StatusResponse>) -> Option<String> {
     match status {
         None => Some("cannot be reached from here".to_owned()),
+        Some(v1::StatusResponse { conflict: Some(conflict), .. }) => {
+            Some(format!("reports a conflict: {}", conflict.description))
+        }
         Some(v1::StatusResponse { sickness: Some(sickness), .. }) => {
             Some(format!("is sick: {}", sickness.description))
         }

@@ -92,6 +92,7 @@ pub(super) async fn status(context: &mut Context<'_>, stages: bool) -> Result<Ex
     print(context, &answers, object, if stages { stages_table } else { status_table })?;
     if context.global.output != OutputForm::Json {
         print_outage(context.out, &answers)?;
+        print_conflicts(context.out, &answers)?;
         print_sickness(context.out, &answers)?;
         print_timeout_advice(context.out, &answers)?;
         print_low_space(context.out, &answers)?;
@@ -105,7 +106,7 @@ pub(super) async fn status(context: &mut Context<'_>, stages: bool) -> Result<Ex
 
 fn print_outage(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
     let mut statuses = successes(answers).peekable();
-    if statuses.peek().is_some() && statuses.all(|status| !status.ready) {
+    if statuses.peek().is_some() && statuses.all(|status| !status.ready && status.conflict.is_none()) {
         writeln!(out, "none of these members is ready: the cluster may have no quorum")?;
     }
     Ok(())
@@ -116,6 +117,12 @@ fn print_timeout_advice(out: &mut dyn Write, answers: &Answers<v1::StatusRespons
     let advice = successes(answers).filter_map(|status| Some((status.id, status.timeout_advice.as_ref()?)));
     let farthest = advice.max_by_key(|(_, advice)| advice.round_trip_ms);
     farthest.map_or(Ok(()), |(id, advice)| writeln!(out, "member {id}: {}", advice.description))
+}
+
+fn print_conflicts(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
+    let mut conflicts =
+        answers.iter().filter_map(|(at, answer)| Some((at, answer.as_ref().ok()?.conflict.as_ref()?)));
+    conflicts.try_for_each(|(endpoint, conflict)| writeln!(out, "{endpoint}: {}", conflict.description))
 }
 
 fn print_sickness(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {

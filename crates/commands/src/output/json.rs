@@ -137,6 +137,10 @@ impl Serialize for StatusObject<'_> {
             serde_json::json!({ "cause": cause, "delay_ms": delay_ms, "description": description })
         });
         object.serialize_entry("sickness", &sickness)?;
+        let conflict = status.conflict.as_ref().map(|v1::status_response::Conflict { cause, is_serving, description }| {
+            serde_json::json!({ "cause": cause, "is_serving": is_serving, "description": description })
+        });
+        object.serialize_entry("conflict", &conflict)?;
         let advice = status.timeout_advice.as_ref().map(|advice| {
             serde_json::json!({
                 "round_trip_ms": advice.round_trip_ms,

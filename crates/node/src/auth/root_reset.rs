@@ -84,17 +84,17 @@ async fn await_answer(data_dir: &Path, hash: &str) -> String {
 pub async fn serve(node: Arc<Inner>) -> Infallible {
     let member = Node::trusted(node.clone());
     // The command that left this request may have been interrupted, and then nobody would learn the password.
-    take(node.bootstrap.dir.join(REQUEST)).await;
+    take(node.identity.dir().join(REQUEST)).await;
     loop {
         node.base.tick(IDLE_TICK).await;
-        let Some(hash) = take(node.bootstrap.dir.join(REQUEST)).await else { continue };
+        let Some(hash) = take(node.identity.dir().join(REQUEST)).await else { continue };
         warn!("resetting the password of root, as a file in the data directory requests");
         let update = AuthUpdate::SetPassword { user: ROOT.to_owned(), password_hash: Some(hash.clone()) };
         let options = CallOptions { timeout: Some(COMMIT_TIMEOUT), ..CallOptions::default() };
         let audited = node.audit_log.as_ref().map(|log| AuditedCall::new(log, "reset-root", None));
         let updated = member.clone().audited_as(audited.as_ref()).update_auth(update, options).await;
         let error = updated.err().map(|error| error.to_string());
-        if let Err(error) = leave(node.bootstrap.dir.join(ANSWER), hash + &error.unwrap_or_default()).await {
+        if let Err(error) = leave(node.identity.dir().join(ANSWER), hash + &error.unwrap_or_default()).await {
             warn!(%error, "cannot answer the request to reset the password of root");
         }
     }

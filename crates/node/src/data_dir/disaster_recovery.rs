@@ -20,7 +20,7 @@ use quorate_types::{ClusterId, Error, LogId, NodeId, input::Address};
 use super::{
     crash_recovery::{RecoveredState, recover},
     identity::{DataDir, Identity, RECOVERY, remove_dir},
-    restore_backup::{RestorePoint, RestoredCluster, restore},
+    restore_backup::{RestorePoint, RestoredCluster, restore_after},
     stores::{Disks, Stores},
 };
 
@@ -90,7 +90,8 @@ impl Survivor {
             let members = [(config.id, own.clone())].into();
             let new = Config { data_dir: work.join("new"), members, ..config };
             let backup = Location::parse(&work.join(BACKUP).to_string_lossy())?;
-            let restored = restore(&new, &backup, RestorePoint::Newest)?;
+            let predecessors = identity.memory().origin.unwrap_or_default().predecessors;
+            let restored = restore_after(predecessors, &new, &backup, RestorePoint::Newest)?;
             dir.replace(&new.data_dir)?;
             Ok((restored, own))
         });

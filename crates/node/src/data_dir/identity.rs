@@ -17,6 +17,7 @@ use std::{
 
 use quorate_client::env::Env;
 use quorate_config::{Config, blame_data_dir};
+use quorate_identity::{Memory, Refusal};
 use quorate_store::{
     FileLock,
     atomic_file::{self, ignore_not_found},
@@ -28,6 +29,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     permissions,
     placeholders::is_placeholder,
+    settings::is_founder,
     stores::{FreeSpace, Stores},
 };
 use crate::{StartCause, StartError};
@@ -45,7 +47,7 @@ const FIRST_FORMAT: u32 = 1;
 pub const IDENTITY: &str = "identity.toml";
 const LOCK: &str = "LOCK";
 /// The subdirectories that hold a member's data.
-const DATA: [&str; 3] = ["log", "state", "snapshots"];
+pub(super) const DATA: [&str; 3] = ["log", "state", "snapshots"];
 /// The file that holds the join key, which identifies a joining member until it has an id.
 const JOIN_KEY: &str = "join.key";
 /// The file that exists while a backup is being restored.
@@ -57,18 +59,16 @@ const HARMLESS: [&str; 10] = [
     JOIN_KEY,
     "join.tmp",
     "identity.tmp",
-    FORMER_CLUSTER,
+    Refusal::FORMER_CLUSTER,
     "former-cluster.tmp",
     SET_ASIDE,
     REMOVED,
     RECOVERY,
 ];
-/// The file that records that this directory has replaced the lost data of a member (see `wiped`).
-pub const FORMER_CLUSTER: &str = "former-cluster";
 /// The subdirectory for the data that a member had before a disaster recovery.
 const SET_ASIDE: &str = "before-recovery";
 /// The subdirectory for the data that a replica had when it last left its cluster.
-const REMOVED: &str = "before-removal";
+pub(super) const REMOVED: &str = "before-removal";
 /// The subdirectory for the temporary files of a disaster recovery.
 pub const RECOVERY: &str = "recovery";
 /// The operating system's messages for a full disk and an exhausted quota. Errors are matched by text because
@@ -116,6 +116,9 @@ pub struct Identity {
     /// The addresses from the settings `members` and `join` that are known to have belonged to this cluster.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub addresses: BTreeSet<String>,
+    /// Releases before 0.1.4 neither write this nor keep it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory: Option<Memory>,
 }
 
 /// The one field that `identity.toml` has in every format.
@@ -140,10 +143,15 @@ impl Identity {
             diverged: false,
             copied_at: None,
             founded_alone: false,
-            awaits_data: !super::bootstrap::is_founder(config),
+            awaits_data: !is_founder(config),
             founders: config.members.keys().copied().filter(|_| config.join.is_empty()).collect(),
             addresses: listed.chain(&config.join).cloned().collect(),
+            memory: None,
         }
+    }
+
+    pub fn memory(&self) -> Memory {
+        self.memory.clone().unwrap_or_else(|| Memory::new(None, self.addresses.clone()))
     }
 
     /// Makes older versions refuse the data directory.
@@ -342,20 +350,6 @@ impl DataDir {
             .map_err(|error| Error::Invalid(self.explain(format!("cannot remove old data: {error}"))))
     }
 
-    /// Moves the data of a removed member to a subdirectory, in place of any earlier data there. Returns its path. The
-    /// identity goes last, so that the next start completes an interrupted move.
-    pub fn set_aside_removed(&self) -> Result<PathBuf, Error> {
-        let target = self.join(REMOVED);
-        let moved = fs::create_dir_all(&target)
-            .and_then(|()| move_all(DATA.into_iter(), &self.path, &target))
-            .and_then(|()| File::open(&self.path)?.sync_all())
-            .and_then(|()| fs::rename(self.join(IDENTITY), target.join(IDENTITY)));
-        let failed = |error| {
-            Error::Invalid(self.explain(format!("cannot move data to {}: {error}", target.display())))
-        };
-        moved.map_err(failed).map(|()| target.clone())
-    }
-
     /// Removes what an interrupted restore has left.
     pub fn undo_restore(&self) -> io::Result<()> {
         if self.is_restoring() { self.abandon_restore() } else { Ok(()) }
@@ -444,7 +438,13 @@ impl DataDir {
     /// Adds recovery advice to an error caused by a full disk or a missing permission.
     pub fn explain(&self, why: String) -> String {
         match NO_SPACE.iter().any(|text| why.contains(text)) {
-            true => format!("disk full under {}: free up space and restart ({why})", self.path.display()),
+            true => {
+                let old =
+                    [SET_ASIDE, REMOVED].into_iter().filter(|name| self.join(name).join("log").exists());
+                let old: String =
+                    old.map(|name| format!(". {} has older data", self.join(name).display())).collect();
+                format!("disk full under {}: free up space and restart ({why}){old}", self.path.display())
+            }
             false if why.contains(DENIED) => {
                 format!("data directory {}: {why}: {}", self.path.display(), permissions::remedy(&self.path))
             }
@@ -475,7 +475,11 @@ fn unusable(dir: &Path, error: &io::Error) -> String {
 }
 
 /// Moves the named files and directories, skipping missing ones and overwriting existing targets.
-fn move_all(mut names: impl Iterator<Item = &'static str>, from: &Path, to: &Path) -> io::Result<()> {
+pub(super) fn move_all(
+    mut names: impl Iterator<Item = &'static str>,
+    from: &Path,
+    to: &Path,
+) -> io::Result<()> {
     names.try_for_each(|name| {
         if !from.join(name).exists() {
             return Ok(());

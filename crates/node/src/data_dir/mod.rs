@@ -1,34 +1,25 @@
-//! The data directory: how a member gets one, and what it checks before it trusts one. All of this happens
-//! before Raft starts.
+//! The data directory, and what a member checks in it before Raft starts. Whose cluster that data is, and whether it may
+//! be served, is the subject of `crate::identity`.
 //!
 //! | the directory is | module |
 //! |---|---|
-//! | empty, and the cluster is new | `bootstrap` |
-//! | empty, and the member joins a cluster | `join` |
-//! | empty, because the disk was lost | `wiped` for a founder, `bootstrap` for the others |
-//! | any of these, and the setting `peers` leaves the choice to the member | `replica` |
 //! | this member's, after a stop or a crash | `crash_recovery` |
-//! | a copy of a running member's | `copies` |
-//! | another cluster's | `contradictions` |
+//! | that of a replica which was removed | `removed` |
 //! | made from a backup (`quorate restore`) | `restore_backup` |
 //! | all that is left of a cluster (`quorate recover`) | `disaster_recovery` |
 //!
-//! `identity` records whose data it is, `permissions` keeps other users out, `settings` admits a configuration, and
-//! `stores` opens the log and the state.
+//! `identity` and `identity_file` record whose data it is, `permissions` keeps other users out, `settings` admits a
+//! configuration, and `stores` opens the log and the state.
 
-pub mod bootstrap;
-pub mod contradictions;
-pub mod copies;
 pub mod crash_recovery;
 pub mod disaster_recovery;
 pub mod identity;
-pub mod join;
+pub mod identity_file;
 mod permissions;
 mod placeholders;
 pub mod presence;
-pub mod replica;
+mod removed;
 pub mod restore_backup;
 pub mod settings;
 pub mod stores;
 pub mod upkeep;
-pub mod wiped;

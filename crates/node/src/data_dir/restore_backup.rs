@@ -2,12 +2,12 @@
 //!
 //! Only the member that founds the cluster, the one with the lowest id, gets the data. Its data
 //! directory then looks as if it had chosen a cluster id and stopped before its peers answered, so
-//! `bootstrap` continues as for any new cluster: all other members must be reachable, and none may have
+//! `identity/founding` continues as for any new cluster: all other members must be reachable, and none may have
 //! started Raft. They start empty, and receive the data as a snapshot. `docs/adr/0016-restore.md`
 //! explains why.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     error::Error as StdError,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -17,6 +17,7 @@ use bytes::Bytes;
 use quorate_backup::{BackupReader, Location, unpack};
 use quorate_client::env::random;
 use quorate_config::Config;
+use quorate_identity::{Memory, Origin};
 use quorate_raft::{
     codec::encode_membership,
     format::LOG_FORMAT,
@@ -37,8 +38,8 @@ use quorate_types::{ClusterId, Error, LogId, Revision};
 use serde::Serialize;
 
 use super::{
-    bootstrap::founding_members,
     identity::{DataDir, Identity},
+    settings::founding_members,
     stores::{Disks, Stores},
 };
 
@@ -82,6 +83,16 @@ pub struct RestoredCluster {
 /// [`Error::Invalid`] if the backup, the configuration or the data directory cannot be used. Nothing
 /// is written unless the whole backup is intact.
 pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Result<RestoredCluster, Error> {
+    restore_after(BTreeSet::new(), config, source, point)
+}
+
+/// Like [`restore`], for the backup of a cluster that has had these predecessors itself.
+pub(super) fn restore_after(
+    mut predecessors: BTreeSet<ClusterId>,
+    config: &Config,
+    source: &Location,
+    point: RestorePoint,
+) -> Result<RestoredCluster, Error> {
     if !config.join.is_empty() {
         return Err(Error::Invalid(
             "the configuration has `join`, but a backup founds a new cluster: replace `join` with `id` and \
@@ -115,7 +126,8 @@ pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Resul
             "data directory {shown} is not empty: it belongs to a member. Move it aside, or choose another"
         )));
     }
-    let written = write(config, file, revision, &dir).map_err(|why| {
+    predecessors.insert(backup.summary.cluster_id);
+    let written = write(config, file, revision, predecessors, &dir).map_err(|why| {
         let why = dir.explain(why.to_string());
         Error::Invalid(match dir.abandon_restore() {
             Ok(()) => format!("cannot restore: {why}"),
@@ -209,6 +221,7 @@ fn write(
     config: &Config,
     file: BackupReader,
     revision: Revision,
+    predecessors: BTreeSet<ClusterId>,
     dir: &DataDir,
 ) -> Result<Written, Box<dyn StdError>> {
     let nodes: BTreeMap<_, _> = founding_members(config)
@@ -228,7 +241,10 @@ fn write(
         SnapshotHeader { applied: Some(at), membership, revision: at.index, compact_revision: at.index }
     })?;
     SnapshotStore::open(dir.join("snapshots"))?.write(&restored.machine.pin(), at)?;
-    let identity = Identity::new(config, random().max(1));
+    let mut identity = Identity::new(config, random().max(1));
+    // The first start adds the address.
+    let origin = Origin { predecessors, address: String::new() };
+    identity.memory = Some(Memory::new(Some(origin), identity.addresses.clone()));
     let owner = Owner { cluster_id: identity.cluster_id, node_id: identity.node_id };
     let log = Disks.log(config, &dir.join("log"), owner)?;
     log.purge(at)?;

@@ -1,8 +1,11 @@
 //! Decides whether a member may start with its settings, given what its data directory holds.
 
-use quorate_config::{Config, blame_setting};
+use std::collections::BTreeMap;
+
+use quorate_config::{Config, MemberAddr, blame_setting};
+use quorate_raft::types::Peer;
 use quorate_telemetry::warn;
-use quorate_types::{Error, input::Address};
+use quorate_types::{Error, NodeId, input::Address};
 
 use super::identity::has_identity;
 
@@ -31,4 +34,20 @@ pub(super) fn warn_about_unspecified_address(config: &Config) {
             "other machines cannot reach this address: advertise this machine's own, and put this one into listen_peer"
         );
     }
+}
+
+/// Returns whether this member bootstraps the cluster. The founder is the founding member with the
+/// lowest id.
+pub fn is_founder(config: &Config) -> bool {
+    config.join.is_empty() && config.members.keys().next() == Some(&config.id)
+}
+
+/// Returns the configured founding members and their addresses.
+pub fn founding_members(config: &Config) -> BTreeMap<NodeId, Peer> {
+    let peer = |addr: &MemberAddr| Peer {
+        peer_addr: addr.peer.clone(),
+        client_addr: addr.client.clone(),
+        ..Peer::default()
+    };
+    config.members.iter().map(|(id, addr)| (*id, peer(addr))).collect()
 }

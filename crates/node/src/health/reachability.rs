@@ -7,6 +7,7 @@ use futures::future::join_all;
 use quorate_raft::{
     peers::{Observation, Probe, VoterSets, is_quorum},
     timeouts::PROBE_INTERVAL,
+    wire::IdentifyRequest,
 };
 use quorate_telemetry::{info, warn};
 use quorate_types::{Error, NodeId};
@@ -83,14 +84,14 @@ impl Monitor {
         let mut peer = self.peer_clients.to(member, addr).map_err(Error::Protocol)?;
         let call = self.base.begin_internal(self.peers.timeouts().probe());
         let began = Instant::now();
-        let mut reply = call.within("its answer", peer.identify()).await??;
+        let mut reply = call.within("its answer", peer.identify(IdentifyRequest::default())).await??;
         if reply.cluster_id != self.base.cluster_id {
             return Err(Error::WrongCluster("the process at its address is not in this cluster".to_owned()));
         }
         let mut round_trip = began.elapsed();
         // The call may have had to connect, or to wait for a busy processor. The faster of two counts.
         if round_trip > NEARBY {
-            reply = call.within("its answer", peer.identify()).await??;
+            reply = call.within("its answer", peer.identify(IdentifyRequest::default())).await??;
             round_trip = round_trip.min(began.elapsed() - round_trip);
         }
         peer.link.channel.traffic.round_trips.record_time(round_trip);

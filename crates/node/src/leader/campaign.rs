@@ -12,7 +12,7 @@ use quorate_telemetry::warn;
 use tokio::time::{Instant, sleep};
 
 use super::Leadership;
-use crate::data_dir::bootstrap::Bootstrap;
+use crate::data_dir::identity_file::IdentityFile;
 
 /// A longer sync was a stall, which says nothing about the next one.
 const SYNC_MAX: Duration = Duration::from_secs(1);
@@ -42,11 +42,12 @@ struct Reasons {
 }
 
 /// Lets this member campaign once the promises that it made before the restart have expired (hazard H2 in ADR 0002).
-pub async fn end_vote_guard(leadership: Arc<Leadership>, bootstrap: Arc<Bootstrap>, guard: Duration) {
+pub async fn end_vote_guard(leadership: Arc<Leadership>, identity: Arc<IdentityFile>, guard: Duration) {
     sleep(guard).await;
     leadership.restraint.0.lock().is_past_vote_guard = true;
     leadership.update_campaigning();
-    if let Err(error) = bootstrap.record(&leadership.base.lifecycle, Bootstrap::clear_former_promises).await {
+    if let Err(error) = identity.record(&leadership.base.lifecycle, IdentityFile::clear_former_promises).await
+    {
         // This is harmless: the next start merely waits longer than necessary before voting.
         warn!(%error, "cannot record that the promises of earlier runs have expired");
     }

@@ -1,12 +1,11 @@
 //! Checks the addresses that an operator assigns to a member.
 
 use quorate_config::Port;
-use quorate_raft::peer_clients::PeerClients;
 use quorate_types::{Error, MemberChange, NewMember, NodeId, input::Address, mutant::Mutant};
 
 use super::MembershipChanges;
 use super::Plan;
-use crate::data_dir::bootstrap::identify;
+use crate::identity::calls::Route;
 
 impl MembershipChanges {
     /// Checks the addresses in a change, and rewrites them as `host:port`.
@@ -54,9 +53,7 @@ impl MembershipChanges {
 
     /// Returns whether member `id` of this cluster answers at `addr`. Fails if a member of another cluster does.
     async fn answers_at(&self, id: NodeId, addr: &str) -> Result<bool, Error> {
-        // The existing peer clients would dial the old address.
-        let peers = PeerClients::anonymous(self.base.env.net(), self.base.config.peer_dial.clone());
-        match identify(&peers, id, addr).await.map(|member| member.cluster_id) {
+        match self.calls.identify(Route::Expected(id), addr).await.ok().map(|member| member.cluster_id) {
             None | Some(0) => Ok(false),
             Some(cluster_id) if cluster_id == self.base.cluster_id => Ok(true),
             Some(other) => Err(Error::ChangeRefused(format!(

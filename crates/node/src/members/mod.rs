@@ -52,10 +52,14 @@ use tokio::time::{Instant, sleep};
 
 use self::plan::{Current, Plan, check_syntax};
 pub use self::upkeep::{announce, complete_changes, stop_when_removed};
-use super::{Node, call::Call, data_dir::bootstrap::identify, leader::Leader, write};
+use super::{Node, call::Call, leader::Leader, write};
 use crate::applied::ApplyProgress;
 use crate::base::Base;
-use crate::data_dir::bootstrap::Bootstrap;
+use crate::data_dir::identity_file::IdentityFile;
+use crate::identity::{
+    calls::{Calls, Route},
+    guard::Guard,
+};
 use crate::leader::Leadership;
 use crate::read::Reads;
 
@@ -80,7 +84,11 @@ pub struct MembershipChanges {
     pub peers: Arc<Peers>,
     pub space: Arc<DiskSpace>,
     pub peer_clients: Arc<PeerClients>,
-    pub bootstrap: Arc<Bootstrap>,
+    pub identity: Arc<IdentityFile>,
+    pub guard: Arc<Guard>,
+    pub calls: Arc<Calls>,
+    /// The random number of this process.
+    pub process: u64,
     pub audit_log: Option<Arc<AuditLog>>,
 }
 
@@ -174,15 +182,24 @@ impl MembershipChanges {
     /// Assigns an id to a new member, or records the new addresses of an existing one. If another member
     /// is the leader, returns only the leader's address.
     pub async fn join_member(&self, request: JoinRequest) -> Result<JoinReply, Error> {
-        let JoinRequest { peer_addr, client_addr, is_replica, replaces, key, format, member_id, process } =
-            request;
+        let JoinRequest {
+            peer_addr,
+            client_addr,
+            is_replica,
+            replaces,
+            key,
+            format,
+            member_id,
+            process,
+            announcer,
+        } = request;
         // A member of an earlier release sends its addresses as they were typed.
         let (peer_addr, client_addr) = (Address::tidy(&peer_addr), Address::tidy(&client_addr));
         let known =
             self.members.peer_addr(member_id).or_else(|| self.leadership.peer_addrs().remove(&member_id));
         if let Some(known) = known.filter(|known| *known != peer_addr) {
             check_syntax(&peer_addr, &client_addr)?;
-            self.follow_move(member_id, &known, &peer_addr).await?;
+            self.follow_move(member_id, &known, &peer_addr, announcer).await?;
         }
         let redirect = |leader_addr| {
             let peer_addrs = if member_id == 0 { BTreeMap::new() } else { self.leadership.peer_addrs() };
@@ -305,7 +322,7 @@ impl MembershipChanges {
         }
         let others = membership.nodes().filter(|(id, _)| **id != self.base.config.id);
         let outdated = others.map(|(id, peer)| async move {
-            let member = identify(&self.peer_clients, *id, &peer.peer_addr).await;
+            let member = self.calls.identify(Route::Member(*id), &peer.peer_addr).await;
             member.map_or(is_upgrade, |member| member.format < needed).then_some(*id)
         });
         let outdated: BTreeSet<_> = join_all(outdated).await.into_iter().flatten().collect();
@@ -362,7 +379,7 @@ impl MembershipChanges {
             return Some(probe.index_bytes_max);
         }
         let addr = self.leadership.peer_addrs().remove(&id)?;
-        Some(identify(&self.peer_clients, id, &addr).await?.index_bytes_max)
+        Some(self.calls.identify(Route::Member(id), &addr).await.ok()?.index_bytes_max)
     }
 }
 

@@ -16,10 +16,7 @@ use super::{
     JOIN_TIMEOUT, MembershipChanges, in_progress, listed,
     plan::{Admit, Plan, has_vacancy, only_voter},
 };
-use crate::{
-    Node,
-    data_dir::bootstrap::{identify, identify_at},
-};
+use crate::{Node, identity::calls::Route};
 
 /// The pause before a member asks again to be removed.
 const LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -38,8 +35,9 @@ impl Node {
             return Some(address);
         }
         let others = addrs.iter().filter(|(other, _)| **other != self.id());
-        let answers = others
-            .map(|(other, addr)| timeout(LISTS_TIMEOUT, identify(&leadership.peer_clients, *other, addr)));
+        let answers = others.map(|(other, addr)| {
+            timeout(LISTS_TIMEOUT, self.inner.changes.calls.identify(Route::Member(*other), addr))
+        });
         let mut replies = join_all(answers).await.into_iter().flatten().flatten();
         replies.any(|reply| reply.peers.contains(&address)).then_some(address)
     }
@@ -66,7 +64,13 @@ impl Node {
         others.remove(&id);
         let silent =
             addrs.iter().filter(|(other, _)| others.contains(other)).map(|(other, addr)| async move {
-                identify(&leadership.peer_clients, *other, addr).await.is_none().then_some(*other)
+                self.inner
+                    .changes
+                    .calls
+                    .identify(Route::Member(*other), addr)
+                    .await
+                    .is_err()
+                    .then_some(*other)
             });
         let down: BTreeSet<_> = join_all(silent).await.into_iter().flatten().collect();
         if down.len() * 2 < others.len() {
@@ -89,7 +93,7 @@ impl Node {
             };
             // The answer can be lost, because nobody talks to a removed member.
             if removed.is_ok() || self.is_removed() || *self.inner.changes.peer_clients.removal().borrow() {
-                return self.inner.bootstrap.record_removed();
+                return self.inner.identity.record_removed();
             }
             if matches!(removed, Err(Error::Invalid(_) | Error::ShuttingDown)) || Instant::now() >= deadline {
                 return removed.map(drop);
@@ -109,7 +113,7 @@ impl MembershipChanges {
         }
         // An open connection still leads to the old member after its name has been given to another machine.
         let former: Vec<_> = self.current(|current| Ok(current.former_members(peer_addr, key).collect()))?;
-        let at_former = join_all(former.iter().map(|id| identify(&self.peer_clients, *id, peer_addr)));
+        let at_former = join_all(former.iter().map(|id| self.calls.identify(Route::Member(*id), peer_addr)));
         let (at_former, at_address, alias) =
             tokio::join!(at_former, self.process_at(peer_addr), self.alias_of(peer_addr, process));
         let found =
@@ -137,7 +141,7 @@ impl MembershipChanges {
     }
 
     async fn process_at(&self, addr: &str) -> Result<u64, Error> {
-        identify_at(&self.base.env, addr).await.map(|answer| answer.process)
+        self.calls.identify(Route::Anybody, addr).await.map(|answer| answer.process)
     }
 
     /// Plans the join of a replica, or makes room for it and tells it to ask again.

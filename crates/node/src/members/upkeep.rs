@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::MembershipChanges;
 use super::{Plan, in_progress, warnings::Warnings};
-use crate::data_dir::join::{ask, follow_redirect};
+use crate::identity::join::{ask, follow_redirect};
 use crate::ticker::Ticker;
 
 /// How often the leader looks for a change to complete.
@@ -130,14 +130,18 @@ pub async fn announce(changes: Arc<MembershipChanges>, mut ticker: Ticker) -> In
         while !is_silent() && (!changes.is_listed_wrongly() || Mutant::WrongAddressAccepted.is_on()) {
             ticker.next(ANNOUNCE_INTERVAL).await;
         }
-        changes.stop_if_copy().await;
     }
 }
 
 async fn announce_until_accepted(changes: &MembershipChanges) {
     let (member_id, own) = (changes.base.config.id, changes.base.config.advertised());
-    let request =
-        JoinRequest { peer_addr: own.peer, client_addr: own.client, member_id, ..JoinRequest::default() };
+    let request = JoinRequest {
+        peer_addr: own.peer,
+        client_addr: own.client,
+        member_id,
+        announcer: changes.process,
+        ..JoinRequest::default()
+    };
     let hints = Mutex::default();
     for attempt in 1.. {
         match changes.announce_once(&request, &hints).await {
@@ -167,19 +171,14 @@ async fn announce_until_accepted(changes: &MembershipChanges) {
             Err(error) => debug!(%error, "cannot look up the join addresses"),
         }
         sleep(ANNOUNCE_INTERVAL).await;
-        changes.stop_if_copy().await;
     }
 }
 
 impl MembershipChanges {
-    /// Stops this process if the peers have another one as this member. A copy that starts during a partition learns
-    /// that only later.
-    async fn stop_if_copy(&self) {
-        let mut others = self.leadership.peer_addrs();
-        others.remove(&self.base.config.id);
-        if let Err(error) = self.bootstrap.ask_peers(&self.peer_clients, others).await {
-            self.base.lifecycle.fail(&error.to_string());
-        }
+    /// Whether this is a replica that has learned of its removal before it was ever ready. Had its peers been running when
+    /// it started, it would have joined again at once.
+    pub fn was_removed_while_down(&self) -> bool {
+        !self.base.config.peers.is_empty() && !self.base.lifecycle.has_been_ready()
     }
 
     /// Announces this member to the leader, by way of all known peers and the addresses in `hints`.
@@ -214,6 +213,8 @@ impl MembershipChanges {
         for answer in join_all(answers).await {
             match answer {
                 Ok(_) => return Ok(()),
+                // The reason of a member that has answered says more than the silence of another.
+                Err(_) if matches!(refused, Err(Error::ChangeRefused(_) | Error::Invalid(_))) => {}
                 Err(error) => refused = Err(error),
             }
         }
@@ -234,8 +235,12 @@ pub async fn stop_when_removed(changes: Arc<MembershipChanges>, mut ticker: Tick
             () = ticker.next(COMPLETION_INTERVAL) => {}
         }
     }
-    if let Err(error) = changes.bootstrap.record_removed() {
+    if let Err(error) = changes.identity.record_removed() {
         warn!(%error, "cannot record that this member was removed");
     }
-    changes.base.lifecycle.fail(&Error::Removed(changes.base.config.id).to_string());
+    let removed = Error::Removed(changes.base.config.id);
+    changes.base.lifecycle.fail(&match changes.was_removed_while_down() {
+        true => format!("{removed}, while it was down. Restart this replica, and it joins again"),
+        false => removed.to_string(),
+    });
 }

@@ -7,7 +7,7 @@ use quorate_types::{Error, LogId, mutant::Mutant};
 use tokio::time::{sleep, timeout_at};
 
 use crate::read::Reads;
-use crate::{Origin, call::Call, data_dir::bootstrap::Bootstrap};
+use crate::{Origin, call::Call, data_dir::identity_file::IdentityFile};
 
 impl Reads {
     /// Whether this member may answer from its own state without asking the leader.
@@ -66,11 +66,12 @@ impl Reads {
 
 /// Declares this member ready once it has applied a position that a quorum confirmed. A new voter must also have its
 /// vote, because a rollout stops the next member as soon as this one is ready.
-pub async fn become_ready(reads: Arc<Reads>, bootstrap: Arc<Bootstrap>) {
+pub async fn become_ready(reads: Arc<Reads>, identity: Arc<IdentityFile>) {
     loop {
         if let Ok(LogId { index, .. }) = reads.read_index.by_quorum.join("").await {
             if reads.applied.reaches(index).await {
-                if let Err(error) = bootstrap.record(&reads.base.lifecycle, Bootstrap::record_caught_up).await
+                if let Err(error) =
+                    identity.record(&reads.base.lifecycle, IdentityFile::record_caught_up).await
                 {
                     // This is harmless: after the next start, local reads wait for a quorum again.
                     warn!(%error, "cannot record that this member has caught up");

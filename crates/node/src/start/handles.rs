@@ -32,7 +32,7 @@ use crate::{
     Inner,
     applied::{ApplyProgress, Publisher},
     base::Base,
-    data_dir::{bootstrap::Bootstrap, crash_recovery::RecoveredState},
+    data_dir::{crash_recovery::RecoveredState, identity_file::IdentityFile},
     divergence::Divergence,
     leases::deadlines::Deadlines,
     peers::NodeHandler,
@@ -66,12 +66,13 @@ impl Handles {
     /// Returns the handles, and the state machine that Raft will drive.
     pub fn open(
         base: Arc<Base>,
-        bootstrap: &Arc<Bootstrap>,
+        identity: &Arc<IdentityFile>,
+        process: u64,
         recovered: RecoveredState,
     ) -> Result<(Handles, Applier), Error> {
         let RecoveredState { log, generations, machine, snapshots, bytes_since_snapshot } = recovered;
         let (config, recovered_to) = (&base.config, log.state().last.map(|at| at.index));
-        let (read_leases, voter) = (Arc::new(ReadLeases::new(base.env.clone(), config)), bootstrap.clone());
+        let (read_leases, voter) = (Arc::new(ReadLeases::new(base.env.clone(), config)), identity.clone());
         let log = LogStore::new(log, config.entry_cache_bytes)
             .with_stages(base.stages.clone())
             .with_write_times(base.measures.log_writes.clone())
@@ -95,14 +96,14 @@ impl Handles {
             Applier::new(machine, generations, log.clone(), snapshots.clone(), Box::new(publisher.clone()));
         // Otherwise a member that restarts often would never take a snapshot.
         applier.applied_bytes().fetch_add(bytes_since_snapshot, Ordering::Relaxed);
-        let is_new = bootstrap.identity().is_some_and(|own| own.awaits_data);
+        let is_new = identity.identity().is_some_and(|own| own.awaits_data);
         let applied =
             ApplyProgress { progress: applier.progress(), recovered_to, is_new, acknowledged: 0.into() };
 
-        let (members, dir) = (applier.members()?, bootstrap.dir.clone());
+        let (members, dir) = (applier.members()?, identity.dir().clone());
         let peer_clients =
             PeerClients::new(config.id, base.cluster_id, base.env.net(), config.peer_dial.clone())
-                .with_process(bootstrap.process)
+                .with_process(process, &config.advertised().peer)
                 .with_members(members.clone())
                 .with_heartbeat(config.heartbeat);
         let space =

@@ -19,9 +19,7 @@ use quorate_audit::AuditLog;
 use quorate_client::env::{Env, blocking, is_simulated};
 use quorate_config::{Config, blame_setting};
 use quorate_raft::{
-    format::LOG_FORMAT,
     log_store::LogStore,
-    members::Members,
     network::Network,
     runtime::reporting_panics,
     service::PeerContext,
@@ -29,7 +27,7 @@ use quorate_raft::{
     snapshots::SnapshotStore,
     state_machine::Applier,
     tls,
-    types::{Peer, Raft, StoredMembership},
+    types::{Peer, Raft},
 };
 use quorate_telemetry::{
     info,
@@ -48,14 +46,13 @@ use super::{
     Node,
     base::Base,
     data_dir::{
-        bootstrap::{Bootstrap, is_founder},
-        contradictions::Stored,
         crash_recovery::{RecoverError, RecoveredState, recover, refuse_first_release_peers},
         identity::{DataDir, NO_SPACE},
-        join, replica,
-        settings::admit,
+        identity_file::IdentityFile,
+        settings::{admit, founding_members},
         stores::{Disks, Stores},
     },
+    identity::{Belonging, Founded, join, replica},
     lifecycle::Lifecycle,
     listeners,
     peers::{NodeHandler, PeerPort},
@@ -129,10 +126,11 @@ impl Opened {
 
     async fn start_as(&self, config: Config, lifecycle: &Lifecycle) -> Result<Node, StartError> {
         let audit_log = open_audit_log(&config)?;
-        let bootstrap = Arc::new(Bootstrap::open(&config, self.dir.clone())?);
+        let identity = Arc::new(IdentityFile::open(&config, self.dir.clone())?);
+        let belonging = Arc::new(Belonging::open(&config, identity.clone())?);
         let context = Arc::new(OnceLock::new());
         let port = PeerPort { config: &config, env: &self.env, tls: self.tls.clone(), lifecycle };
-        let peer_connections = port.open(bootstrap.clone(), bootstrap.cluster_id(), context.clone()).await?;
+        let peer_connections = port.open(belonging.clone(), identity.cluster_id(), context.clone()).await?;
         if !is_simulated() {
             lifecycle.spawn_finite("listen addresses", listeners::warn_if_unreachable(config.clone()));
         }
@@ -141,7 +139,8 @@ impl Opened {
             env: self.env.clone(),
             config,
             dir: self.dir.clone(),
-            bootstrap,
+            identity,
+            belonging,
             audit_log,
             peer_tls: self.tls.clone(),
             peer_connections,
@@ -157,7 +156,8 @@ struct Starting {
     env: Env,
     config: Config,
     dir: Arc<DataDir>,
-    bootstrap: Arc<Bootstrap>,
+    identity: Arc<IdentityFile>,
+    belonging: Arc<Belonging>,
     audit_log: Option<Arc<AuditLog>>,
     peer_tls: Option<Arc<Acceptor>>,
     peer_connections: Arc<Connections>,
@@ -170,9 +170,9 @@ impl Starting {
         context: &OnceLock<PeerContext<NodeHandler>>,
         abandoned: &CancellationToken,
     ) -> Result<Node, StartError> {
-        let format_min = if self.check_restored_members()? { LOG_FORMAT } else { 0 };
-        let cluster_id = tokio::select! {
-            joined = self.bootstrap.join_cluster(&self.env, format_min) => joined?,
+        let is_restored = self.check_restored_members()?;
+        let Founded { cluster_id, members: first_members } = tokio::select! {
+            founded = self.belonging.await_cluster(&self.env, is_restored) => founded?,
             reason = self.lifecycle.failure() => return Err(Error::Stopped(reason).into()),
             () = abandoned.cancelled() => return Err(Error::ShuttingDown.into()),
         };
@@ -182,25 +182,24 @@ impl Starting {
         if has_voted {
             // An earlier run may have stopped after its first vote but before recording that Raft had
             // started.
-            self.bootstrap.record_initialized()?;
+            self.identity.record_initialized()?;
         }
-        let (handles, applier) = Handles::open(self.base(cluster_id), &self.bootstrap, recovered)?;
-        let is_original =
-            self.bootstrap.refuse_copy(&self.env, &handles.members, &handles.peer_clients).await;
-        // The peers' answers to that check also tell a member that it was removed while it was down.
-        if *handles.peer_clients.removal().borrow() {
-            self.bootstrap.record_removed()?;
-            return Err(Error::Removed(self.config.id).into());
-        }
-        is_original.map_err(|error| StartCause::Copy.of(error))?;
+        let (handles, applier) =
+            Handles::open(self.base(cluster_id), &self.identity, self.belonging.process(), recovered)?;
         // The promise must be on disk before Raft starts and sends it to a leader.
-        let promise = self.bootstrap.record_promise()?;
+        let promise = self.identity.record_promise()?;
         let raft = self.run_raft(has_voted, handles.network(), handles.log.clone(), applier).await?;
-        self.check_settings(&raft, &handles.members, &handles.log).await?;
-        let guard = self.vote_guard(has_voted, promise, &raft).await?;
-        let (inner, tasks) = parts::assemble(self, &handles, raft, guard);
-        context.get_or_init(|| handles.peer_context(&inner, guard));
-        initialize(&inner.bootstrap, &inner.leadership.raft).await?;
+        let vote_guard = self.vote_guard(has_voted, promise, &raft).await?;
+        let (inner, tasks) = parts::assemble(self, &handles, raft.clone(), vote_guard);
+        if let Err(refusal) = inner.guard.check_at_start().await {
+            // The refusal matters more than a failure to stop cleanly.
+            let _ = raft.shutdown().await;
+            return Err(refusal);
+        }
+        context.get_or_init(|| handles.peer_context(&inner, vote_guard));
+        if let Some(members) = first_members {
+            initialize(&inner.identity, &raft, members).await?;
+        }
         tasks.start(&inner.base.lifecycle);
         info!(id = inner.base.config.id, cluster_id, "member started");
         Ok(Node::trusted(inner))
@@ -223,7 +222,7 @@ impl Starting {
     /// members differ from those that the backup was restored for. Any extra members would appear to belong
     /// to the cluster without taking part in it.
     fn check_restored_members(&self) -> Result<bool, Error> {
-        if self.bootstrap.identity().is_none_or(|own| own.initialized) {
+        if self.identity.identity().is_none_or(|own| own.initialized) {
             return Ok(false);
         }
         let unreadable = |error: io::Error| {
@@ -233,7 +232,7 @@ impl Starting {
         let Some(restored) = newest.map_err(unreadable)? else { return Ok(false) };
         let restored = restored.read_meta().map_err(unreadable)?.last_membership;
         let nodes = restored.membership().nodes().map(|(id, peer)| (*id, Peer { format: 0, ..peer.clone() }));
-        let (restored, configured) = (nodes.collect::<BTreeMap<_, _>>(), self.bootstrap.founding_members());
+        let (restored, configured) = (nodes.collect::<BTreeMap<_, _>>(), founding_members(&self.config));
         // In a single-member cluster, the member may have changed its addresses since the restore. It will
         // announce the new ones.
         let is_alone = restored.len() == 1 && restored.keys().eq(configured.keys());
@@ -247,29 +246,6 @@ impl Starting {
             as_flags(&restored),
             as_flags(&configured),
         )))
-    }
-
-    /// Fails, and stops Raft, if the settings describe another cluster than the data does. Only Raft knows the
-    /// newest membership in the log.
-    async fn check_settings(
-        &self,
-        raft: &Raft<Applier>,
-        members: &Members,
-        log: &LogStore,
-    ) -> Result<(), StartError> {
-        let newest =
-            raft.with_raft_state(|state| StoredMembership::clone(state.membership_state.effective()));
-        let membership = newest.await.map_err(|fatal| Error::Invalid(format!("raft: {fatal}")))?;
-        let Some(identity) = self.bootstrap.identity() else { return Ok(()) };
-        let stored = Stored::new(identity, &membership, members.highest_id(), log);
-        match stored.check(&self.config, &self.env).await {
-            Ok(confirmed) => Ok(self.bootstrap.record_history(stored.founders, confirmed)?),
-            Err(error) => {
-                // The refusal matters more than a failure to stop cleanly.
-                let _ = raft.shutdown().await;
-                Err(StartCause::OtherCluster.of(error))
-            }
-        }
     }
 
     /// Starts to export spans, if a collector is configured. The member runs even if that fails.
@@ -335,15 +311,15 @@ impl Starting {
 
     async fn recover(&self) -> Result<RecoveredState, Error> {
         let (stores, config, dir) = (self.stores.clone(), self.config.clone(), self.dir.clone());
-        let identity = self.bootstrap.identity();
+        let identity = self.identity.identity();
         let identity = identity.ok_or_else(|| Error::NotReady("it has no identity".to_owned()))?;
         let recovering = blocking(move || recover(&*stores, &config, &dir, &identity));
         let recovered =
             recovering.await.map_err(|panic| Error::Invalid(format!("recovery failed: {panic}")))?;
         match &recovered {
-            Ok(_) => self.bootstrap.record_lost_entry(None)?,
+            Ok(_) => self.identity.record_lost_entry(None)?,
             Err(RecoverError::LostEntries { entry: Some(entry), .. }) => {
-                self.bootstrap.record_lost_entry(Some(*entry))?
+                self.identity.record_lost_entry(Some(*entry))?
             }
             Err(_) => {}
         }
@@ -351,15 +327,15 @@ impl Starting {
     }
 }
 
-/// Initializes Raft if this member is the founder of a new cluster. The founder's first Raft messages
-/// initialize the other members.
-async fn initialize(bootstrap: &Bootstrap, raft: &Raft<Applier>) -> Result<(), Error> {
-    if bootstrap.identity().is_some_and(|identity| identity.initialized) || !is_founder(&bootstrap.config) {
-        return Ok(());
-    }
-    match raft.initialize(bootstrap.initial_members()).await {
-        Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => bootstrap.record_initialized(),
-        Err(error) => Err(Error::Invalid(bootstrap.dir.explain(format!("cannot initialize raft: {error}")))),
+/// Initializes Raft on the founder of a new cluster. Its first Raft messages initialize the other members.
+async fn initialize(
+    identity: &IdentityFile,
+    raft: &Raft<Applier>,
+    members: BTreeMap<NodeId, Peer>,
+) -> Result<(), Error> {
+    match raft.initialize(members).await {
+        Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => identity.record_initialized(),
+        Err(error) => Err(Error::Invalid(identity.dir().explain(format!("cannot initialize raft: {error}")))),
     }
 }
 

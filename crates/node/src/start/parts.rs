@@ -4,7 +4,7 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use futures::FutureExt;
-use quorate_client::env::is_simulated;
+use quorate_client::{env::is_simulated, recipes::Holders};
 use quorate_raft::{state_machine::Applier, types::Raft};
 use quorate_types::Error;
 use quorate_watch::Hub;
@@ -14,12 +14,10 @@ use crate::{
     Inner,
     admission::Admission,
     auth, backup,
-    data_dir::{
-        contradictions::{self, ClusterGuard},
-        presence, upkeep, wiped,
-    },
+    data_dir::{presence, upkeep},
     divergence::{self, Comparison},
     health::{self, Monitor, Vitals},
+    identity::{calls::Calls, guard::Guard},
     leader::{self, Leadership, campaign, contact::LeaderContact},
     leases::{Leases, expirer},
     lifecycle::Tasks,
@@ -43,7 +41,7 @@ pub fn assemble(
     raft: Raft<Applier>,
     vote_guard: Duration,
 ) -> (Arc<Inner>, Tasks) {
-    let Starting { bootstrap, audit_log, peer_tls, peer_connections, .. } = starting;
+    let Starting { identity, belonging, audit_log, peer_tls, peer_connections, .. } = starting;
     let (base, config, mut tasks) = (&handles.base, &handles.base.config, Tasks::default());
     let ticker = || Ticker::new(base.clone(), handles.applied.progress.clone());
     let admission = Arc::new(Admission::new(&config.limits));
@@ -64,10 +62,12 @@ pub fn assemble(
         quorum_waiters: Default::default(),
     });
     tasks.add("raft", leader::follow_raft(leadership.clone()));
-    tasks.add_finite(
-        "vote guard",
-        campaign::end_vote_guard(leadership.clone(), bootstrap.clone(), vote_guard),
-    );
+    tasks
+        .add_finite("vote guard", campaign::end_vote_guard(leadership.clone(), identity.clone(), vote_guard));
+
+    let holders = Arc::new(Holders::default());
+    let calls = Arc::new(Calls::new(config, &base.env).with_members(handles.peer_clients.clone()));
+    let guard = Guard::new(leadership.clone(), belonging.clone(), calls.clone(), holders.clone(), &mut tasks);
 
     let (defragmenter, defragmentations) = Defragmenter::new();
     let room = Arc::new(Room {
@@ -128,7 +128,7 @@ pub fn assemble(
     tasks.add("quorum reads", reads.clone().confirm_batches(Proof::Quorum, quorum_reads));
     tasks.add("lease reads", reads.clone().confirm_batches(Proof::Lease, lease_reads));
     tasks.add("staleness bounds", renewal::renew_staleness_bound(reads.clone()));
-    tasks.add_finite("readiness", recovery::become_ready(reads.clone(), bootstrap.clone()));
+    tasks.add_finite("readiness", recovery::become_ready(reads.clone(), identity.clone()));
     if config.local_reads {
         tasks.add("local reads", local::keep_lease(reads.clone()));
     }
@@ -169,7 +169,10 @@ pub fn assemble(
         peers: handles.peers.clone(),
         space: handles.space.clone(),
         peer_clients: handles.peer_clients.clone(),
-        bootstrap: bootstrap.clone(),
+        identity: identity.clone(),
+        guard: guard.clone(),
+        calls,
+        process: belonging.process(),
         audit_log: audit_log.clone(),
     });
     tasks.add("members", members::complete_changes(changes.clone(), ticker()));
@@ -196,28 +199,25 @@ pub fn assemble(
         state: handles.state.clone(),
         applied: handles.applied.clone(),
         peer_clients: handles.peer_clients.clone(),
-        bootstrap: bootstrap.clone(),
+        identity: identity.clone(),
         divergence: handles.divergence.clone(),
     });
     tasks.add("state comparison", divergence::compare_states(comparison.clone()));
 
-    let guard = Arc::new(ClusterGuard {
-        base: base.clone(),
-        leadership: leadership.clone(),
-        members: handles.members.clone(),
-        peer_clients: handles.peer_clients.clone(),
-        bootstrap: bootstrap.clone(),
-    });
-    tasks.add("peer calls", contradictions::call_peers(guard.clone()));
-    tasks.add_finite("former cluster", wiped::stop_when_called(guard.clone()));
-    tasks.add_finite("log format", upkeep::fence_older_versions(guard, handles.applied.clone()));
-    tasks.add("data directory", presence::watch_directory(base.clone(), bootstrap.dir.clone()));
+    let fencing = upkeep::fence_older_versions(
+        base.clone(),
+        identity.clone(),
+        handles.members.clone(),
+        handles.applied.clone(),
+    );
+    tasks.add_finite("log format", fencing);
+    tasks.add("data directory", presence::watch_directory(base.clone(), identity.dir().clone()));
 
     tasks.add("watches", dispatch_events(handles.watches.clone()));
 
     let inner = Arc::new(Inner {
         sessions: Default::default(),
-        holders: Default::default(),
+        holders,
         update_turns: Default::default(),
         base: base.clone(),
         leadership,
@@ -229,13 +229,14 @@ pub fn assemble(
         changes,
         monitor,
         comparison,
+        guard,
         admission,
         watches: handles.watches.clone(),
         logins: Default::default(),
         backups: Default::default(),
         state: handles.state.clone(),
         members: handles.members.clone(),
-        bootstrap,
+        identity,
         audit_log,
         peer_tls,
         peer_connections,

@@ -28,7 +28,7 @@ async fn a_snapshot_is_cancelled_by_the_shutdown() {
     let cancelled = node.inner.room.snapshots.write(&state.pin(), LogId::default()).expect_err("no snapshot");
     assert!(cancelled.to_string().contains("no longer needed"), "{cancelled}");
     assert_eq!(
-        std::fs::read_dir(node.inner.bootstrap.dir.join("snapshots")).expect("a directory").count(),
+        std::fs::read_dir(node.inner.identity.dir().join("snapshots")).expect("a directory").count(),
         0
     );
 }

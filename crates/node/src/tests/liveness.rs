@@ -4,7 +4,7 @@ use openraft::ChangeMembers;
 use quorate_types::MemberChange;
 
 use super::*;
-use crate::data_dir::{identity::DataDir, join::join_if_needed};
+use crate::{data_dir::identity::DataDir, identity::join::join_if_needed};
 
 fn free_addr() -> String {
     ports::free_addr().expect("a port")

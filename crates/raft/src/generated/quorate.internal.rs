@@ -759,6 +759,9 @@ pub struct JoinRequest {
     /// its role, and whom it replaces. Releases before 0.1.3 ignore it.
     #[prost(uint64, tag = "8")]
     pub process: u64,
+    /// Set with `member_id`: the number of the sender's process. 0 before 0.1.4.
+    #[prost(uint64, tag = "9")]
+    pub announcer: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinReply {
@@ -791,8 +794,15 @@ pub struct LocateReply {
     pub process: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct IdentifyRequest {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdentifyRequest {
+    /// Set by a member that stops because it has committed writes which its cluster has lost: its revision.
+    #[prost(uint64, optional, tag = "1")]
+    pub lost_revision: ::core::option::Option<u64>,
+    /// Asks for `leader_log`. The probes, which are far more frequent, do without it.
+    #[prost(bool, tag = "2")]
+    pub wants_log: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IdentifyReply {
     #[prost(uint64, tag = "1")]
     pub member_id: u64,
@@ -826,6 +836,38 @@ pub struct IdentifyReply {
     /// How many of its `peers` it would bootstrap as voters.
     #[prost(uint32, tag = "11")]
     pub founders: u32,
+    /// The cluster from which the replica was removed, if it has not joined one since.
+    #[prost(uint64, optional, tag = "12")]
+    pub left_cluster_id: ::core::option::Option<u64>,
+    /// Whether the member counts as serving when two clusters are weighed against each other.
+    #[prost(bool, optional, tag = "13")]
+    pub is_serving: ::core::option::Option<bool>,
+    #[prost(uint64, tag = "14")]
+    pub revision: u64,
+    /// The clusters from which the member's cluster was recovered or restored.
+    #[prost(uint64, repeated, tag = "15")]
+    pub predecessors: ::prost::alloc::vec::Vec<u64>,
+    /// The peer address at which the cluster first ran after that.
+    #[prost(string, tag = "16")]
+    pub origin_addr: ::prost::alloc::string::String,
+    /// The peer addresses of the voters.
+    #[prost(string, repeated, tag = "17")]
+    pub voter_addrs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Set if the request asks for it, and the member is the leader.
+    #[prost(message, optional, tag = "18")]
+    pub leader_log: ::core::option::Option<LeaderLog>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LeaderLog {
+    #[prost(message, optional, tag = "1")]
+    pub vote: ::core::option::Option<Vote>,
+    #[prost(message, optional, tag = "2")]
+    pub committed: ::core::option::Option<LogId>,
+    #[prost(message, optional, tag = "3")]
+    pub last: ::core::option::Option<LogId>,
+    /// An early committed entry of each recent term. These outlast the purging of the log.
+    #[prost(message, repeated, tag = "4")]
+    pub milestones: ::prost::alloc::vec::Vec<LogId>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FoundRequest {
@@ -1275,7 +1317,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("quorate.internal.Peer", "Locate"));
             self.inner.unary(req, path, codec).await
         }
-        /// Bootstrap: returns the member's identity.
+        /// Returns the member's identity, also before it has a cluster.
         pub async fn identify(
             &mut self,
             request: impl tonic::IntoRequest<super::IdentifyRequest>,
@@ -1423,7 +1465,7 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::LocateRequest>,
         ) -> std::result::Result<tonic::Response<super::LocateReply>, tonic::Status>;
-        /// Bootstrap: returns the member's identity.
+        /// Returns the member's identity, also before it has a cluster.
         async fn identify(
             &self,
             request: tonic::Request<super::IdentifyRequest>,

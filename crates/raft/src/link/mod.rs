@@ -144,7 +144,8 @@ impl Link {
 
     async fn probe(self: Arc<Self>, probe: Probe) {
         let mut peer = GrpcClient::new(self.channel.clone());
-        let answer = timeout(PROBE_TIMEOUT, peer.identify(self.envelope.wrap(IdentifyRequest {}))).await;
+        let answer =
+            timeout(PROBE_TIMEOUT, peer.identify(self.envelope.wrap(IdentifyRequest::default()))).await;
         let (mut window, now) = (self.window.lock(), Instant::now());
         window.release(&probe);
         if matches!(answer, Ok(Ok(_))) {

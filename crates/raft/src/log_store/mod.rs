@@ -9,6 +9,7 @@
 
 mod cache;
 mod durable;
+mod forks;
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -33,6 +34,7 @@ use quorate_telemetry::{
 use quorate_types::{LogId, NodeId, mutant::Mutant};
 use tokio::{sync::oneshot, task::coop::consume_budget, time::Instant};
 
+pub use self::forks::Commitment;
 use self::{cache::EntryCache, durable::Unsynced};
 use super::{
     codec::{self, log_id, log_vote, raft_log_id, raft_vote},

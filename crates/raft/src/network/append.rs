@@ -110,7 +110,7 @@ impl PeerNetwork {
             ..request
         };
         let open = async |requests: ReceiverStream<_>| {
-            client.paced().append(client.request(requests.map(with_acknowledged))).await
+            client.paced().append(client.leader_request(requests.map(with_acknowledged))).await
         };
         // After a timeout the stream is dropped, so a later append cannot mistake the late reply for its own.
         let (mut stream, sent) = (std::mem::take(&mut self.appends), self.begin(&request));

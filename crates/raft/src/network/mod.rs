@@ -103,6 +103,9 @@ pub struct PeerNetwork {
 
 impl PeerNetwork {
     fn client(&self) -> Result<PeerClient, RPCError> {
+        if self.network.peers.stands_aside() {
+            return Err(unreachable("this member stands aside because of a conflict"));
+        }
         self.network.peer_clients.to(self.target, &self.addr).map_err(|why| unreachable(&why))
     }
 
@@ -117,7 +120,7 @@ impl PeerNetwork {
 
     /// Fails while this leader is silent. An append or a snapshot would keep its receiver from voting for another.
     fn check_may_speak(&self) -> Result<(), RPCError> {
-        match self.network.peers.is_silent() {
+        match self.network.peers.is_silent() || self.network.peers.stands_aside() {
             true => Err(unreachable("this leader hears no quorum, and lets the others elect another")),
             false => Ok(()),
         }

@@ -57,7 +57,7 @@ pub async fn send_snapshot(
     let (size, file) = opened.map_err(|e| Status::unavailable(format!("cannot open the snapshot: {e}")))?;
     let head = codec::snapshot_head(vote, &snapshot.meta, size);
     let (chunks, stream) = mpsc::channel(SNAPSHOT_CHUNKS_AHEAD);
-    let request = client.request(ReceiverStream::new(stream));
+    let request = client.leader_request(ReceiverStream::new(stream));
     let mut grpc = client.paced();
     let mut answer = pin!(grpc.snapshot(request));
     let reply = tokio::select! {

@@ -97,10 +97,11 @@ pub struct Peers {
     me: NodeId,
     own_limit: IndexLimit,
     table: Mutex<Table>,
-    /// Every request reads these three, so they are kept apart from the table.
+    /// Every request reads these, so they are kept apart from the table.
     summary: RwLock<Summary>,
     is_any_tight: AtomicBool,
     is_silent: AtomicBool,
+    stands_aside: AtomicBool,
 }
 
 struct Table {
@@ -129,7 +130,7 @@ impl Peers {
             distance_to_quorum: Duration::ZERO,
             index_limit: own_limit,
         };
-        let (is_any_tight, is_silent) = Default::default();
+        let (is_any_tight, is_silent, stands_aside) = Default::default();
         Peers {
             pulse: Pulse::new(config.heartbeat),
             me: config.id,
@@ -138,6 +139,7 @@ impl Peers {
             summary: RwLock::new(summary),
             is_any_tight,
             is_silent,
+            stands_aside,
         }
     }
 
@@ -222,6 +224,15 @@ impl Peers {
     pub fn health(&self, peer: NodeId) -> Option<HealthReport> {
         let row = self.row(peer);
         row.health.filter(|_| row.has_answered(self.timeouts().report_age_max()))
+    }
+
+    /// Whether this member neither makes nor accepts Raft's calls. To Raft, that is an ordinary partition.
+    pub fn stands_aside(&self) -> bool {
+        self.stands_aside.load(Relaxed)
+    }
+
+    pub fn stand_aside(&self, stands_aside: bool) {
+        self.stands_aside.store(stands_aside, Relaxed);
     }
 
     /// Whether this member must not send appends, heartbeats or snapshots now.

@@ -6,18 +6,11 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use openraft::async_runtime::WatchReceiver;
+use quorate_identity::Refusal;
 use quorate_types::{Error, NodeId, mutant::Mutant};
 
 use super::PeerContext;
-use crate::wire::LocateReply;
-
-/// The error for a process that finds the member `id` running at `addr`.
-pub fn copy_error(id: NodeId, addr: &str) -> Error {
-    Error::Invalid(format!(
-        "member {id} is still running at {addr}: never start a copy of its data directory or its machine \
-         (docs/runbook.md#copy-of-a-member)"
-    ))
-}
+use crate::wire::{IdentifyRequest, LocateReply};
 
 impl<L> PeerContext<L> {
     /// Fails unless `process` answers at the address of member `id`. This takes a call only if the process is new.
@@ -30,14 +23,18 @@ impl<L> PeerContext<L> {
             return Ok(());
         }
         let found = self.locate(id).await?;
-        if found.process == process { Ok(()) } else { Err(copy_error(id, &found.peer_addr)) }
+        if found.process == process {
+            Ok(())
+        } else {
+            Err(Error::Invalid(Refusal::explain_copy(id, &found.peer_addr)))
+        }
     }
 
     /// Returns the process of member `id` that answers at the member's address now.
     pub(super) async fn locate(&self, id: NodeId) -> Result<LocateReply, Error> {
         let peer_addr = self.address_of(id).ok_or(Error::MemberNotFound(id))?;
         let mut member = self.peer_clients.to(id, &peer_addr).map_err(Error::NotReady)?;
-        match member.identify().await {
+        match member.identify(IdentifyRequest::default()).await {
             Ok(found) if found.cluster_id == member.link.envelope.cluster_id => {
                 Ok(LocateReply { peer_addr, process: found.process })
             }

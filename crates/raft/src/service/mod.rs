@@ -25,16 +25,17 @@ use quorate_common::{
     env::{Env, Incoming, Moment},
     pb::{convert::to_status, v1},
 };
+use quorate_identity::Call;
 use quorate_store::state::{Applied, Caller};
 use quorate_telemetry::trace;
 use quorate_transport::{Acceptor, Connections, Limits, Settings};
-use quorate_types::{CallOptions, ClusterId, Error, LogId, NodeId};
+use quorate_types::{CallOptions, ClusterId, Error, LogId, NodeId, Revision};
 use tokio::task::unconstrained;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Response, Status, Streaming};
 use tower::ServiceExt;
 
-pub use self::{copies::copy_error, refusals::Refusals};
+pub use self::refusals::Refusals;
 use self::{counted::Counted, validate::Validator};
 use super::{
     codec,
@@ -66,6 +67,9 @@ const CALLS_PER_PEER_MAX: u32 = 16 << 10;
 /// The answer to a forwarded write is paced if it is larger than this, for example because of previous values.
 const UNPACED_ANSWER_BYTES_MAX: usize = 4 << 10;
 
+/// Why a member refuses the calls of its peers during a conflict.
+const STANDS_ASIDE: &str = "it stands aside because of a conflict: see its log";
+
 /// Answers the calls that are allowed before Raft runs.
 pub trait BootstrapHandler: Send + Sync + 'static {
     /// This member's identity.
@@ -74,11 +78,8 @@ pub trait BootstrapHandler: Send + Sync + 'static {
     /// Durably records that this member is a founding member of a cluster.
     fn found(&self, cluster_id: ClusterId, members: BTreeMap<NodeId, Peer>) -> Result<(), Error>;
 
-    /// Notes that a cluster to which this member does not belong expects one of its members at this address.
-    fn called_by_stranger(&self, call: Envelope);
-
-    /// Notes that such a call came from that cluster's leader.
-    fn called_by_other_leader(&self, call: Envelope);
+    /// Notes that a cluster to which this member does not belong expects one of its members at the address `dialled`.
+    fn called_by_stranger(&self, call: Call, dialled: Option<&str>);
 }
 
 /// Answers read index requests from followers.
@@ -97,6 +98,18 @@ pub trait LeaderHandler: ReadIndexHandler {
     /// its log does not have. Permanently stops the member if it may have lost the entry. Returns
     /// the answer for the leader.
     fn has_forgotten(&self, acknowledged: RaftLogId) -> Error;
+
+    /// Stops this member, because the leader lacks entries that it has committed. Returns the answer for the leader.
+    fn has_lost_writes(&self) -> Error;
+
+    /// Returns an early committed entry of each recent term.
+    fn milestones(&self) -> Vec<LogId>;
+
+    /// Notes that the member `from` has stopped, because it has writes up to `revision` that this cluster has lost.
+    fn note_survivor(&self, from: NodeId, revision: Revision);
+
+    /// Fails if this member must not take entries from the leader `from`, which advertises `address`.
+    fn check_leader(&self, from: NodeId, address: &str) -> Result<(), Error>;
 
     /// Notes that the leader is handing over, so that this member does not compete with its successor.
     fn expect_successor(&self);
@@ -178,6 +191,13 @@ impl<L> PeerContext<L> {
         }
     }
 
+    fn check_takes_part(&self) -> Result<(), Status> {
+        match self.peers.stands_aside() {
+            true => Err(refuse(Error::NotReady(STANDS_ASIDE.to_owned()))),
+            false => Ok(()),
+        }
+    }
+
     /// Rejects a candidate that cannot be a member, to keep it from raising the term. An unknown candidate is
     /// legitimate only if it was added by an entry that this member has not applied yet. The candidate's log
     /// would contain that entry, so it cannot end before this member's last applied entry.
@@ -194,6 +214,22 @@ impl<L> PeerContext<L> {
         Validator { from, own_term: self.log.term() }
     }
 }
+
+impl<L: LeaderHandler> PeerContext<L> {
+    /// Describes this member's log, if it is the leader. A former leader may have lost the end of its log in a crash.
+    fn leader_log(&self) -> Option<pb::LeaderLog> {
+        let vote = {
+            let metrics = self.raft.server_metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.state.is_leader().then_some(metrics.vote)?
+        };
+        self.log.describe_for(vote, self.leader.milestones())
+    }
+}
+
+/// Marks a call that only a leader makes.
+#[derive(Clone)]
+struct FromLeader;
 
 /// A member's peer service.
 pub struct PeerService<F, L> {
@@ -239,19 +275,21 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
     fn envelope<T>(&self, request: &Request<T>) -> Result<Envelope, Status> {
         let envelope = Envelope::open(request.metadata());
         let envelope = envelope.map_err(|why| self.refusals.refuse(None, Error::Invalid(why)))?;
-        if self.is_from_stranger(&envelope) {
-            self.bootstrap.called_by_stranger(envelope);
+        let Envelope { cluster_id, from: caller, to: called } = envelope;
+        if cluster_id != 0 && called != 0 && self.cluster_id.get() != Some(&cluster_id) {
+            let is_from_leader = request.extensions().get::<FromLeader>().is_some();
+            let dialled = envelope::dialled(request.metadata());
+            self.bootstrap.called_by_stranger(Call { cluster_id, caller, called, is_from_leader }, dialled);
         }
         Ok(envelope)
     }
 
-    fn is_from_stranger(&self, Envelope { cluster_id, to, .. }: &Envelope) -> bool {
-        *cluster_id != 0 && *to != 0 && self.cluster_id.get() != Some(cluster_id)
-    }
-
     /// Checks that a call is addressed to this member and comes from another one.
     fn addressed<T>(&self, request: &Request<T>) -> Result<Envelope, Status> {
-        let envelope = self.envelope(request)?;
+        self.check_addressed(self.envelope(request)?)
+    }
+
+    fn check_addressed(&self, envelope: Envelope) -> Result<Envelope, Status> {
         if envelope.to == self.me && envelope.from != self.me {
             return Ok(envelope);
         }
@@ -273,7 +311,20 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
             );
             return Err(self.refusals.refuse(Some(envelope), Error::Invalid(why)));
         }
+        context.check_takes_part()?;
         Ok((context, envelope))
+    }
+
+    /// Like [`admit`](Self::admit), for a call with entries or a snapshot. Releases before 0.1.4 do not name their address,
+    /// and pass.
+    fn admit_leader<T>(&self, request: &mut Request<T>) -> Result<(&PeerContext<L>, Envelope), Status> {
+        request.extensions_mut().insert(FromLeader);
+        let (context, caller) = self.admit(request)?;
+        if let Some(address) = envelope::advertised(request.metadata()) {
+            let checked = context.leader.check_leader(caller.from, address);
+            checked.map_err(|error| self.refusals.refuse(Some(caller), error))?;
+        }
+        Ok((context, caller))
     }
 
     /// Like [`admit`](Self::admit), for a call that a copy of the member must not make. Releases before 0.1.3 do not
@@ -345,8 +396,8 @@ fn running<L>(context: &OnceLock<PeerContext<L>>) -> Result<&PeerContext<L>, Sta
     context.get().ok_or_else(|| refuse(Error::NotReady("it is starting".to_owned())))
 }
 
-/// Passes an append to Raft, unless it shows that this member has lost entries. openraft itself
-/// checks this only on the leader, and only in debug builds (hazard H5 in ADR 0002).
+/// Passes an append to Raft, unless it shows that this member or its leader has lost entries. openraft itself
+/// checks the former only on the leader, and only in debug builds (hazard H5 in ADR 0002).
 ///
 /// Entries that do not fit on the disk are refused before Raft sees them, because a failed write would stop
 /// this member. The leader resends them. Heartbeats have no entries and always pass. A notice gets no reply.
@@ -357,6 +408,7 @@ async fn append<L: LeaderHandler>(
     request: pb::AppendRequest,
 ) -> Result<Option<pb::AppendReply>, Status> {
     let context = running(&context)?;
+    context.check_takes_part()?;
     let acknowledged = request.acknowledged.map(RaftLogId::from);
     let pb::AppendRequest { majority_delay_us, is_notice, .. } = request;
     let append = context.validator(from).append(request).map_err(Status::invalid_argument)?;
@@ -364,6 +416,9 @@ async fn append<L: LeaderHandler>(
     context.health.record_append(append.vote.leader_id.term, from, majority_delay_us);
     if let Some(acknowledged) = acknowledged.filter(|entry| context.log.has_forgotten(*entry, &append.vote)) {
         return Err(refuse(context.leader.has_forgotten(acknowledged)));
+    }
+    if context.log.is_contradicted_by(&append) {
+        return Err(refuse(context.leader.has_lost_writes()));
     }
     let (purpose, bytes) = Purpose::of_append(&append);
     let _writing = context.space.accept(purpose, bytes).map_err(|shortage| refuse(shortage.on(me)))?;
@@ -409,12 +464,8 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     type ReadIndexStream = BoxStream<'static, Result<pb::ReadIndexReply, Status>>;
 
     /// Passes appends to Raft in order, without waiting for the earlier ones to be synced. The first failure closes the stream.
-    async fn append(&self, request: Request<Streaming<pb::AppendRequest>>) -> Answer<Self::AppendStream> {
-        if let Some(call) = Envelope::open(request.metadata()).ok().filter(|call| self.is_from_stranger(call))
-        {
-            self.bootstrap.called_by_other_leader(call);
-        }
-        let (_, caller) = self.admit(&request)?;
+    async fn append(&self, mut request: Request<Streaming<pb::AppendRequest>>) -> Answer<Self::AppendStream> {
+        let (_, caller) = self.admit_leader(&mut request)?;
         let (me, context, refusals) = (self.me, self.context.clone(), self.refusals.clone());
         let answers = request.into_inner();
         // If tokio could make an append yield before Raft has it, a later one might overtake it.
@@ -452,8 +503,11 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
         Ok(Response::new(context.raft.pre_vote(request).await.map_err(fatal)?.into()))
     }
 
-    async fn snapshot(&self, request: Request<Streaming<pb::SnapshotChunk>>) -> Answer<pb::SnapshotReply> {
-        let (context, caller) = self.admit(&request)?;
+    async fn snapshot(
+        &self,
+        mut request: Request<Streaming<pb::SnapshotChunk>>,
+    ) -> Answer<pb::SnapshotReply> {
+        let (context, caller) = self.admit_leader(&mut request)?;
         let validator = context.validator(caller.from);
         snapshot::receive(context, self.me, validator, request.into_inner()).await.map(Response::new)
     }
@@ -478,6 +532,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
                 let (context, id) = (running(&context)?, request.request_id.clone());
                 // The member may have been removed since it opened the stream. This error notifies it.
                 context.check_not_removed(from).map_err(refuse)?;
+                context.check_takes_part()?;
                 let answer = context.leader.confirm_read_index(from, request).await;
                 let read_index = answer.map_err(|error| to_status(&error, &id))?;
                 Ok(pb::ReadIndexReply { read_index: Some(read_index.into()) })
@@ -544,7 +599,12 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
             // The caller may know only the address of this member, not its id.
             self.admit_caller(self.envelope(&request)?)?;
         }
-        let joined = running(&self.context)?.leader.join(request.into_inner()).await;
+        let context = running(&self.context)?;
+        if context.peers.stands_aside() {
+            // To a replica that joins, `NotReady` would mean that the cluster has lost its quorum.
+            return Err(refuse(Error::ChangeRefused(format!("member {}: {STANDS_ASIDE}", self.me))));
+        }
+        let joined = context.leader.join(request.into_inner()).await;
         // The caller asks again, and logs these reasons if they last.
         let passes = |error: &Error| [Error::NoQuorum, in_progress()].contains(error);
         joined
@@ -575,13 +635,19 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
 
     async fn identify(&self, request: Request<pb::IdentifyRequest>) -> Answer<pb::IdentifyReply> {
         // The caller may know only the address of this member, not its id.
-        if self.envelope(&request)?.to != 0 {
-            self.addressed(&request)?;
+        let caller = self.envelope(&request)?;
+        if caller.to != 0 {
+            self.check_addressed(caller)?;
         }
         let mut reply = self.bootstrap.identify();
         if let Some(context) = self.context.get() {
             reply.lateness_us = context.health.lateness().as_micros() as u64;
             reply.has_disk_room = context.space.has_room.load(Relaxed);
+            reply.leader_log = request.get_ref().wants_log.then(|| context.leader_log()).flatten();
+            let is_member = self.cluster_id.get() == Some(&caller.cluster_id);
+            if let Some(revision) = request.get_ref().lost_revision.filter(|_| is_member) {
+                context.leader.note_survivor(caller.from, revision);
+            }
         }
         Ok(Response::new(reply))
     }

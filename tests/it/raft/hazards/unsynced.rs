@@ -146,9 +146,7 @@ impl BootstrapHandler for UnusedNode {
         Err(Error::ShuttingDown)
     }
 
-    fn called_by_stranger(&self, _call: Envelope) {}
-
-    fn called_by_other_leader(&self, _call: Envelope) {}
+    fn called_by_stranger(&self, _call: quorate_identity::Call, _dialled: Option<&str>) {}
 }
 
 impl ReadIndexHandler for UnusedNode {
@@ -170,6 +168,20 @@ impl LeaderHandler for UnusedNode {
 
     fn has_forgotten(&self, acknowledged: RaftLogId) -> Error {
         panic!("entry {acknowledged} was wrongly reported as lost")
+    }
+
+    fn has_lost_writes(&self) -> Error {
+        panic!("the leader was wrongly said to lack committed entries")
+    }
+
+    fn milestones(&self) -> Vec<LogId> {
+        Vec::new()
+    }
+
+    fn note_survivor(&self, _: NodeId, _: u64) {}
+
+    fn check_leader(&self, _: NodeId, _: &str) -> Result<(), Error> {
+        Ok(())
     }
 
     async fn compare_state(&self, _: NodeId, _: CompareRequest) -> Result<Fingerprint, Error> {

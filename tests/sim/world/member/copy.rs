@@ -55,7 +55,7 @@ impl MemberCopy {
     }
 }
 
-fn copy_files(from: &Path, to: &Path) {
+pub fn copy_files(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a directory for the copy");
     for entry in fs::read_dir(from).expect("the member's directory").flatten() {
         let target = to.join(entry.file_name());

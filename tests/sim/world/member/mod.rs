@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::watched_log::WatchedLog;
 pub use self::{
-    copy::{COPY, MemberCopy},
+    copy::{COPY, MemberCopy, copy_files},
     stray::Stray,
 };
 use super::{

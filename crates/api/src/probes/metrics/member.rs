@@ -5,7 +5,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use quorate_node::{Node, SicknessCause, Status};
+use quorate_node::{ConflictCause, Node, SicknessCause, Status};
 use quorate_transport::Acceptor;
 use quorate_types::MemberRole;
 
@@ -47,6 +47,14 @@ fn add_role(samples: &mut Samples, node: &Node, status: &Status) {
     samples.gauges(
         "quorate_sick",
         "1 if this part of the member is stuck, or much slower than the majority",
+        causes,
+    );
+    let is_cause = |cause| status.conflict.as_ref().is_some_and(|conflict| conflict.cause() == cause);
+    let causes =
+        ConflictCause::ALL.iter().map(|cause| (label("cause", cause.name()), f64::from(is_cause(*cause))));
+    samples.gauges(
+        "quorate_conflict",
+        "1 if another cluster answers on the member's list, or a member has writes that the others have lost",
         causes,
     );
     samples.gauge("quorate_term", "The current Raft term", status.header.term as f64);

@@ -3394,6 +3394,9 @@ pub struct StatusResponse {
     /// The voter that sets this limit.
     #[prost(uint64, tag = "36")]
     pub index_limited_by: u64,
+    /// Set while another cluster answers where this member expects its own, or a member has writes that the others have lost.
+    #[prost(message, optional, tag = "37")]
+    pub conflict: ::core::option::Option<status_response::Conflict>,
     /// The periodic backups that this member has taken since it started.
     #[prost(message, optional, tag = "40")]
     pub backups: ::core::option::Option<status_response::Backups>,
@@ -3416,6 +3419,18 @@ pub mod status_response {
         pub election_timeout_max_ms: u64,
         /// The same in a sentence.
         #[prost(string, tag = "5")]
+        pub description: ::prost::alloc::string::String,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Conflict {
+        /// "other_cluster" or "lost_writes".
+        #[prost(string, tag = "1")]
+        pub cause: ::prost::alloc::string::String,
+        /// Whether this member goes on serving.
+        #[prost(bool, tag = "2")]
+        pub is_serving: bool,
+        /// Names the clusters, and says how to keep either. For people.
+        #[prost(string, tag = "3")]
         pub description: ::prost::alloc::string::String,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

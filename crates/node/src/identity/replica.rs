@@ -2,16 +2,13 @@
 //! (docs/adr/0035-replicas.md).
 //!
 //! The result is the `id`, `members` and `join` that an operator would have set, and the member starts with those. A
-//! replica that has never run Raft first waits in the `lobby`, and asks its peers until the `decision` is clear.
-
-mod decision;
-mod lobby;
+//! replica that has never run Raft first waits in the `lobby`, and asks its peers until the decision is clear.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures::future::join_all;
 use quorate_client::env::Env;
 use quorate_config::Config;
+use quorate_identity::{Directory, Memory, Record, Step};
 use quorate_raft::{
     peer_clients::PeerClients,
     snapshots::SnapshotStore,
@@ -19,33 +16,34 @@ use quorate_raft::{
 };
 use quorate_telemetry::{info, warn};
 use quorate_transport::Acceptor;
-use quorate_types::{Error, NodeId, mutant::Mutant};
-use tokio::time::{Instant, sleep};
+use quorate_types::{ClusterId, Error, NodeId, mutant::Mutant};
+use tokio::time::sleep;
 
-use self::{
-    decision::{Step, Survey},
-    lobby::Lobby,
-};
 use super::{
-    bootstrap::identify_at,
-    identity::{DataDir, Identity},
+    calls::{Calls, observe},
     join::{ask_leader_through, request_for_id},
+    lobby::Lobby,
+    settings,
+    waiting::Waiting,
 };
-use crate::{StartError, lifecycle::Lifecycle, peers::PeerPort};
+use crate::{
+    StartError,
+    data_dir::identity::{DataDir, Identity},
+    lifecycle::Lifecycle,
+    peers::PeerPort,
+};
 
 /// The pause between two rounds of calls. Each round makes new connections, because a name may lead to another machine
 /// by then. So the pause grows with the wait, up to the maximum.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(1);
-/// How often a replica repeats why it waits.
-const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How a replica leaves the lobby.
 enum Entrance {
     /// It bootstraps the cluster, with these settings.
     Founder(Box<Config>),
     /// The cluster has assigned an id.
-    Member(Identity),
+    Member(Box<Identity>),
 }
 
 /// Returns the settings with which the replica starts. Waits until it can belong to a cluster.
@@ -64,10 +62,12 @@ pub async fn find_place(
         }
         _ => {}
     }
-    let lobby = Arc::new(Lobby::new(config, dir.clone(), env.random().max(1)));
-    let port = PeerPort { config: &lobby.founding, env, tls, lifecycle };
+    let (process, left) = (env.random().max(1), dir.left_cluster()?);
+    let founding = as_founding_member(config).unwrap_or_else(|| as_member(config, NodeId::MAX));
+    let lobby = Arc::new(Lobby::new(founding.clone(), dir.clone(), process, left));
+    let port = PeerPort { config: &founding, env, tls, lifecycle };
     port.open(lobby.clone(), Arc::default(), Arc::default()).await?;
-    let entrance = wait_in_lobby(config, dir, env, lobby.process).await;
+    let entrance = wait_in_lobby(config, dir, env, process, left).await;
     lobby.close();
     match entrance? {
         Entrance::Founder(founding) => {
@@ -75,6 +75,7 @@ pub async fn find_place(
             Ok(*founding)
         }
         Entrance::Member(own) => {
+            dir.make_room_to_rejoin(own.cluster_id, config.free_bytes_min)?;
             dir.enrol(&own)?;
             // If the first replica loses its disk before anybody has voted, it enrols the founding members again.
             let is_as_listed = |founding: &Config| {
@@ -89,49 +90,52 @@ pub async fn find_place(
     }
 }
 
-async fn wait_in_lobby(config: &Config, dir: &DataDir, env: &Env, process: u64) -> Result<Entrance, Error> {
-    let (own, peers) = (&config.advertise_peer, &config.peers[..]);
-    let (began, founders) = (Instant::now(), config.founding_peers().len() as u32);
-    let mut next_report = began + RETRY_INTERVAL * 5;
+async fn wait_in_lobby(
+    config: &Config,
+    dir: &DataDir,
+    env: &Env,
+    process: u64,
+    left: Option<ClusterId>,
+) -> Result<Entrance, Error> {
+    let (calls, mut waiting) = (Calls::new(config, env), Waiting::new("waiting for other replicas"));
+    let vacant = Directory::Vacant { enrolled_in: None, left };
+    let mut record = Record::new(settings(config, process), vacant, Memory::default());
     loop {
-        let answers = peers.iter().filter(|address| *address != own).map(|address| async move {
-            let answer = identify_at(env, address).await;
-            (address.clone(), answer.map_err(|error| error.to_string()))
-        });
-        let answers = join_all(answers).await.into_iter().collect();
+        for (target, replies) in calls.ask_all(record.targets()).await {
+            observe(&mut record, &target, replies);
+        }
         // A cluster starts only after it has enrolled its founding members, so the identity is read after the answers.
         let enrolment = dir.stored_identity()?;
-        let survey = Survey {
-            own,
-            peers,
-            founders,
+        record.set_directory(Directory::Vacant {
             enrolled_in: enrolment.as_ref().map(|own| own.cluster_id),
-            answers,
-        };
-        let reason = match (survey.next_step(), enrolment) {
-            (Step::Bootstrap, _) => return Ok(Entrance::Founder(Box::new(as_founder(config, &survey)))),
-            (Step::Resume, Some(own)) => return Ok(Entrance::Member(own)),
-            (Step::Resume, None) => continue,
+            left,
+        });
+        match (record.next_step(), enrolment) {
+            (Step::Bootstrap(_), _) => return Ok(Entrance::Founder(Box::new(as_founder(config)))),
+            (Step::Resume, Some(own)) => return Ok(Entrance::Member(Box::new(own))),
             (Step::Join(members), _) => {
                 let request = JoinRequest { process, ..request_for_id(config, dir.join_key(env)?) };
                 match join(&members, &request, env).await {
                     Ok(JoinReply { cluster_id, member_id, .. }) => {
                         info!(id = member_id, cluster_id, "joined the cluster");
-                        return Ok(Entrance::Member(Identity::new(
+                        return Ok(Entrance::Member(Box::new(Identity::new(
                             &as_member(config, member_id),
                             cluster_id,
-                        )));
+                        ))));
                     }
-                    Err(error) => explain_refusal(&error, &survey),
+                    // A survivor still names its last leader, at whose address a replica without data answers `NotReady`.
+                    Err(Error::NoLeader | Error::NoQuorum | Error::NotReady(_)) => {
+                        waiting.report_wait(&record.wait_for_leader(&members));
+                    }
+                    Err(error) => {
+                        waiting.report(format!("the cluster has not accepted this replica yet: {error}"))
+                    }
                 }
             }
-            (Step::Wait(reason), _) => reason.to_string(),
-        };
-        if Instant::now() >= next_report {
-            next_report = Instant::now() + REPORT_INTERVAL;
-            info!(reason, "waiting for other replicas");
+            (Step::Wait(wait), _) => waiting.report_wait(&wait),
+            (Step::Resume | Step::Serve(_) | Step::StandAside(_) | Step::Stop(_), _) => {}
         }
-        sleep((began.elapsed() / 20).clamp(RETRY_INTERVAL, RETRY_INTERVAL_MAX)).await;
+        sleep((waiting.elapsed() / 20).clamp(RETRY_INTERVAL, RETRY_INTERVAL_MAX)).await;
     }
 }
 
@@ -143,24 +147,12 @@ async fn join(members: &[String], request: &JoinRequest, env: &Env) -> Result<Jo
         match ask_leader_through(&clients, address, request).await {
             Ok(reply) => return Ok(reply),
             Err(Error::NoLeader) => {}
+            // The last leader that a member knows may be gone, and that says no more than that there is none.
+            Err(Error::Connection { endpoint, .. }) if !members.contains(&endpoint) => {}
             Err(error) => refusal = error,
         }
     }
     Err(refusal)
-}
-
-fn explain_refusal(error: &Error, survey: &Survey) -> String {
-    let members = survey.replicas(|reply| reply.initialized);
-    let absent = survey.peers.iter().filter(|address| !members.contains(address)).map(String::as_str);
-    match error {
-        // A survivor still names its last leader, at whose address a replica without data answers `NotReady`.
-        Error::NoLeader | Error::NoQuorum | Error::NotReady(_) => format!(
-            "the cluster has no leader, and these replicas are silent or have no data: {}. If a majority has lost its \
-             disks, run `quorate recover` (docs/replicas.md#a-majority-has-lost-its-disks)",
-            absent.collect::<Vec<_>>().join(", ")
-        ),
-        error => format!("the cluster has not accepted this replica yet: {error}"),
-    }
 }
 
 /// The settings of the member `id`, as if it had joined its peers.
@@ -176,10 +168,10 @@ fn as_founding_member(config: &Config) -> Option<Config> {
 }
 
 /// The settings with which the first replica bootstraps the cluster.
-fn as_founder(config: &Config, survey: &Survey) -> Config {
+fn as_founder(config: &Config) -> Config {
     let mut members = config.founding_peers();
     if Mutant::SilenceIsEmpty.is_on() || Mutant::LossHidden.is_on() {
-        members.retain(|_, addr| addr.peer == *survey.own);
+        members.retain(|_, addr| addr.peer == config.advertise_peer);
     }
     Config { id: 1, members, ..config.clone() }
 }

@@ -4,30 +4,27 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
 use quorate_config::Config;
-use quorate_raft::{
-    envelope::Envelope, format::LOG_FORMAT, service::BootstrapHandler, types::Peer, wire::IdentifyReply,
-};
+use quorate_identity::Call;
+use quorate_raft::{service::BootstrapHandler, types::Peer, wire::IdentifyReply};
 use quorate_types::{ClusterId, Error, NodeId};
 
-use super::{as_founding_member, as_member};
-use crate::data_dir::{
-    bootstrap::check_founders,
-    identity::{DataDir, Identity},
-};
+use super::{founding::check_founders, introduction, settings};
+use crate::data_dir::identity::{DataDir, Identity};
 
 pub struct Lobby {
     /// The settings with which this replica would be a founding member.
-    pub founding: Config,
+    founding: Config,
     /// The random number of this process.
-    pub process: u64,
+    process: u64,
+    /// The cluster from which this replica was removed. Such a replica founds no other.
+    left: Option<ClusterId>,
     /// `None` once the replica has left the lobby. Locked while the identity is written.
     dir: Mutex<Option<Arc<DataDir>>>,
 }
 
 impl Lobby {
-    pub fn new(config: &Config, dir: Arc<DataDir>, process: u64) -> Lobby {
-        let founding = as_founding_member(config).unwrap_or_else(|| as_member(config, NodeId::MAX));
-        Lobby { founding, process, dir: Mutex::new(Some(dir)) }
+    pub fn new(founding: Config, dir: Arc<DataDir>, process: u64, left: Option<ClusterId>) -> Lobby {
+        Lobby { founding, process, left, dir: Mutex::new(Some(dir)) }
     }
 
     /// Makes sure that no call changes the data directory from now on.
@@ -39,25 +36,21 @@ impl Lobby {
 impl BootstrapHandler for Lobby {
     /// Names no cluster even after an enrolment, because a later one may replace it.
     fn identify(&self) -> IdentifyReply {
-        IdentifyReply {
-            member_id: self.founding.id,
-            process: self.process,
-            format: LOG_FORMAT,
-            peers: self.founding.peers.clone(),
-            is_vacant: true,
-            founders: self.founding.founding_peers().len() as u32,
-            ..IdentifyReply::default()
-        }
+        let introduction = introduction(&settings(&self.founding, self.process));
+        IdentifyReply { is_vacant: self.left.is_none(), left_cluster_id: self.left, ..introduction }
     }
 
     /// Replaces an earlier enrolment. That loses nothing, because this replica has never voted.
     fn found(&self, cluster_id: ClusterId, members: BTreeMap<NodeId, Peer>) -> Result<(), Error> {
         check_founders(&self.founding, cluster_id, &members)?;
+        if let Some(left) = self.left {
+            return Err(Error::WrongCluster(format!(
+                "this replica was removed from cluster {left}, and founds no other"
+            )));
+        }
         let dir = self.dir.lock();
         dir.as_ref().ok_or(Error::ShuttingDown)?.enrol(&Identity::new(&self.founding, cluster_id))
     }
 
-    fn called_by_stranger(&self, _: Envelope) {}
-
-    fn called_by_other_leader(&self, _: Envelope) {}
+    fn called_by_stranger(&self, _: Call, _: Option<&str>) {}
 }

@@ -12,14 +12,15 @@ use quorate_client::env::Env;
 use quorate_config::{Config, discover};
 use quorate_raft::{
     format::LOG_FORMAT,
-    peer_clients::{PeerClients, is_no_peer_port},
+    peer_clients::PeerClients,
     wire::{JoinReply, JoinRequest},
 };
 use quorate_telemetry::{debug, info};
 use quorate_types::{Error, NodeId};
 use tokio::time::{sleep, timeout};
 
-use super::identity::{DataDir, Identity};
+use super::{calls::at, waiting::Waiting};
+use crate::data_dir::identity::{DataDir, Identity};
 
 /// The timeout for one request, during which the leader commits a log entry.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
@@ -27,8 +28,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(8);
 /// The delay between rounds of join attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// The number of rounds between log messages that explain the wait.
-const ROUNDS_PER_REPORT: u32 = 10;
 
 /// Joins a cluster if [`Config::join`] is set and Raft has never run here. Returns the configuration with the
 /// member's id and addresses.
@@ -81,7 +80,7 @@ pub async fn join_if_needed(config: Config, dir: &DataDir, env: &Env) -> Result<
 async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, Error> {
     let request = request_for_id(config, key);
     let peers = PeerClients::anonymous(env.net(), BTreeMap::new());
-    let mut rounds = 0;
+    let mut waiting = Waiting::new("waiting to join the cluster");
     loop {
         // The DNS records may not exist yet, so each round looks them up again.
         let (addresses, mut reasons) = match discover(&config.join).await {
@@ -97,11 +96,7 @@ async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, E
                 Ok(reply) => return Ok(reply),
             };
         }
-        if rounds % ROUNDS_PER_REPORT == 0 {
-            let reason = Vec::from_iter(reasons).join("; ");
-            info!(members = ?config.join, reason, "waiting to join the cluster");
-        }
-        rounds += 1;
+        waiting.report(Vec::from_iter(reasons).join("; "));
         sleep(RETRY_INTERVAL).await;
     }
 }
@@ -143,21 +138,6 @@ pub async fn ask(
         .await
         .unwrap_or_else(late)
         .map_err(|error| at(address, error))
-}
-
-/// Rewrites the error of a call to a peer so that it names the address, and the usual mistakes in one.
-pub fn at(address: &str, error: Error) -> Error {
-    let why = match error {
-        error if is_no_peer_port(&error) => {
-            "it is a client port, or another program's: give the member's peer address".to_owned()
-        }
-        Error::Connection { why, .. } if why.contains("accepts only TLS") => {
-            "it accepts only TLS: set peer_tls_cert, peer_tls_key and peer_tls_ca".to_owned()
-        }
-        Error::Connection { why, .. } => why,
-        error => return error,
-    };
-    Error::Connection { endpoint: address.to_owned(), why, maybe_committed: false }
 }
 
 /// Returns the leader's reply, after repeating the request there if `reply` is a redirect.

@@ -1,0 +1,252 @@
+//! The part of a running member that decides whether it may serve, and acts on that.
+//!
+//! `survey` keeps the record current. After each change, [`Guard::act`] takes the step that the decision returns.
+
+mod moves;
+mod survey;
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
+use quorate_client::recipes::Holders;
+use quorate_identity::{Conflict, Data, Directory, Memory, Refusal, Step};
+use quorate_raft::{peer_clients::PeerClient, wire::IdentifyRequest};
+use quorate_telemetry::{error, info, warn};
+use quorate_types::{Error, LogId, NodeId, Revision};
+use tokio::time::{Instant, timeout};
+
+use super::{
+    Belonging,
+    calls::{Calls, Route},
+};
+use crate::{StartError, base::Base, leader::Leadership, lifecycle::Tasks};
+
+/// A member counts as leaderless after this many heartbeat intervals, and then calls its peers at that interval.
+const CALL_HEARTBEATS: u32 = 2;
+
+/// How often a conflict that lasts is logged again.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
+
+pub struct Guard {
+    base: Arc<Base>,
+    leadership: Arc<Leadership>,
+    belonging: Arc<Belonging>,
+    calls: Arc<Calls>,
+    holders: Arc<Holders>,
+    /// The conflict of the last step, and when it was last logged.
+    conflict: Mutex<Option<(Conflict, Instant)>>,
+    /// The memory that was last given to the disk.
+    saved: Mutex<Memory>,
+}
+
+impl Guard {
+    pub fn new(
+        leadership: Arc<Leadership>,
+        belonging: Arc<Belonging>,
+        calls: Arc<Calls>,
+        holders: Arc<Holders>,
+        tasks: &mut Tasks,
+    ) -> Arc<Guard> {
+        let saved = belonging.file.identity().map(|own| own.memory()).unwrap_or_default();
+        let base = leadership.base.clone();
+        let guard = Arc::new(Guard {
+            base,
+            leadership,
+            belonging,
+            calls,
+            holders,
+            conflict: None.into(),
+            saved: saved.into(),
+        });
+        tasks.add_finite("identity", guard.clone().keep_asking());
+        guard
+    }
+
+    /// Asks the list once, and takes the first step. Call this before the member serves or answers Raft's calls.
+    pub async fn check_at_start(&self) -> Result<(), StartError> {
+        let founders = self.refresh(true).founders;
+        self.ask_once().await;
+        let acted = self.act().await;
+        // The peers' answers also tell a member that it was removed while it was down.
+        if *self.leadership.peer_clients.removal().borrow() && !self.keeps_lost_writes() {
+            self.belonging.file.record_removed()?;
+            return Err(Error::Removed(self.base.config.id).into());
+        }
+        acted?;
+        let (confirmed, doubtful) = {
+            let record = self.belonging.record.lock();
+            (record.confirmed_addresses(), record.doubtful_addresses())
+        };
+        for (setting, addr) in doubtful {
+            warn!(setting, addr, "no member of this cluster is known at a configured address");
+        }
+        Ok(self.belonging.file.record_history(founders, confirmed)?)
+    }
+
+    /// The conflict that this member is a part of, if there is one.
+    pub fn conflict(&self) -> Option<Conflict> {
+        self.conflict.lock().as_ref().map(|(conflict, _)| conflict.clone())
+    }
+
+    /// Fails while this member stands aside.
+    pub fn check_serves(&self) -> Result<(), Error> {
+        if !self.leadership.peers.stands_aside() {
+            return Ok(());
+        }
+        Err(refusal_of_requests(self.conflict().as_ref()))
+    }
+
+    /// Notes that the leader lacks entries which this member has committed. Raft is cut off at once, and the member stops.
+    pub fn note_lost_writes(&self) {
+        self.belonging.record.lock().observe_lost_writes();
+        self.leadership.peers.stand_aside(true);
+        self.belonging.news.notify_one();
+    }
+
+    pub fn note_survivor(&self, id: NodeId, revision: Revision) {
+        self.belonging.record.lock().observe_survivor(id, revision);
+        self.belonging.news.notify_one();
+    }
+
+    pub fn milestones(&self) -> Vec<LogId> {
+        let record = self.belonging.record.lock();
+        record.memory().milestones.iter().map(|&(term, index)| LogId { term, index }).collect()
+    }
+
+    fn keeps_lost_writes(&self) -> bool {
+        self.belonging.record.lock().memory().has_lost_writes()
+    }
+
+    /// Brings the record's view of this member's own data up to date, and returns it.
+    fn refresh(&self, is_starting: bool) -> Data {
+        let stored = self.leadership.raft.server_metrics().borrow_watched().membership_config.clone();
+        let members = stored.nodes().map(|(id, peer)| (*id, peer.peer_addr.clone()));
+        let view = self.leadership.state.view();
+        let mut data = Data {
+            cluster_id: self.base.cluster_id,
+            revision: view.revision,
+            applied: view.applied,
+            members: members.collect(),
+            voters: stored.membership().get_joint_config().clone(),
+            is_starting,
+            has_been_ready: self.base.lifecycle.has_been_ready(),
+            has_leader: self.has_leader(),
+            ..Data::default()
+        };
+        data.highest_id =
+            data.members.keys().copied().fold(self.leadership.members.highest_id(), NodeId::max);
+        if let Some(own) = self.belonging.file.identity() {
+            (data.founded_alone, data.known_addresses, data.founders) =
+                (own.founded_alone, own.addresses, own.founders);
+        }
+        if data.founders.is_empty() && is_starting {
+            let has_never_changed = data.highest_id == 1 || stored.log_id().is_some_and(|at| at.index == 0);
+            data.founders = self.unrecorded_founders(&data, has_never_changed);
+        }
+        self.belonging.record.lock().set_directory(Directory::Member(data.clone()));
+        data
+    }
+
+    /// Older versions did not record the founders, and the first entry of the log may be purged.
+    fn unrecorded_founders(&self, data: &Data, has_never_changed: bool) -> BTreeSet<NodeId> {
+        match has_never_changed {
+            true => data.members.keys().copied().collect(),
+            false => self.leadership.log.founders().unwrap_or_default(),
+        }
+    }
+
+    fn has_leader(&self) -> bool {
+        let silence_max = self.base.config.heartbeat * CALL_HEARTBEATS;
+        self.leadership.leader_contact_age().is_some_and(|age| age <= silence_max)
+    }
+
+    /// Takes the next step. Fails if that is to stop.
+    async fn act(&self) -> Result<(), StartError> {
+        let step = self.belonging.record.lock().next_step();
+        match &step {
+            Step::Serve(conflict) => self.take_stand(conflict.clone()),
+            Step::StandAside(conflict) | Step::Stop(Refusal::LostWrites(conflict)) => {
+                self.take_stand(Some(conflict.clone()));
+            }
+            Step::Stop(_) | Step::Bootstrap(_) | Step::Join(_) | Step::Resume | Step::Wait(_) => {}
+        }
+        self.save_memory().await;
+        let Step::Stop(refusal) = step else { return Ok(()) };
+        if matches!(refusal, Refusal::LostWrites(_)) {
+            self.report_lost_writes().await;
+        }
+        Err(self.belonging.refuse(&refusal))
+    }
+
+    /// Stands aside or serves, as `conflict` demands.
+    fn take_stand(&self, conflict: Option<Conflict>) {
+        let stands_aside = conflict.as_ref().is_some_and(|conflict| !conflict.is_serving());
+        let refusal = stands_aside.then(|| refusal_of_requests(conflict.as_ref()));
+        self.log_and_keep(conflict);
+        let mut record = self.belonging.record.lock();
+        record.observe_standing(stands_aside);
+        // An append may have shown a loss since the decision.
+        self.leadership.peers.stand_aside(stands_aside || record.memory().has_lost_writes());
+        if self.base.lifecycle.suspend(stands_aside) {
+            self.holders.set_refusal(refusal);
+        }
+    }
+
+    fn log_and_keep(&self, conflict: Option<Conflict>) {
+        let (mut last, now) = (self.conflict.lock(), Instant::now());
+        let Some(conflict) = conflict else {
+            if last.take().is_some() {
+                info!("the conflict has ended");
+            }
+            return;
+        };
+        let known =
+            last.as_ref().filter(|(last, at)| last.is_like(&conflict) && now < *at + REMINDER_INTERVAL);
+        let logged_at = known.map(|(_, at)| *at).unwrap_or_else(|| {
+            match conflict.is_serving() {
+                true => warn!("{conflict}"),
+                false => error!("{conflict}"),
+            }
+            now
+        });
+        *last = Some((conflict, logged_at));
+    }
+
+    async fn save_memory(&self) {
+        let memory = {
+            let (record, mut saved) = (self.belonging.record.lock(), self.saved.lock());
+            if record.memory().is_like(&saved) {
+                return;
+            }
+            saved.clone_from(record.memory());
+            saved.clone()
+        };
+        let saving = self.belonging.file.record(&self.base.lifecycle, |file| file.record_memory(memory));
+        if let Err(error) = saving.await {
+            warn!(%error, "cannot record what this member knows about other clusters: a restart would forget it");
+        }
+    }
+
+    /// Tells the other members that they have lost writes, so that they raise an alert.
+    async fn report_lost_writes(&self) {
+        let request =
+            IdentifyRequest { lost_revision: Some(self.leadership.state.view().revision), wants_log: false };
+        let others = self.other_members();
+        let reports = others.iter().map(|(id, address)| {
+            let report = async move |mut client: PeerClient| client.identify(request).await;
+            self.calls.call(Route::Member(*id), address, report)
+        });
+        let _ = timeout(self.leadership.timeouts().first_answers(), join_all(reports)).await;
+    }
+
+    fn other_members(&self) -> Vec<(NodeId, String)> {
+        self.leadership.peer_addrs().into_iter().filter(|(id, _)| *id != self.base.config.id).collect()
+    }
+}
+
+/// The error for the requests to a member that stands aside. Clients then try another member.
+fn refusal_of_requests(conflict: Option<&Conflict>) -> Error {
+    Error::NotReady(conflict.map_or_else(|| "it stands aside".to_owned(), Conflict::to_string))
+}

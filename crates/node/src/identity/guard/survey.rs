@@ -1,0 +1,154 @@
+//! Asks the addresses on a member's list, for as long as the member runs.
+//!
+//! Each address has at most one call in flight, so a silent one delays no other. A healthy member asks rarely, because
+//! its probes and heartbeats would show a change sooner.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
+use quorate_identity::{Record, Target};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::{CALL_HEARTBEATS, Guard};
+use crate::{
+    base::IDLE_TICK,
+    identity::calls::{Route, observe},
+};
+
+/// The longest time between two calls to an address at which all is well.
+const CALM_INTERVAL_MAX: Duration = Duration::from_secs(10);
+
+/// That time grows with the member's uptime, and is this fraction of it. Names change most often just after a start.
+const CALM_FRACTION: u32 = 4;
+
+/// A question that a member asks again and again.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Question {
+    WhoIsAt(Target),
+    /// Which process the other members find at this member's address.
+    WhoIsHere,
+}
+
+impl Guard {
+    /// Asks every question once. It waits only briefly for silent addresses.
+    pub(super) async fn ask_once(&self) {
+        let targets = self.belonging.record.lock().targets();
+        let questions = targets.into_iter().map(Question::WhoIsAt).chain([Question::WhoIsHere]);
+        let asking = join_all(questions.map(|question| self.ask(question)));
+        let _ = timeout(self.leadership.timeouts().first_answers(), asking).await;
+    }
+
+    /// Asks and acts until the decision is to stop the member.
+    pub(super) async fn keep_asking(self: Arc<Self>) {
+        // When each question was last asked, or `None` while its call is in flight.
+        let mut asked = BTreeMap::<Question, Option<Instant>>::new();
+        let (began, mut calls) = (Instant::now(), FuturesUnordered::new());
+        loop {
+            self.refresh(false);
+            if let Err(refusal) = self.act().await {
+                return self.base.lifecycle.fail(&refusal.to_string());
+            }
+            let (now, questions) = (Instant::now(), self.questions(began.elapsed()));
+            asked.retain(|question, at| at.is_none() || questions.contains_key(question));
+            for (question, interval) in questions {
+                // Half an interval lets a question that was asked at one tick be due at the next.
+                let is_due = |at: &Option<Instant>| {
+                    at.is_some_and(|at| now + interval.min(IDLE_TICK) / 2 >= at + interval)
+                };
+                if asked.get(&question).is_none_or(is_due) {
+                    asked.insert(question.clone(), None);
+                    calls.push(self.ask(question.clone()).map(move |()| (question, now)));
+                }
+            }
+            tokio::select! {
+                biased;
+                Some((question, at)) = calls.next() => drop(asked.insert(question, Some(at))),
+                () = self.belonging.news.notified() => {}
+                () = self.next_tick() => {}
+            }
+        }
+    }
+
+    /// Waits for the next idle tick, or for a much shorter time if this member has no leader.
+    async fn next_tick(&self) {
+        if !self.has_leader() && !self.leadership.peers.stands_aside() {
+            return self.base.tick(self.base.config.heartbeat * CALL_HEARTBEATS).await;
+        }
+        let (tick, had_leader) = (self.base.next_tick(IDLE_TICK), self.has_leader());
+        let loss_of_leader = async {
+            while self.has_leader() {
+                self.leadership.peers.pulse.next().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = sleep_until(tick) => {}
+            () = loss_of_leader, if had_leader => {}
+        }
+    }
+
+    /// Returns the questions to ask, each with the time between two calls.
+    fn questions(&self, uptime: Duration) -> BTreeMap<Question, Duration> {
+        let record = self.belonging.record.lock();
+        let calm = (uptime / CALM_FRACTION).clamp(IDLE_TICK, CALM_INTERVAL_MAX);
+        let with_interval = |target| {
+            let interval = self.urgency(&record, &target).unwrap_or(calm);
+            (Question::WhoIsAt(target), interval)
+        };
+        let mut questions: BTreeMap<_, _> = record.targets().into_iter().map(with_interval).collect();
+        // A copy that has started during a partition learns only later that the others have another process.
+        if self.leadership.leader_contact_age().is_none_or(|age| age > self.leadership.timeouts().give_up()) {
+            questions.insert(Question::WhoIsHere, IDLE_TICK);
+        }
+        questions
+    }
+
+    /// Returns the time between two calls to a target, unless all is well there.
+    fn urgency(&self, record: &Record, target: &Target) -> Option<Duration> {
+        match target {
+            _ if record.has_rivals() => Some(IDLE_TICK),
+            // A founder that has lost its data learns from these calls that its cluster exists.
+            Target::Member(..) if !self.has_leader() => Some(self.base.config.heartbeat * CALL_HEARTBEATS),
+            Target::Member(id, _) if self.leadership.peers.row(*id).failed_probes > 0 => Some(IDLE_TICK),
+            // Not every network lets a machine reach itself by its name.
+            Target::OwnName(_) => None,
+            target => (!record.has_member_at(target.address())).then_some(IDLE_TICK),
+        }
+    }
+
+    async fn ask(&self, question: Question) {
+        match question {
+            Question::WhoIsAt(target) => self.ask_who_is_at(&target).await,
+            Question::WhoIsHere => self.ask_who_is_here().await,
+        }
+    }
+
+    async fn ask_who_is_at(&self, target: &Target) {
+        let (log, before) = (&self.leadership.log, self.leadership.log.commitment());
+        let replies = self.calls.ask(target).await;
+        let of_own_cluster =
+            replies.values().flatten().filter(|reply| reply.cluster_id == self.base.cluster_id);
+        let mut leaders = of_own_cluster
+            .filter(|it| it.member_id != self.base.config.id)
+            .filter_map(|it| it.leader_log.as_ref());
+        if leaders.any(|leader| log.is_missing_in(leader, before)) {
+            self.note_lost_writes();
+        }
+        observe(&mut self.belonging.record.lock(), target, replies);
+    }
+
+    async fn ask_who_is_here(&self) {
+        let (me, others) = (self.base.config.id, self.other_members());
+        let mut answers: FuturesUnordered<_> =
+            others.iter().map(|(id, address)| self.calls.locate(Route::Member(*id), address, me)).collect();
+        let mut found = Vec::new();
+        while let Some(answer) = answers.next().await {
+            found.extend(answer);
+            // The wait at the start may end before the silent members have timed out.
+            if self.belonging.record.lock().is_starting() {
+                self.belonging.record.lock().observe_found(found.clone());
+            }
+        }
+        self.belonging.record.lock().observe_found(found);
+    }
+}

@@ -1,0 +1,159 @@
+//! Finds out which cluster this member belongs to, and keeps checking that it may serve.
+//!
+//! The crate `quorate-identity` has the record and the decision. This module gathers the answers, and takes the steps.
+//!
+//! | when | module |
+//! |---|---|
+//! | a replica with `peers` has no data | `replica`, which waits in the `lobby` |
+//! | a member with `join` has no data | `join` |
+//! | the founding members meet | `founding` |
+//! | from the start of Raft until the member stops | `guard` |
+//!
+//! All of them reach other processes through `calls`.
+
+pub mod calls;
+mod former_cluster;
+mod founding;
+pub mod guard;
+pub mod join;
+mod lobby;
+pub mod replica;
+mod waiting;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use parking_lot::Mutex;
+use quorate_client::env::random;
+use quorate_config::Config;
+use quorate_identity::{Call, Directory, Record, Refusal, Settings};
+use quorate_raft::{format::LOG_FORMAT, service::BootstrapHandler, types::Peer, wire::IdentifyReply};
+use quorate_types::{ClusterId, Error, NodeId};
+use tokio::sync::Notify;
+
+pub use self::founding::Founded;
+use crate::{
+    StartCause, StartError,
+    data_dir::{identity::Identity, identity_file::IdentityFile, settings::is_founder},
+};
+
+/// What a member knows about its place, from the moment its peer port opens. It also answers those who ask.
+pub struct Belonging {
+    config: Config,
+    settings: Settings,
+    file: Arc<IdentityFile>,
+    record: Mutex<Record>,
+    /// Signalled when a call from another process has changed the record or the identity.
+    news: Notify,
+}
+
+impl Belonging {
+    /// # Errors
+    /// Fails if an earlier run has found that this member has lost its data.
+    pub fn open(config: &Config, file: Arc<IdentityFile>) -> Result<Belonging, StartError> {
+        let (identity, settings) = (file.identity(), settings(config, random().max(1)));
+        let enrolled_in = identity.as_ref().map(|own| own.cluster_id);
+        let mut memory = identity.as_ref().map(Identity::memory).unwrap_or_default();
+        if identity.as_ref().is_some_and(|own| !own.initialized)
+            && let Some(origin) = &mut memory.origin
+        {
+            origin.address = settings.own.clone();
+        }
+        let record = Record::new(settings.clone(), Directory::Vacant { enrolled_in, left: None }, memory);
+        let belonging =
+            Belonging { config: config.clone(), settings, file, record: record.into(), news: Notify::new() };
+        if (is_founder(config) || identity.is_some())
+            && let Some(call) = former_cluster::recorded(&belonging.file)?
+        {
+            return Err(belonging.error(&Refusal::LostData(call)));
+        }
+        Ok(belonging)
+    }
+
+    /// The random number that tells this process from others with the same member id.
+    pub fn process(&self) -> u64 {
+        self.settings.process
+    }
+
+    /// Returns the error with which this member stops. Some refusals must outlast a restart, and are recorded.
+    fn refuse(&self, refusal: &Refusal) -> StartError {
+        if let Refusal::LostData(call) = refusal {
+            former_cluster::record(&self.file, *call);
+        }
+        self.error(refusal)
+    }
+
+    fn error(&self, refusal: &Refusal) -> StartError {
+        let text = refusal.explain(&self.settings, self.file.dir().path());
+        match refusal {
+            Refusal::ClusterExists { .. }
+            | Refusal::LostData(_)
+            | Refusal::StillCalls(_)
+            | Refusal::StillAnswers(_) => StartCause::LostData.of(Error::Invalid(text)),
+            Refusal::OtherSettings { .. } | Refusal::Replaced { .. } | Refusal::LostWrites(_) => {
+                StartCause::OtherCluster.of(Error::Invalid(text))
+            }
+            Refusal::MixedFounders(_) => Error::WrongCluster(text).into(),
+            Refusal::Copy { .. } => StartCause::Copy.of(Error::Invalid(text)),
+            Refusal::UnreachableMove { .. }
+            | Refusal::UnlistedMove { .. }
+            | Refusal::UnlistedLeader { .. }
+            | Refusal::UnconfirmedMove { .. } => Error::ChangeRefused(text).into(),
+        }
+    }
+}
+
+/// Returns the part of `config` that the decision reads.
+fn settings(config: &Config, process: u64) -> Settings {
+    Settings {
+        id: config.id,
+        own: config.advertised().peer,
+        process,
+        peers: config.peers.clone(),
+        founders: config.founding_peers().len() as u32,
+        members: config.members.iter().map(|(id, addr)| (*id, addr.peer.clone())).collect(),
+        join: config.join.clone(),
+    }
+}
+
+/// Returns what a process with these settings says about itself in any state.
+fn introduction(settings: &Settings) -> IdentifyReply {
+    IdentifyReply {
+        member_id: settings.id,
+        process: settings.process,
+        format: LOG_FORMAT,
+        peers: settings.peers.clone(),
+        founders: settings.founders,
+        ..IdentifyReply::default()
+    }
+}
+
+impl BootstrapHandler for Belonging {
+    fn identify(&self) -> IdentifyReply {
+        let (cluster_id, initialized) = self.file.cluster();
+        let record = self.record.lock();
+        let origin = record.memory().origin.clone().unwrap_or_default();
+        IdentifyReply {
+            cluster_id,
+            initialized,
+            is_vacant: !initialized && self.config.members == self.config.founding_peers(),
+            index_bytes_max: self.config.index_bytes_max,
+            is_serving: Some(record.is_serving()),
+            revision: record.revision(),
+            predecessors: origin.predecessors.into_iter().collect(),
+            origin_addr: origin.address,
+            voter_addrs: record.voter_addresses().into_iter().cloned().collect(),
+            ..introduction(&self.settings)
+        }
+    }
+
+    fn found(&self, cluster_id: ClusterId, members: BTreeMap<NodeId, Peer>) -> Result<(), Error> {
+        founding::check_founders(&self.config, cluster_id, &members)?;
+        self.adopt(cluster_id)
+    }
+
+    fn called_by_stranger(&self, call: Call, dialled: Option<&str>) {
+        if self.record.lock().observe_call(call, dialled) {
+            self.news.notify_one();
+        }
+    }
+}

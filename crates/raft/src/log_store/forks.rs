@@ -1,0 +1,95 @@
+//! Notices that a leader lacks entries which this member has committed.
+//!
+//! Raft rules that out, unless the disks of a majority have gone back in time. This member may then have the only copy
+//! of those entries, so it must stop before Raft overwrites them.
+
+use quorate_store::log::Vote as StoredVote;
+use quorate_types::LogId;
+
+use super::LogStore;
+use crate::{
+    codec::{log_id, log_vote},
+    types::{AppendEntriesRequest, Vote},
+    wire::{self as pb, LeaderLog},
+};
+
+/// What a member has voted for and committed at one moment.
+#[derive(Clone, Copy)]
+pub struct Commitment {
+    vote: Option<StoredVote>,
+    committed: Option<LogId>,
+}
+
+impl Commitment {
+    /// Returns the committed entry if `leader` must have it. A leader of an earlier term need not.
+    fn known_to(&self, leader: StoredVote) -> Option<LogId> {
+        let is_current = self.vote.is_none_or(|own| own.term <= leader.term);
+        self.committed.filter(|committed| is_current && committed.term <= leader.term)
+    }
+
+    /// Whether this member has followed another leader in the term of `leader`.
+    fn has_other_leader_than(&self, leader: StoredVote) -> bool {
+        self.vote.is_some_and(|own| own.committed && own.term == leader.term && own.node_id != leader.node_id)
+    }
+}
+
+impl LogStore {
+    pub fn commitment(&self) -> Commitment {
+        let state = self.log.state();
+        let committed = [state.committed, state.purged].into_iter().flatten().max_by_key(|at| at.index);
+        Commitment { vote: state.vote, committed }
+    }
+
+    /// Describes this log for the members that follow `vote`. Returns `None` if this member has voted again since.
+    pub fn describe_for(&self, vote: Vote, milestones: Vec<LogId>) -> Option<LeaderLog> {
+        let state = self.log.state();
+        (state.vote == Some(log_vote(vote))).then(|| LeaderLog {
+            vote: Some(vote.into()),
+            committed: state.committed.map(Into::into),
+            last: state.last.map(Into::into),
+            milestones: milestones.into_iter().map(Into::into).collect(),
+        })
+    }
+
+    /// Whether a leader lacks an entry that this member had committed `before` it asked for that leader's log.
+    pub fn is_missing_in(&self, leader: &LeaderLog, before: Commitment) -> bool {
+        let Some(vote) = leader.vote.map(|vote| log_vote(vote.into())) else { return false };
+        let is_shorter = |committed: LogId| leader.last.is_none_or(|last| last.index < committed.index);
+        let has_forked = |own: LogId| {
+            let is_later_term = |other: &pb::LogId| other.term > own.term && other.index <= own.index;
+            leader.milestones.iter().any(is_later_term)
+                || leader.committed.is_some_and(|at| self.contradicts(own, at.into()))
+        };
+        before.has_other_leader_than(vote)
+            || before.known_to(vote).is_some_and(is_shorter)
+            || before.committed.is_some_and(has_forked)
+    }
+
+    /// Whether an append shows that its sender lacks an entry that this member has committed.
+    pub fn is_contradicted_by(&self, append: &AppendEntriesRequest) -> bool {
+        let (own, leader) = (self.commitment(), log_vote(append.vote));
+        let Some(committed) = own.known_to(leader) else { return false };
+        let mut positions =
+            append.prev_log_id.into_iter().chain(append.entries.iter().map(|entry| entry.log_id));
+        // If two logs agree on an entry, they agree on all earlier ones.
+        let position = positions.rfind(|at| at.index() <= committed.index);
+        own.has_other_leader_than(leader)
+            || position.is_some_and(|at| self.contradicts(committed, log_id(at)))
+    }
+
+    /// Whether a log with the entry `other` differs from this one at or before the entry `committed`.
+    fn contradicts(&self, committed: LogId, other: LogId) -> bool {
+        if other.term == committed.term {
+            return false;
+        }
+        if other.index > committed.index {
+            return other.term < committed.term;
+        }
+        // A purged entry can no longer be compared.
+        let stored =
+            || self.read(other.index..other.index + 1, 0).ok()?.pop().map(|entry| log_id(entry.log_id));
+        other.term > committed.term
+            || other.index == committed.index
+            || stored().is_some_and(|own| own != other)
+    }
+}
