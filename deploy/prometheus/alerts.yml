@@ -82,6 +82,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} and another member have different data: save every member's data first"
           runbook: docs/runbook.md#diverged-member
+      - alert: QuorateConflict
+        expr: quorate_conflict == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} reports a conflict ({{ $labels.cause }}): see its log, and delete no data"
+          runbook: docs/runbook.md#conflict
       - alert: QuorateMemberSick
         expr: quorate_sick == 1
         for: 30s

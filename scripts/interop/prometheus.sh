@@ -314,6 +314,18 @@ use_the_state_of_another_run() {
     serve 3 "$(member_flag 1)" "$(member_flag 2)" "$(member_flag 3)"
 }
 
+recover_one_member_while_the_others_keep_their_data() {
+    local id
+    for id in 1 2 3; do stop "member$id"; done
+    rm -rf "$DIR"/data[123]
+    start_cluster
+    shut_down 3 2 1
+    "$QUORATE_BIN" recover --data-dir "$DIR/data1" --yes >/dev/null 2>&1
+    serve 1 "$(member_flag 1)"
+    wait_for "member 1 is ready" is_ready 1
+    for id in 2 3; do serve "$id" "$(member_flag 1)" "$(member_flag 2)" "$(member_flag 3)"; done
+}
+
 check_alerts() {
     expect QuorateDiskFull quorate-alone reserve_more_than_the_disk_has
     expect QuorateIndexNearlyFull quorate-alone fill_the_index
@@ -342,6 +354,7 @@ check_alerts() {
     expect QuorateCallsFail quorate write_without_a_quorum write_without_a_quorum
     expect QuorateClusterDown quorate kill_the_last_member
     expect QuorateMemberDiverged quorate use_the_state_of_another_run
+    expect QuorateConflict quorate recover_one_member_while_the_others_keep_their_data
 }
 
 check_that_all_fired() {

@@ -9,6 +9,7 @@
 
 from . import _native, aio
 from ._answers import (
+    Conflict,
     DeleteAnswer,
     DeleteResult,
     Event,
@@ -57,6 +58,7 @@ __all__ = [
     "Closed",
     "Compacted",
     "Compare",
+    "Conflict",
     "Data",
     "Delete",
     "DeleteAnswer",

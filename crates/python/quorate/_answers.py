@@ -194,6 +194,18 @@ class Member:
 
 
 @dataclass(slots=True)
+class Conflict:
+    """A disagreement about which data is the cluster's. Only an operator can end it."""
+
+    cause: str
+    """`"other_cluster"` or `"lost_writes"`."""
+    is_serving: bool
+    """Whether this member goes on serving. If not, it refuses all requests, and its locks have ended."""
+    description: str
+    """Names the clusters, and says how to keep either."""
+
+
+@dataclass(slots=True)
 class Status:
     """An embedded member's own view: its role in Raft, the leader, and the number of keys."""
 
@@ -201,3 +213,4 @@ class Status:
     leader_id: int | None
     keys: int
     header: Header
+    conflict: Conflict | None = None

@@ -9,8 +9,8 @@ use pyo3::{
     types::{PyBytes, PyString},
 };
 use quorate::{
-    Bytes, DeleteResult, ElectionLeader, Evidence, GetAnswer, Guard, Header, KeyValue, LeaseInfo, Member,
-    OpResult, RangeAnswer, Status, TxnResult, WatchEvent, WriteAnswer,
+    Bytes, Conflict, DeleteResult, ElectionLeader, Evidence, GetAnswer, Guard, Header, KeyValue, LeaseInfo,
+    Member, OpResult, RangeAnswer, Status, TxnResult, WatchEvent, WriteAnswer,
 };
 
 use crate::{
@@ -81,7 +81,8 @@ records! {
         it.is_replica, Some(it.replaces).filter(|id| *id != 0), it.is_expected
     );
     it: OpenScan => Scan(it.chunks, it.evidence, it.header);
-    it: Status => Status(it.role.name(), it.leader_id, it.keys, it.header);
+    it: Status => Status(it.role.name(), it.leader_id, it.keys, it.header, it.conflict);
+    it: Conflict => Conflict(it.cause().name(), it.is_serving(), it.to_string());
 }
 
 impl Answer for OpResult {

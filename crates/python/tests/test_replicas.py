@@ -105,3 +105,19 @@ async def test_a_replica_leaves_under_asyncio(tmp_path, peers):
         while len(members) > 1:
             members = await first.members_changed(members, timeout=60)
         assert (members[0].id, members[0].client_address) == (first.id, None)
+
+
+def test_a_replica_with_the_data_of_another_cluster_reports_the_conflict(tmp_path, peers):
+    def start(own, listed):
+        return quorate.Node.start(tmp_path / str(peers.index(own)), peers=listed, advertise_peer=own)
+
+    for own in peers[:2]:
+        with start(own, [own]) as alone:
+            alone.ready()
+            assert alone.status().conflict is None
+    with start(peers[0], peers) as first:
+        first.ready()
+        with start(peers[1], peers) as second:
+            conflict = second.status().conflict
+            assert (conflict.cause, conflict.is_serving) == ("other_cluster", False)
+            assert peers[0] in conflict.description
