@@ -1,6 +1,7 @@
 //! What a program that embeds Quorate uses beside the requests, and requests of several steps under faults.
 
 mod cluster;
+mod conflicts;
 mod exactly_once;
 mod faults;
 mod lifecycle;

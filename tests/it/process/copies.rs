@@ -74,3 +74,44 @@ async fn a_copy_that_starts_during_a_partition_forms_no_quorum_and_exits_afterwa
     cluster.wait_all_ready().await;
     assert!(!cluster.cli(&["members"]).expect(0).stdout.contains(&peer));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_connection_does_not_show_that_a_voter_is_down() {
+    let ((mut cluster, copy), logs) = (with_copy().await, tempfile::tempdir().unwrap());
+    // To member 1, this looks the same as a firewall that rejects its packets.
+    [2, 3].into_iter().for_each(|id| cluster.kill(id));
+    let moved = ["--advertise-peer", &ports::free_addr()];
+    let _copy = Process::start(cluster.serve_command_on(copy.path(), 3, &moved), logs.path()).unwrap();
+    eventually("member 1 refuses the new address", SOON, async || match cluster.log(1) {
+        log if log.contains("member 3 may still run at") => Ok(()),
+        log => Err(log),
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_member_list_confirms_a_move_back_to_an_earlier_network() {
+    let mut cluster = Cluster::three().await;
+    let first_network: Vec<_> = (1..=3).map(|id| cluster.peer_addr(id).to_owned()).collect();
+    let second_network: Vec<_> = (1..=3).map(|_| ports::free_addr()).collect();
+    for (network, running) in [(second_network, 1..=3), (first_network, 1..=2)] {
+        cluster.alive().into_iter().for_each(|id| _ = cluster.stop(id));
+        let entry = |(id, peer)| format!("--member={id}={peer},{}", cluster.client_addr(id));
+        let members: Vec<_> = (1..).zip(&network).map(entry).collect();
+        for id in running.clone() {
+            let mut command = cli::command();
+            command.args(["serve", "--id", &id.to_string()]).args(&members);
+            command.arg("--data-dir").arg(cluster.data_dir(id));
+            cluster.spawn(id, command);
+        }
+        for id in running.clone() {
+            eventually("the moves are committed", SOON, async || {
+                let list = cluster.cli_at(id, &["members"]).stdout;
+                let has_moved = |id: u64| list.contains(&network[id as usize - 1]);
+                running.clone().all(has_moved).then_some(()).ok_or(list.clone())
+            })
+            .await;
+        }
+        cluster.cli_at(1, &["--timeout", "30s", "put", "k", "v"]).expect(0);
+    }
+}

@@ -117,6 +117,41 @@ async fn a_wiped_founder_stops_although_its_former_cluster_knows_it_by_a_later_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_lone_member_that_inherits_an_address_of_another_cluster_keeps_serving() {
+    let mut cluster = Cluster::start(Spec::stable_leader()).await;
+    cluster.cli(&["transfer-leader", "1"]).expect(0);
+    cluster.kill(3);
+    let mut lone = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
+    for _ in 0..2 {
+        lone.launch(1, &["--listen-peer", cluster.peer_addr(3)]);
+        lone.wait_ready(1).await;
+        eventually("it refuses the calls", SOON, async || match lone.log(1) {
+            log if log.contains("refused a call at the peer port") => Ok(()),
+            log => Err(log),
+        })
+        .await;
+        lone.cli(&["put", "k", "v"]).expect(0);
+        assert_eq!(lone.stop(1), Some(0));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_majority_without_peers_gives_way_to_a_recovered_member() {
+    let mut cluster = grown(3).await;
+    [1, 2, 3].into_iter().for_each(|id| cluster.kill(id));
+    cli::run(&["recover", "--yes", "--data-dir", &cluster.data_dir(1).to_string_lossy()]).expect(0);
+    cluster.launch(1, &[]);
+    cluster.wait_ready(1).await;
+    [2, 3].into_iter().for_each(|id| cluster.launch(id, &[]));
+    eventually("the old cluster refuses writes", SOON, async || {
+        let put = cluster.cli_at(2, &["--timeout", "1s", "put", "k", "old"]);
+        put.stderr.contains("recovered or restored from an older one").then_some(()).ok_or(put.stderr.clone())
+    })
+    .await;
+    cluster.cli_at(1, &["put", "k", "recovered"]).expect(0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_founder_is_not_restored_into_its_running_cluster() {
     let (mut cluster, dir) = (grown(3).await, tempfile::tempdir().expect("a directory"));
     let backup = dir.path().join("backup");

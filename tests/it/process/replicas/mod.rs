@@ -1,14 +1,16 @@
 //! Replicas that have only their own addresses and the list of all peers, as real processes.
 
 mod balancer;
+mod conflicts;
 mod example;
+mod returns;
 mod serve;
 mod settings;
 mod shrink;
 
 use std::{
     fs,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Command, Stdio},
     thread,
 };
@@ -42,6 +44,33 @@ impl Machine {
         self.dir.path().join("disk")
     }
 
+    /// The data directory of `quorate serve`.
+    fn data(&self) -> PathBuf {
+        self.disk().join("data")
+    }
+
+    /// Takes the data directory of a stopped replica away, and returns where it is now.
+    fn unmount(&self) -> PathBuf {
+        let volume = tempfile::tempdir_in(self.dir.path()).expect("a directory").keep();
+        fs::rename(self.data(), &volume).expect("the data");
+        volume
+    }
+
+    /// Gives a stopped replica a copy of `volume`, in place of its data.
+    fn mount(&self, volume: &Path) {
+        let _ = fs::remove_dir_all(self.disk());
+        fs::create_dir_all(self.disk()).expect("a directory");
+        assert!(Command::new("cp").arg("-a").arg(volume).arg(self.data()).status().expect("cp").success());
+    }
+
+    fn kill(&mut self) {
+        self.process = None;
+    }
+
+    fn signal(&self, with: Signal) {
+        signal(self.process.as_ref().expect("a process").0.id(), with);
+    }
+
     fn log(&self) -> String {
         fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
@@ -64,7 +93,7 @@ impl Machine {
     }
 
     async fn stop(&mut self) {
-        signal(self.process.as_ref().expect("a process").0.id(), Signal::INT);
+        self.signal(Signal::INT);
         assert_eq!(self.exit_code().await, Some(0), "{}", self.peer);
     }
 

@@ -14,7 +14,7 @@ pub(super) fn serve(machine: &mut Machine, peers: &str, flags: &[&str]) {
     machine.spawn(command);
 }
 
-fn three() -> ([Machine; 3], String) {
+pub(super) fn three() -> ([Machine; 3], String) {
     let machines = array::from_fn(|_| Machine::new());
     let peers = list(&machines);
     (machines, peers)
@@ -29,7 +29,7 @@ pub(super) async fn cluster(flags: &[&str]) -> ([Machine; 3], String) {
     (machines, peers)
 }
 
-fn assert_has_greeting(machine: &Machine, login: &[&str]) {
+pub(super) fn assert_has_greeting(machine: &Machine, login: &[&str]) {
     assert_eq!(machine.cli(&[login, &["get", "greeting"]].concat()).expect(0).stdout, "hello\n");
 }
 
