@@ -234,8 +234,8 @@ const SEEDS_PER_TEST: u64 = 10;
 /// Number of seeds that check progress.
 const PROGRESS_SEEDS: u64 = 2 * SEEDS_PER_TEST;
 
-/// Number of seeds with replicas.
-const REPLICA_SEEDS: u64 = 2 * SEEDS_PER_TEST;
+/// Number of seeds with replicas. In about a quarter of them, the operator makes mistakes.
+const REPLICA_SEEDS: u64 = 4 * SEEDS_PER_TEST;
 
 /// Number of seeds with clocks beyond the allowed drift.
 const WILD_SEEDS: u64 = 15;

@@ -1,8 +1,10 @@
-//! Simulates replicas that all have the setting `peers`, and checks that they need no operator.
+//! Simulates replicas that all have the setting `peers`, and checks that they remain one cluster.
 //!
 //! `replica` runs one of them under a supervisor. `operator` starts, wipes, pauses, partitions, adds and removes them in
-//! any order. Their ids are unknown in advance, so they do not use the `world` of the other simulations.
+//! any order, and must never have to help them. In some runs it also makes `mistakes`, and then helps only as their
+//! messages tell it to. The replicas' ids are unknown in advance, so they do not use the `world` of the other simulations.
 
+mod mistakes;
 mod operator;
 mod replica;
 
@@ -33,6 +35,11 @@ const RECOVERY: Duration = Duration::from_secs(40);
 /// How long the survivors of a lost majority are watched.
 const AFTERMATH: Duration = Duration::from_secs(8);
 
+/// How long replicas with one list may take to agree on one cluster once they reach each other, and how long that is
+/// then watched.
+const VERDICT: Duration = Duration::from_secs(6);
+const VERDICT_WATCHED: Duration = Duration::from_secs(2);
+
 /// The replicas, and what they have been seen to do.
 struct Fleet {
     trace: Trace,
@@ -45,11 +52,16 @@ struct Facts {
     replicas: [Replica; HOSTS],
     /// The hosts that should run. A replica keeps its own list until the operator updates it.
     wanted: BTreeSet<usize>,
-    /// The cluster that has served first.
+    /// The cluster that must survive: the one that has served first, or the one that was recovered from it.
     cluster: Option<ClusterId>,
+    /// The clusters that the operator has created by mistake, or has replaced.
+    strays: BTreeSet<ClusterId>,
     /// The members that have lost their disks after they had run Raft.
     forgetful: BTreeSet<(ClusterId, NodeId)>,
-    acknowledged: Vec<String>,
+    /// The keys that each cluster has acknowledged, and when it last did.
+    acknowledged: BTreeMap<ClusterId, (Vec<String>, Duration)>,
+    /// When the last fault ended, and all replicas got the same list.
+    healed: Option<Duration>,
     is_majority_lost: bool,
     coverage: BTreeMap<String, u64>,
 }
@@ -63,11 +75,27 @@ impl Fleet {
         *self.facts().coverage.entry(event.to_owned()).or_default() += 1;
     }
 
-    /// Checks that a member which serves belongs to the only cluster.
-    fn saw_serving(&self, node: &Node) {
-        let cluster = node.header("").cluster_id;
-        if *self.facts().cluster.get_or_insert(cluster) != cluster {
+    /// Checks that a member which serves belongs to the only cluster, unless the operator has created its cluster.
+    /// Returns whether it belongs to the cluster that must survive.
+    fn saw_serving(&self, host: usize, node: &Node) -> bool {
+        let (cluster, mut facts) = (node.header("").cluster_id, self.facts());
+        if std::mem::take(&mut facts.replicas[host].runs_alone) {
+            facts.strays.insert(cluster);
+        }
+        let is_stray = facts.strays.contains(&cluster);
+        if !is_stray && *facts.cluster.get_or_insert(cluster) != cluster {
             self.trace.violation(format!("two clusters: member {} serves a second one", node.id()));
+        }
+        !is_stray
+    }
+
+    /// Checks that only the right cluster has acknowledged writes since `since`.
+    fn check_one_serves(&self, since: Duration) {
+        let facts = self.facts();
+        let mut serving = facts.acknowledged.iter().filter(|(_, (_, at))| *at >= since);
+        if let Some((stray, _)) = serving.find(|(cluster, _)| Some(**cluster) != facts.cluster) {
+            self.trace
+                .violation(format!("two clusters: {stray} serves although its replicas reach the others"));
         }
     }
 
@@ -77,6 +105,9 @@ impl Fleet {
         let mut last = Err("no replica is wanted".to_owned());
         for host in &facts.wanted {
             let node = facts.replicas[*host].ready_node().ok_or(format!("{} is not ready", name(*host)))?;
+            if Some(node.header("").cluster_id) != facts.cluster {
+                return Err(format!("{} belongs to another cluster", name(*host)));
+            }
             let members = node.members();
             let voters = members.iter().filter(|member| member.voter).count();
             if (members.len(), voters) != (facts.wanted.len(), facts.wanted.len().min(VOTERS_MAX)) {
@@ -130,9 +161,20 @@ pub fn simulate(setup: &Setup) -> Report {
 /// Waits for the end of the faults, and checks that the cluster recovers with every acknowledged write.
 async fn judge(fleet: Arc<Fleet>, healed: Duration) -> turmoil::Result {
     sleep(healed + ms(100)).await;
+    let healed = loop {
+        let ended = fleet.facts().healed;
+        match ended {
+            Some(at) => break at,
+            None => sleep(ms(100)).await,
+        }
+    };
     if fleet.facts().is_majority_lost {
         sleep(AFTERMATH).await;
         return Ok(());
+    }
+    if !fleet.facts().strays.is_empty() {
+        sleep((healed + VERDICT + VERDICT_WATCHED).saturating_sub(now())).await;
+        fleet.check_one_serves(healed + VERDICT);
     }
     loop {
         let missing = match fleet.at_full_strength() {

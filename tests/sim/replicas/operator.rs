@@ -1,4 +1,5 @@
-//! Deploys the replicas, and injects faults. The only setting that it ever changes is the list.
+//! Deploys the replicas, and injects faults. The only setting that it ever changes is the list. `mistakes` has what it
+//! does against the manual.
 
 use std::{
     collections::BTreeSet,
@@ -10,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use quorate::Node;
 use rand::{
     RngExt, SeedableRng,
     rngs::SmallRng,
@@ -17,7 +19,7 @@ use rand::{
 };
 use turmoil::Sim;
 
-use super::{Fleet, HOSTS, name, replica};
+use super::{Fleet, HOSTS, mistakes::Carelessness, name, replica};
 use crate::world::ms;
 
 const IMPOSTOR: &str = "impostor";
@@ -26,8 +28,10 @@ const IMPOSTOR: &str = "impostor";
 const REMOVAL_LINGERS: Duration = Duration::from_secs(2);
 
 pub struct Operator {
-    fleet: Arc<Fleet>,
-    rng: SmallRng,
+    pub(super) fleet: Arc<Fleet>,
+    pub(super) rng: SmallRng,
+    /// Set if this operator makes mistakes.
+    pub(super) carelessness: Option<Carelessness>,
     next: Duration,
     /// When all faults end.
     healed: Duration,
@@ -55,7 +59,9 @@ impl Operator {
         let size = *[1, 3, 3, 3, 5, 7].choose(&mut rng).unwrap();
         fleet.facts().wanted = (0..HOSTS).sample(&mut rng, size).into_iter().collect();
         let (next, last_leaving, ends_in_disaster) = (Duration::ZERO, Duration::ZERO, seed.is_multiple_of(5));
+        let is_careless = seed.is_multiple_of(3) && !ends_in_disaster;
         Operator {
+            carelessness: is_careless.then(|| Carelessness::new(sim, &fleet, seed)),
             fleet,
             rng,
             next,
@@ -73,6 +79,9 @@ impl Operator {
         if self.fleet.facts().replicas.iter().any(|replica| replica.is_leaving) {
             self.last_leaving = now;
         }
+        if self.does_chores(sim) {
+            return;
+        }
         if now >= self.healed && self.next < Duration::MAX {
             self.next = Duration::MAX;
             return self.heal(sim);
@@ -85,6 +94,9 @@ impl Operator {
         let wanted = self.fleet.facts().wanted.clone();
         let host = *wanted.iter().choose(&mut self.rng).unwrap();
         let stopped = wanted.intersection(&self.stopped).copied().choose(&mut self.rng);
+        if self.carelessness.is_some() && self.errs(sim, host) {
+            return;
+        }
         match (self.rng.random_range(0..20), stopped) {
             (0..10, Some(stopped)) => self.start(sim, stopped),
             (0..3, None) => self.update_list(sim, host),
@@ -99,13 +111,13 @@ impl Operator {
         }
     }
 
-    fn note(&self, sim: &Sim<'_>, action: &str, object: String) {
+    pub(super) fn note(&self, sim: &Sim<'_>, action: &str, object: String) {
         self.fleet.cover(action);
         self.fleet.trace.event_at(sim.elapsed(), "operator", format!("{action} {object}"));
     }
 
     /// Starts a replica with the list that it has, or with the current one if it is new.
-    fn start(&mut self, sim: &mut Sim<'_>, host: usize) {
+    pub(super) fn start(&mut self, sim: &mut Sim<'_>, host: usize) {
         let mut facts = self.fleet.facts();
         if facts.replicas[host].list.is_empty() {
             facts.replicas[host].list = facts.wanted.clone();
@@ -117,14 +129,14 @@ impl Operator {
         sim.bounce(name(host));
     }
 
-    fn stop(&mut self, sim: &mut Sim<'_>, host: usize) {
+    pub(super) fn stop(&mut self, sim: &mut Sim<'_>, host: usize) {
         self.note(sim, "stops", name(host));
         self.fleet.facts().replicas[host].crash();
         self.stopped.insert(host);
         sim.crash(name(host));
     }
 
-    fn update_list(&mut self, sim: &mut Sim<'_>, host: usize) {
+    pub(super) fn update_list(&mut self, sim: &mut Sim<'_>, host: usize) {
         let facts = self.fleet.facts();
         let is_current = facts.replicas[host].list == facts.wanted;
         drop(facts);
@@ -136,10 +148,12 @@ impl Operator {
     }
 
     /// Returns the hosts of the voters, if a leader has just proved that it knows them and they are not about to be fewer.
-    fn voters(&self, now: Duration) -> Option<Vec<usize>> {
+    pub(super) fn voters(&self, now: Duration) -> Option<Vec<usize>> {
         let facts = self.fleet.facts();
         let writers = facts.replicas.iter().filter(|replica| now < replica.last_write + ms(450));
-        let leader = writers.filter_map(|replica| replica.node()).find(|node| node.is_leader())?;
+        let is_kept = |node: &Node| Some(node.header("").cluster_id) == facts.cluster;
+        let leader =
+            writers.filter_map(|replica| replica.node()).find(|node| node.is_leader() && is_kept(node))?;
         let voters = leader.members().into_iter().filter(|member| member.voter);
         let hosts =
             voters.filter_map(|member| (0..HOSTS).find(|host| super::address(*host) == member.peer_addr));
@@ -148,9 +162,13 @@ impl Operator {
     }
 
     /// Whether a majority would keep its disks, or there is no cluster yet.
-    fn may_wipe(&self, host: usize, now: Duration) -> bool {
+    pub(super) fn may_wipe(&self, host: usize, now: Duration) -> bool {
         if (0..HOSTS).all(|host| self.member_on_disk(host).is_none()) {
             return true;
+        }
+        // The cluster would keep a member at an address that another has taken, until the operator removes it.
+        if self.fleet.facts().replicas[host].is_swapped {
+            return false;
         }
         let lost =
             (0..HOSTS).filter(|other| *other == host || self.fleet.facts().replicas[*other].is_lost).count();
@@ -158,7 +176,7 @@ impl Operator {
     }
 
     /// Returns the cluster and the id in a replica's data directory, if it has run Raft.
-    fn member_on_disk(&self, host: usize) -> Option<(u64, u64)> {
+    pub(super) fn member_on_disk(&self, host: usize) -> Option<(u64, u64)> {
         #[derive(serde::Deserialize)]
         struct Identity {
             cluster_id: u64,
@@ -170,13 +188,21 @@ impl Operator {
         own.initialized.then_some((own.cluster_id, own.node_id))
     }
 
-    fn wipe(&mut self, sim: &mut Sim<'_>, host: usize) {
+    pub(super) fn wipe(&mut self, sim: &mut Sim<'_>, host: usize) {
         self.stop(sim, host);
         self.note(sim, "wipes", name(host));
         let member = self.member_on_disk(host);
+        let has_copy = (0..HOSTS).any(|other| other != host && self.member_on_disk(other) == member);
         let mut facts = self.fleet.facts();
-        facts.forgetful.extend(member);
-        facts.replicas[host].is_lost = true;
+        facts.forgetful.extend(member.filter(|_| !has_copy));
+        let is_stray = member.is_some_and(|(cluster, _)| facts.strays.contains(&cluster));
+        let replica = &mut facts.replicas[host];
+        // With a list of one, it would found yet another cluster.
+        if replica.runs_alone || is_stray {
+            replica.list.clear();
+        }
+        (replica.is_lost, replica.runs_alone, replica.is_swapped, replica.complaint) =
+            (true, false, false, None);
         let _ = fs::remove_dir_all(self.fleet.dir.join(name(host)));
     }
 
@@ -193,7 +219,7 @@ impl Operator {
         }
     }
 
-    fn repair_network(&self, sim: &mut Sim<'_>) {
+    pub(super) fn repair_network(&self, sim: &mut Sim<'_>) {
         self.fleet.trace.event_at(sim.elapsed(), "operator", "repairs the network");
         for (a, b) in (0..HOSTS).flat_map(|a| (0..a).map(move |b| (a, b))) {
             sim.release(name(a), name(b));
@@ -211,8 +237,11 @@ impl Operator {
     }
 
     fn shrink(&mut self, sim: &mut Sim<'_>, host: usize) {
-        if self.fleet.facts().replicas[host].ready_node().is_some() && sim.elapsed() + ms(3000) < self.healed
-        {
+        let is_member = {
+            let replica = &self.fleet.facts().replicas[host];
+            replica.ready_node().is_some() && !replica.is_lost
+        };
+        if is_member && sim.elapsed() + ms(3000) < self.healed {
             self.note(sim, "removes", name(host));
             let replica = &mut self.fleet.facts().replicas[host];
             replica.is_leaving = true;
@@ -248,9 +277,13 @@ impl Operator {
                 Some(survivor) => self.note(sim, "spares", name(survivor)),
                 None => self.update_list(sim, host),
             }
-            if self.stopped.contains(&host) {
-                self.start(sim, host);
-            }
         }
+        self.start_stopped(sim);
+        self.conclude(sim);
+    }
+
+    pub(super) fn start_stopped(&mut self, sim: &mut Sim<'_>) {
+        let stopped: Vec<_> = self.fleet.facts().wanted.intersection(&self.stopped).copied().collect();
+        stopped.into_iter().for_each(|host| self.start(sim, host));
     }
 }

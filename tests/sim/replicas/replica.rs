@@ -31,12 +31,20 @@ pub struct Replica {
     pub list: BTreeSet<usize>,
     /// The member, and the runtime of its host.
     running: Option<(Node, Handle)>,
-    disk: Arc<Mutex<Option<Arc<SimDisk>>>>,
+    pub disk: Arc<Mutex<Option<Arc<SimDisk>>>>,
     pub leave: Arc<Notify>,
     /// Whether it has been asked to leave, and has not answered yet.
     pub is_leaving: bool,
     /// Whether it has lost its disk, and has not been ready since.
     pub is_lost: bool,
+    /// Whether the operator has told it to found a cluster of its own.
+    pub runs_alone: bool,
+    /// Whether its volume has gone back in time, and it has not been ready since.
+    pub is_rolled_back: bool,
+    /// Whether it has another replica's volume, and has not been ready since.
+    pub is_swapped: bool,
+    /// Why it has last failed, or has refused to start.
+    pub complaint: Option<String>,
     /// When one of its writes was last acknowledged.
     pub last_write: Duration,
 }
@@ -92,14 +100,13 @@ impl Stores for Volume {
     }
 }
 
-async fn start(
-    dir: PathBuf,
-    own: usize,
-    fleet: &Fleet,
-    disk: Arc<Mutex<Option<Arc<SimDisk>>>>,
-) -> Result<Node, String> {
-    let peers: Vec<_> = fleet.facts().replicas[own].list.iter().copied().map(address).collect();
-    let config = Config::replica(&dir, address(own), peers);
+/// Returns the settings of the replica on `host`, with its data in `dir`.
+fn settings(fleet: &Fleet, host: usize, dir: &Path) -> Config {
+    Config::replica(dir, address(host), fleet.facts().replicas[host].list.iter().copied().map(address))
+}
+
+pub async fn start(config: Config, disk: Arc<Mutex<Option<Arc<SimDisk>>>>) -> Result<Node, String> {
+    let dir = config.data_dir.clone();
     let config =
         Config { snapshot_log_bytes: 4 << 10, log_entries_kept: 8, index_bytes_max: 1 << 28, ..config };
     let env = Env::new(Arc::new(SimClock::default()), Arc::new(SimNet::default()), Arc::new(random));
@@ -112,11 +119,12 @@ async fn start(
 pub async fn supervise(fleet: Arc<Fleet>, host: usize) -> turmoil::Result {
     while !fleet.facts().replicas[host].list.is_empty() {
         let disk = fleet.facts().replicas[host].disk.clone();
-        match start(fleet.dir.join(name(host)), host, &fleet, disk).await {
+        match start(settings(&fleet, host, &fleet.dir.join(name(host))), disk).await {
             Ok(node) => run(&fleet, host, node).await,
             Err(why) => {
                 fleet.cover("start failed");
                 fleet.trace.event(&name(host), format!("does not start: {why}"));
+                fleet.facts().replicas[host].complaint = Some(why);
             }
         }
         sleep(RESTART_DELAY).await;
@@ -130,11 +138,12 @@ async fn run(fleet: &Fleet, host: usize, node: Node) {
         fleet.trace.violation(format!("forgotten vote: member {} is back without its data", node.id()));
     }
     fleet.facts().replicas[host].running = Some((node.clone(), Handle::current()));
+    fleet.facts().replicas[host].complaint = None;
     tokio::select! {
         () = write(fleet, host, &node) => {}
         why = node.failed() => match node.is_removed() {
             true => fleet.trace.event(&name(host), "was removed"),
-            false => fleet.trace.violation(format!("{} has failed: {why}", name(host))),
+            false => fleet.saw_failure(host, &node, why),
         },
     }
     let _ = node.shutdown().await;
@@ -154,9 +163,11 @@ async fn write(fleet: &Fleet, host: usize, node: &Node) {
     while node.ready().await.is_err() {
         sleep(ms(100)).await;
     }
-    fleet.saw_serving(node);
+    let (is_kept, cluster) = (fleet.saw_serving(host, node), node.header("").cluster_id);
     fleet.trace.event(&name(host), "is ready");
-    if std::mem::take(&mut fleet.facts().replicas[host].is_lost) {
+    if is_kept && std::mem::take(&mut fleet.facts().replicas[host].is_lost) {
+        fleet.facts().replicas[host].is_rolled_back = false;
+        fleet.facts().replicas[host].is_swapped = false;
         fleet.cover("healed a lost disk");
     }
     let leave = fleet.facts().replicas[host].leave.clone();
@@ -164,7 +175,9 @@ async fn write(fleet: &Fleet, host: usize, node: &Node) {
         let key = format!("{}/{:?}", name(host), now());
         if node.put(key.clone(), "").timeout(ms(1500)).await.is_ok() {
             let mut facts = fleet.facts();
-            facts.acknowledged.push(key);
+            let (keys, last) = facts.acknowledged.entry(cluster).or_default();
+            keys.push(key);
+            *last = now();
             facts.replicas[host].last_write = now();
         }
         if tokio::time::timeout(ms(400), leave.notified()).await.is_ok() {
@@ -180,7 +193,8 @@ async fn write(fleet: &Fleet, host: usize, node: &Node) {
 
 /// Returns the acknowledged keys that a linearizable read on `node` does not find.
 pub async fn missing_writes(fleet: &Fleet, node: &Node) -> Result<Vec<String>, String> {
-    let (mut missing, node) = (fleet.facts().acknowledged.clone(), node.clone());
+    let acknowledged = fleet.facts().acknowledged.get(&node.header("").cluster_id).cloned();
+    let ((mut missing, _), node) = (acknowledged.unwrap_or_default(), node.clone());
     let runtime = fleet
         .facts()
         .replicas
@@ -197,7 +211,7 @@ pub async fn missing_writes(fleet: &Fleet, node: &Node) -> Result<Vec<String>, S
 pub async fn impersonate(fleet: Arc<Fleet>, victim: usize) -> turmoil::Result {
     let dir = fleet.dir.join("impostor");
     let _ = fs::remove_dir_all(&dir);
-    if let Ok(node) = start(dir, victim, &fleet, Arc::default()).await {
+    if let Ok(node) = start(settings(&fleet, victim, &dir), Arc::default()).await {
         fleet.trace.violation(format!(
             "replaced: a second process with the address of {} is member {}",
             name(victim),
