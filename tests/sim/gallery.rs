@@ -19,13 +19,14 @@ use crate::{
 };
 
 /// All known bugs.
-const ALL: [Mutant; 63] = [
+const ALL: [Mutant; 64] = [
     Mutant::LeaderRestored,
     Mutant::VoteUnguarded,
     Mutant::ApplyBeforeDurable,
     Mutant::CommittedPositionForgotten,
     Mutant::ReadWithoutRound,
     Mutant::RoundShared,
+    Mutant::EarlierAnswerCounted,
     Mutant::ExpiredByOldLeader,
     Mutant::SessionsForgotten,
     Mutant::StalenessFromReceipt,

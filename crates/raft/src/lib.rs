@@ -46,11 +46,11 @@
 //!
 //! # Reads without a round trip
 //!
-//! A leader can be deposed without knowing it, so it normally asks a quorum before it answers a read. To save that
-//! round trip, each acknowledgement includes the follower's promise not to vote for another candidate for some time
-//! ([`promises`]). While the promises of a quorum last, no other leader can exist, and the leader holds a *read
-//! lease*. It can grant one to a follower too, and then commits nothing that this follower lacks ([`read_lease`]).
-//! Unlike the log, read leases depend on clocks that run at nearly the same rate.
+//! A leader can be deposed without knowing it, so it normally asks a quorum before it answers a read
+//! ([`confirmation`]). To save that round trip, each acknowledgement includes the follower's promise not to vote for
+//! another candidate for some time ([`promises`]). While the promises of a quorum last, no other leader can exist, and
+//! the leader holds a *read lease*. It can grant one to a follower too, and then commits nothing that this follower
+//! lacks ([`read_lease`]). Unlike the log, read leases depend on clocks that run at nearly the same rate.
 //!
 //! # What Raft does not cover
 //!
@@ -68,6 +68,7 @@
 #![allow(missing_docs, reason = "most items are public only for the other crates of a member")]
 
 pub mod codec;
+pub mod confirmation;
 pub mod envelope;
 pub mod format;
 pub mod health;
@@ -76,6 +77,7 @@ pub mod log_store;
 pub mod members;
 pub mod membership_steps;
 pub mod network;
+pub mod overlap;
 mod paced_file;
 pub mod peer_clients;
 pub mod peers;

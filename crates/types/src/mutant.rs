@@ -26,6 +26,8 @@ pub enum Mutant {
     ReadWithoutRound,
     /// A read joins a ReadIndex round that began before the read arrived.
     RoundShared,
+    /// A voter's answer to an earlier round confirms a later one.
+    EarlierAnswerCounted,
     /// A command from the previous leader expires a lease that the new leader has renewed.
     ExpiredByOldLeader,
     /// Snapshots omit the stored responses of sessions.

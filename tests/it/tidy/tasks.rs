@@ -15,6 +15,7 @@ const SUPERVISED: &[(&str, &str)] = &[
     ("crates/node/src/backup/mod.rs", "the backup ends with an error"),
     ("crates/node/src/lifecycle.rs", "the member fails"),
     ("crates/node/src/shutdown.rs", "the shutdown waits for the task"),
+    ("crates/raft/src/confirmation.rs", "the task calls nothing that panics, and a round has a timeout"),
     ("crates/raft/src/link/mod.rs", "a probe has a timeout, and calls nothing that panics"),
     ("crates/raft/src/runtime.rs", "the member fails"),
     ("crates/raft/src/service/snapshot.rs", "the leader waits for the task, and tries again"),

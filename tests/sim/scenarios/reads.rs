@@ -40,6 +40,8 @@ pub fn scenarios() -> Vec<Scenario> {
             .catches(Mutant::StalenessFromReceipt, "bounded: read bounded"),
         Scenario::new("round_shared_with_a_later_read", 3, |s| Box::pin(late_proof(s)))
             .catches(Mutant::RoundShared, "linearizable: read linearizable"),
+        Scenario::new("answers_to_the_rounds_of_a_deposed_leader", 3, |s| Box::pin(earlier_answers(s)))
+            .catches(Mutant::EarlierAnswerCounted, "linearizable: read linearizable"),
         Scenario::new("held_leader_and_late_answers", 3, |s| Box::pin(held(s)))
             .catches(Mutant::ReadWithoutRound, "linearizable: read linearizable"),
         Scenario::new("paused_leader_and_late_acknowledgements", 3, |s| Box::pin(paused(s)))
@@ -158,6 +160,21 @@ async fn old_leader(stage: Arc<Stage>, level: Level) {
     stage.put_until_acked(&old, "k").await;
     stage.isolate(leader).await;
     contend(&stage, leader, level, &old, &new).await;
+}
+
+/// A leader whose rounds have been answered is isolated. The timers of the others leap ahead, so they elect a new
+/// leader before the old one misses any answer.
+async fn earlier_answers(stage: Arc<Stage>) {
+    let leader = stage.leader(None).await;
+    let (old, new) = (stage.client_of(&[leader]), stage.client_of(&stage.others(leader)));
+    stage.put_until_acked(&old, "k").await;
+    // The leader must have measured its distance from the others.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    stage.read(&old, LINEARIZABLE, leader).await;
+    stage.isolate(leader).await;
+    stage.others(leader).iter().for_each(|id| stage.member(*id).leap(Duration::from_millis(1500)));
+    stage.put_until_acked(&new, "k").await;
+    contend(&stage, leader, LINEARIZABLE, &old, &new).await;
 }
 
 /// A leader and one follower are isolated from the other three members. The timers of those three

@@ -17,6 +17,12 @@ pub enum Protection {
     QuestionHasVote,
     /// The question saves the round only if the two members are a quorum.
     QuestionIsQuorum,
+    /// A voter's answer confirms a read only if it was given after the read arrived.
+    AnswerAfterRead,
+    /// The answer counts only if the voter's newest vote is for the leader, in the leader's term.
+    AnswerHasVote,
+    /// Answers confirm a commit index only if the entry there has the leader's term.
+    CommitOfOwnTerm,
     /// A leader that is losing its vote has no lease.
     LeaderKeepsVote,
     /// The leader's reads see every commit that it has announced.

@@ -19,7 +19,7 @@ use crate::{
 };
 
 const NOTHING: Budget =
-    Budget { writes: 0, campaigns: 0, restarts: 0, transfers: 0, drifts: 0, questions: 0 };
+    Budget { writes: 0, campaigns: 0, restarts: 0, transfers: 0, drifts: 0, questions: 0, rounds: 0 };
 
 /// Searches until a property fails, or no state is left.
 fn search(design: Design) -> impl Checker<Design> {
@@ -53,6 +53,10 @@ fn restart() -> Design {
 
 fn question() -> Design {
     Design::new(Budget { writes: 1, campaigns: 1, questions: 1, ..NOTHING })
+}
+
+fn rounds() -> Design {
+    Design::new(Budget { writes: 1, campaigns: 1, rounds: 1, ..NOTHING })
 }
 
 /// The leader is demoted, and the only voter that remains elects itself at once.
@@ -115,6 +119,8 @@ mod small {
         with_drift_and_unequal_promises: clocks();
         with_a_restart: restart();
         with_a_question: question();
+        with_overlapping_rounds: rounds();
+        with_rounds_of_a_demoted_leader: Design { budget: Budget { writes: 0, ..rounds().budget }, ..demotion() };
         with_a_demoted_leader: demotion();
         with_a_question_to_a_demoted_leader: question_during_demotion();
         with_a_borrower: borrower();
@@ -135,6 +141,9 @@ mod without {
         first_entry: FirstEntry, question(), FRESH;
         question_has_vote: QuestionHasVote, question(), FRESH;
         question_is_quorum: QuestionIsQuorum, question_during_demotion(), FRESH;
+        answer_after_read: AnswerAfterRead, rounds(), FRESH;
+        answer_has_vote: AnswerHasVote, rounds(), FRESH;
+        commit_of_own_term: CommitOfOwnTerm, rounds(), FRESH;
         leader_keeps_vote: LeaderKeepsVote, demotion(), FRESH;
         disclosure: Disclosure, borrower(), FRESH;
         void_on_vote: VoidOnVote, election(), FRESH;
@@ -184,5 +193,9 @@ mod large {
         with_one_voter_left: with_borrower(RESTART).changing(&[0, 1], &[0]);
         #[ignore = "make model"]
         with_questions: Design::new(Budget { writes: 1, campaigns: 2, questions: 1, ..NOTHING });
+        #[ignore = "make model"]
+        with_rounds_and_a_transfer: Design::new(Budget { transfers: 1, restarts: 1, ..rounds().budget });
+        #[ignore = "make model"]
+        with_rounds_of_a_replaced_leader: rounds().changing(&[0, 1], &[1, 2]);
     }
 }

@@ -4,7 +4,7 @@ use stateright::{Model, Property};
 
 use crate::{
     design::Design,
-    state::{Cluster, IDS, Member, Set},
+    state::{Cluster, IDS, Member, Rounds, Set},
     steps::Step,
 };
 
@@ -45,25 +45,27 @@ impl Model for Design {
         ];
         let mut properties =
             vec![Property::always(FRESH, is_fresh), Property::always(WRITES_GO_ON, writes_go_on)];
-        match budget.questions {
-            0 => properties
-                .extend(reads.into_iter().filter_map(|(is_possible, read)| is_possible.then_some(read))),
-            _ => properties.push(Property::sometimes("a question is answered without a round", answered)),
-        }
+        let reads = reads.map(|(is_possible, read)| (is_possible && budget.has_leases(), read));
+        let others = [
+            (budget.questions > 0, Property::sometimes("a question is answered without a round", answered)),
+            (budget.rounds > 0, Property::sometimes("the voters' answers confirm a read", confirmed)),
+        ];
+        properties.extend(reads.into_iter().chain(others).filter_map(|(is_possible, it)| is_possible.then_some(it)));
         properties
     }
 }
 
-/// A read that began now would see everything that any client has seen. So would the read behind the question.
+/// A read that began now would see everything that any client has seen. So would the reads that have begun.
 fn is_fresh(design: &Design, cluster: &Cluster) -> bool {
     let is_answer_fresh = cluster
         .question
         .is_none_or(|question| design.answer(cluster, question).is_none_or(|index| index >= question.shown));
+    let is_round_fresh = cluster.rounds.and_then(Rounds::confirmed).is_none_or(|read| read.index >= read.shown);
     // A member's own state never goes back, so only what the others have shown matters.
     let is_read_fresh = |id: usize| {
         cluster.members[id].local_read().is_none_or(|index| index >= cluster.shown_by(Set::ALL.without(id)))
     };
-    is_answer_fresh && IDS.into_iter().all(is_read_fresh)
+    is_answer_fresh && is_round_fresh && IDS.into_iter().all(is_read_fresh)
 }
 
 fn writes_go_on(design: &Design, cluster: &Cluster) -> bool {
@@ -99,4 +101,8 @@ fn changed(design: &Design, cluster: &Cluster) -> bool {
 
 fn answered(design: &Design, cluster: &Cluster) -> bool {
     cluster.question.is_some_and(|question| design.answer(cluster, question) > Some(0))
+}
+
+fn confirmed(_: &Design, cluster: &Cluster) -> bool {
+    cluster.rounds.and_then(Rounds::confirmed).is_some_and(|read| read.index > 0)
 }

@@ -169,6 +169,33 @@ pub struct Question {
     pub shown: u8,
 }
 
+/// The rounds in which a leader asks the voters for their votes (`raft/confirmation`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Rounds {
+    pub leader: u8,
+    pub term: u8,
+    /// The members whose answers count.
+    pub confirmed_by: Set,
+    /// `None` until the read arrives. Earlier rounds may be answered meanwhile.
+    pub read: Option<Read>,
+}
+
+/// A read that waits for the voters' answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Read {
+    pub index: u8,
+    pub voters: Voters,
+    /// What clients had seen when the read began.
+    pub shown: u8,
+}
+
+impl Rounds {
+    /// Returns the read once a quorum has confirmed it.
+    pub fn confirmed(self) -> Option<Read> {
+        self.read.filter(|read| read.voters.have_quorum_in(self.confirmed_by))
+    }
+}
+
 /// How often each event may still happen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Budget {
@@ -179,6 +206,14 @@ pub struct Budget {
     /// Ticks that some clocks miss. At most one, which is the drift that the leases allow for.
     pub drifts: u8,
     pub questions: u8,
+    pub rounds: u8,
+}
+
+impl Budget {
+    /// Whether reads rely on leases. The other kinds of reads do not affect leases, so a search has one kind.
+    pub fn has_leases(self) -> bool {
+        self.questions == 0 && self.rounds == 0
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -188,6 +223,7 @@ pub struct Cluster {
     /// The term of a leader that has sent the message which transfers leadership. It may arrive at any time.
     pub transfer: Option<u8>,
     pub question: Option<Question>,
+    pub rounds: Option<Rounds>,
     /// The ticks for which grants have kept the next entry from being committed.
     pub stalled: u8,
 }
@@ -211,6 +247,6 @@ impl Cluster {
             answers: [None; 2],
             due: None,
         };
-        Cluster { members: IDS.map(member), left, transfer: None, question: None, stalled: 0 }
+        Cluster { members: IDS.map(member), left, transfer: None, question: None, rounds: None, stalled: 0 }
     }
 }

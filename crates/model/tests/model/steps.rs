@@ -2,7 +2,7 @@
 //!
 //! A request and its effect on the receiver are one step, which may be taken at any time or never. That covers
 //! loss and partitions. Messages whose delay matters take two steps: the answers that carry a lease, the
-//! acknowledgements that wait at the gate, the transfer of leadership, and a follower's question.
+//! acknowledgements that wait at the gate, the transfer of leadership, a follower's question, and the voters' answers.
 //!
 //! The model allows more than openraft does. There is no pre-vote, and a leader votes whenever it is asked.
 
@@ -10,7 +10,7 @@ use quorate_model::{Lease, LeaseOrigin, Leases};
 
 use crate::{
     design::{Design, Protection::*},
-    state::{Cluster, Entry, Member, Question, Role, Set, Voters},
+    state::{Cluster, Entry, Member, Question, Read, Role, Rounds, Set, Voters},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +59,12 @@ pub enum Step {
         follower: usize,
         leader: usize,
     },
+    /// The leader begins to ask the voters for their votes.
+    BeginRounds(usize),
+    /// A read arrives at that leader, which begins another round.
+    Read,
+    /// A member answers the newest round.
+    Confirm(usize),
 }
 
 impl Design {
@@ -68,7 +74,9 @@ impl Design {
         let mut add = |is_possible: bool, step| steps.extend(is_possible.then_some(step));
         add(true, Step::Tick(Set::NONE));
         Set::each().for_each(|still| add(left.drifts > 0 && still != Set::ALL, Step::Tick(still)));
+        add(cluster.rounds.is_some(), Step::Read);
         for (id, member) in cluster.members.iter().enumerate() {
+            add(cluster.rounds.is_some(), Step::Confirm(id));
             add(left.restarts > 0, Step::Restart(id));
             for source in [LeaseOrigin::Quorum, LeaseOrigin::Leader] {
                 add(member.answers[source as usize].is_some(), Step::Obtain(id, source));
@@ -93,13 +101,13 @@ impl Design {
         add(serves && voters.old != self.goal, Step::ChangeVoters(leader));
         add(serves && left.transfers > 0, Step::BeginTransfer(leader));
         add(!serves, Step::SendTransfer(leader));
+        add(left.rounds > 0, Step::BeginRounds(leader));
         (member.commit + 1..=member.last_index()).for_each(|index| add(true, Step::Commit { leader, index }));
         for quorum in Set::each().filter(|set| set.has(leader) && voters.have_quorum_in(*set)) {
-            // Further acknowledgements would only add promises. Questions and leases do not affect each other, so
-            // a search has one or the other.
+            // Further acknowledgements would only add promises.
             let is_minimal =
                 quorum.without(leader).ids().all(|id| !voters.have_quorum_in(quorum.without(id)));
-            add(serves && is_minimal && self.budget.questions == 0, Step::Round { leader, quorum });
+            add(serves && is_minimal && self.budget.has_leases(), Step::Round { leader, quorum });
         }
         for to in Set::ALL.without(leader).ids() {
             add(true, Step::Replicate { leader, to });
@@ -144,6 +152,9 @@ impl Design {
             Step::Grant { leader, to } => self.grant(cluster, leader, to),
             Step::Obtain(id, source) => self.obtain(&mut cluster.members[id], source),
             Step::Ask { follower, leader } => self.ask(cluster, follower, leader),
+            Step::BeginRounds(leader) => self.begin_rounds(cluster, leader),
+            Step::Read => self.read(cluster),
+            Step::Confirm(id) => self.confirm(cluster, id),
         }?;
         self.forget_what_has_no_effect(&mut after);
         Some(after)
@@ -417,6 +428,33 @@ impl Design {
         };
         cluster.question =
             Some(Question { from: from as u8, to: to as u8, voted_term, shown: cluster.shown_by(Set::ALL) });
+        Some(())
+    }
+
+    fn begin_rounds(&self, cluster: &mut Cluster, id: usize) -> Option<()> {
+        spend(&mut cluster.left.rounds)?;
+        let (leader, term) = (id as u8, cluster.members[id].term);
+        cluster.rounds = Some(Rounds { leader, term, confirmed_by: Set::of(&[id]), read: None });
+        Some(())
+    }
+
+    fn read(&self, cluster: &mut Cluster) -> Option<()> {
+        let shown = cluster.shown_by(Set::ALL);
+        let rounds = cluster.rounds.as_mut().filter(|rounds| rounds.read.is_none())?;
+        let leader = &cluster.members[usize::from(rounds.leader)];
+        require(leader.leads() && leader.term == rounds.term)?;
+        require(leader.commit >= leader.first_of_term() || !self.has(CommitOfOwnTerm))?;
+        rounds.read = Some(Read { index: leader.commit, voters: leader.voters(), shown });
+        if self.has(AnswerAfterRead) {
+            rounds.confirmed_by = Set::of(&[rounds.leader.into()]);
+        }
+        Some(())
+    }
+
+    fn confirm(&self, cluster: &mut Cluster, id: usize) -> Option<()> {
+        let (rounds, voter) = (cluster.rounds.as_mut()?, &cluster.members[id]);
+        require((voter.term, voter.voted_for) == (rounds.term, Some(rounds.leader)) || !self.has(AnswerHasVote))?;
+        rounds.confirmed_by = rounds.confirmed_by.with(id);
         Some(())
     }
 

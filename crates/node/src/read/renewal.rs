@@ -6,7 +6,6 @@
 use std::{convert::Infallible, sync::Arc};
 
 use quorate_raft::read_lease::LeaseOrigin;
-use quorate_types::{Error, LogId};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Reads;
@@ -29,24 +28,17 @@ pub async fn renew_staleness_bound(reads: Arc<Reads>) -> Infallible {
 impl Reads {
     /// Has a quorum confirm the leader. That renews the staleness bound, and on the leader the lease.
     async fn renew(&self, is_passive: bool) {
-        let request = self.read_leases.ask(LeaseOrigin::Quorum);
-        let confirmed = match is_passive {
-            true => self.confirm_passively().await,
-            false => self.read_index.by_quorum.join("").await,
-        };
-        if let Ok(confirmed) = confirmed
-            && self.leadership.leads()
-            && let Some(lease) = self.lease_after(confirmed).await
-        {
+        if !self.leadership.leads() {
+            let _ = self.read_index.by_quorum.join("").await;
+            return;
+        }
+        // A lease rests on promises, which only heartbeats bring. A batch of reads may be confirmed without them.
+        let (request, requested) = (self.read_leases.ask(LeaseOrigin::Quorum), self.base.env.now());
+        let Ok(confirmed) = self.confirm_by_round(!is_passive).await else { return };
+        self.read_index.staleness.add(requested, confirmed.index);
+        if let Some(lease) = self.lease_after(confirmed).await {
             self.read_leases.hold(request, lease);
         }
-    }
-
-    async fn confirm_passively(&self) -> Result<LogId, Error> {
-        let requested = self.base.env.now();
-        let confirmed = self.confirm_by_round(false).await?;
-        self.read_index.staleness.add(requested, confirmed.index);
-        Ok(confirmed)
     }
 
     /// Whether the interval has room for two heartbeats.

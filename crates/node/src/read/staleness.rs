@@ -17,8 +17,7 @@ const KEPT_MAX: usize = 256;
 /// The staleness bounds of one member.
 #[derive(Default)]
 pub struct StalenessBounds {
-    /// The bounds as (request time, read index) pairs, oldest first. Read indexes never decrease, so the
-    /// pairs are also sorted by index.
+    /// The bounds as (request time, read index) pairs, oldest first.
     kept: Mutex<VecDeque<(Moment, u64)>>,
 }
 

@@ -684,6 +684,21 @@ pub struct ReadIndexReply {
     pub read_index: ::core::option::Option<LogId>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfirmRequest {
+    /// The newest round that the sender has begun.
+    #[prost(uint64, tag = "1")]
+    pub round: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfirmReply {
+    /// The round of the request.
+    #[prost(uint64, tag = "1")]
+    pub round: u64,
+    /// The term in which the receiver voted for the sender, if that is its newest vote, otherwise 0.
+    #[prost(uint64, tag = "2")]
+    pub voted_term: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BorrowRequest {
     /// The term in which the sender follows the receiver.
     #[prost(uint64, tag = "1")]
@@ -1130,6 +1145,32 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("quorate.internal.Peer", "ReadIndex"));
             self.inner.streaming(req, path, codec).await
         }
+        /// Asks a voter whether it still follows the sender. It answers each request at once, and promises
+        /// nothing. Members before 0.1.4 answer UNIMPLEMENTED.
+        pub async fn confirm(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::ConfirmRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ConfirmReply>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::PeerCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.internal.Peer/Confirm",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.internal.Peer", "Confirm"));
+            self.inner.streaming(req, path, codec).await
+        }
         /// Asks the leader for the rest of its lease, so that the sender can read locally. Until the grant
         /// ends, the leader commits nothing that the sender has not acknowledged.
         pub async fn borrow_lease(
@@ -1416,6 +1457,18 @@ pub mod peer_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::ReadIndexRequest>>,
         ) -> std::result::Result<tonic::Response<Self::ReadIndexStream>, tonic::Status>;
+        /// Server streaming response type for the Confirm method.
+        type ConfirmStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ConfirmReply, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Asks a voter whether it still follows the sender. It answers each request at once, and promises
+        /// nothing. Members before 0.1.4 answer UNIMPLEMENTED.
+        async fn confirm(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ConfirmRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::ConfirmStream>, tonic::Status>;
         /// Asks the leader for the rest of its lease, so that the sender can read locally. Until the grant
         /// ends, the leader commits nothing that the sender has not acknowledged.
         async fn borrow_lease(
@@ -1807,6 +1860,52 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadIndexSvc(inner);
+                        let codec = crate::codec::PeerCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.internal.Peer/Confirm" => {
+                    #[allow(non_camel_case_types)]
+                    struct ConfirmSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::StreamingService<super::ConfirmRequest>
+                    for ConfirmSvc<T> {
+                        type Response = super::ConfirmReply;
+                        type ResponseStream = T::ConfirmStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ConfirmRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::confirm(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ConfirmSvc(inner);
                         let codec = crate::codec::PeerCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

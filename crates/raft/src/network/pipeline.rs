@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{PeerNetwork, append::Sent};
 use crate::{
+    overlap,
     request_stream::{IN_FLIGHT_MAX, Open},
     types::{AppendEntriesRequest, AppendResult, RPCError},
     wire as pb,
@@ -149,16 +150,11 @@ impl<S: Stream<Item = AppendEntriesRequest> + Unpin> Pipeline<'_, S> {
     }
 
     /// When the next append may be sent, or `None` if it must wait for a reply.
-    ///
-    /// Half of the appends may leave at once. The others are spread over the round trip, or else a burst would fill the
-    /// pipeline, and the next write would wait for a whole round trip.
     fn next_turn(&self) -> Option<Instant> {
-        let (count, depth) = (self.in_flight.len(), self.depth());
-        if count >= depth || self.in_flight.iter().map(|sent| sent.bytes).sum::<usize>() >= BYTES_MAX {
+        if self.in_flight.iter().map(|sent| sent.bytes).sum::<usize>() >= BYTES_MAX {
             return None;
         }
-        let pause =
-            if count * 2 <= depth { Duration::ZERO } else { self.peer.round_trip() * 2 / depth as u32 };
+        let pause = overlap::pause(self.in_flight.len(), self.depth(), self.peer.round_trip())?;
         Some(self.in_flight.back()?.at + pause)
     }
 }

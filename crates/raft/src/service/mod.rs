@@ -462,6 +462,7 @@ type Answer<T> = Result<Response<T>, Status>;
 impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F, L> {
     type AppendStream = BoxStream<'static, Result<pb::AppendReply, Status>>;
     type ReadIndexStream = BoxStream<'static, Result<pb::ReadIndexReply, Status>>;
+    type ConfirmStream = BoxStream<'static, Result<pb::ConfirmReply, Status>>;
 
     /// Passes appends to Raft in order, without waiting for the earlier ones to be synced. The first failure closes the stream.
     async fn append(&self, mut request: Request<Streaming<pb::AppendRequest>>) -> Answer<Self::AppendStream> {
@@ -537,6 +538,18 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
                 let read_index = answer.map_err(|error| to_status(&error, &id))?;
                 Ok(pb::ReadIndexReply { read_index: Some(read_index.into()) })
             }
+        });
+        Ok(Response::new(answers.take_until(self.stop.clone().cancelled_owned()).boxed()))
+    }
+
+    /// Answers without Raft's task, so that no append and no sync can delay a read.
+    async fn confirm(&self, mut request: Request<Streaming<pb::ConfirmRequest>>) -> Answer<Self::ConfirmStream> {
+        let (_, Envelope { from, .. }) = self.admit_leader(&mut request)?;
+        let context = self.context.clone();
+        let answers = request.into_inner().map(move |request| {
+            let (round, context) = (request?.round, running(&context)?);
+            context.check_takes_part()?;
+            Ok(pb::ConfirmReply { round, voted_term: context.log.term_of_vote_for(from).unwrap_or(0) })
         });
         Ok(Response::new(answers.take_until(self.stop.clone().cancelled_owned()).boxed()))
     }

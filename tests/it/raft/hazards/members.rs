@@ -258,6 +258,15 @@ impl Peer for Recorder {
         Ok(Response::new(self.read_indexes.answer(request.into_inner())))
     }
 
+    type ConfirmStream = BoxStream<'static, Result<pb::ConfirmReply, Status>>;
+
+    async fn confirm(
+        &self,
+        _: Request<Streaming<pb::ConfirmRequest>>,
+    ) -> Result<Response<Self::ConfirmStream>, Status> {
+        silent()
+    }
+
     async fn locate(&self, _: Request<pb::LocateRequest>) -> Result<Response<pb::LocateReply>, Status> {
         silent()
     }

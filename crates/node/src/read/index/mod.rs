@@ -5,23 +5,26 @@
 //!
 //! 1. `Node::range_with` and [`Reads::prove_level`] (`level`) call [`Reads::wait_for_read_index`], which
 //!    joins the next batch of reads ([`Batcher::join`]).
-//! 2. [`Reads::confirm_batches`] takes the batch. [`Reads::ask_leader`] sends one request for all
-//!    of its reads, over a stream that stays open (`PeerClient::read_index` in
+//! 2. [`Reads::confirm_batches`] (`confirmer`) takes the batch. [`Reads::ask_leader`] sends one
+//!    request for all of its reads, over a stream that stays open (`PeerClient::read_index` in
 //!    `raft/peer_clients`).
 //! 3. On the leader, `PeerService::read_index` (`raft/service`) calls
 //!    [`NodeHandler::confirm_read_index`](ReadIndexHandler::confirm_read_index). In a cluster of
 //!    three, the request itself proves that a quorum still follows the leader, so the handler only asks
 //!    openraft for the index (`get_read_log_id`).
 //!
-//! The leader needs a round of heartbeats ([`Reads::confirm_by_quorum`]) if the cluster is larger, if the
-//! read arrived at the leader itself, or if openraft cannot answer at once.
+//! The leader needs a round if the cluster is larger, if the read arrived at the leader itself, or if openraft
+//! cannot answer at once. A nearby quorum gets a round of heartbeats ([`Reads::confirm_by_quorum`]). A distant one is
+//! asked for its votes (`raft/confirmation`), so that rounds can overlap.
 //!
 //! `Node::get` is a wrapper that builds a request and enters this path at step 1 (see `requests` in the
 //! client crate).
 
+mod batcher;
+mod confirmer;
 pub mod mutants;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::time::Duration;
 
 use openraft::{
     LinearizerOption,
@@ -33,14 +36,11 @@ use quorate_raft::{
 };
 use quorate_telemetry::debug;
 use quorate_types::{Error, LogId, NodeId};
-use tokio::{
-    sync::{mpsc, oneshot},
-    task::yield_now,
-};
 
+pub use self::batcher::Batcher;
 use super::{leader_lease::LeaderLease, staleness::StalenessBounds};
 use crate::read::Reads;
-use crate::{call::Call, leader::Leader, peers::NodeHandler};
+use crate::{call::Call, peers::NodeHandler};
 
 /// How a member proves that it is still the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,79 +56,6 @@ pub struct ReadIndex {
     pub by_lease: Batcher,
     pub lease: LeaderLease,
     pub staleness: StalenessBounds,
-}
-
-/// Lets all waiting reads share one confirmation by the leader.
-///
-/// A read joins only a batch whose confirmation starts after the read arrived: a confirmation that started
-/// earlier could miss a write that the read must see. While one batch is being confirmed, reads gather for
-/// the next.
-pub struct Batcher(mpsc::Sender<WaitingRead>);
-
-/// The receiving side of a [`Batcher`]. When this is dropped, all waiting and later reads fail with
-/// [`Error::ShuttingDown`].
-pub struct JoinedReads(mpsc::Receiver<WaitingRead>);
-
-/// A read that is waiting for a read index. If this is dropped unanswered, the read fails with
-/// [`Error::ShuttingDown`].
-struct WaitingRead {
-    request_id: String,
-    read_index: oneshot::Sender<Result<LogId, Error>>,
-}
-
-impl Batcher {
-    /// Creates a batcher and its receiver. Reads beyond `reads_max` wait for a later batch.
-    pub fn new(reads_max: usize) -> (Batcher, JoinedReads) {
-        let (joining, joined) = mpsc::channel(reads_max);
-        (Batcher(joining), JoinedReads(joined))
-    }
-
-    /// Waits for a read index that the leader confirms after this call. Fails immediately if no leader is
-    /// known. `request_id` identifies the client's request; it is empty for the member's own reads.
-    pub async fn join(&self, request_id: &str) -> Result<LogId, Error> {
-        let (read_index, confirmed) = oneshot::channel();
-        let read = WaitingRead { request_id: request_id.to_owned(), read_index };
-        self.0.send(read).await.map_err(|_| Error::ShuttingDown)?;
-        confirmed.await.unwrap_or(Err(Error::ShuttingDown))
-    }
-}
-
-impl JoinedReads {
-    /// Waits for the next batch. Returns `None` once the batcher is dropped.
-    async fn next_batch(&mut self) -> Option<Vec<WaitingRead>> {
-        while let Some(first) = self.0.recv().await {
-            // Lets the other reads of a burst join first.
-            yield_now().await;
-            let mut batch = vec![first];
-            self.take_into(&mut batch);
-            // Reads that were cancelled need no confirmation.
-            batch.retain(|read| !read.read_index.is_closed());
-            if !batch.is_empty() {
-                return Some(batch);
-            }
-        }
-        None
-    }
-
-    fn take_into(&mut self, batch: &mut Vec<WaitingRead>) {
-        while let Ok(read) = self.0.try_recv() {
-            batch.push(read);
-        }
-    }
-}
-
-/// Returns the request id of the batch's first client read, so that the leader can log it. The id is empty if
-/// the batch has only the member's own reads.
-fn request_id_of(batch: &[WaitingRead]) -> &str {
-    batch.iter().map(|read| read.request_id.as_str()).find(|id| !id.is_empty()).unwrap_or_default()
-}
-
-/// Sends the result of a confirmation to all reads in its batch.
-fn answer(batch: Vec<WaitingRead>, confirmed: &Result<LogId, Error>) {
-    for read in batch {
-        // This fails if the read was cancelled.
-        let _ = read.read_index.send(confirmed.clone());
-    }
 }
 
 impl Reads {
@@ -152,29 +79,6 @@ impl Reads {
                 confirmed => return confirmed.map(|id| id.index),
             }
         }
-    }
-
-    /// Confirms batches one at a time until the member stops.
-    pub async fn confirm_batches(self: Arc<Self>, proof: Proof, mut reads: JoinedReads) -> &'static str {
-        // One stream for each member that has been the leader.
-        let mut streams = BTreeMap::<NodeId, ReadIndexStream>::new();
-        while let Some(batch) = reads.next_batch().await {
-            let requested = self.base.env.now();
-            let confirmed = match (self.leadership.leader(), proof) {
-                (Leader::Me, Proof::Quorum) => self.confirm_by_quorum().await,
-                (Leader::Me, Proof::Lease) => self.confirm_by_lease().await,
-                (Leader::Other(id, peer), _) => {
-                    let stream = streams.entry(id).or_default();
-                    self.ask_leader(id, peer, proof, request_id_of(&batch), stream).await
-                }
-                (Leader::Unknown, _) => Err(Error::NoLeader),
-            };
-            if let (Proof::Quorum, Ok(id)) = (proof, &confirmed) {
-                self.read_index.staleness.add(requested, id.index);
-            }
-            answer(batch, &confirmed);
-        }
-        "the read queue was closed"
     }
 
     /// Asks a remote leader for a read index.
@@ -219,13 +123,18 @@ impl Reads {
     /// Waits until a quorum has answered a round that begins after this call. Unless it `starts_round`, that is the next
     /// one that the leader sends anyway.
     pub(super) async fn confirm_by_round(&self, starts_round: bool) -> Result<LogId, Error> {
-        // Without this, every read on a partitioned leader would wait until its deadline.
-        if self.leadership.is_cut_off_for(self.leadership.timeouts().give_up()) {
-            return Err(Error::NoQuorum);
-        }
+        self.check_not_cut_off()?;
         let round = LinearizerOption::new(Some(Duration::ZERO), starts_round)
             .with_wait_timeout(self.leadership.timeouts().answer());
         self.ask_raft(round, Error::NoQuorum).await
+    }
+
+    /// Without this check, every read on a partitioned leader would wait until its deadline.
+    fn check_not_cut_off(&self) -> Result<(), Error> {
+        match self.leadership.is_cut_off_for(self.leadership.timeouts().give_up()) {
+            true => Err(Error::NoQuorum),
+            false => Ok(()),
+        }
     }
 
     /// Confirms leadership from the lease, without sending any messages.
@@ -285,104 +194,5 @@ impl ReadIndexHandler for NodeHandler {
             }
         }
         node.reads.read_index.by_quorum.join(&request_id).await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::atomic::{AtomicU64, Ordering};
-
-    use tokio::{
-        sync::Semaphore,
-        task::JoinHandle,
-        time::{self, sleep},
-    };
-
-    use super::*;
-
-    /// A fake leader that confirms one batch per permit and returns the batch number as the read index.
-    struct Leader {
-        asked: AtomicU64,
-        permits: Semaphore,
-    }
-
-    impl Leader {
-        fn new(permits: usize) -> Arc<Leader> {
-            Arc::new(Leader { asked: AtomicU64::new(0), permits: Semaphore::new(permits) })
-        }
-
-        fn serve(self: &Arc<Leader>, mut reads: JoinedReads) -> JoinHandle<()> {
-            let leader = self.clone();
-            tokio::spawn(async move {
-                while let Some(batch) = reads.next_batch().await {
-                    let index = leader.asked.fetch_add(1, Ordering::SeqCst) + 1;
-                    leader.permits.acquire().await.expect("an open semaphore").forget();
-                    for read in batch {
-                        read.read_index.send(Ok(LogId { term: 1, index })).expect("a waiting read");
-                    }
-                }
-            })
-        }
-    }
-
-    fn join(batcher: &Arc<Batcher>) -> JoinHandle<Result<u64, Error>> {
-        let batcher = batcher.clone();
-        tokio::spawn(async move { batcher.join("").await.map(|id| id.index) })
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_read_never_joins_a_batch_whose_confirmation_started_before_it() {
-        let (batcher, joined) = Batcher::new(9);
-        let (batcher, leader) = (Arc::new(batcher), Leader::new(0));
-        leader.serve(joined);
-        let first = join(&batcher);
-        sleep(Duration::from_millis(1)).await;
-        let late: Vec<_> = (0..5).map(|_| join(&batcher)).collect();
-        sleep(Duration::from_millis(1)).await;
-        leader.permits.add_permits(2);
-        assert_eq!(first.await.expect("no panic"), Ok(1));
-        for read in late {
-            assert_eq!(read.await.expect("no panic"), Ok(2), "it arrived during the first confirmation");
-        }
-        assert_eq!(leader.asked.load(Ordering::SeqCst), 2, "five reads share one confirmation");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_batch_has_the_request_id_of_its_first_client() {
-        let (batcher, mut joined) = Batcher::new(9);
-        let reads = async { tokio::join!(batcher.join(""), batcher.join("a"), batcher.join("b")) };
-        let batch = tokio::select! {
-            biased;
-            _ = reads => unreachable!("nothing confirms them"),
-            batch = joined.next_batch() => batch.expect("a batch"),
-        };
-        assert_eq!(request_id_of(&batch), "a");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn waiting_and_later_reads_fail_when_the_receiver_is_dropped() {
-        let (batcher, joined) = Batcher::new(9);
-        let batcher = Arc::new(batcher);
-        let serving = Leader::new(0).serve(joined);
-        let confirming = join(&batcher);
-        sleep(Duration::from_millis(1)).await;
-        let gathering = join(&batcher);
-        sleep(Duration::from_millis(1)).await;
-        serving.abort();
-        for read in [confirming, gathering, join(&batcher)] {
-            assert_eq!(read.await.expect("no panic"), Err(Error::ShuttingDown));
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_cancelled_read_is_not_sent_to_the_leader() {
-        let (batcher, joined) = Batcher::new(9);
-        let (batcher, leader) = (Arc::new(batcher), Leader::new(9));
-        let cancelled = time::timeout(Duration::from_millis(1), batcher.join("")).await;
-        assert!(cancelled.is_err());
-        leader.serve(joined);
-        sleep(Duration::from_millis(1)).await;
-        assert_eq!(leader.asked.load(Ordering::SeqCst), 0);
-        assert_eq!(join(&batcher).await.expect("no panic"), Ok(1), "control: a waiting read is confirmed");
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use quorate_types::{LogId, mutant::Mutant};
 
-use super::{Batcher, JoinedReads, answer, request_id_of};
+use super::batcher::{Batcher, JoinedReads, answer, request_id_of};
 use crate::read::Reads;
 
 const BUGS: [Mutant; 5] = [
