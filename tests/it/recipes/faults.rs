@@ -21,7 +21,7 @@ async fn wait_in_queue(nodes: &Nodes, store: &Faulty, name: &str) -> JoinHandle<
     let mut waiter =
         lock::acquire(store, request, CallOptions::default()).await.expect("a place in the queue");
     let first = waiter.next().await.expect("a first progress report");
-    assert!(matches!(first, LockProgress::Queued { position: 1, .. }), "{first:?}");
+    assert!(matches!(first, LockProgress::Queued { .. }), "{first:?}");
     tokio::spawn(async move {
         loop {
             if let LockProgress::Granted(held) = waiter.next().await? {
@@ -40,6 +40,8 @@ async fn granted(waiter: JoinHandle<Result<Held, Error>>) -> Held {
 async fn a_waiter_survives_members_that_are_shutting_down() {
     let nodes = Nodes::three().await;
     let holder = nodes.contend(0, "ends", LockMode::Exclusive).await.held();
+    // Only a waiter that is not next in line has to read the queue again.
+    let next = nodes.contend(2, "ends", LockMode::Exclusive).await;
     let store = Faulty::new(nodes.node(1));
     let waiter = wait_in_queue(&nodes, &store, "ends").await;
     store.set_shutting_down(true);
@@ -50,6 +52,18 @@ async fn a_waiter_survives_members_that_are_shutting_down() {
     })
     .await;
     store.set_shutting_down(false);
+    nodes.release(&next.granted().await).await.expect("the lock is held");
+    granted(waiter).await;
+}
+
+#[tokio::test]
+async fn the_next_waiter_gets_the_lock_without_a_read() {
+    let nodes = Nodes::three().await;
+    let holder = nodes.contend(0, "next", LockMode::Exclusive).await.held();
+    let store = Faulty::new(nodes.node(1));
+    let waiter = wait_in_queue(&nodes, &store, "next").await;
+    store.set_shutting_down(true);
+    nodes.release(&holder).await.expect("the lock is held");
     granted(waiter).await;
 }
 

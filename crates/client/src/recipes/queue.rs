@@ -241,6 +241,37 @@ pub(super) fn blocker(mode: LockMode, ahead: &[Entry]) -> Option<Blocker> {
     }
 }
 
+/// The deletions that a blocked waiter waits for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Awaited {
+    /// The waiter is next in line: it holds the lock once any of these keys is deleted.
+    AnyOf(Vec<Bytes>),
+    /// The waiter must read the queue again once this is gone.
+    Blocker(Blocker),
+}
+
+/// Decides what an entry waits for, if `nearest` is its [`blocker`] among `ahead`, and `skipped` older entries are unknown.
+///
+/// A waiter that is not next in line wakes one deletion early, so that it is ready for the deletion that frees the lock.
+pub(super) fn awaited(mode: LockMode, nearest: Blocker, mut ahead: Vec<Entry>, skipped: u64) -> Awaited {
+    // Those who are next in line hear every change of the queue, so their number is limited.
+    let is_near_front = skipped == 0 && (ahead.len() as u64) < NEWEST_ENTRIES;
+    match nearest {
+        Blocker::Key(key) => {
+            ahead.retain(|entry| entry.kv.key != key);
+            match blocker(mode, &ahead) {
+                Some(earlier) => Awaited::Blocker(earlier),
+                None if is_near_front => Awaited::AnyOf(vec![key]),
+                None => Awaited::Blocker(Blocker::Key(key)),
+            }
+        }
+        Blocker::Count(1) if is_near_front => {
+            Awaited::AnyOf(ahead.iter().map(|entry| Bytes::copy_from_slice(&entry.kv.key)).collect())
+        }
+        Blocker::Count(count) => Awaited::Blocker(Blocker::Count((count - 1).max(1))),
+    }
+}
+
 /// Marks the entries that hold the lock. All holders have the same kind of mode as the first entry, so one
 /// pass suffices.
 pub(super) fn mark_holders(entries: Vec<Entry>) -> Vec<LockEntry> {
@@ -358,6 +389,21 @@ mod tests {
                     LockMode::Permits(_) => prop_assert!(count <= 3, "3 is the largest number of permits"),
                     LockMode::Shared => {}
                 }
+            }
+        }
+
+        #[test]
+        fn a_waiter_is_neither_granted_early_nor_left_waiting(modes in modes(), is_deleted: [bool; 8]) {
+            let mut ahead = entries(&modes);
+            let Some(Entry { mode, .. }) = ahead.pop() else { return Ok(()) };
+            let Some(nearest) = blocker(mode, &ahead) else { return Ok(()) };
+            let left: Vec<_> = ahead.iter().zip(is_deleted).filter(|it| !it.1).map(|it| it.0.clone()).collect();
+            let is_gone = |key: &Bytes| left.iter().all(|entry| entry.kv.key != key);
+            let is_free = blocker(mode, &left).is_none();
+            match awaited(mode, nearest, ahead.clone(), 0) {
+                Awaited::AnyOf(keys) => prop_assert_eq!(keys.iter().any(is_gone), is_free),
+                Awaited::Blocker(Blocker::Key(key)) => prop_assert!(is_gone(&key) || !is_free),
+                Awaited::Blocker(Blocker::Count(count)) => prop_assert!(ahead.len() - left.len() >= count || !is_free),
             }
         }
 

@@ -1,25 +1,28 @@
 //! Waits until nothing blocks an entry in the queue of a lock. Quorate's locks and etcd's both wait this way.
 //!
-//! A waiter watches its own key and the one that blocks it, starting right after the revision at which it
-//! read the queue, so it misses no deletion. Among exclusive waiters one deletion wakes one waiter (no
-//! thundering herd), which then reads the queue again. It reads only the entries just ahead of its own, so a
-//! handover costs the same in a queue of any length. As a consequence, a waiter learns its position only when
-//! it reads the queue, not each time an entry far ahead leaves.
+//! A waiter reads the queue, and watches from right after that revision, so it misses no deletion. It reads only the
+//! entries just ahead of its own, so a handover costs the same in a queue of any length.
+//!
+//! A waiter that is next in line takes the lock with the event that frees it. The others wait for the deletion that makes
+//! them next, and read the queue again then. Among exclusive waiters one deletion therefore wakes two (no thundering
+//! herd), and no read delays the handover. A waiter learns its position only when it reads the queue.
 //!
 //! The reads after the waiter's own write and after a deletion need no quorum. Any state that includes that change
-//! existed at some moment during the call, so a grant that is read from it is linearizable.
+//! existed at some moment during the call, so a grant that is read from it is linearizable. So is a grant by an event.
+
+mod wait;
 
 use bytes::Bytes;
 use futures::{StreamExt, TryFutureExt};
 use quorate_types::{
-    CallOptions, Error, Header, KeyRange, LeaseId, Level, LockKey, LockMode, Range, Revision, Watch,
-    WatchUpdate, mutant::Mutant,
+    CallOptions, Error, Header, KeyRange, LeaseId, LockKey, LockMode, Revision, Watch, mutant::Mutant,
 };
-use tokio::time::{Duration, Instant, sleep_until};
+use tokio::time::{Duration, Instant};
 
+use self::wait::{Behind, Next, Wait, Woken};
 use super::{
     backoff::{Backoff, retry},
-    queue::{self, Blocker, Entry, NEWEST_ENTRIES, Query, Queue},
+    queue::{self, Awaited, Blocker, Entry, NEWEST_ENTRIES, Query, Queue},
 };
 use crate::api::{Api, WatchStream};
 
@@ -39,7 +42,8 @@ const NEWEST_ENTRIES_IF_EXCLUSIVE: u64 = 8;
 pub enum BlockedBy {
     /// The entries that exclude this mode.
     Entries(LockMode),
-    /// Every key under `<name>/`, as in etcd. Such a waiter reports no position, so a poll reads only its blocker.
+    /// Every key under `<name>/`, as in etcd. Such a waiter reports no position, so a poll reads only its blocker. It runs
+    /// on a member, where a read takes no round trip, so it always reads its grant.
     AnyKey,
 }
 
@@ -96,6 +100,7 @@ impl<A: Api> QueueWatcher<A> {
             let woken = wait.woken(&self.api).await;
             self.wait = None;
             match woken {
+                Woken::Free(header) => return Ok(Standing { header, position: None }),
                 Woken::ReadQueue { changed_at } => {
                     (self.changed_at, self.backoff) = (changed_at, Backoff::default())
                 }
@@ -117,7 +122,8 @@ impl<A: Api> QueueWatcher<A> {
             let position = skipped + entries.len() as u64;
             match queue::blocker(mode, &entries) {
                 Some(blocker) => {
-                    self.wait = Some(self.wait_for(blocker, header.revision, position));
+                    let awaited = if any_key { Awaited::Blocker(blocker) } else { queue::awaited(mode, blocker, entries, skipped) };
+                    self.wait = Some(self.wait_for(awaited, header.revision, position));
                     return Ok(Standing { header, position: Some(position) });
                 }
                 None if skipped == 0 => return Ok(Standing { header, position: None }),
@@ -150,30 +156,35 @@ impl<A: Api> QueueWatcher<A> {
         Ok(queue)
     }
 
-    /// Watches the blocker and the waiter's entry for deletions after `revision`.
-    fn wait_for(&self, blocker: Blocker, revision: Revision, position: u64) -> Wait {
-        let (keys, name, deletions_left) = match blocker {
-            Blocker::Key(key) => (KeyRange::key(key), None, 1),
-            Blocker::Count(count) => (LockKey::queue(&self.entry.name), Some(self.entry.name.clone()), count),
+    /// Watches what the waiter awaits, and its own entry, for changes after `revision`.
+    fn wait_for(&self, awaited: Awaited, revision: Revision, position: u64) -> Wait {
+        let (own_key, queue) = (self.entry.key.clone(), LockKey::queue(&self.entry.name));
+        let is_any_key = self.entry.blocked_by == BlockedBy::AnyKey;
+        let intervals = if is_any_key { 1 } else { u32::try_from(position + 1).unwrap_or(u32::MAX) };
+        let poll_at = Instant::now() + POLL_INTERVAL.saturating_mul(intervals).min(POLL_INTERVAL_MAX);
+        let changes = |keys| Watch { start_revision: revision + 1, ..Watch::new(keys) };
+        let deletions = |keys| self.watch(Watch { no_put: true, ..changes(keys) });
+        let (keys, name, deletions_left) = match awaited {
+            Awaited::AnyOf(obstacles) => {
+                return Wait::Next(Next { own_key, obstacles, changes: self.watch(changes(queue)), poll_at });
+            }
+            Awaited::Blocker(Blocker::Key(key)) => (KeyRange::key(key), None, 1),
+            Awaited::Blocker(Blocker::Count(count)) => (queue, Some(self.entry.name.clone()), count),
         };
-        let polled_blocker = (self.entry.blocked_by == BlockedBy::AnyKey).then(|| keys.clone());
-        let intervals =
-            if polled_blocker.is_some() { 1 } else { u32::try_from(position + 1).unwrap_or(u32::MAX) };
-        Wait {
-            own_key: self.entry.key.clone(),
-            own_deletion: self.watch_deletions(KeyRange::key(self.entry.key.clone()), revision),
+        Wait::Behind(Behind {
+            own_deletion: deletions(KeyRange::key(own_key.clone())),
+            own_key,
             name,
             deletions_left,
-            deletions: self.watch_deletions(keys, revision),
-            poll_at: Instant::now() + POLL_INTERVAL.saturating_mul(intervals).min(POLL_INTERVAL_MAX),
-            polled_blocker,
-        }
+            polled_blocker: is_any_key.then(|| keys.clone()),
+            deletions: deletions(keys),
+            poll_at,
+        })
     }
 
     /// The stream starts the watch when it is first read, so that a watch that cannot start does not keep the
     /// waiter from polling the queue.
-    fn watch_deletions(&self, keys: KeyRange, after: Revision) -> WatchStream {
-        let watch = Watch { start_revision: after + 1, no_put: true, ..Watch::new(keys) };
+    fn watch(&self, watch: Watch) -> WatchStream {
         let api = self.api.clone();
         async move { api.watch_with(watch).await }.try_flatten_stream().boxed()
     }
@@ -190,96 +201,5 @@ impl<A: Api> QueueWatcher<A> {
             },
             Err(error) => error,
         }
-    }
-}
-
-/// Why a wait ended.
-enum Woken {
-    /// The lock may be free since a deletion at `changed_at`. That is 0 if a poll is due, or the watch has ended.
-    ReadQueue {
-        changed_at: Revision,
-    },
-    OwnEntryDeleted,
-    WatchFailed(Error),
-}
-
-/// Waits for the deletion of the blocker or of the waiter's entry.
-struct Wait {
-    own_key: Bytes,
-    own_deletion: WatchStream,
-    /// The lock's name, if `deletions` covers its whole queue, where unrelated keys may lie too.
-    name: Option<Bytes>,
-    /// The number of deletions to wait for. Deletions of entries queued later count too, so the waiter may
-    /// wake too early and read the queue needlessly. To ignore those deletions, it would have to remember
-    /// every entry ahead.
-    deletions_left: usize,
-    deletions: WatchStream,
-    poll_at: Instant,
-    /// The blocker, if a poll reads only that key.
-    polled_blocker: Option<KeyRange>,
-}
-
-impl Wait {
-    /// Resolves when the wait ends. Cancel-safe.
-    async fn woken(&mut self, api: &impl Api) -> Woken {
-        loop {
-            let mut changed_at = 0;
-            tokio::select! {
-                biased;
-                update = self.own_deletion.next() => match deleted_keys(update) {
-                    Ok((keys, _)) if keys.contains(&self.own_key) && !Mutant::LockToDeadSession.is_on() => {
-                        return Woken::OwnEntryDeleted;
-                    }
-                    Ok(_) => {}
-                    Err(woken) => return woken,
-                },
-                update = self.deletions.next() => match deleted_keys(update) {
-                    Ok((keys, revision)) => {
-                        self.deletions_left = self.deletions_left.saturating_sub(self.count(&keys));
-                        changed_at = revision;
-                    }
-                    Err(woken) => return woken,
-                },
-                () = sleep_until(self.poll_at) => {
-                    if !may_exist(api, self.polled_blocker.clone()).await {
-                        return Woken::ReadQueue { changed_at: 0 };
-                    }
-                    self.poll_at = Instant::now() + POLL_INTERVAL;
-                }
-            }
-            if self.deletions_left == 0 {
-                return Woken::ReadQueue { changed_at };
-            }
-        }
-    }
-
-    /// Counts the keys that may have been entries in this lock's queue.
-    fn count(&self, keys: &[Bytes]) -> usize {
-        keys.iter().filter(|key| self.name.is_none() || LockKey::name_in(key) == self.name).count()
-    }
-}
-
-/// Reads a key, if there is one to read. Returns true if it exists, or if an outage hides it.
-async fn may_exist(api: &impl Api, key: Option<KeyRange>) -> bool {
-    let Some(key) = key else { return false };
-    let range = Range { count_only: true, ..Range::new(key) };
-    let read = api.range_with(range, Level::Linearizable.into(), CallOptions::default()).await;
-    read.map_or_else(|error| error.is_temporary(api.fails_over()), |answer| answer.result.count > 0)
-}
-
-/// Returns the deleted keys of an update, and its last revision. If the watch has ended, or its next revision is
-/// compacted, the queue must be read again.
-fn deleted_keys(update: Option<Result<WatchUpdate, Error>>) -> Result<(Vec<Bytes>, Revision), Woken> {
-    match update {
-        Some(Ok(WatchUpdate::Events { events, .. })) => {
-            let revision = events.last().map_or(0, |event| event.kv.mod_revision);
-            Ok((
-                events.into_iter().filter(|event| event.deleted).map(|event| event.kv.key).collect(),
-                revision,
-            ))
-        }
-        Some(Ok(_)) => Ok((Vec::new(), 0)),
-        None | Some(Err(Error::Compacted { .. })) => Err(Woken::ReadQueue { changed_at: 0 }),
-        Some(Err(error)) => Err(Woken::WatchFailed(error)),
     }
 }

@@ -1,0 +1,157 @@
+//! The time between two reads of a lock's queue, in which a waiter follows its watches.
+
+use bytes::Bytes;
+use futures::StreamExt;
+use quorate_types::{
+    CallOptions, Error, Header, KeyRange, Level, LockKey, Range, Revision, WatchEvent, WatchUpdate, mutant::Mutant,
+};
+use tokio::time::{Instant, sleep_until};
+
+use super::POLL_INTERVAL;
+use crate::api::{Api, WatchStream};
+
+/// Why a wait ended.
+pub(super) enum Woken {
+    /// Nothing blocks the entry at the revision of this header.
+    Free(Header),
+    /// The lock may be free since a deletion at `changed_at`. That is 0 if a poll is due, or the watch has ended.
+    ReadQueue {
+        changed_at: Revision,
+    },
+    OwnEntryDeleted,
+    WatchFailed(Error),
+}
+
+pub(super) enum Wait {
+    Next(Next),
+    Behind(Behind),
+}
+
+impl Wait {
+    /// Resolves when the wait ends. Cancel-safe.
+    pub async fn woken(&mut self, api: &impl Api) -> Woken {
+        match self {
+            Wait::Next(next) => next.woken().await,
+            Wait::Behind(behind) => behind.woken(api).await,
+        }
+    }
+}
+
+/// The wait of an entry that is next in line.
+///
+/// One watch covers the whole queue. Its events are in order, so when an obstacle is deleted, the waiter knows that its
+/// own entry is still there. Two watches could not show that, because either may lag.
+pub(super) struct Next {
+    pub own_key: Bytes,
+    /// The deletion of any of these keys frees the lock.
+    pub obstacles: Vec<Bytes>,
+    pub changes: WatchStream,
+    pub poll_at: Instant,
+}
+
+impl Next {
+    async fn woken(&mut self) -> Woken {
+        loop {
+            let update = tokio::select! {
+                biased;
+                update = self.changes.next() => update,
+                () = sleep_until(self.poll_at) => return Woken::ReadQueue { changed_at: 0 },
+            };
+            let (header, events) = match events_of(update) {
+                Ok(Some(changes)) => changes,
+                Ok(None) => continue,
+                Err(woken) => return woken,
+            };
+            let own = events.iter().find(|event| event.kv.key == self.own_key);
+            match own.filter(|_| !Mutant::LockToDeadSession.is_on()) {
+                Some(own) if own.deleted => return Woken::OwnEntryDeleted,
+                // The key may have moved to another lease, which takes it out of the queue.
+                Some(_) => return Woken::ReadQueue { changed_at: header.revision },
+                None if events.iter().any(|event| event.deleted && self.obstacles.contains(&event.kv.key)) => {
+                    return Woken::Free(header);
+                }
+                None => {}
+            }
+        }
+    }
+}
+
+/// The wait of an entry that is further back, for the deletion of its blocker or of its own key.
+pub(super) struct Behind {
+    pub own_key: Bytes,
+    pub own_deletion: WatchStream,
+    /// The lock's name, if `deletions` covers its whole queue, where unrelated keys may lie too.
+    pub name: Option<Bytes>,
+    /// The number of deletions to wait for. Deletions of entries queued later count too, so the waiter may
+    /// wake too early and read the queue needlessly. To ignore those deletions, it would have to remember
+    /// every entry ahead.
+    pub deletions_left: usize,
+    pub deletions: WatchStream,
+    pub poll_at: Instant,
+    /// The blocker, if a poll reads only that key.
+    pub polled_blocker: Option<KeyRange>,
+}
+
+impl Behind {
+    async fn woken(&mut self, api: &impl Api) -> Woken {
+        loop {
+            let mut changed_at = 0;
+            tokio::select! {
+                biased;
+                update = self.own_deletion.next() => match deleted_keys(update) {
+                    Ok((keys, _)) if keys.contains(&self.own_key) && !Mutant::LockToDeadSession.is_on() => {
+                        return Woken::OwnEntryDeleted;
+                    }
+                    Ok(_) => {}
+                    Err(woken) => return woken,
+                },
+                update = self.deletions.next() => match deleted_keys(update) {
+                    Ok((keys, revision)) => {
+                        self.deletions_left = self.deletions_left.saturating_sub(self.count(&keys));
+                        changed_at = revision;
+                    }
+                    Err(woken) => return woken,
+                },
+                () = sleep_until(self.poll_at) => {
+                    if !may_exist(api, self.polled_blocker.clone()).await {
+                        return Woken::ReadQueue { changed_at: 0 };
+                    }
+                    self.poll_at = Instant::now() + POLL_INTERVAL;
+                }
+            }
+            if self.deletions_left == 0 {
+                return Woken::ReadQueue { changed_at };
+            }
+        }
+    }
+
+    /// Counts the keys that may have been entries in this lock's queue.
+    fn count(&self, keys: &[Bytes]) -> usize {
+        keys.iter().filter(|key| self.name.is_none() || LockKey::name_in(key) == self.name).count()
+    }
+}
+
+/// Reads a key, if there is one to read. Returns true if it exists, or if an outage hides it.
+async fn may_exist(api: &impl Api, key: Option<KeyRange>) -> bool {
+    let Some(key) = key else { return false };
+    let range = Range { count_only: true, ..Range::new(key) };
+    let read = api.range_with(range, Level::Linearizable.into(), CallOptions::default()).await;
+    read.map_or_else(|error| error.is_temporary(api.fails_over()), |answer| answer.result.count > 0)
+}
+
+/// Returns the deleted keys of an update, and its revision.
+fn deleted_keys(update: Option<Result<WatchUpdate, Error>>) -> Result<(Vec<Bytes>, Revision), Woken> {
+    let Some((header, events)) = events_of(update)? else { return Ok((Vec::new(), 0)) };
+    Ok((events.into_iter().filter(|event| event.deleted).map(|event| event.kv.key).collect(), header.revision))
+}
+
+/// Returns the events of an update, if it has any. If the watch has ended, or its next revision is compacted, the queue
+/// must be read again.
+fn events_of(update: Option<Result<WatchUpdate, Error>>) -> Result<Option<(Header, Vec<WatchEvent>)>, Woken> {
+    match update {
+        Some(Ok(WatchUpdate::Events { header, events })) => Ok(Some((header, events))),
+        Some(Ok(_)) => Ok(None),
+        None | Some(Err(Error::Compacted { .. })) => Err(Woken::ReadQueue { changed_at: 0 }),
+        Some(Err(error)) => Err(Woken::WatchFailed(error)),
+    }
+}
