@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{
-    CallOptions, Compare, Consistency, Error, KeyRange, KeyValue, LeaseId, Op, Put, Range, Txn, TxnResult,
+    CallOptions, Compare, Error, KeyRange, KeyValue, LeaseId, Level, Op, Put, Range, Txn, TxnResult,
     WriteAnswer, error::printable,
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -78,7 +78,9 @@ impl<'a, A: Api, T: Send + 'a> IntoFuture for UpdateRequest<'a, A, T> {
     type IntoFuture = Answer<'a, WriteAnswer<T>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { Update::begin(self.api, self.key, self.options).run(self.change).await })
+        Box::pin(async move { 
+            // The write checks what was read, so the read need not wait for a quorum.
+            Update::begin(self.api, self.key, Level::LeaseOrIndex, self.options).run(self.change).await })
     }
 }
 
@@ -134,7 +136,8 @@ impl<'a, A: Api, T: Send + 'a, E: From<Error> + 'a> IntoFuture for TryUpdateRequ
         let TryUpdateRequest { api, key, mut change, options } = self;
         let change = move |old| change(old).map_err(Unwritten::Failed)?.ok_or(Unwritten::Declined);
         Box::pin(async move {
-            match Update::begin(api, key, options).run(change).await {
+            // No write checks the value on which the function declines.
+            match Update::begin(api, key, Level::Linearizable, options).run(change).await {
                 Ok(written) => Ok(Some(written)),
                 Err(Unwritten::Declined) => Ok(None),
                 Err(Unwritten::Failed(error)) => Err(error),
@@ -164,6 +167,7 @@ fn raw(value: impl Into<Bytes>) -> NewValue<Bytes> {
 struct Update<'a, A> {
     api: &'a A,
     key: Bytes,
+    level: Level,
     steps: Steps,
     conflicts: u32,
     /// The key's lease, if the last attempt failed because that lease takes no writes.
@@ -171,8 +175,8 @@ struct Update<'a, A> {
 }
 
 impl<'a, A: Api> Update<'a, A> {
-    fn begin(api: &'a A, key: Bytes, options: CallOptions) -> Self {
-        Update { api, key, steps: Steps::begin(api, options), conflicts: 0, ended_lease: None }
+    fn begin(api: &'a A, key: Bytes, level: Level, options: CallOptions) -> Self {
+        Update { api, key, level, steps: Steps::begin(api, options), conflicts: 0, ended_lease: None }
     }
 
     async fn run<T, E: From<Error>>(
@@ -199,7 +203,7 @@ impl<'a, A: Api> Update<'a, A> {
     async fn read(&self) -> Result<Option<KeyValue>, Error> {
         loop {
             let range = Range::new(KeyRange::key(self.key.clone()));
-            match self.api.range_with(range, Consistency::default(), self.steps.unguarded()).await {
+            match self.api.range_with(range, self.level.into(), self.steps.unguarded()).await {
                 Err(Error::NoQuorum | Error::NoLeader) if self.steps.left() > PAUSE_MAX => {
                     sleep(LEADER_PAUSE).await
                 }
