@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
-# A guided tour: three real nodes, every consistency level with its evidence, a killed leader, a
-# lost quorum, recovery. The exit code is 0 if every expectation held. Deletes everything it
-# created.
+# A guided tour: three real nodes, every consistency level with its evidence and its cost,
+# a killed leader, a lost quorum, recovery. The exit code is 0 if every expectation held. Deletes
+# everything it created.
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 WORK=$(mktemp -d)
 CLUSTER=$WORK/cluster
 KEYS=30
+ROUND_TRIP=40ms
 BASE_PORT=0
 LAST_REVISION=0
 BOLD='' DIM='' GREEN='' RED='' PLAIN=''
@@ -28,7 +29,7 @@ fail() {
     exit 1
 }
 
-cluster() { "$ROOT/scripts/cluster.sh" "$@" --direct --dir "$CLUSTER"; }
+cluster() { QUORATE_CLUSTER_DIRECT=false "$BIN" cluster "$@" --dir "$CLUSTER"; }
 
 # shellcheck disable=SC2317 # called by the trap
 cleanup() {
@@ -90,18 +91,22 @@ put() {
     LAST_REVISION=$revision
 }
 
+# read_at_level GUARANTEE LEVEL [OPTION…]: reads at the leader, and adds a row to the table of costs.
 read_at_level() {
-    local level=$1
-    shift
-    printf '\n      %s$ quorate get greeting --consistency %s --evidence%s\n' "$DIM" "$level${*:+ $*}" "$PLAIN"
-    q get greeting --consistency "$level" "$@" --evidence 2>&1 | quote ||
-        fail "a healthy cluster refused a read with consistency $level"
+    local guarantee=$1 level=$2 answer waited
+    shift 2
+    printf '\n      %s$ quorate get greeting --route leader --consistency %s --evidence%s\n' "$DIM" "$level${*:+ $*}" "$PLAIN"
+    answer=$(q get greeting --route leader --consistency "$level" "$@" --evidence 2>&1) ||
+        fail "a healthy cluster refused a read with consistency $level: $answer"
+    quote <<<"$answer"
+    waited=$(sed -n 's/.*waited quorum \([0-9.]* [^ ]*\).*/\1/p' <<<"$answer")
+    printf '%-16s %-18s %s\n' "$level" "${waited:-none}" "$guarantee" >>"$WORK/costs"
 }
 
 start_cluster() {
-    step "1. Start three nodes, each a process with its own data"
+    step "1. Start three nodes, each a process with its own data, $ROUND_TRIP apart (round trip)"
     choose_ports
-    cluster start --base-port "$BASE_PORT" >"$WORK/start.txt" 2>&1 || { cat "$WORK/start.txt" >&2; fail "the cluster did not start"; }
+    cluster start --base-port "$BASE_PORT" --round-trip "$ROUND_TRIP" >"$WORK/start.txt" 2>&1 || { cat "$WORK/start.txt" >&2; fail "the cluster did not start"; }
     good "ready at $(endpoint 1), $(endpoint 2), $(endpoint 3)"
     q status 2>&1 | quote
 }
@@ -110,17 +115,21 @@ every_level() {
     step "2. Read one key at every consistency level, with the evidence"
     put greeting hello || fail "a healthy cluster refused a write"
     good "put greeting = hello: revision $LAST_REVISION"
-    read_at_level linearizable
-    read_at_level log
+    printf '%-16s %-18s %s\n' level "wait for a quorum" guarantee >"$WORK/costs"
+    read_at_level "sees every acknowledged write" linearizable
+    read_at_level "the same, and is an entry in the log" log
     # The lease starts with the first round of heartbeats.
     within 5 "a lease read" q get greeting --consistency lease
-    read_at_level lease
-    read_at_level lease-or-index
-    read_at_level leader-local
-    within 5 "a bounded read" q get greeting --consistency bounded --max-age 500ms
-    read_at_level bounded --max-age 500ms
-    read_at_level session --min-revision "$LAST_REVISION"
-    read_at_level eventual
+    read_at_level "the same, if clocks run at nearly the same rate" lease
+    read_at_level "like lease, but asks a quorum if it must" lease-or-index
+    read_at_level "stale if the leader has been replaced" leader-local
+    within 5 "a bounded read" q get greeting --route leader --consistency bounded --max-age 500ms
+    read_at_level "at most 500 ms old" bounded --max-age 500ms
+    read_at_level "includes revision $LAST_REVISION" session --min-revision "$LAST_REVISION"
+    read_at_level "may be of any age" eventual
+    echo
+    good "what each level has cost"
+    quote <"$WORK/costs"
 }
 
 leader() { q -o json get greeting --consistency linearizable 2>/dev/null | field leader_id; }

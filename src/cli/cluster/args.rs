@@ -1,6 +1,6 @@
 //! The arguments of `cluster`.
 
-use std::{env, ffi::OsString, path::PathBuf};
+use std::{env, ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{
     ArgMatches, Args, Command, FromArgMatches, Subcommand, builder::BoolishValueParser, parser::ValueSource,
@@ -142,6 +142,9 @@ pub(super) struct SettingsArgs {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(hide_possible_values = true)]
     pub tls: Option<bool>,
+    /// Delay the links between members, so that a round trip takes this long, such as 40ms [default: 0ms]
+    #[arg(long, value_name = "DURATION", value_parser = settings::parse_round_trip)]
+    pub round_trip: Option<Duration>,
 }
 
 #[derive(Debug, Args)]
@@ -149,7 +152,7 @@ pub(super) struct ProgramArgs {
     /// The program that the members run, such as another version [default: this one]
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
-    /// Connect the members without the relay that `isolate` needs. Use this for benchmarks.
+    /// Connect the members without the relay that `isolate` and --round-trip need. Use this for benchmarks.
     #[arg(long, env = "QUORATE_CLUSTER_DIRECT", value_parser = BoolishValueParser::new())]
     pub direct: bool,
 }

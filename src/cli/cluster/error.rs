@@ -17,6 +17,8 @@ pub(super) enum ClusterError {
         "no relay connects the nodes, so no link can be cut: `stop` the cluster, and run `quorate cluster start` without --direct"
     )]
     NoRelay,
+    #[error("only the relay can delay the links: leave out --direct, or pass --round-trip 0ms")]
+    DelayWithoutRelay,
     #[error("the relay between the nodes does not respond: see {}", .0.display())]
     RelayFailed(PathBuf),
     #[error("{} already has a cluster: `stop` and `clean` it first, or leave out --dir", .0.display())]
@@ -73,7 +75,7 @@ impl From<ClusterError> for Failure {
             NoCluster(_) => (1, "no_cluster"),
             NotRunning(_) | NoRelay => (1, "not_running"),
             NoLeader => (1, "no_leader"),
-            NoSuchNode { .. } | ForeignSettings { .. } | OtherCluster { .. } | Taken(_) => (2, "invalid"),
+            NoSuchNode { .. } | ForeignSettings { .. } | OtherCluster { .. } | Taken(_) | DelayWithoutRelay => (2, "invalid"),
             AlreadyRunning(_) | StillRunning(_) => (3, "running"),
             PortInUse(_) | NoFreePorts => (3, "port_in_use"),
             Exited { .. } | NotReady { .. } => (3, "not_ready"),

@@ -1,4 +1,4 @@
-//! The relay: a process with a proxy on each link between two nodes, so that `isolate` can cut links.
+//! The relay: a process with a proxy on each link between two nodes, so that links can be cut and delayed.
 //!
 //! Commands talk to it through two files in `DIR/relay`, because the path of a socket could be too long. A command
 //! writes the nodes to isolate to `wanted`, and sends SIGUSR1. The relay cuts their links, and confirms that in `state`.
@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_commands::launcher::proxy::Network;
+use quorate_commands::launcher::proxy::{LinkFault, Network};
 use quorate_store::atomic_file::{self, ignore_not_found};
 use quorate_types::NodeId;
 use rustix::process::Signal;
@@ -89,15 +89,15 @@ impl Relay {
             signal(SignalKind::user_defined1()).map_err(ClusterError::io("cannot receive signals"))?;
         let _ = quorate_platform::raise_descriptor_limit();
         let (network, mut state) = listen(cluster).await.map_err(ClusterError::io("cannot listen"))?;
+        network.inject(network.between_members(), LinkFault::Delay(cluster.settings.round_trip / 2));
+        let mut cuts = Vec::new();
         self.write(STATE, &state)?;
         loop {
             if timeout(IDLE_CHECK_INTERVAL, orders.recv()).await.is_ok() {
                 state.isolated = self.read(WANTED).unwrap_or_default();
                 // The relay has one thread, so no traffic passes between these steps.
-                network.heal();
-                for id in &state.isolated {
-                    network.isolate(*id);
-                }
+                cuts.drain(..).for_each(|cut| network.end(cut));
+                cuts.extend(state.isolated.iter().map(|id| network.isolate(*id)));
                 self.write(STATE, &state)?;
             } else if !cluster.is_running() {
                 // The command that has locked the directory may be about to start a node.

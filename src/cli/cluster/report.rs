@@ -37,7 +37,12 @@ impl Report<'_> {
         }
         let (settings, dir, program) = (cluster.settings, cluster.dir.path().display(), quoted(program));
         writeln!(self.out, "A cluster of {} nodes is ready. Data and logs are in {dir}.\n", settings.nodes)?;
-        writeln!(self.out, "  endpoints  {}\n\nTry these commands:\n", settings.endpoints().join(","))?;
+        writeln!(self.out, "  endpoints  {}", settings.endpoints().join(","))?;
+        if !settings.round_trip.is_zero() {
+            let round_trip = humantime::format_duration(settings.round_trip);
+            writeln!(self.out, "  distance   a round trip between two nodes takes {round_trip}")?;
+        }
+        writeln!(self.out, "\nTry these commands:\n")?;
         if !settings.tls && TLS_VARIABLES.iter().any(|name| env::var_os(name).is_some()) {
             writeln!(self.out, "  unset {}", TLS_VARIABLES.join(" "))?;
         }

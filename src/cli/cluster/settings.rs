@@ -1,6 +1,6 @@
-//! What is fixed when a cluster is created. The file `settings` has one line of `NAME=value` for each.
+//! What a cluster keeps from one start to the next. The file `settings` has one line of `NAME=value` for each.
 
-use std::{fmt, ops::RangeInclusive, str::FromStr};
+use std::{fmt, ops::RangeInclusive, str::FromStr, time::Duration};
 
 use quorate_commands::launcher::{Addrs, HOST, ports};
 use quorate_types::{NodeId, input::unquote};
@@ -12,6 +12,8 @@ const BASE_PORTS: RangeInclusive<u16> = 1024..=65400;
 /// The distance between a node's client port and its peer port.
 const PEER_OFFSET: u16 = 100;
 pub(super) const NODES_MAX: u16 = 5;
+/// The longest round trip at which members with the default timeouts keep a leader.
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Settings {
@@ -19,11 +21,13 @@ pub(super) struct Settings {
     pub base_port: u16,
     pub log_store: &'static str,
     pub tls: bool,
+    /// The only setting that a later start may change.
+    pub round_trip: Duration,
 }
 
 impl Default for Settings {
     fn default() -> Settings {
-        Settings { nodes: 3, base_port: 7400, log_store: "wal", tls: false }
+        Settings { nodes: 3, base_port: 7400, log_store: "wal", tls: false, round_trip: Duration::ZERO }
     }
 }
 
@@ -35,6 +39,7 @@ impl Settings {
             base_port: given.base_port.unwrap_or(self.base_port),
             log_store: given.log_store.unwrap_or(self.log_store),
             tls: given.tls.unwrap_or(self.tls),
+            round_trip: given.round_trip.unwrap_or(self.round_trip),
         }
     }
 
@@ -53,8 +58,12 @@ impl Settings {
 
     /// Returns the contents of the file.
     pub fn encode(self) -> String {
-        let Settings { nodes, base_port, log_store, tls } = self;
-        format!("NODES={nodes}\nBASE_PORT={base_port}\nLOG_STORE={log_store}\nTLS={}\n", yes_or_no(tls))
+        let Settings { nodes, base_port, log_store, tls, round_trip } = self;
+        let fixed = format!("NODES={nodes}\nBASE_PORT={base_port}\nLOG_STORE={log_store}\nTLS={}\n", yes_or_no(tls));
+        match round_trip {
+            Duration::ZERO => fixed,
+            _ => format!("{fixed}ROUND_TRIP={}\n", humantime::format_duration(round_trip)),
+        }
     }
 }
 
@@ -68,13 +77,14 @@ impl FromStr for Settings {
             log_store: field(file, "LOG_STORE", parse_log_store)?,
             // The first release did not write this line.
             tls: value(file, "TLS").is_some() && field(file, "TLS", parse_yes_or_no)?,
+            round_trip: value(file, "ROUND_TRIP").map_or(Ok(Duration::ZERO), |_| field(file, "ROUND_TRIP", parse_round_trip))?,
         })
     }
 }
 
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Settings { nodes, base_port, log_store, tls } = *self;
+        let Settings { nodes, base_port, log_store, tls, .. } = *self;
         write!(
             f,
             "{nodes} nodes at base port {base_port} with log store {log_store}, TLS: {}",
@@ -123,14 +133,20 @@ pub(super) fn parse_log_store(text: &str) -> Result<&'static str, String> {
     ["wal", "sled"].into_iter().find(|known| *known == text).ok_or_else(|| "it must be wal or sled".into())
 }
 
+pub(super) fn parse_round_trip(text: &str) -> Result<Duration, String> {
+    let why = || format!("it must be at most {}ms, or the members cannot keep a leader", ROUND_TRIP_MAX.as_millis());
+    Some(quorate_commands::duration(text)?).filter(|time| *time <= ROUND_TRIP_MAX).ok_or_else(why)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn an_edited_file_keeps_its_meaning() {
-        let edited = "# mine\nNODES=5 \n BASE_PORT = 8000 # free\nLOG_STORE=\"sled\"\t\nTLS=yes  \n";
-        assert_eq!(edited.parse(), Ok(Settings { nodes: 5, base_port: 8000, log_store: "sled", tls: true }));
+        let edited = "# mine\nNODES=5 \n BASE_PORT = 8000 # free\nLOG_STORE=\"sled\"\t\nTLS=yes  \nROUND_TRIP = 40ms\n";
+        let round_trip = Duration::from_millis(40);
+        assert_eq!(edited.parse(), Ok(Settings { nodes: 5, base_port: 8000, log_store: "sled", tls: true, round_trip }));
         assert!(edited.replace("yes", "on").parse::<Settings>().is_err_and(|why| why.contains("yes or no")));
     }
 }

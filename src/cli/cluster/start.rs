@@ -15,6 +15,7 @@ use super::{
     local::LocalCluster,
     node::Node,
     report,
+    settings::Settings,
 };
 
 /// How long a node has to become ready.
@@ -30,11 +31,11 @@ pub(super) async fn start(
 ) -> Result<LocalCluster, ClusterError> {
     if !dir.path().exists() {
         // A start that is refused should not leave a directory behind.
-        plan(dir, given).await?;
+        plan(dir, given, program).await?;
         dir.create()?;
     }
     let _lock = dir.lock().await?.ok_or_else(|| ClusterError::NoCluster(dir.path().to_owned()))?;
-    let cluster = plan(dir, given).await?;
+    let cluster = plan(dir, given, program).await?;
     dir.save(cluster.settings)?;
     if cluster.settings.tls {
         Certificates::create(&program.path()?, dir.certs())
@@ -54,15 +55,18 @@ pub(super) async fn start(
 }
 
 /// Returns the cluster that `start` would run, unless something is in its way.
-async fn plan(dir: &ClusterDir, given: &SettingsArgs) -> Result<LocalCluster, ClusterError> {
+async fn plan(dir: &ClusterDir, given: &SettingsArgs, program: &ProgramArgs) -> Result<LocalCluster, ClusterError> {
     let existing = LocalCluster::find(dir)?;
     if dir.any_cluster().is_running() {
         return Err(ClusterError::AlreadyRunning(dir.path().to_owned()));
     }
     let found = existing.map(|cluster| cluster.settings);
     let wanted = found.unwrap_or_default().with(given);
-    if let Some(found) = found.filter(|found| *found != wanted) {
+    if let Some(found) = found.filter(|found| Settings { round_trip: wanted.round_trip, ..*found } != wanted) {
         return Err(ClusterError::OtherCluster { dir: dir.path().to_owned(), found, wanted });
+    }
+    if program.direct && !wanted.round_trip.is_zero() {
+        return Err(ClusterError::DelayWithoutRelay);
     }
     let cluster = LocalCluster { dir: dir.clone(), settings: wanted };
     for node in cluster.nodes() {
@@ -121,7 +125,7 @@ async fn launch<'a>(
     if !cluster.is_running() {
         let relay = cluster.dir.relay();
         relay.daemon.stop().await?;
-        if !program.direct {
+        if !program.direct || !cluster.settings.round_trip.is_zero() {
             relay.start(&cluster.dir).await?;
         }
     }

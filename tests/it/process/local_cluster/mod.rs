@@ -1,6 +1,7 @@
 //! `quorate cluster`, and `scripts/cluster.sh`, which calls it.
 
 mod commands;
+mod distance;
 mod failures;
 mod leftovers;
 mod partitions;
