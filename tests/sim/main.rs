@@ -15,7 +15,8 @@
 //! injects faults. `workload` runs clients and records what they observe. `invariants` checks the
 //! recorded history. `scenarios` are scripted runs for known hazards. `gallery` tests that each
 //! known bug is caught. `run` executes one seed, and `sweep` executes many. `replicas`
-//! simulates members that manage their membership themselves. `sizing` measures latencies.
+//! simulates members that manage their membership themselves. `sizing` measures latencies, and
+//! `round_trips` bounds them under load.
 #![allow(clippy::unwrap_used)]
 
 #[cfg(not(tokio_unstable))]
@@ -25,6 +26,7 @@ mod gallery;
 mod invariants;
 mod nemesis;
 mod replicas;
+mod round_trips;
 mod run;
 mod scenarios;
 mod sizing;

@@ -23,8 +23,8 @@ const SAMPLES: usize = 15;
 const SYNC_US: u64 = 1000;
 
 /// The member that leads, and the nearer of its followers.
-const LEADER: u64 = 1;
-const FOLLOWER: u64 = 2;
+pub const LEADER: u64 = 1;
+pub const FOLLOWER: u64 = 2;
 
 struct Network {
     name: &'static str,
@@ -123,7 +123,7 @@ fn measure(network: &'static Network, is_local: bool) -> Result<Vec<Cell>, Strin
 }
 
 /// Waits until [`LEADER`] leads, and all members are ready.
-async fn lead(world: &Arc<World>) {
+pub async fn lead(world: &Arc<World>) {
     loop {
         sleep(Duration::from_secs(2)).await;
         let nodes: Option<Vec<Node>> = world.members.iter().map(|member| member.node()).collect();

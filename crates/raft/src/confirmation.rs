@@ -65,7 +65,9 @@ impl Rounds {
         askers.retain(|id, _| is_asked(id));
         for (id, peer) in membership.nodes().filter(|(id, _)| is_asked(id)) {
             askers.entry(*id).or_insert_with(|| {
-                AbortOnDropHandle::new(tokio::spawn(self.shared.clone().keep_asking(*id, peer.peer_addr.clone())))
+                AbortOnDropHandle::new(tokio::spawn(
+                    self.shared.clone().keep_asking(*id, peer.peer_addr.clone()),
+                ))
             });
         }
         let (number, answers) = (*self.shared.begun.borrow(), self.shared.answers.subscribe());
@@ -78,7 +80,9 @@ impl Round {
     pub async fn confirmed(&self) {
         let confirms = |answer: &ConfirmReply| self.is_answered_by(answer) && answer.voted_term == self.term;
         self.until(|answers| {
-            is_quorum(&self.voters, |id| *id == self.me || matches!(answers.get(id), Some(Some(it)) if confirms(it)))
+            is_quorum(&self.voters, |id| {
+                *id == self.me || matches!(answers.get(id), Some(Some(it)) if confirms(it))
+            })
         })
         .await;
     }
@@ -87,7 +91,11 @@ impl Round {
     pub async fn doubted(&self) {
         let denies = |answer: &ConfirmReply| self.is_answered_by(answer) && answer.voted_term != self.term;
         self.until(|answers| {
-            self.voters.iter().flatten().filter_map(|id| answers.get(id)).any(|it| it.as_ref().is_none_or(denies))
+            self.voters
+                .iter()
+                .flatten()
+                .filter_map(|id| answers.get(id))
+                .any(|it| it.as_ref().is_none_or(denies))
         })
         .await;
     }

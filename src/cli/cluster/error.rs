@@ -75,7 +75,11 @@ impl From<ClusterError> for Failure {
             NoCluster(_) => (1, "no_cluster"),
             NotRunning(_) | NoRelay => (1, "not_running"),
             NoLeader => (1, "no_leader"),
-            NoSuchNode { .. } | ForeignSettings { .. } | OtherCluster { .. } | Taken(_) | DelayWithoutRelay => (2, "invalid"),
+            NoSuchNode { .. }
+            | ForeignSettings { .. }
+            | OtherCluster { .. }
+            | Taken(_)
+            | DelayWithoutRelay => (2, "invalid"),
             AlreadyRunning(_) | StillRunning(_) => (3, "running"),
             PortInUse(_) | NoFreePorts => (3, "port_in_use"),
             Exited { .. } | NotReady { .. } => (3, "not_ready"),

@@ -59,7 +59,8 @@ impl Settings {
     /// Returns the contents of the file.
     pub fn encode(self) -> String {
         let Settings { nodes, base_port, log_store, tls, round_trip } = self;
-        let fixed = format!("NODES={nodes}\nBASE_PORT={base_port}\nLOG_STORE={log_store}\nTLS={}\n", yes_or_no(tls));
+        let fixed =
+            format!("NODES={nodes}\nBASE_PORT={base_port}\nLOG_STORE={log_store}\nTLS={}\n", yes_or_no(tls));
         match round_trip {
             Duration::ZERO => fixed,
             _ => format!("{fixed}ROUND_TRIP={}\n", humantime::format_duration(round_trip)),
@@ -77,7 +78,8 @@ impl FromStr for Settings {
             log_store: field(file, "LOG_STORE", parse_log_store)?,
             // The first release did not write this line.
             tls: value(file, "TLS").is_some() && field(file, "TLS", parse_yes_or_no)?,
-            round_trip: value(file, "ROUND_TRIP").map_or(Ok(Duration::ZERO), |_| field(file, "ROUND_TRIP", parse_round_trip))?,
+            round_trip: value(file, "ROUND_TRIP")
+                .map_or(Ok(Duration::ZERO), |_| field(file, "ROUND_TRIP", parse_round_trip))?,
         })
     }
 }
@@ -134,7 +136,9 @@ pub(super) fn parse_log_store(text: &str) -> Result<&'static str, String> {
 }
 
 pub(super) fn parse_round_trip(text: &str) -> Result<Duration, String> {
-    let why = || format!("it must be at most {}ms, or the members cannot keep a leader", ROUND_TRIP_MAX.as_millis());
+    let why = || {
+        format!("it must be at most {}ms, or the members cannot keep a leader", ROUND_TRIP_MAX.as_millis())
+    };
     Some(quorate_commands::duration(text)?).filter(|time| *time <= ROUND_TRIP_MAX).ok_or_else(why)
 }
 
@@ -146,7 +150,10 @@ mod tests {
     fn an_edited_file_keeps_its_meaning() {
         let edited = "# mine\nNODES=5 \n BASE_PORT = 8000 # free\nLOG_STORE=\"sled\"\t\nTLS=yes  \nROUND_TRIP = 40ms\n";
         let round_trip = Duration::from_millis(40);
-        assert_eq!(edited.parse(), Ok(Settings { nodes: 5, base_port: 8000, log_store: "sled", tls: true, round_trip }));
+        assert_eq!(
+            edited.parse(),
+            Ok(Settings { nodes: 5, base_port: 8000, log_store: "sled", tls: true, round_trip })
+        );
         assert!(edited.replace("yes", "on").parse::<Settings>().is_err_and(|why| why.contains("yes or no")));
     }
 }

@@ -55,14 +55,19 @@ pub(super) async fn start(
 }
 
 /// Returns the cluster that `start` would run, unless something is in its way.
-async fn plan(dir: &ClusterDir, given: &SettingsArgs, program: &ProgramArgs) -> Result<LocalCluster, ClusterError> {
+async fn plan(
+    dir: &ClusterDir,
+    given: &SettingsArgs,
+    program: &ProgramArgs,
+) -> Result<LocalCluster, ClusterError> {
     let existing = LocalCluster::find(dir)?;
     if dir.any_cluster().is_running() {
         return Err(ClusterError::AlreadyRunning(dir.path().to_owned()));
     }
     let found = existing.map(|cluster| cluster.settings);
     let wanted = found.unwrap_or_default().with(given);
-    if let Some(found) = found.filter(|found| Settings { round_trip: wanted.round_trip, ..*found } != wanted) {
+    if let Some(found) = found.filter(|found| Settings { round_trip: wanted.round_trip, ..*found } != wanted)
+    {
         return Err(ClusterError::OtherCluster { dir: dir.path().to_owned(), found, wanted });
     }
     if program.direct && !wanted.round_trip.is_zero() {

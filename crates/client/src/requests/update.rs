@@ -78,9 +78,10 @@ impl<'a, A: Api, T: Send + 'a> IntoFuture for UpdateRequest<'a, A, T> {
     type IntoFuture = Answer<'a, WriteAnswer<T>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { 
+        Box::pin(async move {
             // The write checks what was read, so the read need not wait for a quorum.
-            Update::begin(self.api, self.key, Level::LeaseOrIndex, self.options).run(self.change).await })
+            Update::begin(self.api, self.key, Level::LeaseOrIndex, self.options).run(self.change).await
+        })
     }
 }
 

@@ -50,7 +50,9 @@ impl Model for Design {
             (budget.questions > 0, Property::sometimes("a question is answered without a round", answered)),
             (budget.rounds > 0, Property::sometimes("the voters' answers confirm a read", confirmed)),
         ];
-        properties.extend(reads.into_iter().chain(others).filter_map(|(is_possible, it)| is_possible.then_some(it)));
+        properties.extend(
+            reads.into_iter().chain(others).filter_map(|(is_possible, it)| is_possible.then_some(it)),
+        );
         properties
     }
 }
@@ -60,7 +62,8 @@ fn is_fresh(design: &Design, cluster: &Cluster) -> bool {
     let is_answer_fresh = cluster
         .question
         .is_none_or(|question| design.answer(cluster, question).is_none_or(|index| index >= question.shown));
-    let is_round_fresh = cluster.rounds.and_then(Rounds::confirmed).is_none_or(|read| read.index >= read.shown);
+    let is_round_fresh =
+        cluster.rounds.and_then(Rounds::confirmed).is_none_or(|read| read.index >= read.shown);
     // A member's own state never goes back, so only what the others have shown matters.
     let is_read_fresh = |id: usize| {
         cluster.members[id].local_read().is_none_or(|index| index >= cluster.shown_by(Set::ALL.without(id)))

@@ -453,7 +453,9 @@ impl Design {
 
     fn confirm(&self, cluster: &mut Cluster, id: usize) -> Option<()> {
         let (rounds, voter) = (cluster.rounds.as_mut()?, &cluster.members[id]);
-        require((voter.term, voter.voted_for) == (rounds.term, Some(rounds.leader)) || !self.has(AnswerHasVote))?;
+        require(
+            (voter.term, voter.voted_for) == (rounds.term, Some(rounds.leader)) || !self.has(AnswerHasVote),
+        )?;
         rounds.confirmed_by = rounds.confirmed_by.with(id);
         Some(())
     }

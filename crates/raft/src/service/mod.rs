@@ -543,7 +543,10 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     }
 
     /// Answers without Raft's task, so that no append and no sync can delay a read.
-    async fn confirm(&self, mut request: Request<Streaming<pb::ConfirmRequest>>) -> Answer<Self::ConfirmStream> {
+    async fn confirm(
+        &self,
+        mut request: Request<Streaming<pb::ConfirmRequest>>,
+    ) -> Answer<Self::ConfirmStream> {
         let (_, Envelope { from, .. }) = self.admit_leader(&mut request)?;
         let context = self.context.clone();
         let answers = request.into_inner().map(move |request| {

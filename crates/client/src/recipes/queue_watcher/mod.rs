@@ -122,7 +122,11 @@ impl<A: Api> QueueWatcher<A> {
             let position = skipped + entries.len() as u64;
             match queue::blocker(mode, &entries) {
                 Some(blocker) => {
-                    let awaited = if any_key { Awaited::Blocker(blocker) } else { queue::awaited(mode, blocker, entries, skipped) };
+                    let awaited = if any_key {
+                        Awaited::Blocker(blocker)
+                    } else {
+                        queue::awaited(mode, blocker, entries, skipped)
+                    };
                     self.wait = Some(self.wait_for(awaited, header.revision, position));
                     return Ok(Standing { header, position: Some(position) });
                 }

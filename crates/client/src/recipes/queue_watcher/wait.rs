@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use futures::StreamExt;
 use quorate_types::{
-    CallOptions, Error, Header, KeyRange, Level, LockKey, Range, Revision, WatchEvent, WatchUpdate, mutant::Mutant,
+    CallOptions, Error, Header, KeyRange, Level, LockKey, Range, Revision, WatchEvent, WatchUpdate,
+    mutant::Mutant,
 };
 use tokio::time::{Instant, sleep_until};
 
@@ -67,7 +68,10 @@ impl Next {
                 Some(own) if own.deleted => return Woken::OwnEntryDeleted,
                 // The key may have moved to another lease, which takes it out of the queue.
                 Some(_) => return Woken::ReadQueue { changed_at: header.revision },
-                None if events.iter().any(|event| event.deleted && self.obstacles.contains(&event.kv.key)) => {
+                None if events
+                    .iter()
+                    .any(|event| event.deleted && self.obstacles.contains(&event.kv.key)) =>
+                {
                     return Woken::Free(header);
                 }
                 None => {}
@@ -142,7 +146,10 @@ async fn may_exist(api: &impl Api, key: Option<KeyRange>) -> bool {
 /// Returns the deleted keys of an update, and its revision.
 fn deleted_keys(update: Option<Result<WatchUpdate, Error>>) -> Result<(Vec<Bytes>, Revision), Woken> {
     let Some((header, events)) = events_of(update)? else { return Ok((Vec::new(), 0)) };
-    Ok((events.into_iter().filter(|event| event.deleted).map(|event| event.kv.key).collect(), header.revision))
+    Ok((
+        events.into_iter().filter(|event| event.deleted).map(|event| event.kv.key).collect(),
+        header.revision,
+    ))
 }
 
 /// Returns the events of an update, if it has any. If the watch has ended, or its next revision is compacted, the queue

@@ -86,7 +86,13 @@ pub(super) fn answer(batch: Vec<WaitingRead>, confirmed: &Result<LogId, Error>) 
 
 #[cfg(test)]
 mod tests {
-    use std::{sync::{Arc, atomic::{AtomicU64, Ordering}}, time::Duration};
+    use std::{
+        sync::{
+            Arc,
+            atomic::{AtomicU64, Ordering},
+        },
+        time::Duration,
+    };
 
     use tokio::{
         sync::Semaphore,

@@ -39,7 +39,8 @@ struct Confirmer {
 impl Reads {
     /// Confirms batches until the member stops.
     pub async fn confirm_batches(self: Arc<Self>, proof: Proof, mut joined: JoinedReads) -> &'static str {
-        let rounds = Rounds::new(self.base.config.id, self.peer_clients.clone(), self.leadership.peers.clone());
+        let rounds =
+            Rounds::new(self.base.config.id, self.peer_clients.clone(), self.leadership.peers.clone());
         let confirmer = Confirmer { reads: self, proof, rounds, idle_streams: Mutex::default() };
         let mut in_flight = FuturesUnordered::new();
         let (mut last_began, mut last_took) = (Instant::now(), Duration::ZERO);
@@ -126,7 +127,8 @@ impl Confirmer {
         let (reads, me) = (&self.reads, self.reads.base.config.id);
         let asked = reads.raft.with_raft_state(move |state| {
             let committed = log_id(*state.local_committed()?);
-            let leads = state.server_state.is_leader() && *state.vote_ref() == Vote::new_committed(committed.term, me);
+            let leads = state.server_state.is_leader()
+                && *state.vote_ref() == Vote::new_committed(committed.term, me);
             leads.then(|| (committed, state.membership_state.effective().membership().clone()))
         });
         let answer = reads.health.unless_stuck(asked).await.ok_or(Error::NoLeader)?;
