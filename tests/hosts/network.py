@@ -3,10 +3,12 @@
 It must run in network, mount and process namespaces of its own. Nothing then reaches the outside or outlives it.
 """
 
+import contextlib
 import fcntl
+import heapq
 import ipaddress
 import os
-import queue
+import select
 import socket
 import socketserver
 import struct
@@ -28,6 +30,8 @@ class Network:
         assert os.getpid() == 1, "start the cases with run.py"
         self.folder, self.ipv6 = folder, ipv6
         self.names, self.lookup_seconds, self.delays = {}, 0, {}
+        # For each tap that packets enter: their host, their direction, and the tap by which they leave.
+        self.taps = {}
         # "silent", or a key of LOOKUP_FAILURES.
         self.lookup_failure = None
         self.shell(CLIENTS, f"touch net-{SWITCH} && unshare --net=net-{SWITCH} true")
@@ -90,13 +94,18 @@ class Network:
         rule = f"add rule ip nat out oifname eth0 ip protocol tcp ip daddr != {self.address(BALANCER)} drop"
         subprocess.run(["nft", f"{chain}; {rule}"], check=True)
 
-    def delay(self, host, milliseconds):
-        """Delays a host's packets in each direction. They pass through this process, because kernels may lack netem."""
-        is_new, self.delays[host] = host not in self.delays, milliseconds / 1000
+    def delay(self, host: int, milliseconds: float, inbound: bool = True) -> None:
+        """Delays the packets from a host, and by default those to it.
+
+        They pass through this process, because kernels may lack netem.
+        """
+        seconds = milliseconds / 1000
+        is_new, self.delays[host] = host not in self.delays, {"out": seconds, "in": seconds if inbound else 0}
         if is_new:
             near, far = self.tap(f"near{host}"), self.tap(f"far{host}")
-            for source, target in (near, far), (far, near):
-                background(self.carry, host, source, target)
+            self.taps |= {near: (host, "out", far), far: (host, "in", near)}
+            if len(self.delays) == 1:
+                background(self.carry)
             self.shell(SWITCH, f"ip link add region{host} up type bridge; ip link set far{host} master lan up")
             self.shell(SWITCH, f"for end in near port; do ip link set ${{end}}{host} master region{host} up; done")
 
@@ -106,17 +115,21 @@ class Network:
         self.shell(CLIENTS, f"ip link set {name} netns {self.folder}/net-{SWITCH} up")
         return device
 
-    def carry(self, host, source, target):
-        packets = queue.SimpleQueue()
-
-        def deliver():
-            for due, packet in iter(packets.get, None):
-                time.sleep(max(0, due - time.monotonic()))
-                os.write(target, packet)
-
-        background(deliver)
-        while packet := os.read(source, 1 << 16):
-            packets.put((time.monotonic() + self.delays[host], packet))
+    def carry(self) -> None:
+        """Moves the packets of all delayed hosts. One thread does this, because wake-ups are most of the cost."""
+        packets: list[tuple[float, int, bytes]] = []
+        while True:
+            # An idle thread also wakes up, to notice new taps.
+            timeout = max(0, packets[0][0] - time.monotonic()) if packets else 0.05
+            for source in select.select(list(self.taps), [], [], timeout)[0]:
+                host, direction, target = self.taps[source]
+                due = time.monotonic() + self.delays[host][direction]
+                heapq.heappush(packets, (due, target, os.read(source, 1 << 16)))
+            while packets and packets[0][0] <= time.monotonic():
+                _, target, packet = heapq.heappop(packets)
+                # A tap refuses packets until it is up.
+                with contextlib.suppress(OSError):
+                    os.write(target, packet)
 
     def answer_lookup(self, request, client, _server):
         """Answers a DNS query by the first label of its name."""
