@@ -16,32 +16,43 @@ need_yardsticks() { [ -x "$YARDSTICKS/host" ] || fail "$YARDSTICKS/host does not
 need_etcd() {
     if [ -z "${ETCD_BIN:-}" ]; then
         ETCD_BIN=target/bench/etcd-$ETCD_RELEASE/etcd
-        [ -x "$ETCD_BIN" ] || build_etcd "$(dirname "$ETCD_BIN")"
+        [ -x "$ETCD_BIN" ] || build_from_etcd "$ETCD_BIN" server/v3/etcdmain 'etcdmain.Main(os.Args)'
     fi
     ETCD_VERSION=$("$ETCD_BIN" --version | sed -n 's/^etcd Version: //p') || fail "cannot run $ETCD_BIN: check ETCD_BIN"
     echo "comparing with etcd $ETCD_VERSION ($ETCD_BIN)" >&2
 }
 
-# Builds etcd in a directory. `go install` refuses etcd's module because of its replace directives.
-build_etcd() (
-    command -v go >/dev/null || fail "go is missing: install Go, or set ETCD_BIN"
-    echo "building etcd $ETCD_RELEASE in $1; this takes a few minutes" >&2
-    mkdir -p "$1"
-    cd "$1" || exit
-    echo "module etcd" >go.mod
-    cat >main.go <<'GO'
+# Sets ETCDCTL_BIN.
+need_etcdctl() {
+    if [ -z "${ETCDCTL_BIN:-}" ]; then
+        ETCDCTL_BIN=target/bench/etcdctl-$ETCD_RELEASE/etcdctl
+        [ -x "$ETCDCTL_BIN" ] || build_from_etcd "$ETCDCTL_BIN" etcdctl/v3/ctlv3 'ctlv3.MustStart(); os.Exit(0)'
+    fi
+    "$ETCDCTL_BIN" version >/dev/null || fail "cannot run $ETCDCTL_BIN: check ETCDCTL_BIN"
+}
+
+# build_from_etcd FILE PACKAGE CODE: builds a program whose main function is CODE, which uses os and a package of etcd.
+# `go install` refuses etcd's modules because of their replace directives.
+build_from_etcd() (
+    local name=${1##*/} folder=${1%/*} package=go.etcd.io/etcd/$2
+    command -v go >/dev/null || fail "go is missing: install Go, or set ${name^^}_BIN"
+    echo "building $name $ETCD_RELEASE in $folder; this takes a few minutes" >&2
+    mkdir -p "$folder"
+    cd "$folder" || exit
+    echo "module $name" >go.mod
+    cat >main.go <<GO
 package main
 
 import (
 	"os"
 
-	"go.etcd.io/etcd/server/v3/etcdmain"
+	"$package"
 )
 
-func main() { etcdmain.Main(os.Args) }
+func main() { $3 }
 GO
-    go get "go.etcd.io/etcd/server/v3/etcdmain@v$ETCD_RELEASE"
-    CGO_ENABLED=0 go build -trimpath -buildvcs=false -o etcd
+    go get "$package@v$ETCD_RELEASE"
+    CGO_ENABLED=0 go build -trimpath -buildvcs=false -o "$name"
 )
 
 # run_python PYTHON ARG…: runs a Python program that starts its own clusters. Only SIGINT makes Python clean up, so the
