@@ -195,7 +195,7 @@ backup-s3: compiler ## Test backups in S3 with a local server
 	@scripts/interop/backup-s3.sh
 
 ##@ Benchmark
-.PHONY: bench bench-light yardsticks bench-etcd bench-size bench-python bench-check failover growth million large soak
+.PHONY: bench bench-light yardsticks bench-etcd bench-distance bench-size bench-python bench-check failover growth million large soak
 
 bench: build ## Run each workload briefly on three local members: make bench [ARGS='--clients 256']
 	@scripts/bench/run.sh workloads $(ARGS)
@@ -209,6 +209,9 @@ yardsticks: compiler
 
 bench-etcd: build ## Compare etcd and Quorate under the same load: make bench-etcd [ARGS=--quick]
 	@scripts/bench/run.sh etcd $(ARGS)
+
+bench-distance: $(if $(QUORATE_BIN),,build) ## Compare etcd and Quorate over slow links; needs root: make bench-distance [ARGS='--members 3 --round-trips 40']
+	@scripts/bench/run.sh distance $(ARGS)
 
 bench-size: build ## Compare etcd and Quorate with 5,000 programs, and with a gigabyte: make bench-size [ARGS='--cases idle']
 	$(CARGO) build --release --locked --example fleet

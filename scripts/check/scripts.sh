@@ -8,9 +8,11 @@ if can_check "the shell scripts" shellcheck; then
     find scripts examples deploy -name '*.sh' -exec shellcheck {} +
     shellcheck deploy/debian/p* .ci/run
 fi
-if can_check "the Python scripts" ruff; then ruff check --no-cache examples/torture scripts/bench/failover scripts/bench/light scripts/bench/size scripts/rig.py tests/hosts; fi
+if can_check "the Python scripts" ruff; then ruff check --no-cache examples/torture scripts/bench/distance scripts/bench/failover scripts/bench/light scripts/bench/size scripts/rig.py tests/hosts; fi
 if can_check "the Python scripts" mypy; then
     mypy --strict --cache-dir target/mypy scripts/bench/failover scripts/bench/light scripts/bench/size scripts/rig.py
+    # The test hosts have no type annotations.
+    MYPYPATH=scripts:tests/hosts mypy --strict --follow-imports=silent --untyped-calls-exclude=network --cache-dir target/mypy scripts/bench/distance
     # aetcd has no type information.
     mypy --strict --ignore-missing-imports --cache-dir target/mypy examples/torture
 fi
@@ -19,6 +21,11 @@ for package in examples/go examples/torture/clientv3 tests/etcd-failover/fleet; 
     if go list -f '{{context.ReleaseTags}}' runtime 2>/dev/null | grep -qFw "go$release"; then
         [ -z "$(gofmt -l $package)" ] || fail "run gofmt -w $package"
         go vet -C $package -trimpath ./...
+        if [ $package = tests/etcd-failover/fleet ]; then
+            # This load generator is built in the same module.
+            [ -z "$(gofmt -l scripts/bench/distance)" ] || fail "run gofmt -w scripts/clients"
+            go vet -C $package -trimpath "$PWD/scripts/bench/distance/timer.go"
+        fi
     else
         skip $package "Go $release"
     fi
