@@ -122,8 +122,8 @@ impl Refusal {
     /// The message for a process that finds the member `id` running at `address`.
     pub fn explain_copy(id: NodeId, address: &str) -> String {
         format!(
-            "member {id} is still running at {address}: never start a copy of its data directory or its machine \
-             (docs/runbook.md#copy-of-a-member)"
+            "member {id} is still running at {address}: never start a copy of its data directory or its machine. If both \
+             have served, each may have writes that the other lacks (docs/runbook.md#copy-of-a-member)"
         )
     }
 }

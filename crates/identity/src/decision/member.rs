@@ -12,6 +12,7 @@ impl Record {
         let refusal = self
             .lost_writes(data)
             .or_else(|| self.original(data))
+            .or_else(|| self.twin(data))
             .or_else(|| self.contradicted_setting(data))
             .or_else(|| self.former_cluster(data))
             .or_else(|| self.replacing_cluster(data));
@@ -49,6 +50,19 @@ impl Record {
             false => by_members.filter(|_| self.found.iter().all(|found| found.process != process)),
         };
         address.map(|address| Refusal::Copy { id, address: address.clone() })
+    }
+
+    /// Looks for a process with this member's data that serves elsewhere on the list. A sole voter needs nobody's consent
+    /// to move, so the address in its data does not show which of the two is the copy.
+    fn twin(&self, data: &Data) -> Option<Refusal> {
+        let id = self.settings.id;
+        let is_sole_voter = matches!(&data.voters[..], [voters] if voters.iter().eq([&id]));
+        let (address, _) = self.answers_of_others().filter(|_| is_sole_voter).find(|(_, it)| {
+            (it.cluster_id, it.member_id) == (data.cluster_id, id)
+                && it.process != self.settings.process
+                && it.is_serving
+        })?;
+        Some(Refusal::Copy { id, address: address.clone() })
     }
 
     /// Looks for an entry of `members` or `join` which shows that the data is left over from another cluster.

@@ -278,3 +278,16 @@ async fn a_survivor_keeps_the_writes_that_disk_snapshots_have_lost() {
     voters(&machines, &[]).await;
     assert_eq!(machines[1].cli(&["get", "greeting"]).expect(0).stdout, "newer\n");
 }
+
+#[tokio::test]
+async fn a_sole_replica_does_not_start_beside_its_copy() {
+    let (mut machines, peers) = three();
+    run_alone(&mut machines[0]).await;
+    let image = machines[0].unmount();
+    machines[..2].iter().for_each(|machine| machine.mount(&image));
+    serve(&mut machines[1], &peers, &[]);
+    machines[1].wait_until_ready().await;
+    serve(&mut machines[0], &peers, &[]);
+    assert_eq!(machines[0].exit_code().await, Some(3));
+    assert!(machines[0].log().contains(&format!("is still running at {}", machines[1].peer)));
+}
