@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_telemetry::{info, warn};
-use quorate_types::{Error, LogId, mutant::Mutant};
+use quorate_types::{Error, mutant::Mutant};
 use tokio::time::{sleep, timeout_at};
 
 use crate::read::Reads;
@@ -56,6 +56,24 @@ impl Reads {
         }
     }
 
+    /// Waits until this member has applied an index that a quorum has confirmed. Returns `None` if it stops first.
+    ///
+    /// Each new leader is asked too. An earlier one may have had another history, whose index this log never reaches.
+    async fn apply_confirmed_index(&self) -> Option<u64> {
+        let mut lowest = u64::MAX;
+        loop {
+            let mut changes = self.leadership.changes();
+            let confirmed = self.read_index.by_quorum.join("").await;
+            lowest = confirmed.as_ref().map_or(lowest, |id| id.index.min(lowest));
+            tokio::select! {
+                biased;
+                is_applied = self.applied.reaches(lowest) => return is_applied.then_some(lowest),
+                () = changes.changed(), if confirmed.is_ok() => {}
+                () = sleep(self.base.config.heartbeat), if confirmed.is_err() => {}
+            }
+        }
+    }
+
     /// Whether this member has joined to vote, and does not count toward every quorum yet.
     fn awaits_vote(&self) -> bool {
         let (id, membership) = (self.base.config.id, self.leadership.membership());
@@ -67,23 +85,14 @@ impl Reads {
 /// Declares this member ready once it has applied a position that a quorum confirmed. A new voter must also have its
 /// vote, because a rollout stops the next member as soon as this one is ready.
 pub async fn become_ready(reads: Arc<Reads>, identity: Arc<IdentityFile>) {
-    loop {
-        if let Ok(LogId { index, .. }) = reads.read_index.by_quorum.join("").await {
-            if reads.applied.reaches(index).await {
-                if let Err(error) =
-                    identity.record(&reads.base.lifecycle, IdentityFile::record_caught_up).await
-                {
-                    // This is harmless: after the next start, local reads wait for a quorum again.
-                    warn!(%error, "cannot record that this member has caught up");
-                }
-                while reads.awaits_vote() {
-                    sleep(reads.base.config.heartbeat).await;
-                }
-                reads.base.lifecycle.set_ready();
-                info!(index, "member is ready");
-            }
-            return;
-        }
+    let Some(index) = reads.apply_confirmed_index().await else { return };
+    if let Err(error) = identity.record(&reads.base.lifecycle, IdentityFile::record_caught_up).await {
+        // This is harmless: after the next start, local reads wait for a quorum again.
+        warn!(%error, "cannot record that this member has caught up");
+    }
+    while reads.awaits_vote() {
         sleep(reads.base.config.heartbeat).await;
     }
+    reads.base.lifecycle.set_ready();
+    info!(index, "member is ready");
 }

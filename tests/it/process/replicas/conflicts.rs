@@ -291,3 +291,29 @@ async fn a_sole_replica_does_not_start_beside_its_copy() {
     assert_eq!(machines[0].exit_code().await, Some(3));
     assert!(machines[0].log().contains(&format!("is still running at {}", machines[1].peer)));
 }
+
+#[tokio::test]
+async fn replicas_become_ready_although_a_rolled_back_founder_has_a_longer_log() {
+    let (mut machines, peers) = three();
+    run_alone(&mut machines[0]).await;
+    let snapshot = machines[0].unmount();
+    machines[0].mount(&snapshot);
+    machines.iter_mut().for_each(|machine| serve(machine, &peers, &[]));
+    voters(&machines, &[]).await;
+    machines.iter_mut().for_each(Machine::kill);
+    machines[0].mount(&snapshot);
+    for _ in 0..5 {
+        machines[0].kill();
+        serve(&mut machines[0], &peers, &[]);
+        (0..8).for_each(|_| drop(machines[0].cli(&["put", "owner", "the founder"]).expect(0)));
+    }
+    machines[1..].iter_mut().for_each(|machine| serve(machine, &peers, &[]));
+    eventually("one history is given up", SOON, async || {
+        let is_reported = machines.iter().any(|machine| machine.log().contains("Keep this data directory"));
+        is_reported.then_some(()).ok_or_else(String::new)
+    })
+    .await;
+    for machine in machines.iter().filter(|machine| !machine.log().contains("Keep this data directory")) {
+        machine.wait_until_ready().await;
+    }
+}
