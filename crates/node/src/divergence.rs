@@ -36,8 +36,8 @@ use crate::data_dir::identity_file::IdentityFile;
 use crate::leader::Leadership;
 
 /// Why a member has stopped, and refuses to start.
-pub const DIVERGED: &str =
-    "its data differs from that of a majority: replace this member (docs/runbook.md#diverged-member)";
+pub const DIVERGED: &str = "its data differs from that of a majority: keep its data directory, which may hold the only copy of some writes, \
+     and replace this member (docs/runbook.md#diverged-member)";
 
 /// The pause after a comparison is this many times as long as the hashing took. A member hashes about as much for the
 /// others as for itself, so it spends 0.5 % of one core.

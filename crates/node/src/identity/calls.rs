@@ -32,6 +32,7 @@ pub enum Route<'a> {
 /// The reply of each host behind an address, or why there is none.
 pub type Replies = BTreeMap<String, Result<IdentifyReply, Error>>;
 
+#[derive(Clone)]
 pub struct Calls {
     me: NodeId,
     net: Arc<dyn Net>,
@@ -39,16 +40,22 @@ pub struct Calls {
     limit: Duration,
     /// The connections to the other members, once this one has a cluster.
     members: Option<Arc<PeerClients>>,
+    /// The entry whose checksum a leader should name.
+    compared_index: Option<u64>,
 }
 
 impl Calls {
     pub fn new(config: &Config, env: &Env) -> Calls {
         let (peer_dial, limit) = (config.peer_dial.clone(), Timeouts::new(config).probe());
-        Calls { me: config.id, net: env.net(), peer_dial, limit, members: None }
+        Calls { me: config.id, net: env.net(), peer_dial, limit, members: None, compared_index: None }
     }
 
     pub fn with_members(self, members: Arc<PeerClients>) -> Calls {
         Calls { members: Some(members), ..self }
+    }
+
+    pub fn comparing(&self, compared_index: Option<u64>) -> Calls {
+        Calls { compared_index, ..self.clone() }
     }
 
     /// Makes one call to an address, and limits its time. The error names the address.
@@ -77,7 +84,8 @@ impl Calls {
     }
 
     pub async fn identify(&self, route: Route<'_>, address: &str) -> Result<IdentifyReply, Error> {
-        let request = IdentifyRequest { wants_log: true, ..IdentifyRequest::default() };
+        let request =
+            IdentifyRequest { wants_log: true, compared_index: self.compared_index, lost_revision: None };
         self.call(route, address, async |mut client| client.identify(request).await).await
     }
 

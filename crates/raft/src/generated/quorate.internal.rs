@@ -816,6 +816,9 @@ pub struct IdentifyRequest {
     /// Asks for `leader_log`. The probes, which are far more frequent, do without it.
     #[prost(bool, tag = "2")]
     pub wants_log: bool,
+    /// Asks for the checksum of the entry at this index in `leader_log`.
+    #[prost(uint64, optional, tag = "3")]
+    pub compared_index: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IdentifyReply {
@@ -883,6 +886,17 @@ pub struct LeaderLog {
     /// An early committed entry of each recent term. These outlast the purging of the log.
     #[prost(message, repeated, tag = "4")]
     pub milestones: ::prost::alloc::vec::Vec<LogId>,
+    /// Set if it was asked for, and the log has that entry.
+    #[prost(message, optional, tag = "5")]
+    pub compared: ::core::option::Option<EntryChecksum>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EntryChecksum {
+    #[prost(message, optional, tag = "1")]
+    pub id: ::core::option::Option<LogId>,
+    /// The CRC-32 of the entry's command, or 0 if it has none.
+    #[prost(fixed32, tag = "2")]
+    pub crc: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FoundRequest {

@@ -9,8 +9,8 @@ use quorate_types::LogId;
 use super::LogStore;
 use crate::{
     codec::{log_id, log_vote},
-    types::{AppendEntriesRequest, Vote},
-    wire::{self as pb, LeaderLog},
+    types::{AppendEntriesRequest, EntryPayload, Vote},
+    wire::{self as pb, EntryChecksum, LeaderLog},
 };
 
 /// What a member has voted for and committed at one moment.
@@ -21,6 +21,10 @@ pub struct Commitment {
 }
 
 impl Commitment {
+    pub fn index(&self) -> Option<u64> {
+        self.committed.map(|at| at.index)
+    }
+
     /// Returns the committed entry if `leader` must have it. A leader of an earlier term need not.
     fn known_to(&self, leader: StoredVote) -> Option<LogId> {
         let is_current = self.vote.is_none_or(|own| own.term <= leader.term);
@@ -41,14 +45,38 @@ impl LogStore {
     }
 
     /// Describes this log for the members that follow `vote`. Returns `None` if this member has voted again since.
-    pub fn describe_for(&self, vote: Vote, milestones: Vec<LogId>) -> Option<LeaderLog> {
+    pub fn describe_for(
+        &self,
+        vote: Vote,
+        milestones: Vec<LogId>,
+        compared_index: Option<u64>,
+    ) -> Option<LeaderLog> {
         let state = self.log.state();
         (state.vote == Some(log_vote(vote))).then(|| LeaderLog {
             vote: Some(vote.into()),
             committed: state.committed.map(Into::into),
             last: state.last.map(Into::into),
             milestones: milestones.into_iter().map(Into::into).collect(),
+            compared: compared_index.and_then(|index| self.checksum(index)),
         })
+    }
+
+    fn checksum(&self, index: u64) -> Option<EntryChecksum> {
+        let entry = self.read(index..index.checked_add(1)?, 0).ok()?.pop()?;
+        let crc = match &entry.payload {
+            EntryPayload::Normal(proposal) => crc32fast::hash(proposal.record()),
+            EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+        };
+        Some(EntryChecksum { id: Some(entry.log_id.into()), crc })
+    }
+
+    /// Whether this log has other content under the same id. Members that were rolled back can elect the same leader in
+    /// the same term again, and it then reuses the ids.
+    fn differs_from(&self, other: EntryChecksum) -> bool {
+        other
+            .id
+            .and_then(|id| self.checksum(id.index))
+            .is_some_and(|own| own.id == other.id && own.crc != other.crc)
     }
 
     /// Whether a leader lacks an entry that this member had committed `before` it asked for that leader's log.
@@ -63,6 +91,7 @@ impl LogStore {
         before.has_other_leader_than(vote)
             || before.known_to(vote).is_some_and(is_shorter)
             || before.committed.is_some_and(has_forked)
+            || leader.compared.is_some_and(|entry| self.differs_from(entry))
     }
 
     /// Whether an append shows that its sender lacks an entry that this member has committed.

@@ -217,13 +217,13 @@ impl<L> PeerContext<L> {
 
 impl<L: LeaderHandler> PeerContext<L> {
     /// Describes this member's log, if it is the leader. A former leader may have lost the end of its log in a crash.
-    fn leader_log(&self) -> Option<pb::LeaderLog> {
+    fn leader_log(&self, compared_index: Option<u64>) -> Option<pb::LeaderLog> {
         let vote = {
             let metrics = self.raft.server_metrics();
             let metrics = metrics.borrow_watched();
             metrics.state.is_leader().then_some(metrics.vote)?
         };
-        self.log.describe_for(vote, self.leader.milestones())
+        self.log.describe_for(vote, self.leader.milestones(), compared_index)
     }
 }
 
@@ -659,9 +659,10 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
         if let Some(context) = self.context.get() {
             reply.lateness_us = context.health.lateness().as_micros() as u64;
             reply.has_disk_room = context.space.has_room.load(Relaxed);
-            reply.leader_log = request.get_ref().wants_log.then(|| context.leader_log()).flatten();
+            let pb::IdentifyRequest { wants_log, compared_index, lost_revision } = *request.get_ref();
+            reply.leader_log = wants_log.then(|| context.leader_log(compared_index)).flatten();
             let is_member = self.cluster_id.get() == Some(&caller.cluster_id);
-            if let Some(revision) = request.get_ref().lost_revision.filter(|_| is_member) {
+            if let Some(revision) = lost_revision.filter(|_| is_member) {
                 context.leader.note_survivor(caller.from, revision);
             }
         }

@@ -317,3 +317,31 @@ async fn replicas_become_ready_although_a_rolled_back_founder_has_a_longer_log()
         machine.wait_until_ready().await;
     }
 }
+
+#[tokio::test]
+async fn a_survivor_notices_that_its_term_has_been_used_again() {
+    // The second replica wins every election, because the others are slower.
+    let start = |machines: &mut [Machine], peers: &str, from: usize| {
+        let slow = ["--election-timeout-min", "1500ms", "--election-timeout-max", "2s"];
+        for (index, machine) in machines.iter_mut().enumerate().skip(from) {
+            serve(machine, peers, if index == 1 { &[] } else { &slow });
+        }
+    };
+    let (mut machines, peers) = cluster(&[]).await;
+    machines.iter_mut().for_each(Machine::kill);
+    let snapshots = [1, 2].map(|index| machines[index].unmount());
+    for (from, value, writes) in [(0, "lost", 3), (1, "newer", 10)] {
+        machines.iter_mut().for_each(Machine::kill);
+        machines[1..].iter().zip(&snapshots).for_each(|(machine, snapshot)| machine.mount(snapshot));
+        start(&mut machines, &peers, from);
+        (0..writes).for_each(|_| drop(machines[from].cli(&["put", "greeting", value]).expect(0)));
+        if from == 0 {
+            machines[0].cli(&["get", "greeting"]).expect(0);
+            machines[0].stop().await;
+        }
+    }
+    serve(&mut machines[0], &peers, &[]);
+    assert_eq!(machines[0].exit_code().await, Some(3));
+    let log = machines[0].log();
+    assert!(log.lines().last().unwrap().contains("Keep this data directory"), "{log}");
+}

@@ -231,8 +231,10 @@ impl Guard {
 
     /// Tells the other members that they have lost writes, so that they raise an alert.
     async fn report_lost_writes(&self) {
-        let request =
-            IdentifyRequest { lost_revision: Some(self.leadership.state.view().revision), wants_log: false };
+        let request = IdentifyRequest {
+            lost_revision: Some(self.leadership.state.view().revision),
+            ..IdentifyRequest::default()
+        };
         let others = self.other_members();
         let reports = others.iter().map(|(id, address)| {
             let report = async move |mut client: PeerClient| client.identify(request).await;

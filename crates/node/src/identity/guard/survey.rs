@@ -125,7 +125,9 @@ impl Guard {
 
     async fn ask_who_is_at(&self, target: &Target) {
         let (log, before) = (&self.leadership.log, self.leadership.log.commitment());
-        let replies = self.calls.ask(target).await;
+        // Once this member follows a leader, its newest entries are that leader's.
+        let compared_index = before.index().filter(|_| self.belonging.record.lock().is_starting());
+        let replies = self.calls.comparing(compared_index).ask(target).await;
         let of_own_cluster =
             replies.values().flatten().filter(|reply| reply.cluster_id == self.base.cluster_id);
         let mut leaders = of_own_cluster
