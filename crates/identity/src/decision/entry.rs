@@ -26,8 +26,10 @@ impl Record {
         let members: Vec<_> = side.addresses.iter().cloned().collect();
         // If no member listed this replica, the listed ones could lose their disks and bootstrap a second cluster. And
         // a mistyped address could lead it into a foreign cluster.
-        let mut answers = members.iter().flat_map(|address| self.answers_at(address));
-        match answers.any(|answer| answer.peers.contains(&self.settings.own)) {
+        let answers = || members.iter().flat_map(|address| self.answers_at(address));
+        // A process that is not ready beside members that are may have been removed, and its list is then outdated.
+        let is_any_serving = answers().any(|answer| answer.is_serving);
+        match answers().any(|it| it.is_serving == is_any_serving && it.peers.contains(&self.settings.own)) {
             true => Step::Join(members),
             false => Step::Wait(Wait::Unlisted(members)),
         }

@@ -63,6 +63,12 @@ fn a_cluster_is_new_only_if_all_replicas_are_empty_and_agree() {
 }
 
 #[test]
+fn a_removed_replica_does_not_vouch_for_another() {
+    assert_eq!(step("a", None, ["abc7", "c7!"]), "Wait(Unlisted([b, c]))");
+    assert_eq!(step("a", None, ["abc7!", "c7!"]), "Join([b, c])");
+}
+
+#[test]
 fn one_replica_with_data_is_the_cluster() {
     assert_eq!(step("a", None, ["abc", "abc7"]), "Join([c])");
     assert_eq!(step("a", None, ["-", "abc7"]), "Join([c])");
