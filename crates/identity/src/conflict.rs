@@ -117,9 +117,9 @@ impl Conflict {
     }
 }
 
-const LOSS_ADVICE: &str = "To get those writes back, stop all members, run `quorate recover` on that directory, and \
-                           move the others' directories aside. To go on without them, move that directory aside, and \
-                           replace its member (docs/runbook.md#lost-writes)";
+const LOSS_ADVICE: &str = "To get those writes back, and lose the others' newer ones, stop all members, run `quorate \
+                           recover` on that directory, and move the others' directories aside. To go on without them, \
+                           move that directory aside, and replace its member (docs/runbook.md#lost-writes)";
 
 pub(crate) fn describe(sides: &[Side]) -> String {
     let describe = |side: &Side| {
@@ -130,7 +130,8 @@ pub(crate) fn describe(sides: &[Side]) -> String {
 
 /// How to keep one cluster, for replicas with `peers`.
 pub(crate) const KEEP_ONE: &str = "Choose the cluster to keep. Stop the replicas of the others, move their data \
-                                   directories aside, and start them again, so that they join it";
+                                   directories aside, and start them again, so that they join it. Their writes are \
+                                   then only in those directories";
 
 fn advice(sides: &[Side], settings: &Settings) -> String {
     let own = &settings.own;

@@ -44,8 +44,8 @@ impl DataDir {
 
     /// Deletes the former data if the replica could not catch up beside it. `reserve` is the space that must stay free.
     ///
-    /// A leader of `admitted_by` has just confirmed its quorum, so that cluster has every write that the replica had in
-    /// it. The data of any other cluster may be the only copy, and stays.
+    /// A leader of `admitted_by` has just confirmed its quorum, so that cluster has every write that the replica had as
+    /// its member. The data of any other cluster may be the only copy, and stays.
     pub fn make_room_to_rejoin(&self, admitted_by: ClusterId, reserve: u64) -> Result<(), Error> {
         let former = self.join(REMOVED);
         let bytes: u64 = DATA.iter().map(|name| size_of(&former.join(name))).sum();
@@ -60,7 +60,7 @@ impl DataDir {
         }
         let removed = DATA.iter().try_for_each(|name| remove_dir(&former.join(name)));
         removed.map_err(|error| Error::Invalid(format!("cannot delete the old data in {path}: {error}")))?;
-        warn!(%path, bytes, "deleted this replica's former data to make room: the cluster has all its writes");
+        warn!(%path, bytes, "deleted this replica's former data to make room: the cluster has all its writes up to its removal");
         Ok(())
     }
 }
