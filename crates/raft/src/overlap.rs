@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+/// A member is distant from this round trip on. Busy processors alone can cause a shorter one.
+pub const DISTANT: Duration = Duration::from_millis(5);
+
 /// How long after the last request the next one may leave. `None` if it must wait for an answer, because `depth`
 /// requests are in flight.
 ///

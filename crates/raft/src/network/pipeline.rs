@@ -20,9 +20,6 @@ use crate::{
     wire as pb,
 };
 
-/// A follower is distant from this round trip on. Busy processors alone can cause a shorter one.
-const ROUND_TRIP_MIN: Duration = Duration::from_millis(5);
-
 /// One append may be in flight for each such part of the round trip.
 const ROUND_TRIP_PER_APPEND: Duration = Duration::from_millis(1);
 
@@ -99,7 +96,7 @@ impl<S: Stream<Item = AppendEntriesRequest> + Unpin> Pipeline<'_, S> {
     fn take_stream_for(&mut self, append: &AppendEntriesRequest) -> Option<AppendStream> {
         if !self.peer.takes_pipelines
             || self.peer.sent_upto != append.prev_log_id
-            || self.peer.round_trip() < ROUND_TRIP_MIN
+            || self.peer.round_trip() < overlap::DISTANT
         {
             return None;
         }

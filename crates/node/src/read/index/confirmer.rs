@@ -69,9 +69,13 @@ impl Confirmer {
     /// How many confirmations may be in flight.
     fn depth(&self) -> usize {
         let leadership = &self.reads.leadership;
+        // A distance leaves out the waits for a processor, but on a busy machine it leaves out too much.
+        let span = |round_trip, distance| if round_trip >= overlap::DISTANT { round_trip } else { distance };
+        let summary = leadership.peers.summary();
+        let to_quorum = span(summary.round_trip_to_quorum, summary.distance_to_quorum);
         let to_leader = leadership.leader_id().and_then(|id| leadership.peers.row(id).probe());
-        let to_quorum = leadership.peers.summary().distance_to_quorum;
-        let distance = to_leader.map_or(to_quorum, |probe| probe.distance.max(to_quorum));
+        let distance =
+            to_leader.map_or(to_quorum, |probe| span(probe.round_trip, probe.distance).max(to_quorum));
         IN_FLIGHT_MAX.min(1 + distance.div_duration_f64(DISTANCE_PER_CONFIRMATION) as usize)
     }
 
