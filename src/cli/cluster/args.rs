@@ -142,7 +142,7 @@ pub(super) struct SettingsArgs {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(hide_possible_values = true)]
     pub tls: Option<bool>,
-    /// Delay the links between members, so that a round trip takes this long, such as 40ms [default: 0ms]
+    /// Add this round trip between members, such as 40ms; at most 300ms [default: the last one, or 0ms]
     #[arg(long, value_name = "DURATION", value_parser = settings::parse_round_trip)]
     pub round_trip: Option<Duration>,
 }

@@ -31,7 +31,7 @@ pub(super) enum ClusterError {
     NoLeader,
     #[error("there is no node {id}: the id must be between 1 and {nodes}")]
     NoSuchNode { id: NodeId, nodes: u16 },
-    #[error("{} does not describe a cluster ({why}): choose another --dir", file.display())]
+    #[error("{} does not describe a cluster ({why}): correct it, or choose another --dir", file.display())]
     ForeignSettings { file: PathBuf, why: String },
     #[error("{} contains a cluster of {found}, not of {wanted}: `clean` it first, or choose another --dir", dir.display())]
     OtherCluster { dir: PathBuf, found: Settings, wanted: Settings },
