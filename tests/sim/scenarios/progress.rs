@@ -99,9 +99,10 @@ async fn deaf_leader(stage: Arc<Stage>) {
     for id in &others {
         stage.cut_one_way(*id, leader).await;
     }
-    let elections = stage.world().ledger.elections();
+    let term = stage.member(leader).voted_term();
     write_until(&stage, leader, now() + RECOVERY_MAX / 2).await;
-    if stage.world().ledger.elections() == elections {
+    // A campaign needs the pre-votes of all three, so it shows that the leader has let them go.
+    if others[1..].iter().all(|id| stage.member(*id).voted_term() <= term) {
         stage
             .world()
             .trace
