@@ -66,6 +66,15 @@ struct Facts {
     coverage: BTreeMap<String, u64>,
 }
 
+impl Facts {
+    /// Returns the running replicas whose logs end in a joint consensus.
+    fn changing_voters(&self) -> Vec<String> {
+        let is_joint =
+            |host: &usize| self.replicas[*host].node().is_some_and(|node| node.is_in_joint_consensus());
+        (0..HOSTS).filter(is_joint).map(name).collect()
+    }
+}
+
 impl Fleet {
     fn facts(&self) -> MutexGuard<'_, Facts> {
         self.facts.lock().unwrap_or_else(PoisonError::into_inner)
@@ -104,7 +113,10 @@ impl Fleet {
         let facts = self.facts();
         let mut last = Err("no replica is wanted".to_owned());
         for host in &facts.wanted {
-            let node = facts.replicas[*host].ready_node().ok_or(format!("{} is not ready", name(*host)))?;
+            let node = facts.replicas[*host].ready_node().ok_or_else(|| {
+                let changing = facts.changing_voters();
+                format!("{} is not ready; replicas in joint consensus: {changing:?}", name(*host))
+            })?;
             if Some(node.header("").cluster_id) != facts.cluster {
                 return Err(format!("{} belongs to another cluster", name(*host)));
             }

@@ -157,7 +157,8 @@ impl Operator {
         let voters = leader.members().into_iter().filter(|member| member.voter);
         let hosts =
             voters.filter_map(|member| (0..HOSTS).find(|host| super::address(*host) == member.peer_addr));
-        (!leader.is_in_joint_consensus() && now > self.last_leaving + REMOVAL_LINGERS)
+        // Until the followers have the end of a joint consensus too, they need a majority of the former voters.
+        (facts.changing_voters().is_empty() && now > self.last_leaving + REMOVAL_LINGERS)
             .then(|| hosts.collect())
     }
 
