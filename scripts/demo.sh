@@ -115,7 +115,7 @@ every_level() {
     step "2. Read one key at every consistency level, with the evidence"
     put greeting hello || fail "a healthy cluster refused a write"
     good "put greeting = hello: revision $LAST_REVISION"
-    printf '%-16s %-18s %s\n' level "wait for a quorum" guarantee >"$WORK/costs"
+    printf '%-16s %-18s %s\n' level "time waited" guarantee >"$WORK/costs"
     read_at_level "sees every acknowledged write" linearizable
     read_at_level "the same, and is an entry in the log" log
     # The lease starts with the first round of heartbeats.
