@@ -168,15 +168,17 @@ impl Operator {
         let dir = self.fleet.dir.join(name(host));
         let _ = fs::remove_dir_all(&dir);
         fs::rename(volume.dir, dir).expect("a volume");
+        // That member is back with data, however old.
+        let member = self.member_on_disk(host);
+        self.fleet.facts().forgetful.retain(|forgetful| Some(*forgetful) != member);
         let replica = &mut self.fleet.facts().replicas[host];
         (replica.disk, replica.is_lost) = (Arc::new(Mutex::new(volume.disk)), true);
     }
 
     fn boot_without_volume(&mut self, sim: &mut Sim<'_>, host: usize) {
         self.stop(sim, host);
-        let (volume, member) = (self.copy(host), self.member_on_disk(host));
+        let volume = self.copy(host);
         self.wipe(sim, host);
-        self.fleet.facts().forgetful.retain(|forgetful| Some(*forgetful) != member);
         self.careless().unmounted = Some((host, volume));
         self.note(sim, "forgets the volume of", name(host));
         self.start(sim, host);
