@@ -219,6 +219,8 @@ mod small {
         with_a_recovery_beside_the_old_majority: recovery();
         with_a_removed_replica: removal();
         with_a_copy_behind_a_firewall: copy();
+        with_a_copy_of_a_sole_replica:
+            Search::running(1, 2, 1).after([Mistake::EditList(0, [0, 1].into()), Mistake::Clone { from: 0, to: 1 }]);
         with_a_staging_clone: staging();
         with_a_wrong_volume: wrong_volume();
         with_growth_onto_used_disks: growth();

@@ -29,7 +29,11 @@ impl World {
         let cluster = |host: Host| self.store(host).map(|store| store.cluster);
         let is_staged = |host: Host| self.machines[host].is_staging;
 
-        let is_split = |&(a, b): &(Host, Host)| cluster(a) == cluster(b) && !is_staged(a) && !is_staged(b);
+        // The copy of a sole voter is a majority. It can only be stopped once the two reach each other.
+        let needs_others =
+            |host: Host| !is_staged(host) && self.store(host).is_some_and(|own| own.members.len() > 1);
+        let is_split =
+            |&(a, b): &(Host, Host)| cluster(a) == cluster(b) && needs_others(a) && needs_others(b);
         if !self.has_rolled_back && rivals.iter().any(is_split) {
             return Some(ONE_QUORUM);
         }
