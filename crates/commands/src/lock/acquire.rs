@@ -38,8 +38,6 @@ pub(super) struct Request<'a, 'h> {
     /// The check that must pass first.
     pub health: Option<&'a mut HealthCheck<'h>>,
     pub policy: Policy,
-    /// Is set to the moment at which the wait ended, if leaving the queue may have used up the time for an exit.
-    pub gave_up_at: &'a mut Option<Instant>,
 }
 
 impl Request<'_, '_> {
@@ -78,11 +76,11 @@ impl Request<'_, '_> {
     /// Waits in the queue, or makes a single attempt if `wait` is zero. Leaves the queue and returns `None` if
     /// the service becomes unhealthy.
     async fn queue(&mut self, wait: Option<Duration>) -> Result<Option<LockGuard<Client>>, Missed> {
-        let (began, options) = (Instant::now(), LockOptions { wait, ..self.options.clone() });
+        let options = LockOptions { wait, ..self.options.clone() };
         let (mut signal, mut last_reason) = (None, None);
         let stop = async {
             tokio::select! {
-                name = self.signals.next() => (signal, *self.gave_up_at) = (Some(name), Some(Instant::now())),
+                name = self.signals.next() => signal = Some(name),
                 () = unhealthy(self.health.as_deref_mut()) => {}
             }
         };
@@ -91,9 +89,6 @@ impl Request<'_, '_> {
             Ok(guard) => return Ok(Some(guard)),
             Err(miss) => miss,
         };
-        if let Miss::Unanswered | Miss::KeptOut(_) = miss {
-            *self.gave_up_at = wait.map(|wait| began + wait);
-        }
         match miss {
             Miss::Stopped { .. } => signal.map_or(Ok(None), |signal| Err(Missed::Interrupted(signal))),
             Miss::Busy => Err(Missed::Busy),

@@ -8,14 +8,13 @@ use quorate_client::{
     recipes::{
         LockGuard, LockOptions,
         acquire::Policy,
-        leave,
         lock::inspect,
         once::{Due, JobAttempt},
     },
 };
 use quorate_platform::CtrlC;
 use quorate_types::{CallOptions, Error, Guard, Held};
-use tokio::time::{Instant, sleep};
+use tokio::time::{sleep, timeout};
 
 use super::{
     acquire::{Missed, Request},
@@ -46,6 +45,10 @@ const RENEWALS_PER_TTL: u32 = 20;
 /// The timeout of the read that finds out who holds a busy lock. The holder is only named in a message.
 const INSPECT_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// The time to send the request that closes the session. A distant cluster answers later, and nothing depends on that
+/// answer: a session that stays open expires by itself.
+const SESSION_CLOSE_WAIT: Duration = Duration::from_millis(5);
+
 /// Runs `lock` or `elect`. With an `attempt`, the command runs only if it is due.
 pub(super) async fn hold(
     context: &mut Context<'_>,
@@ -58,16 +61,7 @@ pub(super) async fn hold(
     // Handlers run in the order of their registration, so Ctrl-C is recorded before anything reacts to it.
     let mut ctrl_c = CtrlC::listen()?;
     let signals = Signals::all_but(&args.forward_signal)?;
-    let mut holder = Holder {
-        context,
-        options,
-        args: &args,
-        signals,
-        service,
-        attempt,
-        took_ctrl_c: false,
-        gave_up_at: None,
-    };
+    let mut holder = Holder { context, options, args: &args, signals, service, attempt, took_ctrl_c: false };
     let outcome = holder.run().await;
     let took_ctrl_c = holder.took_ctrl_c;
     holder.close().await;
@@ -94,8 +88,6 @@ struct Holder<'a, 'c> {
     attempt: Option<JobAttempt>,
     /// Whether Ctrl-C has reached only the command.
     took_ctrl_c: bool,
-    /// When the wait for the lock was given up. The time for closing the session counts from then.
-    gave_up_at: Option<Instant>,
 }
 
 impl<'a> Holder<'a, '_> {
@@ -140,7 +132,6 @@ impl<'a> Holder<'a, '_> {
     fn request(&mut self) -> Request<'_, 'a> {
         Request {
             policy: Policy { waits_for_cluster: self.campaigns_again(), queues_again: true },
-            gave_up_at: &mut self.gave_up_at,
             client: &self.context.client,
             options: &self.options,
             signals: &mut self.signals,
@@ -284,15 +275,11 @@ impl<'a> Holder<'a, '_> {
         }
     }
 
-    async fn close(mut self) {
+    async fn close(self) {
         if let Some(health) = self.service.health {
             health.close().await;
         }
-        // A session that stays open expires by itself.
-        tokio::select! {
-            _ = leave(self.gave_up_at.unwrap_or_else(Instant::now), self.context.client.close_session()) => {}
-            _ = self.signals.next() => {}
-        }
+        let _ = timeout(SESSION_CLOSE_WAIT, self.context.client.close_session()).await;
     }
 }
 
