@@ -147,8 +147,12 @@ impl Client {
             let is_likely = |other: &&Endpoint| other.is_configured() || other.state.is_proven();
             let others = self.view().untried(plan.route, &attempts.tried).filter(is_likely).count();
             let time = retry::attempt_time(plan.kind, plan.remaining(), others);
-            let failure = match self.attempt(plan, &connection, time, token.as_ref(), message(), &send).await
-            {
+            let answer = tokio::select! {
+                biased;
+                error = self.failed_check(plan, &connection) => Err(error.into()),
+                answer = self.attempt(plan, &connection, time, token.as_ref(), message(), &send) => answer,
+            };
+            let failure = match answer {
                 Ok(message) => {
                     self.inner.budget.refund();
                     self.refresh_if_old();

@@ -1,13 +1,16 @@
 //! Opens a connection, and finds out who responds on it before a call may use it.
 
-use std::sync::Arc;
+use std::{future::pending, sync::Arc};
 
 use futures::{
     FutureExt,
     future::{BoxFuture, Shared},
 };
 use quorate_types::Error;
-use tokio::time::{Instant, timeout};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout},
+};
 
 use super::{Connection, not_connected, services};
 use crate::{
@@ -23,19 +26,39 @@ use crate::{
 };
 
 type Outcome = Result<Arc<Connection>, Error>;
+type OnOpen = oneshot::Sender<Arc<Connection>>;
 
 /// An attempt to connect. Concurrent calls share it, and it continues when they are gone.
 #[derive(Clone, Debug)]
 pub(crate) struct Dial {
     pub began: Instant,
     pub outcome: Shared<BoxFuture<'static, Outcome>>,
+    opened: Shared<oneshot::Receiver<Arc<Connection>>>,
 }
 
 impl Dial {
-    fn spawn(address: &str, connecting: BoxFuture<'static, Outcome>) -> Dial {
+    fn spawn(client: Client, address: &str, token: Option<&Token>) -> Dial {
         let cancelled = not_connected(address, "the runtime has shut down");
+        let (on_open, opened) = oneshot::channel();
+        let connecting = client.connect_to(address.to_owned(), token.cloned(), on_open).boxed();
         let outcome = tokio::spawn(connecting).map(|ended| ended.unwrap_or(Err(cancelled)));
-        Dial { began: Instant::now(), outcome: outcome.boxed().shared() }
+        Dial { began: Instant::now(), outcome: outcome.boxed().shared(), opened: opened.shared() }
+    }
+
+    /// Returns the connection as soon as it is open, before it is known who responds on it.
+    pub async fn unchecked(self) -> Outcome {
+        match self.opened.await {
+            Ok(connection) => Ok(connection),
+            Err(_) => self.outcome.await,
+        }
+    }
+
+    /// Resolves only if the attempt fails.
+    pub async fn failure(self) -> Error {
+        match self.outcome.await {
+            Ok(_) => pending().await,
+            Err(error) => error,
+        }
     }
 
     /// Returns the outcome, or `None` while the attempt is running.
@@ -54,19 +77,17 @@ impl Client {
         let mut view = self.view();
         let newest = &mut view.endpoint(address).dial;
         newest.take_if(|dial| matches!(dial.finished(), Some(Err(_))));
-        let connect =
-            || Dial::spawn(address, self.clone().connect_to(address.to_owned(), token.cloned()).boxed());
-        newest.get_or_insert_with(connect).clone()
+        newest.get_or_insert_with(|| Dial::spawn(self.clone(), address, token)).clone()
     }
 
-    async fn connect_to(self, address: String, token: Option<Token>) -> Outcome {
-        self.open(&address, token.as_ref()).await.inspect_err(|error| {
+    async fn connect_to(self, address: String, token: Option<Token>, on_open: OnOpen) -> Outcome {
+        self.open(&address, token.as_ref(), on_open).await.inspect_err(|error| {
             let is_advertised = self.view().endpoint(&address).is_advertised();
             self.record(&address, Observation::DialFailed { error: error.clone(), is_advertised });
         })
     }
 
-    async fn open(&self, address: &str, token: Option<&Token>) -> Outcome {
+    async fn open(&self, address: &str, token: Option<&Token>, on_open: OnOpen) -> Outcome {
         let (net, limit) = (&*self.inner.net, self.inner.settings.connect_timeout);
         let mut addresses =
             net.resolve(address.to_owned()).await.map_err(|why| not_connected(address, why))?;
@@ -78,12 +99,13 @@ impl Client {
         // has another address to try.
         let limit = if addresses.len() > 1 { limit } else { limit.saturating_mul(2) };
         self.record(address, Observation::Accepted { addresses, index });
-        let connection = Connection::new(net, address, io).await?;
+        let connection = Arc::new(Connection::new(net, address, io).await?);
+        let _ = on_open.send(connection.clone());
         let silent = |_| {
             Err(not_connected(address, format!("connected, but no answer within {} ms", limit.as_millis())))
         };
         timeout(limit, self.identify(&connection, token)).await.unwrap_or_else(silent)?;
-        Ok(Arc::new(connection))
+        Ok(connection)
     }
 
     /// Checks that a member of this client's cluster responds. An advertised address must prove that. A configured

@@ -4,7 +4,7 @@
 
 mod decision;
 
-use std::{sync::Arc, time::Duration};
+use std::{future::pending, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
 use quorate_types::Error;
@@ -64,7 +64,29 @@ impl Client {
     ) -> Result<Arc<Connection>, Error> {
         match self.next_endpoint(plan, attempts)? {
             (_, Some(connection)) => Ok(connection),
+            (only, None) if self.reads_during_check(plan) => {
+                let opened = timeout_at(plan.deadline, self.dial(&only, token).unchecked()).await;
+                opened.unwrap_or_else(|_| Err(self.view().endpoint(&only).timeout_error()))
+            }
             (best, None) => Box::pin(self.search(best, plan, attempts, token)).await,
+        }
+    }
+
+    /// Whether a call is sent together with the identity check of its connection. That saves a round trip for the first
+    /// read of a client with one endpoint: there is no cluster id to compare yet, and no other member to prefer.
+    fn reads_during_check(&self, plan: &Plan) -> bool {
+        let view = self.view();
+        plan.keeps_to_endpoints && view.cluster().is_none() && view.listed().count() == 1
+    }
+
+    /// Resolves if `connection` is still being checked, and fails the check.
+    pub(super) fn failed_check(&self, plan: &Plan, connection: &Connection) -> impl Future<Output = Error> {
+        let dial = plan.keeps_to_endpoints.then(|| self.view().endpoint(&connection.address).dial.clone());
+        async move {
+            match dial.flatten() {
+                Some(dial) => Box::pin(dial.failure()).await,
+                None => pending().await,
+            }
         }
     }
 

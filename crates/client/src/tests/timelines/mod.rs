@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `members a b=CONDITION …` | Adds members, or changes their [`Condition`]. The default is `healthy`. |
 //! | `connect_ms a=N …` | Sets how long a connection to a member takes. The default is 10 ms. |
+//! | `list_ms a=N …` | Sets how long a member takes to send the member list. The default is 0. |
 //! | `leader a [in_ms=N]` | Elects a leader, now or later. Until then, the members have none. |
 //! | `client a b … [timeout_ms=N]` | Creates a client with these endpoints. The default timeout is 4 s. |
 //! | `put [timeout_ms=N]`, `get` | Makes a call that can be retried. Times count from its start. |
@@ -44,6 +45,7 @@ enum Condition {
 struct Host {
     condition: Condition,
     connect_time: Duration,
+    list_time: Duration,
     disconnect: CancellationToken,
 }
 
@@ -126,6 +128,10 @@ impl FakeMember {
 #[tonic::async_trait]
 impl Cluster for FakeMember {
     async fn members(&self, _: Request<v1::MembersRequest>) -> Result<Response<v1::MembersResponse>, Status> {
+        let list_time = self.world.lock().hosts[&self.name].list_time;
+        if !list_time.is_zero() {
+            sleep(list_time).await;
+        }
         let (leader, cluster_id) = (self.leader(), 7 + u64::from(self.condition() == Condition::Stranger));
         let member = |name: &String| v1::Member {
             id: id_of(name),
@@ -217,6 +223,7 @@ impl Timeline {
                 ("leader", _) => world.leader = Some((name, Instant::now())),
                 ("members", _) => world.host(name).condition = condition(value)?,
                 ("connect_ms", _) => world.host(name).connect_time = millis(value)?,
+                ("list_ms", _) => world.host(name).list_time = millis(value)?,
                 ("disconnect", _) => std::mem::take(&mut world.host(name).disconnect).cancel(),
                 (other, _) => return Err(format!("unknown command {other}").into()),
             }
@@ -227,8 +234,12 @@ impl Timeline {
 
 impl World {
     fn host(&mut self, name: String) -> &mut Host {
-        let (condition, connect_time) = (Condition::Healthy, Duration::from_millis(10));
-        self.hosts.entry(name).or_insert(Host { condition, connect_time, disconnect: Default::default() })
+        self.hosts.entry(name).or_insert(Host {
+            condition: Condition::Healthy,
+            connect_time: Duration::from_millis(10),
+            list_time: Duration::ZERO,
+            disconnect: Default::default(),
+        })
     }
 }
 
