@@ -7,6 +7,7 @@ only after an answer that proves that nothing was written, so a change is never 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from random import SystemRandom
+from threading import Lock
 from time import monotonic
 from typing import TypeVar
 from weakref import WeakValueDictionary
@@ -33,6 +34,9 @@ _LEADER_PAUSE = 0.05
 _WRITE_TIME_MIN = 0.1
 """The seconds that a repeated attempt needs. A write just before the deadline would have an unknown outcome."""
 
+_STALL_MIN = 1
+"""The seconds for which an update keeps its turn, however short the timeouts of the updates behind it are."""
+
 # The default generator would repeat the pauses of another process with the same seed.
 _random = SystemRandom()
 
@@ -42,20 +46,38 @@ class _Queue:
 
     def __init__(self) -> None:
         self._latches: list[Latch] = []
+        self._lock = Lock()
         self.last_write = float("-inf")
+        self.moved_at = monotonic()
 
     @contextmanager
     def joined(self) -> Iterator[Latch]:
         """Yields a latch that opens when all earlier updates have ended."""
         latch = Latch()
         try:
-            self._latches.append(latch)
-            self._latches[0].open()
+            with self._lock:
+                self._latches.append(latch)
+                if len(self._latches) == 1:
+                    self._begin_turn()
             yield latch
         finally:
-            with suppress(ValueError, IndexError):
-                self._latches.remove(latch)
-                self._latches[0].open()
+            with self._lock, suppress(ValueError):
+                position = self._latches.index(latch)
+                del self._latches[position]
+                if position == 0:
+                    self._begin_turn()
+
+    def skip_stalled(self, patience: float) -> None:
+        """Gives the next update its turn if the first has had its own for too long. It may hang in its function."""
+        with self._lock:
+            if self._latches and monotonic() - self.moved_at >= patience:
+                del self._latches[0]
+                self._begin_turn()
+
+    def _begin_turn(self) -> None:
+        self.moved_at = monotonic()
+        if self._latches:
+            self._latches[0].open()
 
 
 _queues: WeakValueDictionary[tuple[Store, bytes], _Queue] = WeakValueDictionary()
@@ -72,21 +94,27 @@ class Update:
     async def run(self, change: Change) -> UpdateAnswer:
         queue = _queues.setdefault((self._store, self._key), _Queue())
         with queue.joined() as first:
-            # The update ahead may hang in its function, so this one waits for only half of its time.
-            while True:
-                is_first = await self._poll(first.opened(), max(self._left() - self._timeout / 2, 0))
-                if not self._restart_timeout(queue.last_write) or is_first:
-                    break
+            await self._wait_for_turn(queue, first)
             answer = await self._repeat(change)
             queue.last_write = monotonic()
             return answer
 
-    def _restart_timeout(self, last_write: float) -> bool:
-        """Lets the default timeout count from the last write ahead, so that it suits a queue of any length."""
-        if self._has_own_timeout or last_write <= self._began:
-            return False
-        self._began = last_write
-        return True
+    async def _wait_for_turn(self, queue: _Queue, first: Latch) -> None:
+        patience = max(self._timeout / 2, _STALL_MIN)
+        # A write that begins just before the deadline would have an unknown outcome.
+        reserved = min(max(self._timeout / 10, _WRITE_TIME_MIN), self._timeout / 2)
+        while True:
+            until_stalled = queue.moved_at + patience - monotonic()
+            is_first = await self._poll(first.opened(), max(min(self._left() - reserved, until_stalled), 0))
+            # The default timeout counts from the last write ahead, so that it suits a queue of any length.
+            if not self._has_own_timeout:
+                self._began = max(self._began, queue.last_write)
+            if is_first:
+                return
+            if self._left() <= reserved:
+                awaited = f"earlier updates of key {self._key!r} in this handle's own queue"
+                raise create("deadline", f"timed out waiting for {awaited}", retryable=True)
+            queue.skip_stalled(patience)
 
     async def _repeat(self, change: Change) -> UpdateAnswer:
         conflicts = 0

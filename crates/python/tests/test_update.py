@@ -100,3 +100,17 @@ async def test_cancelled_updates_leave_the_queue(cluster, client):
         tasks[0].cancel()
         tasks[1].cancel()
         assert (await asyncio.wait_for(tasks[2], 60)).text == "1"
+
+
+def test_a_burst_that_outlasts_its_timeout_stays_in_order_and_blames_its_own_queue(store):
+    seen = []
+
+    def change(old):
+        seen.append(old)
+        time.sleep(0.1)
+        return (old or b"") + b"+"
+
+    with ThreadPoolExecutor(60) as pool:
+        updates = [pool.submit(store.update, "burst", change, timeout=4) for _ in range(60)]
+    assert len(seen) == len(set(seen))
+    assert sum("in this handle's own queue" in str(update.exception()) for update in updates) >= 10

@@ -1,8 +1,11 @@
 //! An embedded member's writes, while leaders fail and tasks compete.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::{
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
 
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use quorate::{Bytes, Error, Store};
 use tokio::time::timeout;
 
@@ -53,6 +56,25 @@ async fn updates_of_one_key_through_one_handle_do_not_conflict() -> Result<(), E
     let entries = node.status().await.header.applied_index - before;
     assert!(entries < 60, "each conflict costs a log entry, and there are {entries}");
     assert_eq!(try_join_all((0..50).map(|_| increment(&client))).await?, Vec::from_iter(51..=100));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_burst_that_outlasts_its_timeout_stays_in_order_and_blames_its_own_queue() -> Result<(), Error> {
+    let (cluster, runs) = (start(1).await?, AtomicU64::new(0));
+    let node = cluster.node(1);
+    let slow = |_| {
+        runs.fetch_add(1, Relaxed);
+        std::thread::sleep(Duration::from_millis(20));
+        ""
+    };
+    let burst = (0..400).map(|_| node.update("counter", slow).timeout(Duration::from_secs(4)).into_future());
+    let errors = Vec::from_iter(join_all(burst).await.into_iter().filter_map(Result::err));
+    let queued =
+        errors.iter().filter(|error| error.to_string().contains("in this handle's own queue")).count();
+    // On a slow machine, the last update that gets its turn can run out of time too.
+    assert!(queued >= 200 && errors.len() <= queued + 1, "{errors:?}");
+    assert!(runs.load(Relaxed) <= 400 - queued as u64, "a closure has run twice");
     Ok(())
 }
 

@@ -86,7 +86,7 @@ macro_rules! request_methods {
         ///
         /// # Errors
         /// The same as for [`put`](Self::put). [`Error::Deadline`]($crate::Error::Deadline) if other
-        /// writers win every attempt until the deadline.
+        /// writers win every attempt until the deadline, or if this handle's earlier updates of the key take that long.
         $($public)? fn update<'a, V: Into<$crate::Bytes>>(
             &'a self,
             key: impl Into<$crate::Bytes>,

@@ -1,59 +1,135 @@
-//! Makes the tasks of one process take turns at updating a key. Their attempts would otherwise defeat each other, and an
+//! Makes the updates of one key through one handle run in order. Their attempts would otherwise defeat each other, and an
 //! unlucky task could lose every round.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
+use tokio::{
+    sync::Notify,
+    time::{Instant, timeout_at},
+};
 
 /// A queue for each key that is being updated.
 #[derive(Default)]
-pub struct Turns(Mutex<HashMap<Bytes, Arc<AsyncMutex<()>>>>);
+pub struct Turns(Mutex<Queues>);
 
-/// A task's place in the queue of a key.
+#[derive(Default)]
+struct Queues {
+    by_key: HashMap<Bytes, Queue>,
+    last_ticket: u64,
+}
+
+struct Queue {
+    /// The updates by ticket. The first one runs, and each other one waits to be notified.
+    updates: BTreeMap<u64, Arc<Notify>>,
+    /// When the first update got its turn.
+    moved_at: Instant,
+}
+
+/// An update's position in the queue of a key. Dropping it leaves the queue.
 pub(super) struct Turn<'a> {
     turns: &'a Turns,
     key: Bytes,
-    /// `None` only while this value is being dropped.
-    queue: Option<Arc<AsyncMutex<()>>>,
-    first: Option<OwnedMutexGuard<()>>,
+    ticket: u64,
+    is_first: Arc<Notify>,
 }
 
 impl Turns {
-    /// Waits for the tasks that have asked for this key earlier.
-    pub(super) async fn take(&self, key: Bytes) -> Turn<'_> {
-        let queue = self.0.lock().entry(key.clone()).or_default().clone();
-        let mut turn = Turn { turns: self, key, queue: Some(queue.clone()), first: None };
-        turn.first = Some(queue.lock_owned().await);
-        turn
+    /// Joins the queue of a key.
+    pub(super) fn join(&self, key: Bytes) -> Turn<'_> {
+        let (mut queues, is_first) = (self.0.lock(), Arc::new(Notify::new()));
+        queues.last_ticket += 1;
+        let ticket = queues.last_ticket;
+        let empty = || Queue { updates: BTreeMap::new(), moved_at: Instant::now() };
+        queues.by_key.entry(key.clone()).or_insert_with(empty).updates.insert(ticket, is_first.clone());
+        Turn { turns: self, key, ticket, is_first }
+    }
+}
+
+impl Queue {
+    fn first_ticket(&self) -> Option<u64> {
+        self.updates.keys().next().copied()
+    }
+
+    /// Removes the first update, and gives the next one its turn.
+    fn advance(&mut self) {
+        self.updates.pop_first();
+        self.moved_at = Instant::now();
+        if let Some(next) = self.updates.values().next() {
+            next.notify_one();
+        }
+    }
+}
+
+impl Turn<'_> {
+    /// Waits for the updates ahead. One that has had its turn for `patience` loses it to the next one, because its task
+    /// may have stopped polling it.
+    pub async fn wait(&self, patience: Duration) {
+        while let Some(check_at) = self.next_check(patience) {
+            let _ = timeout_at(check_at, self.is_first.notified()).await;
+        }
+    }
+
+    /// Returns when the update ahead will count as stalled, or `None` if this update may run.
+    fn next_check(&self, patience: Duration) -> Option<Instant> {
+        let mut queues = self.turns.0.lock();
+        let queue = queues.by_key.get_mut(&self.key)?;
+        if queue.first_ticket()? < self.ticket && queue.moved_at.elapsed() >= patience {
+            queue.advance();
+        }
+        (queue.first_ticket()? < self.ticket).then(|| queue.moved_at + patience)
     }
 }
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
         let mut queues = self.turns.0.lock();
-        (self.first, self.queue) = (None, None);
-        if queues.get(&self.key).is_some_and(|queue| Arc::strong_count(queue) == 1) {
-            queues.remove(&self.key);
+        let Some(queue) = queues.by_key.get_mut(&self.key) else { return };
+        if queue.first_ticket() == Some(self.ticket) {
+            queue.advance();
+        } else {
+            queue.updates.remove(&self.ticket);
+        }
+        if queue.updates.is_empty() {
+            queues.by_key.remove(&self.key);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use futures::{FutureExt, poll};
+    use futures::{FutureExt, future::join_all};
+    use tokio::time::sleep;
 
     use super::*;
+
+    const PATIENCE: Duration = Duration::from_secs(2);
 
     #[tokio::test]
     async fn only_updates_of_the_same_key_wait_and_no_queue_is_left() {
         let turns = Turns::default();
-        let first = turns.take("a".into()).await;
-        assert!(turns.take("b".into()).now_or_never().is_some());
-        let mut cancelled = Box::pin(turns.take("a".into()));
-        assert!(poll!(&mut cancelled).is_pending());
-        drop((first, cancelled));
-        assert!(turns.0.lock().is_empty());
+        let [first, other, cancelled] = ["a", "b", "a"].map(|key| turns.join(key.into()));
+        let may_run = |turn: &Turn| turn.wait(PATIENCE).now_or_never().is_some();
+        assert_eq!([&first, &other, &cancelled].map(may_run), [true, true, false]);
+        drop((cancelled, first, other));
+        assert!(turns.0.lock().by_key.is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_update_loses_its_turn_to_the_next_one_only() {
+        let (turns, began) = (Turns::default(), Instant::now());
+        let _stalled = turns.join("a".into());
+        let update = async |_| {
+            let turn = turns.join("a".into());
+            turn.wait(PATIENCE).await;
+            sleep(Duration::from_secs(1)).await;
+            began.elapsed().as_secs()
+        };
+        assert_eq!(join_all((0..5).map(update)).await, [3, 4, 5, 6, 7]);
     }
 }

@@ -12,8 +12,8 @@ use quorate_types::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Answer, steps::Steps};
-use crate::api::Api;
+use super::{Answer, steps::Steps, turns::Turn};
+use crate::{api::Api, call::retry::WRITE_TIME_MIN};
 
 /// After repeated conflicts, a pause lasts up to 2 to this power times as long as an attempt. Longer pauses would
 /// starve a writer that has lost, because the winner does not pause at all.
@@ -24,6 +24,9 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// The pause before a key is read again, while the cluster has no leader.
 const LEADER_PAUSE: Duration = Duration::from_millis(50);
+
+/// An update keeps its turn for at least this long, however short the timeouts of the updates behind it are.
+const STALL_MIN: Duration = Duration::from_secs(1);
 
 /// A value to write, and its encoding.
 pub(super) struct NewValue<T> {
@@ -184,11 +187,7 @@ impl<'a, A: Api> Update<'a, A> {
         mut self,
         mut change: impl FnMut(Option<KeyValue>) -> Result<NewValue<T>, E>,
     ) -> Result<WriteAnswer<T>, E> {
-        // The task ahead may have stopped polling its update, so this one waits for only half of its time.
-        let _turn = match self.api.update_turns() {
-            Some(turns) => timeout(self.steps.left() / 2, turns.take(self.key.clone())).await.ok(),
-            None => None,
-        };
+        let _turn = self.wait_for_turn().await?;
         loop {
             let began = Instant::now();
             let old = self.read().await?;
@@ -197,6 +196,21 @@ impl<'a, A: Api> Update<'a, A> {
                 return Ok(WriteAnswer { header, result: value, write });
             }
             self.back_off(began.elapsed()).await?;
+        }
+    }
+
+    /// Waits for this handle's earlier updates of the key.
+    async fn wait_for_turn(&self) -> Result<Option<Turn<'a>>, Error> {
+        let Some(turns) = self.api.update_turns() else { return Ok(None) };
+        let (turn, time) = (turns.join(self.key.clone()), self.steps.left());
+        // A write that begins just before the deadline would have an unknown outcome.
+        let reserved = (time / 10).max(WRITE_TIME_MIN).min(time / 2);
+        match timeout(time - reserved, turn.wait((time / 2).max(STALL_MIN))).await {
+            Ok(()) => Ok(Some(turn)),
+            Err(_) => Err(Error::deadline(format!(
+                "earlier updates of key {} in this handle's own queue",
+                printable(&self.key)
+            ))),
         }
     }
 

@@ -30,7 +30,7 @@ const OVERLOAD_PAUSE_MAX: Duration = Duration::from_secs(10);
 pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// A write is not retried if less time than this remains before the deadline.
-const WRITE_TIME_MIN: Duration = Duration::from_millis(100);
+pub(crate) const WRITE_TIME_MIN: Duration = Duration::from_millis(100);
 
 /// Whether a call can be retried if its outcome is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
