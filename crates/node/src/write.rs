@@ -349,6 +349,8 @@ impl Writes {
         let sent = trace::within(span.context(), client.propose(request, &call.request_id, call.left()));
         let is_quick =
             proposal.size() <= SMALL_WRITE_BYTES && !self.state.is_expensive(&proposal.command().op);
+        // A slow write may still get its answer. Giving that up costs nothing if a session lets the caller repeat it.
+        let may_abandon = is_quick || proposal.command().session.is_some();
         // A leader that hands over still answers the writes that it has. One that is paused or cut off does not.
         let abandoned = async {
             sleep(self.leadership.timeouts().give_up()).await;
@@ -358,7 +360,7 @@ impl Writes {
         let reply = tokio::select! {
             biased;
             reply = call.outcome("the leader's answer", sent) => reply.map_err(Attempt::Final)?,
-            () = abandoned, if is_quick => return Err(unknown(format!("member {id} was replaced as the leader before it answered"))),
+            () = abandoned, if may_abandon => return Err(unknown(format!("member {id} was replaced as the leader before it answered"))),
         };
         reply.inspect_err(|error| span.fail(error.reason())).map_err(|error| forward_failed(id, error))
     }

@@ -110,3 +110,14 @@ def test_a_node_and_a_forked_client_keep_their_files_in_another_working_director
     """
     output, errors = python(source, os.environ | quorate_cluster.env, cwd=tmp_path).communicate(timeout=60)
     assert output == "0 []\n", errors
+
+
+@pytest.mark.parametrize("size", [1000, 200_000])
+def test_a_write_of_any_size_leaves_a_leader_that_hangs(quorate_cluster, tmp_path, addresses, size):
+    seeds = [member.peer_address for member in quorate_cluster.connect().members()]
+    with quorate.Node.start(tmp_path, join=seeds, advertise_peer=addresses.pop(), learner=True) as node:
+        node.ready()
+        node.put("key", "opens the session", timeout=30)
+        quorate_cluster.pause("leader")
+        # The connection to the leader would be given up only after 4 s.
+        assert node.put("key", "x" * size, timeout=3.5).header.revision
