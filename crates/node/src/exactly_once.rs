@@ -19,15 +19,17 @@ impl Node {
         loop {
             command.session = number.as_ref().map(SequenceNumber::for_attempt);
             let proposal = Proposal::new(command)?;
-            let applied = self.repeat(&proposal, number.is_some(), call).await?;
-            number = match (number, &applied.outcome) {
-                (Some(number), Outcome::Refused(Rejection::SessionExpired(_))) => {
+            let applied = self.repeat(&proposal, number.is_some(), call).await;
+            number = match (number, applied.as_ref().map(|applied| &applied.outcome)) {
+                (Some(number), Ok(Outcome::Refused(Rejection::SessionExpired(_)))) => {
                     number.mark_session_expired();
                     self.sequence_number(call).await?
                 }
-                // The sessions may have no room for the response.
-                (Some(_), Outcome::Refused(Rejection::TooMany { .. })) => None,
-                _ => return Ok(applied),
+                // The sessions, or a full disk, may have no room for the response.
+                (Some(_), Ok(Outcome::Refused(Rejection::TooMany { .. })) | Err(Error::NoSpace { .. })) => {
+                    None
+                }
+                _ => return applied,
             };
             command = Command::clone(proposal.command());
         }

@@ -77,6 +77,17 @@ async fn comparisons_and_leases_cannot_use_up_the_space_for_deletes() {
     assert_eq!(node.status().await.low_space, None);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_session_does_not_keep_the_program_from_deleting_on_a_full_disk() {
+    let cluster = Cluster::start(3, no_elections).await;
+    let (leader, _) = cluster.roles().await;
+    write(&leader).await.expect("a write, which opens the session");
+    cluster.disks.values().for_each(|disk| disk.set_free(mib(100)));
+    until("writes are refused", &leader, Result::is_err).await;
+    let deleted = leader.delete("k").prev_kv().timeout(SOON).await.expect("deletes succeed");
+    assert_eq!(deleted.result.prev_kvs.len(), 1);
+}
+
 #[tokio::test]
 async fn running_out_of_inodes_counts_as_a_full_disk() {
     let cluster = Cluster::start(1, |_| ()).await;
