@@ -4,7 +4,7 @@
 // A method that kept its default would bypass the member's own version.
 #![warn(clippy::missing_trait_methods)]
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use quorate_client::{
@@ -18,6 +18,7 @@ use quorate_types::{
     KeyValue, LeaseId, LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Role, Txn,
     TxnResult, User, Watch, WriteAnswer,
 };
+use tokio::sync::Notify;
 
 use super::Node;
 
@@ -145,6 +146,10 @@ impl Api for Node {
 
     fn unbound(&self) -> Option<Node> {
         None
+    }
+
+    fn watch_prompted(&self, watch: Watch, prompt: Arc<Notify>) -> impl AsyncResult<WatchStream> {
+        self.inner.watch_prompted(watch, prompt)
     }
 
     fn confirm_ready(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The operations that [`Client`](crate::Client) and the embedded `quorate::Node` have in common.
 //! Code that is generic over these traits, such as [`recipes`](crate::recipes), runs on both.
 
-use std::{future::Future, pin::Pin, time::Duration};
+use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
@@ -10,6 +10,7 @@ use quorate_types::{
     KeyValue, LeaseId, LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Role, Txn,
     TxnResult, User, Watch, WatchUpdate, WriteAnswer,
 };
+use tokio::sync::Notify;
 
 use crate::{env::Env, recipes::Holders, requests::Turns};
 
@@ -352,6 +353,12 @@ pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
     #[doc(hidden)]
     fn unbound(&self) -> Option<Self> {
         None
+    }
+
+    /// Like [`WatchApi::watch_with`]. The watch also reports its progress whenever `prompt` is notified.
+    #[doc(hidden)]
+    fn watch_prompted(&self, watch: Watch, _prompt: Arc<Notify>) -> impl AsyncResult<WatchStream> {
+        self.watch_with(watch)
     }
 
     /// Completes a `ready` request whose read has succeeded. Returns false if the request must wait longer.

@@ -49,7 +49,10 @@ use std::{
 };
 
 use parking_lot::{Mutex, MutexGuard};
-use tokio::{sync::Mutex as AsyncMutex, time::Instant};
+use tokio::{
+    sync::{Mutex as AsyncMutex, Notify},
+    time::Instant,
+};
 
 pub use self::call::retry::unreachable;
 #[doc(hidden)]
@@ -382,6 +385,10 @@ impl api::Api for Client {
 
     fn unbound(&self) -> Option<Client> {
         self.inner.settings.clone().build().ok()
+    }
+
+    fn watch_prompted(&self, watch: Watch, prompt: Arc<Notify>) -> impl api::AsyncResult<api::WatchStream> {
+        self.start_watch(watch, prompt)
     }
 
     fn leased_txn_within(

@@ -100,7 +100,7 @@ use std::{
 
 use quorate_audit::{AuditLog, AuditedCall};
 use quorate_client::{
-    api::{Api, KvApi, LeaseApi},
+    api::{Api, KvApi, LeaseApi, WatchStream},
     env::Env,
     recipes::Holders,
     requests::Turns,
@@ -112,10 +112,10 @@ use quorate_store::state::{Caller, StateReader, View};
 use quorate_telemetry::error;
 use quorate_transport::{Acceptor, Connections};
 use quorate_types::{
-    CallOptions, ClusterId, Error, Grant, Header, Limits, NodeId, Txn, TxnResult, WriteAnswer,
+    CallOptions, ClusterId, Error, Grant, Header, Limits, NodeId, Txn, TxnResult, Watch, WriteAnswer,
 };
 use quorate_watch::Hub;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 pub use self::admission::{Load, Origin, QueueLoad};
@@ -316,6 +316,10 @@ impl Api for Node {
 
     fn update_turns(&self) -> Option<&Turns> {
         Some(&self.inner.update_turns)
+    }
+
+    async fn watch_prompted(&self, watch: Watch, prompt: Arc<Notify>) -> Result<WatchStream, Error> {
+        self.start_prompted_watch(watch, prompt).await
     }
 
     fn confirm_ready(&self) -> bool {

@@ -4,7 +4,7 @@
 use std::{
     future::Future,
     pin::Pin,
-    sync::atomic::Ordering::Relaxed,
+    sync::{Arc, atomic::Ordering::Relaxed},
     task::{Poll, ready},
     time::Duration,
 };
@@ -16,6 +16,7 @@ use quorate_store::state::{self, Need};
 use quorate_types::{CallOptions, Error, Header, Limit, Range, Watch, WatchUpdate};
 use quorate_watch::{Output, ProgressRequest, wire_bytes};
 use tokio::{
+    sync::Notify,
     task::{coop::poll_proceed, yield_now},
     time::sleep,
 };
@@ -49,7 +50,30 @@ pub struct RevisionLimit {
 impl WatchApi for Node {
     /// A watch with [`Watch::prev_kv`] ends with [`Error::TooLarge`] when a revision exceeds 1
     /// GiB, previous pairs included.
-    async fn watch_with(&self, mut watch: Watch) -> Result<WatchStream, Error> {
+    async fn watch_with(&self, watch: Watch) -> Result<WatchStream, Error> {
+        Ok(self.start_watch(watch).await?.0)
+    }
+}
+
+impl Node {
+    /// Starts a watch that reports its progress whenever `prompt` is notified.
+    pub(crate) async fn start_prompted_watch(
+        &self,
+        watch: Watch,
+        prompt: Arc<Notify>,
+    ) -> Result<WatchStream, Error> {
+        let (updates, progress) = self.start_watch(watch).await?;
+        let relay = async move {
+            loop {
+                prompt.notified().await;
+                progress.send();
+            }
+        };
+        // The relay never ends. It runs whenever the stream is polled.
+        Ok(updates.take_until(relay).boxed())
+    }
+
+    async fn start_watch(&self, mut watch: Watch) -> Result<(WatchStream, ProgressRequest), Error> {
         cooperate().await;
         let call = self.begin(CallOptions::default());
         self.inner.reads.await_first_catch_up(&call).await;
@@ -61,11 +85,11 @@ impl WatchApi for Node {
         }
         let bytes = if watch.prev_kv { PREV_KV_REVISION_BYTES_MAX } else { usize::MAX };
         let limit = RevisionLimit { name: Limit::PrevKvRevisionBytes, bytes };
-        let (outputs, _) = self.open_watch_in_parts(watch, None)?;
+        let (outputs, progress) = self.open_watch_in_parts(watch, None)?;
         let node = self.clone();
         let mut updates = limit.join_parts(outputs).map_ok(move |output| node.watch_update(output));
         let first = updates.next().await.unwrap_or(Err(Error::ShuttingDown));
-        started_watch(first, updates.boxed()).map(cooperative)
+        Ok((cooperative(started_watch(first, updates.boxed())?), progress))
     }
 }
 

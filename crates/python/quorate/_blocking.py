@@ -15,7 +15,7 @@ from ._holds import CAMPAIGN_PAUSE, BaseLeadership, BaseLease, BaseLock, Hold
 from ._mirror import MIRROR_BYTES_MAX, BaseMirror, Snapshot
 from ._node import BaseNode
 from ._registration import BaseRegistration
-from ._requests import Data, Guard
+from ._requests import Data, Guard, Level
 from ._store import BaseStore
 from ._update import Change, Update
 from ._writes import Writes
@@ -94,6 +94,10 @@ class Registration(BaseRegistration):
 class Mirror(BaseMirror):
     """A copy of all keys under a prefix, in this process's memory. It follows their changes in the background."""
 
+    def sync(self) -> Snapshot:
+        """Returns a copy with every write that was acknowledged before this call. It costs a linearizable read."""
+        return Snapshot(block(self._mirror.sync()))
+
     def changed(self, timeout: float | None = None) -> Snapshot:
         """Waits for a change since the last call, and returns the newest copy. Several changes can arrive as one.
 
@@ -110,12 +114,13 @@ class Store(BaseStore[Lease, Lock, Leadership], _Updates, Blocking):
     _lock_class = Lock
     _leadership_class = Leadership
 
-    def mirror(self, prefix: Data, *, bytes_max: int = MIRROR_BYTES_MAX) -> Mirror:
+    def mirror(self, prefix: Data, *, bytes_max: int = MIRROR_BYTES_MAX, consistency: Level = "linearizable") -> Mirror:
         """Copies all keys under a prefix into memory, and keeps the copy up to date.
 
         `bytes_max` limits the keys and values, plus 256 bytes for each pair. Beyond it, the mirror ends with `Invalid`.
+        `consistency` is the level of the first copy. With "eventual", a mirror opens even without a quorum.
         """
-        return Mirror(block(self._store.mirror(prefix, bytes_max)))
+        return Mirror(block(self._store.mirror(prefix, bytes_max, (consistency, None, None, "any"))))
 
     def register(self, key: Data, value: Data, *, ttl: float = 10) -> Registration:
         """Puts a key that outlives this process by `ttl`. If it expires in an outage or is deleted, it is put again."""

@@ -65,12 +65,12 @@ class BaseMirror:
         self._mirror = mirror
 
     def snapshot(self) -> Snapshot:
-        """Returns the current copy. This makes no request, and copies no keys."""
+        """Returns the current copy. This makes no request, and copies no keys. It may lack the latest writes."""
         return Snapshot(self._mirror.snapshot())
 
     @property
     def age(self) -> float:
-        """The copy includes every write that was acknowledged at least this many seconds ago."""
+        """The copy includes every write that was acknowledged at least this many seconds ago. It can be `inf`."""
         return self._mirror.age()
 
     @property

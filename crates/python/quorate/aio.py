@@ -23,7 +23,7 @@ from ._mirror import MIRROR_BYTES_MAX, BaseMirror, Snapshot
 from ._node import BaseNode
 from ._process import holders
 from ._registration import BaseRegistration
-from ._requests import Data, Guard, Keys
+from ._requests import Data, Guard, Keys, Level
 from ._store import BaseStore
 from ._stream import AsyncStream as Stream
 from ._update import Change, Update
@@ -138,6 +138,10 @@ class Registration(BaseRegistration):
 class Mirror(BaseMirror):
     """A copy of all keys under a prefix, in this process's memory. It follows their changes in the background."""
 
+    async def sync(self) -> Snapshot:
+        """Returns a copy with every write that was acknowledged before this call. It costs a linearizable read."""
+        return Snapshot(await wait(self._mirror.sync()))
+
     async def changed(self, timeout: float | None = None) -> Snapshot:
         """Waits for a change since the last call, and returns the newest copy. Several changes can arrive as one.
 
@@ -173,12 +177,13 @@ class Store(BaseStore[Lease, Lock, Leadership], _Updates, Async):
         """Streams the leader of an election, and then every change of the leader or its value."""
         return Stream((await wait(self._store.observe(name)))._feed)
 
-    async def mirror(self, prefix: Data, *, bytes_max: int = MIRROR_BYTES_MAX) -> Mirror:
+    async def mirror(self, prefix: Data, *, bytes_max: int = MIRROR_BYTES_MAX, consistency: Level = "linearizable") -> Mirror:
         """Copies all keys under a prefix into memory, and keeps the copy up to date.
 
         `bytes_max` limits the keys and values, plus 256 bytes for each pair. Beyond it, the mirror ends with `Invalid`.
+        `consistency` is the level of the first copy. With "eventual", a mirror opens even without a quorum.
         """
-        return Mirror(await wait(self._store.mirror(prefix, bytes_max)))
+        return Mirror(await wait(self._store.mirror(prefix, bytes_max, (consistency, None, None, "any"))))
 
     async def register(self, key: Data, value: Data, *, ttl: float = 10) -> Registration:
         """Puts a key that outlives this process by `ttl`. If it expires in an outage or is deleted, it is put again."""

@@ -1,7 +1,8 @@
 //! Mirrors and their snapshots. The pairs stay in Rust, and Python gets copies only of those that it reads.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use futures::FutureExt;
 use parking_lot::Mutex;
 use pyo3::{prelude::*, types::PyBytes};
 use quorate::{Bytes, Revision};
@@ -20,7 +21,7 @@ struct Inner {
     mirror: Mutex<Option<quorate::Mirror>>,
     stop: CancellationToken,
     /// Keeps the store open for a program that holds only the mirror.
-    _worker: Arc<Worker>,
+    worker: Arc<Worker>,
 }
 
 impl Inner {
@@ -32,7 +33,7 @@ impl Inner {
 impl Mirror {
     pub fn new(worker: Arc<Worker>, mirror: quorate::Mirror) -> Mirror {
         let (mirror, stop) = (Mutex::new(Some(mirror)), worker.closing().child_token());
-        Mirror(ProcessLocal::new(Arc::new(Inner { mirror, stop, _worker: worker })))
+        Mirror(ProcessLocal::new(Arc::new(Inner { mirror, stop, worker })))
     }
 }
 
@@ -57,8 +58,15 @@ impl Mirror {
         }))
     }
 
+    fn sync(&self) -> PyResult<Call> {
+        let inner = self.0.get()?;
+        let mirror = inner.open()?;
+        Ok(inner.worker.read(async move { mirror.sync().await.map(Snapshot) }.boxed()))
+    }
+
     fn age(&self) -> PyResult<f64> {
-        Ok(self.0.get()?.open()?.age().as_secs_f64())
+        let age = self.0.get()?.open()?.age();
+        Ok(if age == Duration::MAX { f64::INFINITY } else { age.as_secs_f64() })
     }
 
     fn is_in_contact(&self) -> bool {

@@ -241,9 +241,11 @@ impl Store {
         request!(self, read, |api| Ok(open_scan(worker, api.scan(scan, at.0, options.0).await?)))
     }
 
-    fn mirror(&self, prefix: Arg<Bytes>, bytes_max: usize) -> PyResult<Call> {
+    fn mirror(&self, prefix: Arg<Bytes>, bytes_max: usize, at: Arg<Consistency>) -> PyResult<Call> {
         let worker = self.0.get()?.0.clone();
-        request!(self, read, |api| Ok(Mirror::new(worker, api.mirror(prefix.0).bytes_max(bytes_max).await?)))
+        request!(self, read, |api| {
+            Ok(Mirror::new(worker, api.mirror(prefix.0).bytes_max(bytes_max).at(at.0.level).await?))
+        })
     }
 
     fn put(&self, put: Arg<Put>, ttl: Option<Seconds>, options: Arg<CallOptions>) -> PyResult<Call> {

@@ -1,4 +1,5 @@
 import asyncio
+import math
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -91,3 +92,23 @@ async def test_a_change_wakes_every_task_and_survives_a_cancelled_one(cluster, c
         until(lambda: flags.snapshot()["flags/a"] == b"2")  # The change arrives while the loop is blocked.
         waiting.cancel()
         assert await flags.changed(30) == {b"flags/a": b"2"}
+
+
+def test_sync_has_the_callers_own_writes(store):
+    with store.mirror("flags/") as flags:
+        for number in range(20):
+            store.put("flags/dark", str(number))
+            revision = store.put("outside", "").header.revision
+            snapshot = flags.sync()
+            assert snapshot["flags/dark"] == b"%d" % number and snapshot.revision >= revision
+
+
+def test_an_eventual_mirror_opens_without_a_quorum(quorate_cluster):
+    store = quorate_cluster.connect()
+    store.put("flags/dark", "on")
+    store.get("flags/dark", route="1")
+    for member in (2, 3, 1):
+        quorate_cluster.kill(member)
+    quorate_cluster.restart(1)
+    with store.mirror("flags/", consistency="eventual") as flags:
+        assert (dict(flags.snapshot()), flags.is_in_contact, flags.age) == ({b"flags/dark": b"on"}, False, math.inf)

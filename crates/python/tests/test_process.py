@@ -162,3 +162,16 @@ def test_the_metadata_needs_no_build(python, tmp_path):
     env = os.environ | {"PYTHONPATH": str(ROOT / "crates/python/backend")}
     name = python(source, env, cwd=tmp_path).communicate()[0].strip()
     assert (tmp_path / name / "METADATA").read_text("utf-8") == metadata.distribution("quorate").read_text("METADATA")
+
+
+def test_a_clean_shutdown_warns_of_nothing(python, tmp_path):
+    source = """
+        import quorate
+        for shared in (False, True):
+            with quorate.Node.start("data", shared=shared, default_timeout="30s") as node:
+                node.ready()
+                kept = node.mirror("flags/"), node.register("services/web", "up"), node.watch("key")
+                node.put("flags/dark", "on")
+                kept[0].changed()
+    """
+    assert python(source, os.environ, cwd=tmp_path).communicate() == ("", "")

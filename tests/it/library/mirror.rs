@@ -1,6 +1,9 @@
 //! A local copy of a prefix.
 
-use quorate::{CallOptions, Error, KvApi, Mirror, Op, Store};
+use std::time::Duration;
+
+use quorate::{CallOptions, Error, KvApi, Level, Mirror, Node, Op, Store};
+use tokio::time::timeout;
 
 use super::start;
 use crate::support::{SOON, embedded, eventually};
@@ -66,5 +69,50 @@ async fn a_mirror_says_that_it_is_cut_off_and_outlasts_a_compaction() -> Result<
     cluster.heal(1);
     until("the mirror is in contact", || mirror.is_in_contact()).await;
     assert_eq!(keys(&mirror), ["flags/new"]);
+    Ok(())
+}
+
+async fn syncs_with_every_write(store: impl Store, other: &Node) -> Result<(), Error> {
+    let mirror = store.mirror("flags/").await?;
+    for round in 0..30 {
+        other.put("flags/dark", round.to_string()).await?;
+        assert_eq!(mirror.sync().await?.value("flags/dark"), Some(&round.to_string().into()));
+        // No event tells the mirror of this write. Each wait for a regular progress report would take a second.
+        let revision = store.put("outside", "").await?.header.revision;
+        assert!(mirror.sync().await?.revision() >= revision && mirror.snapshot().revision() >= revision);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn sync_returns_every_acknowledged_write_without_waiting_for_a_regular_report() -> Result<(), Error> {
+    let cluster = embedded::start_with(3, embedded::stable_leader).await?;
+    let leader = cluster.leader().await?;
+    let both = async {
+        syncs_with_every_write(cluster.node(leader.id() % 3 + 1), &leader).await?;
+        syncs_with_every_write(embedded::client(&cluster), &leader).await
+    };
+    timeout(Duration::from_secs(25), both).await.expect("far less than a second for each round")
+}
+
+#[tokio::test]
+async fn a_mirror_opens_from_the_disk_without_a_quorum_and_catches_up_later() -> Result<(), Error> {
+    let mut cluster = start(3).await?;
+    cluster.node(1).put("flags/old", "").await?;
+    cluster.node(1).ready().await?;
+    cluster.isolate(1);
+    cluster.stop(1).await?;
+    cluster.leader().await?.put("flags/new", "").await?;
+    cluster.restart(1).await?;
+    let mirror = cluster.node(1).mirror("flags/").at(Level::Eventual).await?;
+    assert_eq!(
+        (keys(&mirror), mirror.is_in_contact(), mirror.age()),
+        (vec!["flags/old".into()], false, Duration::MAX)
+    );
+    cluster.heal(1);
+    cluster.node(1).ready().await?;
+    assert!(mirror.sync().await?.len() == 2 && mirror.is_in_contact());
+    cluster.stop(1).await?;
+    assert_eq!(mirror.sync().await.err(), Some(Error::ShuttingDown));
     Ok(())
 }

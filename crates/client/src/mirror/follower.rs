@@ -3,15 +3,15 @@
 //! A watch that is cut off is as silent as one without changes. So the follower also asks the cluster for its revision
 //! every second. The copy is *confirmed* once the watch has reached that revision.
 
-use std::{pin::pin, time::Duration};
+use std::{mem, pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
 use quorate_types::{
-    CallOptions, Consistency, Error, Header, KeyRange, Range, Revision, Watch, WatchUpdate, error::printable,
+    CallOptions, Error, Header, KeyRange, Level, Range, Revision, Watch, WatchUpdate, error::printable,
 };
 use tokio::{sync::watch, time::sleep};
 
-use super::Snapshot;
+use super::{Snapshot, contact::Contact};
 use crate::{api::Api, env::Moment, recipes::backoff::Backoff};
 
 /// How often the follower asks for the cluster's revision, and the watch reports its own.
@@ -20,8 +20,6 @@ const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 /// What the handles of a mirror see. They are notified only when the keys change.
 pub struct Published {
     pub snapshot: Snapshot,
-    /// The copy includes every write that was acknowledged before this moment.
-    pub confirmed: Moment,
     /// Why the mirror has ended.
     pub end: Option<Error>,
 }
@@ -31,57 +29,77 @@ pub struct Follower<A> {
     keys: KeyRange,
     bytes_max: usize,
     published: watch::Sender<Published>,
+    /// The revision of the published copy. It also advances while the keys stay the same.
+    reached: watch::Sender<Revision>,
+    contact: Arc<Contact>,
+    /// Whether the log has reported an interruption that is not over yet.
+    is_interrupted: bool,
 }
 
 impl<A: Api> Follower<A> {
-    /// Reads the first copy.
-    pub async fn load(api: A, keys: KeyRange, bytes_max: usize) -> Result<Follower<A>, Error> {
-        let empty = Published { snapshot: Snapshot::empty(), confirmed: api.env().now(), end: None };
-        let follower = Follower { api, keys, bytes_max, published: watch::Sender::new(empty) };
-        follower.reload(&follower.api).await?;
+    /// Reads the first copy at `level`.
+    pub async fn load(api: A, keys: KeyRange, bytes_max: usize, level: Level) -> Result<Follower<A>, Error> {
+        let follower = Follower {
+            published: watch::Sender::new(Published { snapshot: Snapshot::empty(), end: None }),
+            reached: watch::Sender::new(0),
+            contact: Arc::new(Contact::new(&api, &keys)),
+            is_interrupted: false,
+            api,
+            keys,
+            bytes_max,
+        };
+        follower.reload(&follower.api, level).await?;
         Ok(follower)
     }
 
-    pub fn subscribe(&self) -> watch::Receiver<Published> {
-        self.published.subscribe()
+    pub fn subscribe(&self) -> (watch::Receiver<Published>, watch::Receiver<Revision>) {
+        (self.published.subscribe(), self.reached.subscribe())
+    }
+
+    pub fn contact(&self) -> Arc<Contact> {
+        self.contact.clone()
     }
 
     /// Follows the changes until an error cannot heal.
     pub async fn run(mut self) {
-        let (mut backoff, prefix) = (Backoff::default(), printable(&self.keys.start));
+        let mut backoff = Backoff::default();
         let end = loop {
-            let confirmed = self.published.borrow().confirmed;
             let interrupted = self.follow().await;
-            if self.published.borrow().confirmed != confirmed {
-                tracing::warn!(%prefix, error = %interrupted, "a mirror is interrupted: trying again");
-                backoff = Backoff::default();
+            if !self.is_interrupted && self.can_heal(&interrupted) {
+                tracing::warn!(prefix = %self.prefix(), error = %interrupted, "a mirror is interrupted: trying again");
+                (self.is_interrupted, backoff) = (true, Backoff::default());
             }
             match self.recover(interrupted).await {
                 Ok(()) => {}
-                // Another cluster at the same endpoints may be there only for a while.
-                Err(error)
-                    if error.can_heal(self.api.fails_over()) || matches!(error, Error::WrongCluster(_)) =>
-                {
-                    backoff.pause(&self.api, &error).await
-                }
+                Err(error) if self.can_heal(&error) => backoff.pause(&self.api, &error).await,
                 Err(error) => break error,
             }
         };
         if end != Error::ShuttingDown {
-            tracing::error!(%prefix, error = %end, "a mirror has ended, and keeps its last copy");
+            tracing::error!(prefix = %self.prefix(), error = %end, "a mirror has ended, and keeps its last copy");
         }
         self.published.send_if_modified(|published| published.end.replace(end).is_some());
+    }
+
+    /// Another cluster at the same endpoints may be there only for a while.
+    fn can_heal(&self, error: &Error) -> bool {
+        error.can_heal(self.api.fails_over()) || matches!(error, Error::WrongCluster(_))
+    }
+
+    fn prefix(&self) -> String {
+        printable(&self.keys.start)
     }
 
     /// Reads all keys again, if the watch cannot go on from the copy's revision.
     async fn recover(&mut self, interrupted: Error) -> Result<(), Error> {
         match interrupted {
-            Error::Compacted { .. } => self.reload(&self.api).await,
+            Error::Compacted { .. } => self.reload(&self.api, Level::Linearizable).await,
             // A cluster that is restored or rebuilt has a new id.
             Error::WrongCluster(_) => {
                 let successor = self.api.unbound().ok_or(interrupted)?;
-                self.reload(&successor).await?;
-                tracing::warn!(prefix = %printable(&self.keys.start), "a mirror now follows another cluster");
+                self.reload(&successor, Level::Linearizable).await?;
+                self.contact.ask_through(&successor, &self.keys);
+                tracing::warn!(prefix = %self.prefix(), "a mirror now follows another cluster");
                 self.api = successor;
                 Ok(())
             }
@@ -90,11 +108,12 @@ impl<A: Api> Follower<A> {
     }
 
     /// Reads all keys at one revision, page by page, and then publishes them.
-    async fn reload(&self, api: &A) -> Result<(), Error> {
+    async fn reload(&self, api: &A, level: Level) -> Result<(), Error> {
         let (mut snapshot, mut rest, began) = (Snapshot::empty(), self.keys.clone(), api.env().now());
+        let mut staleness = None;
         loop {
             let range = Range { revision: snapshot.revision, ..Range::new(rest.clone()) };
-            let page = match api.range_with(range, Consistency::default(), CallOptions::default()).await {
+            let page = match api.range_with(range, level.into(), CallOptions::default()).await {
                 Err(Error::Compacted { .. }) => {
                     (snapshot, rest) = (Snapshot::empty(), self.keys.clone());
                     continue;
@@ -102,7 +121,7 @@ impl<A: Api> Follower<A> {
                 page => page?,
             };
             if snapshot.revision == 0 {
-                snapshot.revision = page.header.revision;
+                (snapshot.revision, staleness) = (page.header.revision, page.evidence.staleness_bound);
             }
             let next = page
                 .result
@@ -115,19 +134,24 @@ impl<A: Api> Follower<A> {
             let Some(next) = next else { break };
             rest.start = next.into();
         }
-        self.published.send_replace(Published { snapshot, confirmed: began, end: None });
+        self.publish(snapshot);
+        if let Some(age) = if level.is_linearizable() { Some(Duration::ZERO) } else { staleness } {
+            self.contact.confirm(began, age);
+        }
         Ok(())
     }
 
     /// Applies the changes of a watch. Returns why that has ended.
-    async fn follow(&self) -> Error {
+    async fn follow(&mut self) -> Error {
         let (start_revision, progress_interval) = (self.revision() + 1, Some(CONFIRM_INTERVAL));
         let watch = Watch { start_revision, progress_interval, ..Watch::new(self.keys.clone()) };
-        let mut updates = match self.api.watch_with(watch).await {
+        let mut updates = match self.api.watch_prompted(watch, self.contact.prompt()).await {
             Ok(updates) => updates,
             Err(error) => return error,
         };
-        let mut revisions = pin!(stream::repeat(()).then(|()| self.cluster_revision()));
+        let contact = self.contact();
+        let mut revisions =
+            pin!(stream::repeat(()).then(|()| sleep(CONFIRM_INTERVAL)).then(|()| contact.ask()));
         // The oldest revision of the cluster that the copy has not reached, and when it was asked for.
         let mut awaited: Option<(Revision, Moment)> = None;
         loop {
@@ -140,27 +164,18 @@ impl<A: Api> Follower<A> {
                 return error;
             }
             if let Some((_, asked)) = awaited.take_if(|(revision, _)| *revision <= self.revision()) {
-                self.update_quietly(|published| published.confirmed = asked);
+                self.contact.confirm(asked, Duration::ZERO);
+                if mem::take(&mut self.is_interrupted) {
+                    tracing::info!(prefix = %self.prefix(), "a mirror follows the changes again");
+                }
             }
         }
-    }
-
-    /// After a pause, returns the cluster's revision and the moment before it was asked for.
-    async fn cluster_revision(&self) -> Result<(Revision, Moment), Error> {
-        sleep(CONFIRM_INTERVAL).await;
-        // One key of the prefix is enough, and the caller may read it.
-        let key = KeyRange::key([&self.keys.start[..], b"\0"].concat());
-        let (range, asked) = (Range { count_only: true, ..Range::new(key) }, self.api.env().now());
-        let answer = self.api.range_with(range, Consistency::default(), CallOptions::default()).await?;
-        Ok((answer.header.revision, asked))
     }
 
     fn apply(&self, update: WatchUpdate) -> Result<(), Error> {
         match update {
             WatchUpdate::Created(_) => {}
-            WatchUpdate::Progress(Header { revision, .. }) => self.update_quietly(|published| {
-                published.snapshot.revision = published.snapshot.revision.max(revision);
-            }),
+            WatchUpdate::Progress(Header { revision, .. }) => self.advance(revision),
             WatchUpdate::Events { header, events } => {
                 let mut snapshot = self.published.borrow().snapshot.clone();
                 snapshot.revision = header.revision;
@@ -168,17 +183,24 @@ impl<A: Api> Follower<A> {
                     if event.deleted { snapshot.remove(&event.kv.key) } else { snapshot.insert(event.kv) }
                 }
                 self.check_size(&snapshot)?;
-                self.published.send_modify(|published| published.snapshot = snapshot);
+                self.publish(snapshot);
             }
         }
         Ok(())
     }
 
-    fn update_quietly(&self, change: impl FnOnce(&mut Published)) {
+    fn publish(&self, snapshot: Snapshot) {
+        self.published.send_modify(|published| published.snapshot = snapshot);
+        self.reached.send_replace(self.revision());
+    }
+
+    /// Records that the keys are unchanged up to `revision`. That does not wake the callers of `changed`.
+    fn advance(&self, revision: Revision) {
         self.published.send_if_modified(|published| {
-            change(published);
+            published.snapshot.revision = published.snapshot.revision.max(revision);
             false
         });
+        self.reached.send_replace(self.revision());
     }
 
     fn revision(&self) -> Revision {

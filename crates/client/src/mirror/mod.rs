@@ -1,20 +1,28 @@
-//! A local copy of a prefix. `snapshot` is the copy, and `follower` keeps it up to date.
+//! A local copy of a prefix. `snapshot` is the copy, `follower` keeps it up to date, and `contact` knows its age.
 
+mod contact;
 mod follower;
 mod snapshot;
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use quorate_types::{Error, KeyRange};
-use tokio::sync::watch;
+use quorate_types::{Error, KeyRange, Level, Revision};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 use tokio_util::task::AbortOnDropHandle;
 
-use self::follower::{Follower, Published};
 pub use self::snapshot::Snapshot;
-use crate::{
-    api::Api,
-    env::{Env, Moment},
+use self::{
+    contact::Contact,
+    follower::{Follower, Published},
 };
+use crate::api::Api;
+
+/// The bounds of the pause after which `sync` asks the watch for its progress again. The pause doubles each time.
+const PROMPT_PAUSE_MIN: Duration = Duration::from_millis(1);
+const PROMPT_PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// A mirror is out of contact when the cluster has not confirmed it for this long.
 const CONTACT_AGE_MAX: Duration = Duration::from_secs(5);
@@ -34,24 +42,78 @@ const CONTACT_AGE_MAX: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct Mirror {
     published: watch::Receiver<Published>,
-    env: Env,
+    reached: watch::Receiver<Revision>,
+    contact: Arc<Contact>,
+    /// The default timeout of the handle that has opened the mirror.
+    timeout: Duration,
     _following: Arc<AbortOnDropHandle<()>>,
 }
 
 impl Mirror {
-    pub(crate) async fn start<A: Api>(api: &A, keys: KeyRange, bytes_max: usize) -> Result<Mirror, Error> {
-        let follower = Follower::load(api.clone(), keys, bytes_max).await?;
-        let (published, env) = (follower.subscribe(), api.env().clone());
+    pub(crate) async fn start<A: Api>(
+        api: &A,
+        keys: KeyRange,
+        bytes_max: usize,
+        level: Level,
+    ) -> Result<Mirror, Error> {
+        let follower = Follower::load(api.clone(), keys, bytes_max, level).await?;
+        let (published, reached) = follower.subscribe();
         Ok(Mirror {
             published,
-            env,
+            reached,
+            contact: follower.contact(),
+            timeout: api.effective_timeout(None),
             _following: Arc::new(AbortOnDropHandle::new(tokio::spawn(follower.run()))),
         })
     }
 
-    /// Returns the current copy. This makes no request, and copies no keys.
+    /// Returns the current copy. This makes no request, and copies no keys. The copy may lack a write that has just
+    /// returned, even one of this process. [`Mirror::sync`] waits for such writes.
     pub fn snapshot(&self) -> Snapshot {
         self.published.borrow().snapshot.clone()
+    }
+
+    /// Returns a copy that has every write that was acknowledged before this call, to any client. Later snapshots have
+    /// them too. This costs a linearizable read, however many keys there are.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// let flags = store.mirror("flags/").await?;
+    /// store.delete("flags/dark").await?;
+    /// assert_eq!(flags.sync().await?.value("flags/dark"), None);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of a linearizable read, [`Error::Deadline`] after the default timeout, or the reason why the mirror has ended.
+    pub async fn sync(&self) -> Result<Snapshot, Error> {
+        if let Some(end) = self.published.borrow().end.clone() {
+            return Err(end);
+        }
+        let began = Instant::now();
+        let (revision, asked) = self.contact.ask().await?;
+        let reached = timeout(self.timeout.saturating_sub(began.elapsed()), self.reach(revision)).await;
+        reached.map_err(|_| Error::deadline(format!("the mirror to reach revision {revision}")))??;
+        self.contact.confirm(asked, Duration::ZERO);
+        Ok(self.snapshot())
+    }
+
+    /// Waits until the copy is at `revision`. If no key of the prefix has changed, only a progress report shows that.
+    async fn reach(&self, revision: Revision) -> Result<(), Error> {
+        let (mut reached, mut pause) = (self.reached.clone(), PROMPT_PAUSE_MIN);
+        while *reached.borrow() < revision {
+            self.contact.prompt().notify_one();
+            if let Ok(Err(_)) = timeout(pause, reached.wait_for(|reached| *reached >= revision)).await {
+                return Err(self.end());
+            }
+            pause = (pause * 2).min(PROMPT_PAUSE_MAX);
+        }
+        Ok(())
+    }
+
+    /// Returns why the follower is gone.
+    fn end(&self) -> Error {
+        self.published.borrow().end.clone().unwrap_or(Error::ShuttingDown)
     }
 
     /// Waits for a change since this handle's last call, and returns the newest copy. Several changes can arrive as one.
@@ -60,20 +122,15 @@ impl Mirror {
     /// The reason why the mirror has ended, such as [`Error::TooLarge`] at its memory limit, a revoked permission, or the
     /// shutdown of its member. An outage does not end it. [`Mirror::snapshot`] keeps returning the last whole copy.
     pub async fn changed(&mut self) -> Result<Snapshot, Error> {
-        let has_changed = self.published.changed().await.is_ok();
-        let published = self.published.borrow_and_update();
-        if has_changed {
-            Ok(published.snapshot.clone())
-        } else {
-            Err(published.end.clone().unwrap_or(Error::ShuttingDown))
-        }
+        self.published.changed().await.map_err(|_| self.end())?;
+        Ok(self.published.borrow_and_update().snapshot.clone())
     }
 
     /// The copy includes every write that was acknowledged at least this long ago. In a healthy cluster, this stays below
-    /// three seconds, and changes arrive much sooner.
+    /// three seconds, and changes arrive much sooner. It is [`Duration::MAX`] while the age is unknown, as in a mirror that
+    /// was [opened without a quorum](crate::requests::MirrorRequest::at).
     pub fn age(&self) -> Duration {
-        let confirmed: Moment = self.published.borrow().confirmed;
-        self.env.now().since(confirmed)
+        self.contact.age()
     }
 
     /// Whether the mirror runs, and its [age](Mirror::age) is below five seconds.

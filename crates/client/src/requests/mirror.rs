@@ -1,7 +1,7 @@
 //! `mirror`.
 
 use bytes::Bytes;
-use quorate_types::{Error, KeyRange};
+use quorate_types::{Error, KeyRange, Level};
 
 use super::Answer;
 use crate::{Mirror, api::Api};
@@ -16,12 +16,27 @@ pub struct MirrorRequest<'a, A> {
     api: &'a A,
     keys: KeyRange,
     bytes_max: usize,
+    level: Level,
 }
 
 impl<'a, A> MirrorRequest<'a, A> {
     #[doc(hidden)]
     pub fn new(api: &'a A, prefix: Bytes) -> Self {
-        MirrorRequest { api, keys: KeyRange::prefix(prefix), bytes_max: BYTES_MAX }
+        MirrorRequest {
+            api,
+            keys: KeyRange::prefix(prefix),
+            bytes_max: BYTES_MAX,
+            level: Level::Linearizable,
+        }
+    }
+
+    /// Sets the consistency level of the first copy. Default: [`Level::Linearizable`].
+    ///
+    /// With [`Level::Eventual`], a mirror opens from a member's own disk even without a quorum. It is then not
+    /// [in contact](Mirror::is_in_contact), and catches up once the cluster is back.
+    pub fn at(mut self, level: Level) -> Self {
+        self.level = level;
+        self
     }
 
     /// Sets how much memory the copy may take: its keys and values, and 256 bytes for each pair. Default: 256 MiB. While
@@ -37,6 +52,6 @@ impl<'a, A: Api> IntoFuture for MirrorRequest<'a, A> {
     type IntoFuture = Answer<'a, Mirror>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(Mirror::start(self.api, self.keys, self.bytes_max))
+        Box::pin(Mirror::start(self.api, self.keys, self.bytes_max, self.level))
     }
 }

@@ -18,7 +18,11 @@ mod mailbox;
 mod resume;
 mod stream;
 
-use quorate_types::Watch;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use quorate_types::{Error, Watch};
+use tokio::sync::Notify;
 
 use self::resume::ResumingWatch;
 pub(super) use self::stream::SharedStream;
@@ -27,8 +31,19 @@ use crate::api::{AsyncResult, WatchApi, WatchStream, started_watch};
 
 impl WatchApi for Client {
     fn watch_with(&self, watch: Watch) -> impl AsyncResult<WatchStream> {
+        self.start_watch(watch, Arc::default())
+    }
+}
+
+impl Client {
+    /// Starts a watch that asks its member for its progress whenever `prompt` is notified.
+    pub(crate) fn start_watch(
+        &self,
+        watch: Watch,
+        prompt: Arc<Notify>,
+    ) -> BoxFuture<'_, Result<WatchStream, Error>> {
         boxed(async move {
-            let mut watch = ResumingWatch::new(self.clone(), watch);
+            let mut watch = ResumingWatch::new(self.clone(), watch, prompt);
             let first = watch.start().await;
             started_watch(first, watch.into_stream())
         })

@@ -1,10 +1,13 @@
 //! Resumes a watch after its stream, its member or its mailbox has failed.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures::stream::try_unfold;
 use quorate_types::{Error, Watch, WatchUpdate};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout},
+};
 
 use super::{cursor::Cursor, mailbox::Interruption, stream::Subscription};
 use crate::{
@@ -28,6 +31,8 @@ pub struct ResumingWatch {
     watch: Watch,
     cursor: Cursor,
     subscription: Option<Subscription>,
+    /// Notified when the caller wants a progress report.
+    prompt: Arc<Notify>,
     /// The most informative reason why the watch has not started yet.
     start_failure: Option<AttemptError>,
     /// Failures since the last response.
@@ -37,7 +42,7 @@ pub struct ResumingWatch {
 }
 
 impl ResumingWatch {
-    pub fn new(client: Client, mut watch: Watch) -> ResumingWatch {
+    pub fn new(client: Client, mut watch: Watch, prompt: Arc<Notify>) -> ResumingWatch {
         // On the wire, zero means no interval.
         watch.progress_interval.take_if(|interval| interval.is_zero());
         let cursor = Cursor::new(&watch).after(client.view().revision());
@@ -46,6 +51,7 @@ impl ResumingWatch {
             watch,
             cursor,
             subscription: None,
+            prompt,
             start_failure: None,
             failures: 0,
             refused_tokens: 0,
@@ -85,7 +91,7 @@ impl ResumingWatch {
             }
         };
         let response = match self.cursor.created {
-            true => subscription.mailbox.pop().await?,
+            true => subscription.next_response(&self.prompt).await?,
             false => subscription.first_response().await?,
         };
         self.failures = 0;

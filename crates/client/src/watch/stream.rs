@@ -9,7 +9,7 @@ use std::{
 use parking_lot::Mutex;
 use quorate_types::{CallOptions, Error, Route};
 use tokio::{
-    sync::mpsc,
+    sync::{Notify, mpsc},
     time::{Instant, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -248,11 +248,14 @@ impl MemberStream {
         if silent_intervals > PROGRESS_REQUESTS_MAX {
             return Err(self.connection_error(NOT_RESPONDING));
         }
-        let progress = watch_request::Request::Progress(v1::WatchProgress { watch_id: id });
-        // If the queue is full, skip this request: an answer to any queued request also shows that the member
-        // is alive.
-        let _ = self.requests.try_send(v1::WatchRequest { request: Some(progress) });
+        self.request_progress(id);
         Ok(true)
+    }
+
+    /// Asks for the progress of a watch. If the queue is full, the request is skipped, and the caller asks again later.
+    fn request_progress(&self, id: u64) {
+        let progress = watch_request::Request::Progress(v1::WatchProgress { watch_id: id });
+        let _ = self.requests.try_send(v1::WatchRequest { request: Some(progress) });
     }
 
     /// Cancels a watch on the member. If the queue is full, the next response for the watch triggers another
@@ -285,7 +288,7 @@ pub(crate) struct Subscription {
     stream: Arc<MemberStream>,
     id: u64,
     /// Receives the responses.
-    pub mailbox: Arc<Mailbox>,
+    mailbox: Arc<Mailbox>,
 }
 
 impl Subscription {
@@ -299,6 +302,17 @@ impl Subscription {
                 Ok(response) => return response,
                 Err(_) if responses() > before => {}
                 Err(_) => return Err(Interruption::Cancelled(self.stream.connection_error(NOT_RESPONDING))),
+            }
+        }
+    }
+
+    /// Waits for a later response. Meanwhile, it asks for the watch's progress whenever `prompt` is notified.
+    pub async fn next_response(&self, prompt: &Notify) -> Result<v1::WatchResponse, Interruption> {
+        loop {
+            tokio::select! {
+                biased;
+                response = self.mailbox.pop() => return response,
+                () = prompt.notified() => self.stream.request_progress(self.id),
             }
         }
     }
