@@ -53,7 +53,6 @@
 #[allow(clippy::print_stdout, clippy::print_stderr)]
 #[doc(hidden)]
 pub mod cli;
-mod metrics;
 #[doc(hidden)]
 pub mod node;
 #[doc(hidden)]
@@ -104,10 +103,9 @@ pub use quorate_types::{
 
 #[doc(inline)]
 pub use self::{
-    metrics::Metrics,
     node::{
-        Conflict, ConflictCause, Node, ScheduledBackups, ScopedNode, Sickness, SicknessCause, StartCause,
-        StartError, StateHash, Status, TimeoutAdvice,
+        Conflict, ConflictCause, Metrics, Node, ScheduledBackups, ScopedNode, Sickness, SicknessCause,
+        StartCause, StartError, StateHash, Status, TimeoutAdvice,
     },
     server::{Server, ServerError, run as serve},
 };
