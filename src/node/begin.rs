@@ -63,7 +63,9 @@ impl Node {
         let starting = quorate_node::Node::start_on(Arc::new(Disks), Env::real(), config, abandoned);
         // A member that has started, but that nobody waits for, shuts down again.
         let started = unattended::complete(starting.map_ok(|inner| Node { inner }.scoped()).boxed()).await;
-        Ok(started.ok_or(Error::ShuttingDown)??.unscoped())
+        let node = started.ok_or(Error::ShuttingDown)??.unscoped();
+        node.inner.fail_with_runtime();
+        Ok(node)
     }
 
     /// Starts a member with injected storage, clock, network and source of random numbers. Its

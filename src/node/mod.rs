@@ -155,7 +155,7 @@ impl Node {
         self.inner.conflict()
     }
 
-    /// Resolves with the reason if this member fails. From then on it serves nothing and takes no part in
+    /// Resolves with the reason if this member fails, or if its runtime ends. From then on it serves nothing and takes no part in
     /// the cluster. The application should shut it down and restart it once the cause is fixed.
     ///
     /// ```no_run

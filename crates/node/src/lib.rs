@@ -115,7 +115,10 @@ use quorate_types::{
     CallOptions, ClusterId, Error, Grant, Header, Limits, NodeId, Txn, TxnResult, Watch, WriteAnswer,
 };
 use quorate_watch::Hub;
-use tokio::sync::{Notify, watch};
+use tokio::{
+    runtime::Handle,
+    sync::{Notify, watch},
+};
 use tokio_util::sync::CancellationToken;
 
 pub use self::admission::{Load, Origin, QueueLoad};
@@ -386,6 +389,10 @@ impl Inner {
         self.watches.close(Error::Stopped(reason.to_owned()));
         self.holders.set_refusal(Some(Error::Stopped(reason.to_owned())));
         self.admission.close();
+        if Handle::try_current().is_err() {
+            // The runtime has ended, and Raft's tasks with it.
+            return;
+        }
         let raft = self.leadership.raft.clone();
         // This runs in its own task, because the caller may be a task that Raft waits for.
         self.base.lifecycle.spawn_last("raft shutdown", async move {

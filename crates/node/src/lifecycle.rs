@@ -119,6 +119,21 @@ impl Lifecycle {
         }
     }
 
+    /// Whether the member has failed.
+    pub fn has_failed(&self) -> bool {
+        self.failed.borrow().is_some()
+    }
+
+    /// Makes the member fail if the current runtime ends before the member stops. The runtime drops all tasks then, so
+    /// none of them could report that.
+    pub fn fail_with_runtime(&self) {
+        let guard = RuntimeGuard(self.clone());
+        self.spawn_finite("runtime", async move {
+            let _guard = guard;
+            pending().await
+        });
+    }
+
     /// Runs a task that may finish before the member stops.
     pub fn spawn_finite(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_until_stop(name, task.map(|()| None).boxed());
@@ -167,6 +182,16 @@ impl Lifecycle {
     /// Waits for all tasks to exit after [`Lifecycle::stop`].
     pub async fn stopped(&self) {
         self.tasks.wait().await;
+    }
+}
+
+/// Fails the member when it is dropped, unless the member has stopped.
+struct RuntimeGuard(Lifecycle);
+
+impl Drop for RuntimeGuard {
+    fn drop(&mut self) {
+        self.0
+            .fail("its tokio runtime has ended: keep the runtime alive until `Node::shutdown` has returned");
     }
 }
 

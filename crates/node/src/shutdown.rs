@@ -60,6 +60,11 @@ impl Node {
         Ok(())
     }
 
+    /// Makes the member fail if the current runtime ends before the member is shut down.
+    pub fn fail_with_runtime(&self) {
+        self.inner.base.lifecycle.fail_with_runtime();
+    }
+
     /// Refuses all further requests at once, without a handover or a sync. For a member whose runtime is about to
     /// end.
     pub fn abandon(&self) {

@@ -4,7 +4,7 @@ use std::{future::pending, time::Duration};
 
 use futures::{FutureExt, future::try_join_all};
 use quorate::{Config, Error, KeyRange, Loss, Node, StartCause};
-use tokio::{net::TcpStream, sync::oneshot, time::timeout};
+use tokio::{net::TcpStream, runtime::Builder, sync::oneshot, time::timeout};
 
 use super::start;
 use crate::support::{NEVER, SOON, embedded, eventually, ports::free_addr};
@@ -147,5 +147,19 @@ async fn a_departure_that_would_take_the_quorum_ends_no_work() -> Result<(), Err
     let guard = node.lock("job").ttl(NEVER).await?;
     assert!(matches!(node.leave().await, Err(Error::ChangeRefused(_))));
     assert!(!guard.lost().is_cancelled());
+    Ok(())
+}
+
+#[test]
+fn a_member_whose_runtime_has_ended_says_so() -> Result<(), Error> {
+    for mut builder in [Builder::new_multi_thread(), Builder::new_current_thread()] {
+        let (dir, runtime) = (tempfile::tempdir().unwrap(), builder.enable_all().build().unwrap());
+        let node = runtime.block_on(Node::start(Config::standalone(dir.path())))?;
+        runtime.block_on(node.ready().into_future())?;
+        drop(runtime);
+        let reason = node.failed().now_or_never().expect("the member has failed");
+        assert!(reason.contains("runtime has ended"), "{reason}");
+        assert!(!*node.readiness().borrow() && !node.is_leader());
+    }
     Ok(())
 }
