@@ -36,7 +36,7 @@
 //! | write code for both a member and a client | [`Store`] |
 //! | back up | [`Node::backup`], and `quorate restore` |
 //! | coordinate processes | [`Node::lock`], [`Node::elect`] |
-//! | export metrics | [`Node::metrics`] |
+//! | export metrics and health checks | [`Node::metrics`], [`Node::readyz`], [`Node::livez`] |
 //! | test against a real cluster | [`testing::Cluster`] |
 //!
 //! Requests are async and need a tokio runtime. They fail with an [`Error`], which says whether the
@@ -105,7 +105,7 @@ pub use quorate_types::{
 pub use self::{
     node::{
         Conflict, ConflictCause, Metrics, Node, ScheduledBackups, ScopedNode, Sickness, SicknessCause,
-        StartCause, StartError, StateHash, Status, TimeoutAdvice,
+        StartCause, StartError, StateHash, Status, TimeoutAdvice, Verdict,
     },
     server::{Server, ServerError, run as serve},
 };

@@ -8,6 +8,7 @@ mod cluster;
 mod data;
 mod hooks;
 mod metrics;
+mod probes;
 mod scoped;
 mod traits;
 mod unattended;
@@ -25,7 +26,7 @@ pub use quorate_node::{
 use quorate_types::{Error, Header, Limits, NodeId};
 use tokio::sync::watch;
 
-pub use self::{metrics::Metrics, scoped::ScopedNode};
+pub use self::{metrics::Metrics, probes::Verdict, scoped::ScopedNode};
 
 /// One member of a cluster, running in this process. Cheap to clone; all clones refer to the same member.
 /// It runs until [`Node::shutdown`], even if all clones are dropped. [`Node::scoped`] ties it to a scope instead.
@@ -111,8 +112,8 @@ impl Node {
 
     /// Subscribes to this member's readiness. The value becomes true once the member has recovered and a
     /// quorum has confirmed its position, and false when the member fails, shuts down, or stands aside because of a
-    /// [conflict](Node::conflict). To wait
-    /// once, use [`Node::ready`].
+    /// [conflict](Node::conflict). It stays true if
+    /// the quorum is lost later, so use [`Node::readyz`] for a health check. To wait once, use [`Node::ready`].
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {

@@ -80,6 +80,7 @@ use self::{context::RpcContext, fast_path::FastPath};
 pub use self::{
     probes::{
         calls::Calls,
+        checks::{livez, readyz},
         health::HealthSwitch,
         metrics::{ClientPort, render as render_metrics, take as sample_metrics},
         pages::Pages,

@@ -27,6 +27,7 @@ from ._answers import (
     Status,
     TxnAnswer,
     UpdateAnswer,
+    Verdict,
 )
 from ._blocking import Client, Leadership, Lease, Lock, Mirror, Node, Registration, Store, connect
 from ._client import Tls
@@ -109,6 +110,7 @@ __all__ = [
     "Unavailable",
     "UnknownOutcome",
     "UpdateAnswer",
+    "Verdict",
     "aio",
     "connect",
     "log_to_stderr",

@@ -214,3 +214,15 @@ class Status:
     keys: int
     header: Header
     conflict: Conflict | None = None
+
+
+@dataclass(slots=True)
+class Verdict:
+    """The result of `readyz` or `livez`. It is true if all checks have passed."""
+
+    ok: bool
+    text: str
+    """The text of the member's own page: `ok`, or the list of checks."""
+
+    def __bool__(self) -> bool:
+        return self.ok

@@ -4,7 +4,7 @@ import json
 import os
 from typing import Any
 
-from ._answers import Status
+from ._answers import Status, Verdict
 from ._calls import request
 from ._native import Call
 from ._process import members, new_store, release_idle
@@ -42,6 +42,21 @@ class BaseNode:
     def failed(self) -> Call[str]:
         """Waits until the member stops by itself, as after a disk error, and returns the reason."""
         return self._store.failed()
+
+    @request
+    def readyz(self) -> Call[Verdict]:
+        """Returns whether the member can serve now, by the checks of `/readyz`. They fail without a quorum."""
+        return self._store.readyz()
+
+    @request
+    def livez(self) -> Call[Verdict]:
+        """Returns whether the member runs, by the checks of `/livez`. They do not depend on other members."""
+        return self._store.livez()
+
+    @request
+    def metrics(self) -> Call[str]:
+        """Returns the member's metrics in Prometheus' text format, without those of the process."""
+        return self._store.metrics()
 
 
 def _standalone(member: int, peer: str | None) -> dict[str, Any]:

@@ -10,7 +10,7 @@ use pyo3::{
 };
 use quorate::{
     Bytes, Conflict, DeleteResult, ElectionLeader, Evidence, GetAnswer, Guard, Header, KeyValue, LeaseInfo,
-    Member, OpResult, RangeAnswer, Status, TxnResult, WatchEvent, WriteAnswer,
+    Member, OpResult, RangeAnswer, Status, TxnResult, Verdict, WatchEvent, WriteAnswer,
 };
 
 use crate::{
@@ -82,6 +82,7 @@ records! {
     );
     it: OpenScan => Scan(it.chunks, it.evidence, it.header);
     it: Status => Status(it.role.name(), it.leader_id, it.keys, it.header, it.conflict);
+    it: Verdict => Verdict(it.is_ok(), it.to_string());
     it: Conflict => Conflict(it.cause().name(), it.is_serving(), it.to_string());
 }
 

@@ -179,6 +179,22 @@ impl Store {
         Ok(worker.read(node.failed().map(Ok).boxed()))
     }
 
+    fn readyz(&self) -> PyResult<Call> {
+        let (worker, node) = self.member()?;
+        Ok(worker.read(async move { Ok(node.readyz().await) }.boxed()))
+    }
+
+    fn livez(&self) -> PyResult<Call> {
+        let (worker, node) = self.member()?;
+        Ok(worker.read(async move { Ok(node.livez().await) }.boxed()))
+    }
+
+    fn metrics(&self) -> PyResult<Call> {
+        let (worker, node) = self.member()?;
+        let metrics = self.0.get()?.1.lock().server.as_ref().map_or_else(|| node.metrics(), Server::metrics);
+        Ok(worker.read(async move { Ok(metrics.to_string()) }.boxed()))
+    }
+
     fn members(&self, options: Arg<CallOptions>) -> PyResult<Call> {
         let (worker, backend) = self.backend()?;
         let members = async move {

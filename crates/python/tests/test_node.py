@@ -121,3 +121,19 @@ def test_a_write_of_any_size_leaves_a_leader_that_hangs(quorate_cluster, tmp_pat
         quorate_cluster.pause("leader")
         # The connection to the leader would be given up only after 4 s.
         assert node.put("key", "x" * size, timeout=3.5).header.revision
+
+
+def test_a_member_without_a_quorum_is_live_but_not_ready(tmp_path, members):
+    async def main():
+        starts = (quorate.aio.Node.start(tmp_path / str(id), id=id, members=members) for id in members)
+        first, second, third = await asyncio.gather(*starts)
+        async with first:
+            async with second, third:
+                while not await first.readyz():
+                    await asyncio.sleep(0.02)
+            while verdict := await first.readyz():
+                await asyncio.sleep(0.02)
+            assert "[-]" in verdict.text and await first.livez() == quorate.Verdict(True, "ok\n")
+            assert "quorate_keys 0" in await first.metrics()
+
+    asyncio.run(asyncio.wait_for(main(), 60))

@@ -96,3 +96,26 @@ async fn a_registry_gets_the_metrics_of_the_page_and_does_not_keep_the_member_al
     let start_again = async || Node::start(config.clone()).await.map_err(|error| error.to_string());
     Ok(eventually("the data directory to be unlocked", SOON, start_again).await.shutdown().await?)
 }
+
+#[tokio::test]
+async fn the_verdicts_are_those_of_the_probes() -> Outcome {
+    let mut cluster = super::start(3).await?;
+    let (node, address) = (cluster.node(1), cluster.endpoints().remove(0));
+    let becomes = async |is_ready: bool| {
+        eventually("the verdict and the page agree", SOON, async || {
+            let (verdict, (status, page)) =
+                (node.readyz().await, http::request(&address, "GET", "/readyz").await.unwrap());
+            let agrees =
+                verdict.is_ok() == is_ready && (status == 200) == is_ready && verdict.to_string() == page;
+            agrees.then_some(()).ok_or(format!("{verdict:?}, {status} {page}"))
+        })
+        .await
+    };
+    becomes(true).await;
+    cluster.isolate(1);
+    becomes(false).await;
+    assert!(node.livez().await.is_ok());
+    cluster.stop(1).await?;
+    assert!(!node.livez().await.is_ok() && !node.readyz().await.is_ok());
+    Ok(())
+}

@@ -127,7 +127,27 @@ pub async fn run_all(checks: Vec<Check>, node: &Node) -> Vec<Outcome> {
     outcomes
 }
 
-pub fn has_failure(outcomes: &[Outcome]) -> bool {
+/// Runs the checks of `/readyz`. Returns whether all have passed, and the text of that page.
+pub async fn readyz(node: &Node) -> (bool, String) {
+    summarize(&run_all(READINESS.to_vec(), node).await, false)
+}
+
+/// Like [`readyz`], for `/livez`.
+pub async fn livez(node: &Node) -> (bool, String) {
+    summarize(&run_all(LIVENESS.to_vec(), node).await, false)
+}
+
+/// Returns whether all checks have passed, and the text of a page. It lists them if one has failed or `verbose` is set.
+pub fn summarize(outcomes: &[Outcome], verbose: bool) -> (bool, String) {
+    let lines: String = outcomes.iter().map(|(check, result)| check.line(result)).collect();
+    match (has_failure(outcomes), verbose) {
+        (true, _) => (false, lines),
+        (false, true) => (true, lines + "ok\n"),
+        (false, false) => (true, "ok\n".to_owned()),
+    }
+}
+
+fn has_failure(outcomes: &[Outcome]) -> bool {
     outcomes.iter().any(|(_, result)| result.is_err())
 }
 

@@ -1,7 +1,7 @@
 //! What monitoring asks a member: gRPC health checks, the HTTP probes, and the metrics.
 
 pub mod calls;
-mod checks;
+pub mod checks;
 pub mod health;
 pub mod metrics;
 pub mod pages;

@@ -152,14 +152,10 @@ fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
     parameters.filter_map(move |(key, value)| (key == name).then_some(value))
 }
 
-/// Returns 200 if all checks passed, otherwise 503. Lists the checks if any failed or `verbose` is set.
+/// Returns 200 if all checks passed, otherwise 503.
 fn report(outcomes: &[Outcome], verbose: bool) -> Response<Body> {
-    let lines: String = outcomes.iter().map(|(check, result)| check.line(result)).collect();
-    match (checks::has_failure(outcomes), verbose) {
-        (true, _) => text(StatusCode::SERVICE_UNAVAILABLE, lines),
-        (false, true) => text(StatusCode::OK, lines + "ok\n"),
-        (false, false) => text(StatusCode::OK, "ok\n".to_owned()),
-    }
+    let (has_passed, page) = checks::summarize(outcomes, verbose);
+    text(if has_passed { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, page)
 }
 
 pub(super) fn text(status: StatusCode, text: String) -> Response<Body> {
