@@ -8,6 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use quorate_client::{
+    ScanAnswer,
     api::{Api, AsyncResult, AuthApi, KvApi, LeaseApi, WatchApi, WatchStream},
     env::Env,
     recipes::Holders,
@@ -15,7 +16,7 @@ use quorate_client::{
 };
 use quorate_types::{
     AuthChange, AuthStatus, CallOptions, Consistency, Delete, DeleteResult, Grant, Granted, KeptAlive,
-    KeyValue, LeaseId, LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Role, Txn,
+    KeyValue, LeaseId, LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Role, Scan, Txn,
     TxnResult, User, Watch, WriteAnswer,
 };
 use tokio::sync::Notify;
@@ -113,7 +114,16 @@ impl WatchApi for Node {
 }
 
 #[allow(clippy::missing_trait_methods, reason = "the defaults are the same as the inherent methods")]
-impl Store for Node {}
+impl Store for Node {
+    fn scan(
+        &self,
+        scan: Scan,
+        consistency: Consistency,
+        options: CallOptions,
+    ) -> impl AsyncResult<ScanAnswer> {
+        Node::scan(self, scan, consistency, options)
+    }
+}
 
 impl Api for Node {
     fn env(&self) -> &Env {

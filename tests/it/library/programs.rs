@@ -126,3 +126,17 @@ async fn a_watch_starts_after_the_callers_own_writes() -> Result<(), Error> {
     }
     Ok(())
 }
+
+async fn count(store: &impl quorate::Store) -> Result<usize, Error> {
+    let all = quorate::Scan { keys: quorate::KeyRange::all(), revision: 0, keys_only: true };
+    let scan = store.scan(all, Default::default(), CallOptions::default()).await?;
+    Ok(scan.chunks.try_concat().await?.len())
+}
+
+#[tokio::test]
+async fn generic_code_can_scan() -> Result<(), Error> {
+    let cluster = start(1).await?;
+    cluster.node(1).put("key", "value").await?;
+    assert_eq!([count(&cluster.node(1)).await?, count(&embedded::client(&cluster)).await?], [1, 1]);
+    Ok(())
+}

@@ -1,5 +1,9 @@
 //! The methods that begin each request.
 
+use quorate_types::{CallOptions, Consistency, Error, Scan};
+
+use crate::{ScanAnswer, api::AsyncResult};
+
 /// Implements the requests as methods of `Client`, of `quorate::Node` and of [`Store`]. The types have their own, so that
 /// a program needs no import to call them.
 #[doc(hidden)]
@@ -307,6 +311,29 @@ request_methods!(crate::Client);
 /// ```
 pub trait Store: crate::api::Api {
     request_methods!(@with);
+
+    /// Streams all pairs of a range at one revision, like [`Client::scan`](crate::Client::scan).
+    ///
+    /// # Errors
+    /// The same as for [`range`](Self::range). The default is for other implementations of this trait, and returns
+    /// [`Error::Invalid`].
+    fn scan(
+        &self,
+        _scan: Scan,
+        _consistency: Consistency,
+        _options: CallOptions,
+    ) -> impl AsyncResult<ScanAnswer> {
+        async { Err(Error::Invalid("this store cannot scan: read the range in pages".into())) }
+    }
 }
 
-impl Store for crate::Client {}
+impl Store for crate::Client {
+    fn scan(
+        &self,
+        scan: Scan,
+        consistency: Consistency,
+        options: CallOptions,
+    ) -> impl AsyncResult<ScanAnswer> {
+        crate::Client::scan(self, scan, consistency, options)
+    }
+}
