@@ -17,14 +17,14 @@ mod member;
 mod network;
 mod port;
 
-use std::{collections::BTreeMap, fmt, io, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, io, sync::Arc, thread, time::Duration};
 
 use futures::future::try_join_all;
 use quorate_client::{Client, ClientBuilder, Credentials, api::AuthApi};
 use quorate_config::Config;
 use quorate_types::{AuthChange, CallOptions, Error, MemberRole, NodeId, ROOT, Route};
 use tempfile::TempDir;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::{
     background::Background,
@@ -99,6 +99,10 @@ impl Cluster {
     /// # Errors
     /// The same as for [`start`](Self::start).
     pub async fn start_with(size: usize, configure: impl FnMut(&mut Config)) -> Result<Cluster, Error> {
+        Cluster::launch(size, configure).await.map_err(blame_paused_clock)
+    }
+
+    async fn launch(size: usize, configure: impl FnMut(&mut Config)) -> Result<Cluster, Error> {
         if !(1..=MEMBERS_MAX).contains(&size) {
             return Err(Error::Invalid(format!("a test cluster has 1 to {MEMBERS_MAX} members, not {size}")));
         }
@@ -273,6 +277,18 @@ async fn patiently<T>(what: &str, future: impl Future<Output = Result<T, Error>>
 }
 
 /// Describes a failure of the operating system.
+/// Names the cause if the caller's clock is paused. Its timeouts then pass at once, while the members need real time.
+fn blame_paused_clock(error: Error) -> Error {
+    let before = Instant::now();
+    thread::sleep(Duration::from_millis(1));
+    if Instant::now() > before || matches!(error, Error::Invalid(_)) {
+        return error;
+    }
+    Error::Invalid(
+        "the test cluster runs in real time, but tokio's clock is paused: remove `start_paused` from the test".into(),
+    )
+}
+
 fn failed(to: &str) -> impl Fn(io::Error) -> Error {
     move |error| Error::Invalid(format!("the test cluster cannot {to}: {error}"))
 }

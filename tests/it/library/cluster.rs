@@ -94,3 +94,9 @@ async fn bad_sizes_and_settings_are_refused() {
     let hasty = Cluster::start_with(3, |config| config.heartbeat = Duration::ZERO).await;
     assert_refused(hasty, "invalid", "heartbeat");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_paused_clock_is_named() {
+    let error = quorate::testing::Cluster::start(1).await.unwrap_err().to_string();
+    assert!(error.contains("clock is paused"), "{error}");
+}
