@@ -10,6 +10,7 @@
 //! curl -X PUT 127.0.0.1:8081/keys/greeting -d hello
 //! curl -X POST 127.0.0.1:8082/keys/visits    # Adds one.
 //! curl 127.0.0.1:8082/keys/report
+//! curl 127.0.0.1:8082/readyz
 //! curl -X POST 127.0.0.1:8083/leave          # This copy leaves the cluster, and exits.
 //! ```
 //!
@@ -24,8 +25,13 @@ use axum::{
     http::StatusCode,
     routing::{get, post},
 };
-use quorate::{Bytes, Config, KeyRange, Node};
-use tokio::{net::TcpListener, signal::ctrl_c, sync::Notify, time::sleep};
+use quorate::{Bytes, Config, KeyRange, Node, Verdict};
+use tokio::{
+    net::TcpListener,
+    signal::unix::{SignalKind, signal},
+    sync::Notify,
+    time::sleep,
+};
 use tracing_subscriber::{filter::Targets, prelude::*};
 
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
@@ -38,27 +44,46 @@ async fn main() -> Result<(), AnyError> {
     let [_, web, client, own, peers] = &std::env::args().collect::<Vec<_>>()[..] else {
         return Err("usage: service WEB_ADDRESS CLIENT_ADDRESS PEER_ADDRESS PEER,PEER,PEER".into());
     };
-    // A copy that waits for others logs for whom.
-    tracing_subscriber::fmt().finish().with("quorate=info".parse::<Targets>()?).init();
+    // openraft warns about every message to a member that is down. Quorate reports that once.
+    tracing_subscriber::fmt().finish().with("info,openraft=error".parse::<Targets>()?).init();
     let config = Config::replica(format!("service-{own}"), own, peers.split(','));
-    let node = Node::start(Config { advertise_client: client.clone(), ..config }).await?.scoped();
+    let node = Node::start(Config { advertise_client: client.clone(), ..config }).await?;
+    // systemd, Docker and Kubernetes send SIGTERM. Ctrl-C sends SIGINT.
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let leave = Arc::new(Notify::new());
+    let ended = tokio::select! {
+        served = serve(&node, web, leave.clone()) => served,
+        () = leave.notified() => return Ok(node.leave().await?),
+        reason = node.failed() => Err(reason.into()),
+        _ = terminate.recv() => Ok(()),
+        _ = interrupt.recv() => Ok(()),
+    };
+    // This waits until the registration is gone and the election is handed over.
+    node.shutdown().await?;
+    ended
+}
+
+async fn serve(node: &Node, web: &str, leave: Arc<Notify>) -> Result<(), AnyError> {
     let _server = node.serve().await?;
     node.ready().await?;
-
-    let _registration = node.register(format!("services/{own}"), web.clone()).ttl(TTL).await?;
-    let leave = Arc::new(Notify::new());
+    let key = format!("services/{}", node.config().advertise_peer);
+    let _registration = node.register(key, web.to_owned()).ttl(TTL).await?;
     let routes = Router::new()
-        .route("/keys/{*key}", get(read).put(write).post(increment).with_state(node.clone()))
-        .route("/leave", post(ask_to_leave).with_state(leave.clone()));
-    // Leaving and shutting down both end the registration, and hand the election over.
+        .route("/keys/{*key}", get(read).put(write).post(increment))
+        .route("/readyz", get(async |State(node): State<Node>| probe(node.readyz().await)))
+        .route("/livez", get(async |State(node): State<Node>| probe(node.livez().await)))
+        .route("/metrics", get(async |State(node): State<Node>| node.metrics().to_string()))
+        .route("/leave", post(ask_to_leave).with_state(leave))
+        .with_state(node.clone());
     tokio::select! {
         served = axum::serve(TcpListener::bind(web).await?, routes) => served?,
         reported = tokio::spawn(report(node.clone())) => reported??,
-        reason = node.failed() => return Err(reason.into()),
-        () = leave.notified() => return Ok(node.leave().await?),
-        signal = ctrl_c() => signal?,
     }
-    Ok(node.shutdown().await?)
+    Ok(())
+}
+
+fn probe(verdict: Verdict) -> (StatusCode, String) {
+    (if verdict.is_ok() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, verdict.to_string())
 }
 
 async fn read(State(node): State<Node>, Path(key): Path<String>) -> Reply<Bytes> {

@@ -2,10 +2,13 @@
 
 use std::{path::Path, process::Command};
 
+use quorate::ClientBuilder;
+use rustix::process::{Pid, Signal, kill_process};
+
 use crate::support::{SOON, cli::Running, eventually, http, ports};
 
 #[tokio::test]
-async fn the_example_recovers_from_a_full_outage() {
+async fn the_example_recovers_from_a_full_outage_and_hands_over_on_sigterm() {
     let program = Path::new(env!("CARGO_BIN_EXE_quorate")).with_file_name("examples/service");
     let (dir, three) = (tempfile::tempdir().unwrap(), || [(); 3].map(|()| ports::free_addr()));
     let (addresses, clients, peers) = (three(), three(), three());
@@ -23,7 +26,7 @@ async fn the_example_recovers_from_a_full_outage() {
         })
         .await;
     };
-    let [_first, second, third] = [1, 2, 3].map(start);
+    let [mut first, second, third] = [1, 2, 3].map(start);
     expect("GET", 200, "3 copies run").await;
     drop((second, third));
     expect("GET", 503, "").await;
@@ -34,4 +37,11 @@ async fn the_example_recovers_from_a_full_outage() {
     expect("GET", 200, "3 copies run").await;
     drop(second);
     expect("GET", 200, "2 copies run").await;
+
+    let _second = start(2);
+    expect("GET", 200, "3 copies run").await;
+    kill_process(Pid::from_child(&first.0), Signal::TERM).unwrap();
+    assert!(first.0.wait().unwrap().success(), "SIGTERM ends a copy cleanly");
+    let client = ClientBuilder::new(&clients[1..]).timeout(SOON).build().unwrap();
+    assert_eq!(client.get(format!("services/{}", peers[0])).await.unwrap().kv, None);
 }
