@@ -1,11 +1,17 @@
-"""`next()` of an asyncio stream, which programs either await or use as a blocking call."""
+"""`next()` of an asyncio stream, which programs either await or use as a blocking call.
+
+This module exists because two releases disagree. In 0.1.1, the call blocks and returns the item. In 0.1.2, it returns a
+coroutine. Programs of both must keep working, so the call returns `Next`, which can be used in either way.
+
+That is not enough for a program that discards the item to skip it, or that catches the `TimeoutError` of the call. For
+those, `expects_item` reads the caller's bytecode. It blocks only if the result cannot be awaited anywhere.
+"""
 
 from __future__ import annotations
 
 import dis
 from collections.abc import Callable, Coroutine, Generator
 from functools import lru_cache
-from itertools import pairwise
 from types import CodeType
 from typing import Any, TypeVar
 
@@ -18,19 +24,31 @@ _FIELDS = frozenset(name for kind in (Event, LeaderAnswer) for name in dir(kind)
 
 @lru_cache(maxsize=256)
 def expects_item(code: CodeType, offset: int) -> bool:
-    """Returns whether the code discards or tests the result of the call at `offset`, or reads its fields unawaited.
-
-    Such a call must block at once, so that its `TimeoutError` reaches the handler around it.
-    """
+    """Returns whether every use of the result of the call at `offset` discards it, tests it or reads a field."""
     instructions = [each for each in dis.get_instructions(code) if each.opname != "EXTENDED_ARG"]
-    use = next(each for each in instructions if each.offset > offset)
-    if not use.opname.startswith(("STORE_FAST", "STORE_DEREF", "STORE_NAME", "STORE_GLOBAL")):
-        return use.opname.startswith(("POP_", "TO_BOOL")) or _reads_field(use)
-    variable = _variables(use)[0]
-    uses = [
-        after for load, after in pairwise(instructions) if "LOAD" in load.opname and _variables(load)[-1] == variable
-    ]
-    return any(map(_reads_field, uses)) and all(each.opname != "GET_AWAITABLE" for each in uses)
+    at = next(index for index, each in enumerate(instructions) if each.offset > offset)
+    if not instructions[at].opname.startswith("STORE_FAST"):
+        # Other code can await a variable that is global, or shared with a closure.
+        return _is_consumed(instructions[at:])
+    variable = _variables(instructions[at])[0]
+    loads = [(index, _loaded(each)) for index, each in enumerate(instructions) if variable in _loaded(each)]
+    # Only the last of two variables that are loaded together is at the top of the stack.
+    return all(variable not in names[:-1] and _is_consumed(instructions[index + 1 :]) for index, names in loads)
+
+
+def _is_consumed(instructions: list[dis.Instruction]) -> bool:
+    """Returns whether the instructions begin by discarding a value, testing it, or reading its field."""
+    first = instructions[0]
+    if first.opname == "LOAD_CONST" and first.argval is None:
+        return instructions[1].opname == "IS_OP"
+    return first.opname.startswith(("POP_TOP", "POP_JUMP", "TO_BOOL", "UNARY_NOT")) or _reads_field(first)
+
+
+def _loaded(instruction: dis.Instruction) -> tuple[object, ...]:
+    """Returns the local variables that an instruction loads."""
+    if "LOAD_FAST" not in instruction.opname:
+        return ()
+    return _variables(instruction)[1:] if instruction.opname.startswith("STORE") else _variables(instruction)
 
 
 def _reads_field(instruction: dis.Instruction) -> bool:

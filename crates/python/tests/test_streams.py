@@ -84,6 +84,38 @@ async def test_an_awaited_read_never_blocks_the_event_loop(store):
     assert (await asyncio.wait_for(task, 30)).kv.text == "3"
 
 
+async def reusing_the_name(stream):
+    event = stream.next(timeout=30)
+    event = await asyncio.wait_for(event, 30)
+    return event.kv
+
+
+async def through_a_closure(stream):
+    event = stream.next(timeout=30)
+
+    async def wait():
+        nonlocal event
+        event = await event
+
+    await wait()
+    return event.kv
+
+
+async def through_a_list(stream):
+    other = asyncio.sleep(0)
+    event = stream.next(timeout=30)
+    event, _ = await asyncio.gather(*[event, other])
+    return event.kv
+
+
+@pytest.mark.parametrize("read", [reusing_the_name, through_a_closure, through_a_list])
+@in_loop
+async def test_a_result_that_is_awaited_elsewhere_does_not_block(store, read):
+    events = await store.watch("key")
+    await store.put("key", "value")
+    assert (await read(events)).text == "value"
+
+
 @in_loop
 async def test_only_the_scan_of_an_asyncio_store_warns(store, client):
     await store.put("key", "value")
