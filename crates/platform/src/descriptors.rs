@@ -1,15 +1,17 @@
-//! Keeps a child from inheriting the descriptors that this process has inherited.
+//! Keeps a child process from holding the descriptors of its parent.
 
 use std::{
-    fs,
+    fs::{self, File},
+    io,
+    mem::ManuallyDrop,
     os::{
-        fd::{BorrowedFd, RawFd},
+        fd::{AsFd, BorrowedFd, FromRawFd, OwnedFd, RawFd},
         unix::process::CommandExt,
     },
     process::Command,
 };
 
-use rustix::io::{FdFlags, fcntl_getfd, fcntl_setfd};
+use rustix::io::{FdFlags, dup2, fcntl_getfd, fcntl_setfd};
 
 /// Lets a command inherit only its standard input, output and error. Otherwise a long-lived child would keep the
 /// pipes and file locks of this process's caller open. Other children of this process are not affected.
@@ -35,6 +37,26 @@ pub fn withhold_descriptors(command: &mut Command) -> &mut Command {
     };
     // SAFETY: the hook neither allocates nor locks, and `fcntl` is async-signal-safe.
     unsafe { command.pre_exec(close_on_exec) }
+}
+
+/// In a forked child, lets go of each file and socket that `is_parents` selects. Its descriptor then leads to `/dev/null`,
+/// because the value that owns the number still exists.
+///
+/// # Errors
+/// A descriptor could not be replaced.
+#[expect(unsafe_code, reason = "the owners of these descriptors are threads that exist only in the parent")]
+pub fn let_go_after_fork(is_parents: impl Fn(BorrowedFd<'_>) -> bool) -> io::Result<()> {
+    let null = File::open("/dev/null")?;
+    for number in Vec::from_iter(beyond_standard_streams()) {
+        // SAFETY: the value is never dropped, so it closes nothing. Only the listing's own descriptor has been closed
+        // since it was listed, and `fcntl` reports that.
+        let mut open = ManuallyDrop::new(unsafe { OwnedFd::from_raw_fd(number) });
+        if fcntl_getfd(&*open).is_ok() && is_parents(open.as_fd()) {
+            dup2(&null, &mut open)?;
+            fcntl_setfd(&*open, FdFlags::CLOEXEC)?;
+        }
+    }
+    Ok(())
 }
 
 fn beyond_standard_streams() -> impl Iterator<Item = RawFd> {

@@ -34,8 +34,8 @@ pub use self::{
     system::{
         OWN_TERMINATING_SIGNALS, abstract_socket, act_as, adopt_orphans, anonymous_file_flags,
         descriptor_path, disable_huge_pages, disk_flushes, is_descriptor_path, is_signal_ignored,
-        open_descriptors, raise_descriptor_limit, sync_any, this_program, time_awake, time_since_boot,
-        usable_memory,
+        open_descriptors, path_of_open_file, raise_descriptor_limit, sync_any, this_program, time_awake,
+        time_since_boot, usable_memory,
     },
 };
 

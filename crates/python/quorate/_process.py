@@ -1,7 +1,8 @@
-"""What the stores of a process share: the grants that are held, and the clean-up at exit."""
+"""What the stores of a process share: the grants that are held, and the clean-up after a fork and at exit."""
 
 import asyncio
 import atexit
+import os
 from contextlib import suppress
 from dataclasses import dataclass, field
 from threading import Thread, current_thread
@@ -75,6 +76,14 @@ def close(store: _native.Store, *, is_exiting: bool = False) -> _native.Call[Non
         if owner is store:
             registrations.pop(registration, None)
     return closing
+
+
+def _after_fork() -> None:
+    for store in list(_stores):
+        store.after_fork()
+
+
+os.register_at_fork(after_in_child=_after_fork)
 
 
 @atexit.register

@@ -6,14 +6,16 @@
 //!
 //! - `hold`: locks and leases that are renewed. `feed`: streams. `open`: the settings of clients and members.
 //! - `mirror`: local copies of a prefix. `latch`: the event with which updates of one key wait for each other.
-//! - `arguments`, `answers` and `failure` convert from and to Python.
-//! - `fork` keeps a forked child away from its parent's handles. `log` feeds Python's `logging`.
+//! - `arguments`, `answers` and `error` convert from and to Python.
+//! - `fork` keeps a forked child away from its parent's handles, and `footprint` from its member's files and ports.
+//! - `log` feeds Python's `logging`.
 
 mod answers;
 mod arguments;
 mod call;
 mod error;
 mod feed;
+mod footprint;
 mod fork;
 mod hold;
 mod latch;

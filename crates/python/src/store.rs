@@ -1,6 +1,11 @@
 //! The requests, each written once for a client and a member.
 
-use std::{mem, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    io, mem,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use futures::{FutureExt, StreamExt, TryStreamExt, future::ready, stream};
 use parking_lot::Mutex;
@@ -22,6 +27,7 @@ use crate::{
     call::Call,
     error::{CallError, invalid},
     feed::Feed,
+    footprint::Footprint,
     fork::{ProcessLocal, claim_storage_engine},
     hold::Hold,
     mirror::Mirror,
@@ -60,9 +66,9 @@ struct Opened {
     server: Option<Server>,
 }
 
-async fn close(opened: Arc<Mutex<Opened>>) -> Result<(), Error> {
+async fn close(opened: Arc<Mutex<Opened>>, footprint: Arc<OnceLock<Footprint>>) -> Result<(), Error> {
     let Opened { backend, server } = mem::take(&mut *opened.lock());
-    match (backend, server) {
+    let closed = match (backend, server) {
         (_, Some(server)) => server.shutdown().await.map_err(|error| Error::Stopped(error.to_string())),
         (Some(Backend::Member(node)), None) => node.shutdown().await,
         (Some(Backend::Client(client)), None) => {
@@ -71,16 +77,21 @@ async fn close(opened: Arc<Mutex<Opened>>) -> Result<(), Error> {
             Ok(())
         }
         (None, None) => Ok(()),
-    }
+    };
+    footprint.get().inspect(|footprint| footprint.clear());
+    closed
 }
 
 /// A client after `connect`, or a member after `start_member`.
 #[pyclass(frozen, weakref)]
-pub struct Store(ProcessLocal<(Arc<Worker>, Arc<Mutex<Opened>>)>);
+pub struct Store {
+    local: ProcessLocal<(Arc<Worker>, Arc<Mutex<Opened>>)>,
+    footprint: Arc<OnceLock<Footprint>>,
+}
 
 impl Store {
     fn backend(&self) -> Result<(&Arc<Worker>, Backend), CallError> {
-        let (worker, opened) = self.0.get()?;
+        let (worker, opened) = self.local.get()?;
         let backend = opened.lock().backend.clone().filter(|_| !worker.closing().is_cancelled());
         Ok((worker, backend.ok_or(CallError::Closed)?))
     }
@@ -97,9 +108,14 @@ impl Store {
 impl Store {
     #[new]
     fn new() -> PyResult<Store> {
-        let opened = Arc::<Mutex<Opened>>::default();
-        let worker = Worker::start(close(opened.clone()).boxed())?;
-        Ok(Store(ProcessLocal::new((Arc::new(worker), opened))))
+        let (opened, footprint) = (Arc::<Mutex<Opened>>::default(), Arc::<OnceLock<Footprint>>::default());
+        let worker = Worker::start(close(opened.clone(), footprint.clone()).boxed())?;
+        Ok(Store { local: ProcessLocal::new((Arc::new(worker), opened)), footprint })
+    }
+
+    /// Runs in a forked child.
+    fn after_fork(&self) -> io::Result<()> {
+        self.footprint.get().map_or(Ok(()), Footprint::let_go)
     }
 
     /// `secret` is the password of `user`, or else a token. If it `reloads`, the returned feed asks for new ones.
@@ -112,7 +128,7 @@ impl Store {
         secret: Option<String>,
         reloads: bool,
     ) -> PyResult<Option<Feed>> {
-        let (worker, opened) = self.0.get()?;
+        let (worker, opened) = self.local.get()?;
         let credentials = secret.map(|secret| match user {
             Some(user) => Credentials::password(user, secret),
             None => Credentials::token(secret),
@@ -131,11 +147,13 @@ impl Store {
 
     /// Answers with the member's id, and the address on which it serves clients.
     fn start_member(&self, settings: &str) -> PyResult<Call> {
-        let (worker, opened) = self.0.get()?.clone();
+        let (worker, opened) = self.local.get()?.clone();
         let config = config_from_json(settings)
-            .map_err(|why| CallError::Start(StartCause::Settings, Error::Invalid(why)))?;
+            .map_err(|why| CallError::Start(StartCause::Settings, Error::Invalid(why)))?
+            // Python may change its working directory later.
+            .with_absolute_paths();
         claim_storage_engine()?;
-        // This call fixes the paths, before Python can change its working directory.
+        self.footprint.get_or_init(|| Footprint::new(&config));
         let starting = Node::try_start(config);
         let start = async move {
             let node = starting.await?;
@@ -152,7 +170,7 @@ impl Store {
 
     /// Cancelling the returned call does not stop the member from leaving.
     fn leave(&self) -> PyResult<Call> {
-        let ((worker, node), opened) = (self.member()?, self.0.get()?.1.clone());
+        let ((worker, node), opened) = (self.member()?, self.local.get()?.1.clone());
         let leave = async move {
             node.leave().await?;
             // The member has shut down, so closing the store must not do that again.
@@ -166,7 +184,7 @@ impl Store {
 
     /// In a forked child, this does nothing.
     fn close(&self) -> Call {
-        self.0.get().map_or_else(|_| Call::new(async { Ok(()) }), |(worker, _)| worker.close())
+        self.local.get().map_or_else(|_| Call::new(async { Ok(()) }), |(worker, _)| worker.close())
     }
 
     fn status(&self) -> PyResult<Call> {
@@ -191,7 +209,8 @@ impl Store {
 
     fn metrics(&self) -> PyResult<Call> {
         let (worker, node) = self.member()?;
-        let metrics = self.0.get()?.1.lock().server.as_ref().map_or_else(|| node.metrics(), Server::metrics);
+        let metrics =
+            self.local.get()?.1.lock().server.as_ref().map_or_else(|| node.metrics(), Server::metrics);
         Ok(worker.read(async move { Ok(metrics.to_string()) }.boxed()))
     }
 
@@ -253,12 +272,12 @@ impl Store {
         at: Arg<Consistency>,
         options: Arg<CallOptions>,
     ) -> PyResult<Call> {
-        let (scan, worker) = (Scan { keys: keys.0, revision, keys_only }, self.0.get()?.0.clone());
+        let (scan, worker) = (Scan { keys: keys.0, revision, keys_only }, self.local.get()?.0.clone());
         request!(self, read, |api| Ok(open_scan(worker, api.scan(scan, at.0, options.0).await?)))
     }
 
     fn mirror(&self, prefix: Arg<Bytes>, bytes_max: usize, at: Arg<Consistency>) -> PyResult<Call> {
-        let worker = self.0.get()?.0.clone();
+        let worker = self.local.get()?.0.clone();
         request!(self, read, |api| {
             Ok(Mirror::new(worker, api.mirror(prefix.0).bytes_max(bytes_max).at(at.0.level).await?))
         })
@@ -301,7 +320,7 @@ impl Store {
         prev_kv: bool,
         cluster_id: Option<ClusterId>,
     ) -> PyResult<Call> {
-        let worker = self.0.get()?.0.clone();
+        let worker = self.local.get()?.0.clone();
         request!(self, read, |api| {
             let mut watch = WatchRequest::new(&api, keys.0).from_revision(from_revision);
             if prev_kv {
@@ -364,7 +383,7 @@ impl Store {
     }
 
     fn observe(&self, name: Arg<Bytes>) -> PyResult<Call> {
-        let worker = self.0.get()?.0.clone();
+        let worker = self.local.get()?.0.clone();
         request!(self, read, |api| Ok(Feed::of_stream(worker, api.observe(name.0, 0).await?)))
     }
 }

@@ -137,3 +137,23 @@ def test_a_member_without_a_quorum_is_live_but_not_ready(tmp_path, members):
             assert "quorate_keys 0" in await first.metrics()
 
     asyncio.run(asyncio.wait_for(main(), 60))
+
+
+def test_a_member_restarts_after_a_crash_although_a_forked_child_lives(python, tmp_path, addresses):
+    ports = {setting: addresses.pop() for setting in ("advertise_peer", "listen_client", "listen_probes")}
+    source = f"""
+        import os, quorate
+        node = quorate.Node.start("data", **{ports})
+        node.ready()
+        node.put("key", "value")
+        if os.fork() == 0:
+            print("forked")
+        os.read(0, 1)
+    """
+    parent = python(source, os.environ, cwd=tmp_path)
+    assert parent.stdout.readline() == "forked\n"
+    parent.kill()
+    parent.wait()
+    with quorate.Node.start(tmp_path / "data", **ports) as again:
+        again.ready()
+        assert again.get("key").text == "value"

@@ -7,7 +7,11 @@ mod user;
 use std::{
     fs::{self, File},
     io,
-    os::{fd::RawFd, linux::net::SocketAddrExt, unix::net::SocketAddr},
+    os::{
+        fd::{AsRawFd, BorrowedFd, RawFd},
+        linux::net::SocketAddrExt,
+        unix::net::SocketAddr,
+    },
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -70,6 +74,11 @@ fn ignores(status: impl AsRef<Path>, signal: Signal) -> bool {
 /// A path that opens what a descriptor of this process refers to.
 pub fn descriptor_path(descriptor: RawFd) -> PathBuf {
     format!("/proc/self/fd/{descriptor}").into()
+}
+
+/// The canonical path of an open file.
+pub fn path_of_open_file(file: BorrowedFd<'_>) -> io::Result<PathBuf> {
+    fs::read_link(descriptor_path(file.as_raw_fd()))
 }
 
 /// Whether a path such as `/dev/fd/3` stands for an open file.

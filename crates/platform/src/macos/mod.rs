@@ -4,10 +4,14 @@ mod process;
 
 use std::{
     env,
+    ffi::OsString,
     fs::{self, File},
     io,
     mem::MaybeUninit,
-    os::{fd::RawFd, unix::net::SocketAddr},
+    os::{
+        fd::{BorrowedFd, RawFd},
+        unix::{ffi::OsStringExt, net::SocketAddr},
+    },
     path::{Path, PathBuf},
     ptr,
     time::Duration,
@@ -15,7 +19,7 @@ use std::{
 
 use nix::{libc, time::ClockId};
 use rustix::{
-    fs::{OFlags, fsync},
+    fs::{OFlags, fsync, getpath},
     io::Errno,
     process::{Resource, Rlimit, Signal, getrlimit, setrlimit},
 };
@@ -83,6 +87,11 @@ pub fn is_signal_ignored(signal: Signal) -> bool {
 /// flags such as `O_NONBLOCK` must be set afterwards.
 pub fn descriptor_path(descriptor: RawFd) -> PathBuf {
     format!("{DESCRIPTORS}/{descriptor}").into()
+}
+
+/// The canonical path of an open file.
+pub fn path_of_open_file(file: BorrowedFd<'_>) -> io::Result<PathBuf> {
+    Ok(OsString::from_vec(getpath(file)?.into_bytes()).into())
 }
 
 /// Whether a path such as `/dev/fd/3` stands for an open file.
