@@ -20,8 +20,8 @@ use quorate_config::Config;
 pub use quorate_node::{
     Conflict, ConflictCause, Disks, FreeSpace, LOG_FORMAT, Load, Origin, QueueLoad, RestorePoint,
     RestoredCluster, RevisionLimit, ScheduledBackups, Sickness, SicknessCause, StartCause, StartError,
-    StateHash, Status, Stores, Survivor, TimeoutAdvice, WatchOutputs, inspect_backup, reset_root_password,
-    restore,
+    StateHash, Status, Stores, Survivor, TimeoutAdvice, WORKERS_SOCKET, WatchOutputs, inspect_backup,
+    reset_root_password, restore,
 };
 use quorate_types::{Error, Header, Limits, NodeId};
 use tokio::sync::watch;

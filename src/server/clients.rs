@@ -36,13 +36,31 @@ pub async fn serve_clients<IO>(
     serve_port(node, port, incoming, shutdown).await;
 }
 
+/// Serves callers that have full access, like the embedding program, until the node stops. The Python package serves
+/// the other workers of a web server with this. The caller must make sure that no other user can connect.
+pub async fn serve_trusted<IO>(node: Node, incoming: impl Stream<Item = io::Result<IO>> + Send)
+where
+    IO: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
+{
+    let (port, stopping) =
+        (port_with(&node, Connections::trusted(&limits(&node)), None), node.inner.stopping());
+    serve_port(node, port, incoming, stopping.cancelled()).await;
+}
+
 /// Creates a client port that has no connections yet.
 pub(super) fn new_port(node: &Node, tls: Option<Arc<Acceptor>>) -> ClientPort {
-    let connections = Connections::new(&quorate_transport::Limits {
+    port_with(node, Connections::new(&limits(node)), tls)
+}
+
+fn limits(node: &Node) -> quorate_transport::Limits {
+    quorate_transport::Limits {
         connections_max: resources::client_connections_max(node.limits()),
         bytes_name: "limits.client_bytes_max",
         bytes_max: machine::client_bytes_max(node.limits(), machine::memory()),
-    });
+    }
+}
+
+fn port_with(node: &Node, connections: Arc<Connections>, tls: Option<Arc<Acceptor>>) -> ClientPort {
     ClientPort {
         connections,
         tls,

@@ -27,7 +27,11 @@ use self::{
     listen::{BoundPort, Listener},
     probes::ProbePort,
 };
-pub use self::{clients::serve_clients, handle::Server, resources::raise_descriptor_limit};
+pub use self::{
+    clients::{serve_clients, serve_trusted},
+    handle::Server,
+    resources::raise_descriptor_limit,
+};
 use crate::node::Node;
 
 /// Why a member did not start, or why it stopped.

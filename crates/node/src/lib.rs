@@ -126,7 +126,7 @@ pub use self::auth::root_reset::reset_root_password;
 pub use self::auth::{Expiry, TokenInUse};
 pub use self::backup::ScheduledBackups;
 pub use self::data_dir::disaster_recovery::Survivor;
-pub use self::data_dir::identity::IDENTITY;
+pub use self::data_dir::identity::{IDENTITY, WORKERS_SOCKET};
 pub use self::data_dir::restore_backup::{RestorePoint, RestoredCluster, inspect_backup, restore};
 pub use self::data_dir::settings::admit;
 pub use self::data_dir::stores::{Disks, FreeSpace, Stores};

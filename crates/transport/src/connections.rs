@@ -57,6 +57,8 @@ pub struct Connections {
     memory: Arc<Memory>,
     open: Mutex<Open>,
     opened: Instant,
+    /// Whether every caller has full access, like the program that embeds the member.
+    is_trusted: bool,
 }
 
 #[derive(Debug, Default)]
@@ -80,7 +82,7 @@ pub struct Connection {
     pub id: u64,
     /// The address of the client, if the transport knows it.
     pub address: Option<IpAddr>,
-    /// The user that the client's verified certificate names.
+    /// The user that the client's verified certificate names, or [`Caller::Trusted`] on a trusted port.
     pub certified: OnceLock<Caller>,
     /// The memory held by this connection's calls.
     pub share: Share,
@@ -174,11 +176,21 @@ impl Connection {
 
 impl Connections {
     pub fn new(limits: &Limits) -> Arc<Connections> {
+        Connections::with_trust(limits, false)
+    }
+
+    /// For a port that only the member's own user can reach. Its callers need no credentials.
+    pub fn trusted(limits: &Limits) -> Arc<Connections> {
+        Connections::with_trust(limits, true)
+    }
+
+    fn with_trust(limits: &Limits, is_trusted: bool) -> Arc<Connections> {
         Arc::new(Connections {
             max: limits.connections_max,
             memory: Arc::new(Memory::new(limits.bytes_name, limits.bytes_max)),
             open: Mutex::default(),
             opened: Instant::now(),
+            is_trusted,
         })
     }
 
@@ -210,6 +222,9 @@ impl Connections {
         open.last_id += 1;
         let (id, port) = (open.last_id, Arc::downgrade(self));
         let connection = Arc::new(Connection { id, port, ..Connection::new(self.memory.clone(), address) });
+        if self.is_trusted {
+            connection.certified.get_or_init(|| Caller::Trusted);
+        }
         open.by_id.insert(id, connection.clone());
         open.guests.insert(id);
         if has_slot {

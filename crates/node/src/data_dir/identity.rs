@@ -46,6 +46,8 @@ const FIRST_FORMAT: u32 = 1;
 /// The file that makes a directory a member's.
 pub const IDENTITY: &str = "identity.toml";
 const LOCK: &str = "LOCK";
+/// The socket through which the workers of a Python program reach the member that they share.
+pub const WORKERS_SOCKET: &str = "workers.sock";
 /// The subdirectories that hold a member's data.
 pub(super) const DATA: [&str; 3] = ["log", "state", "snapshots"];
 /// The file that holds the join key, which identifies a joining member until it has an id.
@@ -53,8 +55,9 @@ const JOIN_KEY: &str = "join.key";
 /// The file that exists while a backup is being restored.
 const RESTORING: &str = "restoring";
 /// The files that an unused directory may contain: leftovers from an interrupted startup or recovery.
-const HARMLESS: [&str; 10] = [
+const HARMLESS: [&str; 11] = [
     LOCK,
+    WORKERS_SOCKET,
     RESTORING,
     JOIN_KEY,
     "join.tmp",
