@@ -78,7 +78,7 @@ python_tools() {
     done
     # The tests need a pip with the option --python.
     [ -x $tools/bin/pytest ] || pip_install 'pytest>=9' 'pip>=22.3' || missing pytest
-    for name in celery fastapi gevent gunicorn uvicorn; do
+    for name in celery fastapi flask gevent gunicorn uvicorn uvicorn_worker; do
         $tools/bin/python3 -c "import $name" 2>/dev/null || pip_install $name || missing $name
     done
     $tools/bin/python3 -c 'import aetcd' 2>/dev/null || pip_install aetcd==1.0.0 || missing aetcd

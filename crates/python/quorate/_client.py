@@ -10,7 +10,7 @@ from threading import Thread
 from ._errors import Forked, create
 from ._log import log
 from ._native import SecretRequest, Store
-from ._process import new_store
+from ._process import PerProcess, new_store
 from ._stream import Stream
 
 _LOCAL_CLUSTER = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"
@@ -30,9 +30,7 @@ def tls_from(variable: Callable[[str], str | None]) -> Tls | None:
     return Tls(*files) if any(files) else None
 
 
-class BaseClient:
-    _is_closed = False
-
+class BaseClient(PerProcess):
     def __init__(
         self,
         endpoints: str | Iterable[str] | None = None,
@@ -64,17 +62,7 @@ class BaseClient:
         addresses = [endpoints] if isinstance(endpoints, str) else list(endpoints)
         # A forked child connects again, perhaps in another working directory.
         files = None if tls is None else (_absolute(tls.ca), _absolute(tls.cert), _absolute(tls.key))
-        self._connect = partial(_connect, addresses, timeout, files, user, secret)
-        self._stores = {os.getpid(): self._connect()}
-
-    @property
-    def _store(self) -> Store:
-        """This process's connection. A forked child opens its own at its first request."""
-        if store := self._stores.get(os.getpid()):
-            return store
-        if self._is_closed:
-            return next(iter(self._stores.values()))
-        return self._stores.setdefault(os.getpid(), self._connect())
+        self._open(partial(_connect, addresses, timeout, files, user, secret))
 
 
 def _absolute(file: str | os.PathLike[str]) -> str:

@@ -70,7 +70,7 @@ class Closed(Error):
 
 
 class Forked(Error):
-    """A lock, lease, stream or member cannot work in this forked child."""
+    """A lock, lease, stream or unshared member cannot work in this forked child."""
 
 
 _CLASSES: dict[str, type[Error]] = {

@@ -2,15 +2,16 @@
 
 import json
 import os
+from functools import partial
 from typing import Any
 
 from ._answers import Status, Verdict
 from ._calls import request
-from ._native import Call
-from ._process import members, new_store, release_idle
+from ._native import Call, Store
+from ._process import PerProcess, members, new_store, release_idle
 
 
-class BaseNode:
+class BaseNode(PerProcess):
     id: int
     """The member's id."""
     client_address: str | None
@@ -19,14 +20,18 @@ class BaseNode:
     def __init__(self, *_: object, **__: object) -> None:
         raise TypeError("use Node.start(data_dir) to start a member")
 
-    def _start(self, data_dir: str | os.PathLike[str], settings: dict[str, Any]) -> Call[tuple[int, str | None]]:
+    def _start(
+        self, data_dir: str | os.PathLike[str], shared: bool, settings: dict[str, Any]
+    ) -> Call[tuple[int, str | None]]:
         settings = {name: value for name, value in settings.items() if value is not None}
         if not settings.keys() & {"members", "join", "peers"}:
             settings = _standalone(settings.get("id", 1), settings.get("advertise_peer")) | settings
         text = json.dumps({"data_dir": data_dir, **settings}, default=os.fspath)
-        self._store = new_store()
-        starting = self._store.start_member(text)
-        members.add(self._store)
+        store = new_store()
+        starting = store.share_member(text) if shared else store.start_member(text)
+        members.add(store)
+        # A forked child of a plain node keeps its parent's store, which refuses all requests there.
+        self._open(partial(_share_in_child, store) if shared else lambda: store, store)
         return starting
 
     def _begin_leave(self) -> Call[None]:
@@ -57,6 +62,13 @@ class BaseNode:
     def metrics(self) -> Call[str]:
         """Returns the member's metrics in Prometheus' text format, without those of the process."""
         return self._store.metrics()
+
+
+def _share_in_child(parent: Store) -> Store:
+    store = new_store()
+    store.share_member_of(parent)
+    members.add(store)
+    return store
 
 
 def _standalone(member: int, peer: str | None) -> dict[str, Any]:

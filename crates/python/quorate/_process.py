@@ -3,6 +3,7 @@
 import asyncio
 import atexit
 import os
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from threading import Thread, current_thread
@@ -57,6 +58,28 @@ def new_store() -> _native.Store:
     store = _native.Store()
     _stores.add(store)
     return store
+
+
+class PerProcess:
+    """Gives each process a store of its own. A forked child opens one at its first request."""
+
+    _is_closed = False
+
+    def _open(self, open_store: Callable[[], _native.Store], first: _native.Store | None = None) -> None:
+        self._open_store, self._stores = open_store, {os.getpid(): first or open_store()}
+
+    @property
+    def _store(self) -> _native.Store:
+        if store := self._stores.get(os.getpid()):
+            return store
+        if self._is_closed:
+            return next(iter(self._stores.values()))
+        opened = self._open_store()
+        store = self._stores.setdefault(os.getpid(), opened)
+        if store is not opened:
+            # Another thread was faster.
+            close(opened)
+        return store
 
 
 def release_idle(store: _native.Store, *, is_exiting: bool = False) -> None:

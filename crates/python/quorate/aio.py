@@ -228,14 +228,17 @@ class Node(BaseNode, Store):
     """A member of a cluster, inside this process. `Node.start` creates one."""
 
     @classmethod
-    async def start(cls, data_dir: str | os.PathLike[str], **settings: Any) -> Self:
+    async def start(cls, data_dir: str | os.PathLike[str], *, shared: bool = False, **settings: Any) -> Self:
         """Starts a member. `settings` are the keys of the configuration file; without any, it runs alone.
 
         With `peers` and `advertise_peer`, it bootstraps a cluster, joins it, or replaces its own lost disk. After a
         failure, the error's `start_cause` says why.
+
+        With `shared`, all workers of a web server can make this call. One of them runs the member, and another
+        takes it over when that worker ends.
         """
         node = cls.__new__(cls)
-        starting = node._start(data_dir, settings)
+        starting = node._start(data_dir, shared, settings)
         try:
             node.id, node.client_address = await wait(starting)
         except BaseException:

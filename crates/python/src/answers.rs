@@ -10,8 +10,9 @@ use pyo3::{
 };
 use quorate::{
     Bytes, Conflict, DeleteResult, ElectionLeader, Evidence, GetAnswer, Guard, Header, KeyValue, LeaseInfo,
-    Member, OpResult, RangeAnswer, Status, TxnResult, Verdict, WatchEvent, WriteAnswer,
+    Member, MemberRole, OpResult, RangeAnswer, Status, TxnResult, WatchEvent, WriteAnswer,
 };
+use quorate_client::pb::v1::{StatusResponse, status_response};
 
 use crate::{
     error::CallError,
@@ -39,6 +40,18 @@ pub struct OpenScan {
     pub chunks: Feed,
     pub evidence: Evidence,
     pub header: Header,
+}
+
+/// The result of a probe, from a member in this process or in another worker.
+pub struct Verdict {
+    pub is_ok: bool,
+    pub text: String,
+}
+
+impl From<quorate::Verdict> for Verdict {
+    fn from(verdict: quorate::Verdict) -> Verdict {
+        Verdict { is_ok: verdict.is_ok(), text: verdict.to_string() }
+    }
 }
 
 /// Creates an instance of a Python class.
@@ -82,7 +95,12 @@ records! {
     );
     it: OpenScan => Scan(it.chunks, it.evidence, it.header);
     it: Status => Status(it.role.name(), it.leader_id, it.keys, it.header, it.conflict);
-    it: Verdict => Verdict(it.is_ok(), it.to_string());
+    it: Verdict => Verdict(it.is_ok, it.text);
+    it: StatusResponse => Status(
+        MemberRole::try_from(it.role()).map_or("unknown", MemberRole::name), Some(it.leader_id).filter(|id| *id != 0),
+        it.keys, Header::from(it.header.unwrap_or_default()), it.conflict
+    );
+    it: status_response::Conflict => Conflict(it.cause, it.is_serving, it.description);
     it: Conflict => Conflict(it.cause().name(), it.is_serving(), it.to_string());
 }
 

@@ -1,5 +1,7 @@
 //! Errors on their way to Python. `quorate/_errors.py` chooses their classes.
 
+use std::fmt;
+
 use pyo3::prelude::*;
 use quorate::{Error, ServerError, StartCause, StartError};
 
@@ -58,29 +60,37 @@ fn name_of(cause: StartCause) -> &'static str {
     }
 }
 
+impl fmt::Display for CallError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            CallError::Request(error) | CallError::Start(_, error) => return error.fmt(f),
+            CallError::NotAcquired => "the lock was not acquired within the time that `wait` allows",
+            CallError::Closed => "the store is closed",
+            CallError::MirrorClosed => "the mirror or its store is closed",
+            CallError::Forked => {
+                "this handle belongs to the parent process: only a client or a shared node can be used after a fork"
+            }
+            CallError::MemberAfterFork => {
+                "a process that has started a member cannot fork a child that starts one: fork earlier, or use \
+                 multiprocessing's start method \"spawn\""
+            }
+        })
+    }
+}
+
 impl From<CallError> for PyErr {
     fn from(error: CallError) -> PyErr {
-        let certain = |reason, message: &str| (reason, message.to_owned(), false, false, None);
-        let of_error = |error: Error, start_cause: Option<&'static str>| {
-            (error.reason(), error.to_string(), error.retryable(), error.maybe_committed(), start_cause)
-        };
+        let message = error.to_string();
         let details = match error {
-            CallError::Closed => certain("closed", "the store is closed"),
-            CallError::MirrorClosed => certain("closed", "the mirror or its store is closed"),
-            CallError::Forked => certain(
-                "forked",
-                "this handle belongs to the parent process: only a client can be used after a fork",
-            ),
-            CallError::MemberAfterFork => certain(
-                "forked",
-                "a process that has started a member cannot fork a child that starts one: fork earlier, or use \
-                 multiprocessing's start method \"spawn\"",
-            ),
-            CallError::NotAcquired => {
-                certain("not_acquired", "the lock was not acquired within the time that `wait` allows")
+            CallError::Closed | CallError::MirrorClosed => ("closed", message, false, false, None),
+            CallError::Forked | CallError::MemberAfterFork => ("forked", message, false, false, None),
+            CallError::NotAcquired => ("not_acquired", message, false, false, None),
+            CallError::Request(error) => {
+                (error.reason(), message, error.retryable(), error.maybe_committed(), None)
             }
-            CallError::Request(error) => of_error(error, None),
-            CallError::Start(cause, error) => of_error(error, Some(name_of(cause))),
+            CallError::Start(cause, error) => {
+                (error.reason(), message, error.retryable(), error.maybe_committed(), Some(name_of(cause)))
+            }
         };
         Python::attach(|py| {
             let error =

@@ -6,12 +6,12 @@
 use std::{
     io,
     net::TcpStream,
-    os::fd::BorrowedFd,
+    os::{fd::BorrowedFd, unix::net::UnixStream},
     path::{Path, PathBuf},
     sync::atomic::{AtomicBool, Ordering::SeqCst},
 };
 
-use quorate::Config;
+use quorate::{Config, node::WORKERS_SOCKET};
 use quorate_client::input::Address;
 use quorate_platform::{descriptors::let_go_after_fork, path_of_open_file};
 
@@ -20,7 +20,7 @@ const OWN_FILES: [&str; 4] = ["LOCK", "log", "state", "snapshots"];
 
 /// It has no mutex, because a fork could leave one locked.
 pub struct Footprint {
-    data_dir: PathBuf,
+    pub config: Config,
     ports: Vec<u16>,
     is_in_use: AtomicBool,
 }
@@ -34,9 +34,9 @@ impl Footprint {
             if config.listen_client.is_empty() { &advertised.client } else { &config.listen_client },
             &config.listen_probes,
         ];
-        let port_of = |address: &String| Some(Address::parse_listener(address).ok()?.port);
+        let port_of = |address: &String| Some(Address::parse_listener(address).ok()?.port());
         let ports = listeners.into_iter().filter_map(port_of).filter(|port| *port != 0).collect();
-        Footprint { data_dir: config.data_dir.clone(), ports, is_in_use: true.into() }
+        Footprint { config: config.clone(), ports, is_in_use: true.into() }
     }
 
     /// Notes that the member has stopped. The program may use its ports from now on.
@@ -46,10 +46,13 @@ impl Footprint {
 
     /// In a forked child, lets go of the member's descriptors.
     pub fn let_go(&self) -> io::Result<()> {
-        let (true, Ok(data_dir)) = (self.is_in_use.swap(false, SeqCst), self.data_dir.canonicalize()) else {
+        let (true, Ok(data_dir)) = (self.is_in_use.swap(false, SeqCst), self.config.data_dir.canonicalize())
+        else {
             return Ok(());
         };
-        let_go_after_fork(|open| is_own_file(open, &data_dir) || self.is_own_socket(open))
+        let_go_after_fork(|open| {
+            is_own_file(open, &data_dir) || self.is_own_socket(open) || is_workers_socket(open)
+        })
     }
 
     /// Whether this is a listener of the member, or a connection that it has accepted.
@@ -59,6 +62,14 @@ impl Footprint {
     }
 }
 
+/// The directory itself counts, because the workers that share a member lock it.
 fn is_own_file(open: BorrowedFd<'_>, data_dir: &Path) -> bool {
-    path_of_open_file(open).is_ok_and(|path| OWN_FILES.iter().any(|own| path.starts_with(data_dir.join(own))))
+    let is_own =
+        |path: PathBuf| path == data_dir || OWN_FILES.iter().any(|own| path.starts_with(data_dir.join(own)));
+    path_of_open_file(open).is_ok_and(is_own)
+}
+
+fn is_workers_socket(open: BorrowedFd<'_>) -> bool {
+    let address = open.try_clone_to_owned().and_then(|copy| UnixStream::from(copy).local_addr());
+    address.is_ok_and(|address| address.as_pathname().is_some_and(|path| path.ends_with(WORKERS_SOCKET)))
 }

@@ -4,7 +4,8 @@
 //! and holds no Python object. It therefore renews locks while the interpreter is busy, and cannot disturb an
 //! interpreter that is exiting. Python's threads fetch the results by polling a `call`.
 //!
-//! - `hold`: locks and leases that are renewed. `feed`: streams. `open`: the settings of clients and members.
+//! - `member`: a member that runs in this process. `shared`: one that the workers of a web server share.
+//! - `hold`: locks and leases that are renewed. `feed`: streams. `open`: a client's secrets.
 //! - `mirror`: local copies of a prefix. `latch`: the event with which updates of one key wait for each other.
 //! - `arguments`, `answers` and `error` convert from and to Python.
 //! - `fork` keeps a forked child away from its parent's handles, and `footprint` from its member's files and ports.
@@ -20,8 +21,10 @@ mod fork;
 mod hold;
 mod latch;
 mod log;
+mod member;
 mod mirror;
 mod open;
+mod shared;
 mod store;
 mod worker;
 

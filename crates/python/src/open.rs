@@ -1,9 +1,9 @@
-//! Turns Python's settings into those of a client or a member.
+//! Lets a client ask Python for a new password or token.
 
 use std::sync::mpsc::{SyncSender, sync_channel};
 
 use pyo3::prelude::*;
-use quorate::{Config, Credentials, Error};
+use quorate::{Credentials, Error};
 use tokio::sync::mpsc;
 
 use crate::{feed::Feed, fork::ProcessLocal, worker::Worker};
@@ -30,11 +30,4 @@ pub fn reloading(credentials: Credentials, worker: &Worker) -> (Credentials, Fee
         Ok(answer.recv().ok().flatten().map_or_else(|| refused.clone(), Into::into))
     });
     (credentials, Feed::new(received, worker.closing().child_token(), None))
-}
-
-/// Whether the settings ask for a port that only a `Server` opens.
-pub fn serves(config: &Config) -> bool {
-    [&config.advertised().client, &config.listen_client, &config.listen_probes]
-        .iter()
-        .any(|set| !set.is_empty())
 }

@@ -11,10 +11,9 @@ use futures::{FutureExt, StreamExt, TryStreamExt, future::ready, stream};
 use parking_lot::Mutex;
 use pyo3::prelude::*;
 use quorate::{
-    Bytes, CallOptions, Client, ClientBuilder, ClusterId, Compare, Consistency, Credentials, Delete, Error,
-    GetAnswer, Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Member, Node, Op, Put, Range, Revision,
-    Scan, ScanAnswer, Server, StartCause, TlsFiles, Txn, WatchStream, WatchUpdate,
-    cli::config_from_json,
+    Bytes, CallOptions, Client, ClientBuilder, ClusterId, Compare, Config, Consistency, Credentials, Delete,
+    Error, GetAnswer, Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Member, Metrics, Node, Op, Put,
+    Range, Revision, Scan, ScanAnswer, TlsFiles, Txn, WatchStream, WatchUpdate,
     recipes::{LockOptions, Recipes, election, leave},
     requests::{PutRequest, WatchRequest},
 };
@@ -28,10 +27,12 @@ use crate::{
     error::{CallError, invalid},
     feed::Feed,
     footprint::Footprint,
-    fork::{ProcessLocal, claim_storage_engine},
+    fork::ProcessLocal,
     hold::Hold,
+    member,
     mirror::Mirror,
     open,
+    shared::SharedMember,
     worker::Worker,
 };
 
@@ -61,28 +62,40 @@ macro_rules! request {
 
 /// What a store has opened. Closing empties it, because a `Node` keeps its data directory locked.
 #[derive(Default)]
-struct Opened {
-    backend: Option<Backend>,
-    server: Option<Server>,
+enum Opened {
+    #[default]
+    Nothing,
+    Client(Client),
+    Member(member::Member),
+    Shared(SharedMember),
+}
+
+/// The member of a store that has one.
+enum OwnMember {
+    Here(Node, Metrics),
+    Shared(SharedMember),
 }
 
 async fn close(opened: Arc<Mutex<Opened>>, footprint: Arc<OnceLock<Footprint>>) -> Result<(), Error> {
-    let Opened { backend, server } = mem::take(&mut *opened.lock());
-    let closed = match (backend, server) {
-        (_, Some(server)) => server.shutdown().await.map_err(|error| Error::Stopped(error.to_string())),
-        (Some(Backend::Member(node)), None) => node.shutdown().await,
-        (Some(Backend::Client(client)), None) => {
-            // A session that stays open expires by itself.
-            leave(Instant::now(), client.close_session()).await;
-            Ok(())
+    // A session that stays open expires by itself.
+    let close_session = async |client: &Client| drop(leave(Instant::now(), client.close_session()).await);
+    let opened = mem::take(&mut *opened.lock());
+    let closed = match opened {
+        Opened::Nothing => Ok(()),
+        Opened::Client(client) => close_session(&client).map(Ok).await,
+        Opened::Member(member) => member.shut_down().await,
+        Opened::Shared(shared) => {
+            close_session(&shared.client).await;
+            shared.close().await
         }
-        (None, None) => Ok(()),
     };
-    footprint.get().inspect(|footprint| footprint.clear());
+    if let Some(footprint) = footprint.get() {
+        footprint.clear();
+    }
     closed
 }
 
-/// A client after `connect`, or a member after `start_member`.
+/// A client after `connect`, or a member after `start_member` or `share_member`.
 #[pyclass(frozen, weakref)]
 pub struct Store {
     local: ProcessLocal<(Arc<Worker>, Arc<Mutex<Opened>>)>,
@@ -90,17 +103,38 @@ pub struct Store {
 }
 
 impl Store {
-    fn backend(&self) -> Result<(&Arc<Worker>, Backend), CallError> {
+    fn share(&self, config: Config) -> Result<SharedMember, CallError> {
         let (worker, opened) = self.local.get()?;
-        let backend = opened.lock().backend.clone().filter(|_| !worker.closing().is_cancelled());
-        Ok((worker, backend.ok_or(CallError::Closed)?))
+        self.footprint.get_or_init(|| Footprint::new(&config));
+        let _runtime = worker.enter();
+        let shared = SharedMember::open(config)?;
+        *opened.lock() = Opened::Shared(shared.clone());
+        Ok(shared)
     }
 
-    fn member(&self) -> Result<(&Arc<Worker>, Node), CallError> {
-        match self.backend()? {
-            (worker, Backend::Member(node)) => Ok((worker, node)),
-            _ => Err(invalid("a client is not a member")),
-        }
+    fn backend(&self) -> Result<(&Arc<Worker>, Backend), CallError> {
+        let (worker, opened) = self.local.get()?;
+        let backend = match &*opened.lock() {
+            _ if worker.closing().is_cancelled() => return Err(CallError::Closed),
+            Opened::Nothing => return Err(CallError::Closed),
+            Opened::Client(client) | Opened::Shared(SharedMember { client, .. }) => {
+                Backend::Client(client.clone())
+            }
+            Opened::Member(member) => Backend::Member(member.node.clone()),
+        };
+        Ok((worker, backend))
+    }
+
+    fn member(&self) -> Result<(&Arc<Worker>, OwnMember), CallError> {
+        let (worker, opened) = self.local.get()?;
+        let member = match &*opened.lock() {
+            _ if worker.closing().is_cancelled() => return Err(CallError::Closed),
+            Opened::Nothing => return Err(CallError::Closed),
+            Opened::Client(_) => return Err(invalid("a client is not a member")),
+            Opened::Member(member) => OwnMember::Here(member.node.clone(), member.metrics()),
+            Opened::Shared(shared) => OwnMember::Shared(shared.clone()),
+        };
+        Ok((worker, member))
     }
 }
 
@@ -141,40 +175,47 @@ impl Store {
         let _runtime = worker.enter();
         let builder = ClientBuilder::new(endpoints).timeout(timeout.0).tls(tls).credentials(credentials);
         let client = builder.pipeline_above(0).build().map_err(CallError::from)?;
-        opened.lock().backend = Some(Backend::Client(client));
+        *opened.lock() = Opened::Client(client);
         Ok(requests)
     }
 
     /// Answers with the member's id, and the address on which it serves clients.
     fn start_member(&self, settings: &str) -> PyResult<Call> {
-        let (worker, opened) = self.local.get()?.clone();
-        let config = config_from_json(settings)
-            .map_err(|why| CallError::Start(StartCause::Settings, Error::Invalid(why)))?
-            // Python may change its working directory later.
-            .with_absolute_paths();
-        claim_storage_engine()?;
+        let ((worker, opened), config) = (self.local.get()?.clone(), member::read_settings(settings)?);
         self.footprint.get_or_init(|| Footprint::new(&config));
-        let starting = Node::try_start(config);
         let start = async move {
-            let node = starting.await?;
-            opened.lock().backend = Some(Backend::Member(node.clone()));
-            if !open::serves(node.config()) {
-                return Ok((node.id(), None));
-            }
-            let server = node.serve().await?;
-            let address = opened.lock().server.insert(server).local_addr();
-            Ok::<_, CallError>((node.id(), Some(address.to_string())))
+            let member = member::Member::start(config).await?;
+            let started = (member.node.id(), member.client_address());
+            *opened.lock() = Opened::Member(member);
+            Ok::<_, CallError>(started)
         };
         Ok(worker.read(start.map(Ok).boxed()))
     }
 
+    /// Like `start_member`, for a member that several workers share.
+    fn share_member(&self, settings: &str) -> PyResult<Call> {
+        let shared = self.share(member::read_settings(settings)?)?;
+        Ok(self.local.get()?.0.read(shared.started().map(Ok).boxed()))
+    }
+
+    /// In a forked child, shares the member of the parent's store.
+    fn share_member_of(&self, parent: &Store) -> PyResult<()> {
+        self.share(parent.footprint.get().ok_or(CallError::Closed)?.config.clone())?;
+        Ok(())
+    }
+
     /// Cancelling the returned call does not stop the member from leaving.
     fn leave(&self) -> PyResult<Call> {
-        let ((worker, node), opened) = (self.member()?, self.local.get()?.1.clone());
+        let (worker, OwnMember::Here(node, _)) = self.member()? else {
+            let why = "a shared member cannot leave, because another worker would start it again: stop all workers, \
+                       and run `quorate member remove`";
+            return Err(invalid(why).into());
+        };
+        let opened = self.local.get()?.1.clone();
         let leave = async move {
             node.leave().await?;
             // The member has shut down, so closing the store must not do that again.
-            opened.lock().backend = None;
+            *opened.lock() = Opened::Nothing;
             Ok::<_, Error>(())
         };
         let leaving = worker.spawn(leave.boxed());
@@ -188,30 +229,48 @@ impl Store {
     }
 
     fn status(&self) -> PyResult<Call> {
-        let (worker, node) = self.member()?;
-        Ok(worker.read(async move { Ok(node.status().await) }.boxed()))
+        Ok(match self.member()? {
+            (worker, OwnMember::Here(node, _)) => worker.read(async move { Ok(node.status().await) }.boxed()),
+            (worker, OwnMember::Shared(shared)) => worker.read(shared.status().boxed()),
+        })
     }
 
     fn failed(&self) -> PyResult<Call> {
-        let (worker, node) = self.member()?;
-        Ok(worker.read(node.failed().map(Ok).boxed()))
+        Ok(match self.member()? {
+            (worker, OwnMember::Here(node, _)) => worker.read(node.failed().map(Ok).boxed()),
+            (worker, OwnMember::Shared(shared)) => worker.read(shared.failed().map(Ok).boxed()),
+        })
     }
 
     fn readyz(&self) -> PyResult<Call> {
-        let (worker, node) = self.member()?;
-        Ok(worker.read(async move { Ok(node.readyz().await) }.boxed()))
+        let (worker, member) = self.member()?;
+        let verdict = async move {
+            Ok(match member {
+                OwnMember::Here(node, _) => node.readyz().await.into(),
+                OwnMember::Shared(shared) => shared.probe("/readyz").await,
+            })
+        };
+        Ok(worker.read(verdict.boxed()))
     }
 
     fn livez(&self) -> PyResult<Call> {
-        let (worker, node) = self.member()?;
-        Ok(worker.read(async move { Ok(node.livez().await) }.boxed()))
+        let (worker, member) = self.member()?;
+        let verdict = async move {
+            Ok(match member {
+                OwnMember::Here(node, _) => node.livez().await.into(),
+                OwnMember::Shared(shared) => shared.probe("/livez").await,
+            })
+        };
+        Ok(worker.read(verdict.boxed()))
     }
 
     fn metrics(&self) -> PyResult<Call> {
-        let (worker, node) = self.member()?;
-        let metrics =
-            self.local.get()?.1.lock().server.as_ref().map_or_else(|| node.metrics(), Server::metrics);
-        Ok(worker.read(async move { Ok(metrics.to_string()) }.boxed()))
+        Ok(match self.member()? {
+            (worker, OwnMember::Here(_, metrics)) => {
+                worker.read(async move { Ok(metrics.to_string()) }.boxed())
+            }
+            (worker, OwnMember::Shared(shared)) => worker.read(shared.metrics().boxed()),
+        })
     }
 
     fn members(&self, options: Arg<CallOptions>) -> PyResult<Call> {
@@ -226,8 +285,12 @@ impl Store {
     }
 
     fn members_changed(&self, known: Arg<Vec<Member>>) -> PyResult<Call> {
-        let (worker, node) = self.member()?;
-        Ok(worker.read(async move { node.members_changed(&known.0).await }.boxed()))
+        Ok(match self.member()? {
+            (worker, OwnMember::Here(node, _)) => {
+                worker.read(async move { node.members_changed(&known.0).await }.boxed())
+            }
+            (worker, OwnMember::Shared(shared)) => worker.read(shared.members_changed(known.0).boxed()),
+        })
     }
 
     /// The seconds that a request gets if it asks for `timeout`.

@@ -97,17 +97,24 @@ impl Worker {
 
     /// Begins to close. Cancelling the returned call does not stop that. It waits for grants at most for [`GRACE`].
     pub fn close(&self) -> Call {
-        self.closing().cancel();
-        let (closed, grants) = (self.closed.clone(), self.grants.clone());
+        let (closed, grants) = (self.closed(), self.grants.clone());
         let is_in_use = self.runtime.spawn(async move {
             sleep(GRACE).await;
             !grants.is_empty()
         });
         Call::new(async {
             tokio::select! {
-                closed = closed => Ok(closed.map_err(|_| Error::Stopped("its thread has panicked".into()))??),
+                closed = closed => Ok(closed?),
                 Ok(true) = is_in_use => Ok(()),
             }
         })
+    }
+
+    /// Begins to close, and returns a future for the outcome of the clean-up.
+    pub fn closed(&self) -> impl Future<Output = Result<(), Error>> + use<> {
+        self.closing().cancel();
+        self.closed
+            .clone()
+            .map(|closed| closed.map_err(|_| Error::Stopped("its thread has panicked".into()))?)
     }
 }
