@@ -16,6 +16,7 @@ from ._mirror import MIRROR_BYTES_MAX, BaseMirror, Snapshot
 from ._node import BaseNode
 from ._registration import BaseRegistration
 from ._requests import Data, Guard, Level
+from ._signals import also_on_signal
 from ._store import BaseStore
 from ._update import Change, Update
 from ._writes import Writes
@@ -179,7 +180,8 @@ class Node(BaseNode, Store):
         node = cls.__new__(cls)
         starting = node._start(data_dir, shared, settings)
         try:
-            node.id, node.client_address = block(starting)
+            with also_on_signal(node._store.interrupt_start):
+                node.id, node.client_address = block(starting)
         except BaseException:
             node.close()
             raise

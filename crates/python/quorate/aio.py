@@ -24,6 +24,7 @@ from ._node import BaseNode
 from ._process import holders
 from ._registration import BaseRegistration
 from ._requests import Data, Guard, Keys, Level
+from ._signals import also_on_signal
 from ._store import BaseStore
 from ._stream import AsyncStream as Stream
 from ._update import Change, Update
@@ -177,7 +178,9 @@ class Store(BaseStore[Lease, Lock, Leadership], _Updates, Async):
         """Streams the leader of an election, and then every change of the leader or its value."""
         return Stream((await wait(self._store.observe(name)))._feed)
 
-    async def mirror(self, prefix: Data, *, bytes_max: int = MIRROR_BYTES_MAX, consistency: Level = "linearizable") -> Mirror:
+    async def mirror(
+        self, prefix: Data, *, bytes_max: int = MIRROR_BYTES_MAX, consistency: Level = "linearizable"
+    ) -> Mirror:
         """Copies all keys under a prefix into memory, and keeps the copy up to date.
 
         `bytes_max` limits the keys and values, plus 256 bytes for each pair. Beyond it, the mirror ends with `Invalid`.
@@ -240,7 +243,8 @@ class Node(BaseNode, Store):
         node = cls.__new__(cls)
         starting = node._start(data_dir, shared, settings)
         try:
-            node.id, node.client_address = await wait(starting)
+            with also_on_signal(node._store.interrupt_start):
+                node.id, node.client_address = await wait(starting)
         except BaseException:
             await node.close()
             raise

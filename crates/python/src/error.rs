@@ -13,6 +13,7 @@ pub enum CallError {
     NotAcquired,
     Closed,
     MirrorClosed,
+    Interrupted,
     Forked,
     MemberAfterFork,
 }
@@ -67,6 +68,7 @@ impl fmt::Display for CallError {
             CallError::NotAcquired => "the lock was not acquired within the time that `wait` allows",
             CallError::Closed => "the store is closed",
             CallError::MirrorClosed => "the mirror or its store is closed",
+            CallError::Interrupted => "a signal has ended the wait for the member to start",
             CallError::Forked => {
                 "this handle belongs to the parent process: only a client or a shared node can be used after a fork"
             }
@@ -82,7 +84,9 @@ impl From<CallError> for PyErr {
     fn from(error: CallError) -> PyErr {
         let message = error.to_string();
         let details = match error {
-            CallError::Closed | CallError::MirrorClosed => ("closed", message, false, false, None),
+            CallError::Closed | CallError::MirrorClosed | CallError::Interrupted => {
+                ("closed", message, false, false, None)
+            }
             CallError::Forked | CallError::MemberAfterFork => ("forked", message, false, false, None),
             CallError::NotAcquired => ("not_acquired", message, false, false, None),
             CallError::Request(error) => {

@@ -1,13 +1,32 @@
 //! A member that runs in this process.
 
+use std::time::Duration;
+
+use futures::FutureExt;
 use quorate::{Config, Error, Metrics, Node, Server, StartCause, cli::config_from_json};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use crate::{error::CallError, fork::claim_storage_engine};
+
+/// How long a start may go on after a signal. One that waits for nobody finishes, and the program then stops as usual.
+const TIME_AFTER_SIGNAL: Duration = Duration::from_secs(2);
 
 /// Reads Python's settings. Their paths become absolute, because Python may change its working directory.
 pub fn read_settings(json: &str) -> Result<Config, CallError> {
     let invalid = |why| CallError::Start(StartCause::Settings, Error::Invalid(why));
     config_from_json(json).map(Config::with_absolute_paths).map_err(invalid)
+}
+
+/// Gives a start up if it is still waiting a moment after a signal.
+pub async fn unless_interrupted<T>(
+    start: impl Future<Output = Result<T, CallError>>,
+    interrupted: CancellationToken,
+) -> Result<T, CallError> {
+    tokio::select! {
+        started = start => started,
+        () = interrupted.cancelled().then(|()| sleep(TIME_AFTER_SIGNAL)) => Err(CallError::Interrupted),
+    }
 }
 
 pub struct Member {

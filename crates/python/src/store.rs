@@ -19,6 +19,7 @@ use quorate::{
 };
 use quorate_client::api::Api;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     answers::OpenScan,
@@ -29,7 +30,7 @@ use crate::{
     footprint::Footprint,
     fork::ProcessLocal,
     hold::Hold,
-    member,
+    member::{self, unless_interrupted},
     mirror::Mirror,
     open,
     shared::SharedMember,
@@ -100,6 +101,8 @@ async fn close(opened: Arc<Mutex<Opened>>, footprint: Arc<OnceLock<Footprint>>) 
 pub struct Store {
     local: ProcessLocal<(Arc<Worker>, Arc<Mutex<Opened>>)>,
     footprint: Arc<OnceLock<Footprint>>,
+    /// Cancelled when a signal arrives during the start of a member.
+    interrupted: CancellationToken,
 }
 
 impl Store {
@@ -144,7 +147,11 @@ impl Store {
     fn new() -> PyResult<Store> {
         let (opened, footprint) = (Arc::<Mutex<Opened>>::default(), Arc::<OnceLock<Footprint>>::default());
         let worker = Worker::start(close(opened.clone(), footprint.clone()).boxed())?;
-        Ok(Store { local: ProcessLocal::new((Arc::new(worker), opened)), footprint })
+        Ok(Store {
+            local: ProcessLocal::new((Arc::new(worker), opened)),
+            footprint,
+            interrupted: CancellationToken::new(),
+        })
     }
 
     /// Runs in a forked child.
@@ -189,13 +196,23 @@ impl Store {
             *opened.lock() = Opened::Member(member);
             Ok::<_, CallError>(started)
         };
-        Ok(worker.read(start.map(Ok).boxed()))
+        Ok(worker.read(unless_interrupted(start, self.interrupted.clone()).map(Ok).boxed()))
     }
 
     /// Like `start_member`, for a member that several workers share.
     fn share_member(&self, settings: &str) -> PyResult<Call> {
         let shared = self.share(member::read_settings(settings)?)?;
-        Ok(self.local.get()?.0.read(shared.started().map(Ok).boxed()))
+        Ok(self
+            .local
+            .get()?
+            .0
+            .read(unless_interrupted(shared.started(), self.interrupted.clone()).map(Ok).boxed()))
+    }
+
+    fn interrupt_start(&self) {
+        if self.local.get().is_ok() {
+            self.interrupted.cancel();
+        }
     }
 
     /// In a forked child, shares the member of the parent's store.

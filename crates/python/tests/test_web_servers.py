@@ -67,7 +67,8 @@ def serving(command, cwd, data_dir, **env):
             try:
                 yield Server(process, listener.getsockname(), data_dir)
             finally:
-                os.killpg(process.pid, signal.SIGKILL)
+                with suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
 
 
 class Load:
@@ -174,3 +175,12 @@ def test_flask_reloads_its_code_in_debug_mode(tmp_path, addresses):
 
         until(lambda: answers("old"))
         until(lambda: (tmp_path / "shop.py").write_text(FLASK.format("new")) and time.sleep(2) is None and answers("new"))
+
+
+@pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGTERM])
+def test_a_signal_ends_a_server_whose_replica_waits_for_its_peers(tmp_path, addresses, ending):
+    env = {"PEER": addresses[0], "PEERS": ",".join(addresses[:3])}
+    with serving("uvicorn --fd {} replica:app", ROOT / "examples", tmp_path / "data", **env) as server:
+        until((server.data_dir / "LOCK").exists)
+        server.process.send_signal(ending)
+        server.process.wait(30)
