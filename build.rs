@@ -31,7 +31,8 @@ fn checked_out() -> Option<String> {
     fs::metadata(".git").ok()?;
     let mut watched = vec!["src".to_owned(), "bin".to_owned(), "Cargo.lock".to_owned()];
     // The Python package is no part of the program, and pip writes to its folder before it builds.
-    let crates = fs::read_dir("crates").ok()?.flatten().filter(|entry| entry.file_name() != "python");
+    let folders = fs::read_dir("crates").ok()?.chain(fs::read_dir("tools").ok()?);
+    let crates = folders.flatten().filter(|entry| entry.file_name() != "python");
     watched.extend(crates.map(|entry| entry.path().join("src").display().to_string()));
     // A development build keeps the commit at which it was compiled, so that committing causes no rebuild.
     if env::var("PROFILE").is_ok_and(|profile| profile == "release") {

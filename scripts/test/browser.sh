@@ -23,7 +23,7 @@ case "${1:-}" in
     check)
         [ -x $tools/tsc ] || give_up "JavaScript" "Node with the packages of tests/browser"
         $tools/tsc --project tests/browser
-        $tools/eslint --max-warnings 0 --config tests/browser/eslint.config.js crates/console/src examples/node tests/browser
+        $tools/eslint --max-warnings 0 --config tests/browser/eslint.config.js tools/console/src examples/node tests/browser
         ;;
     test)
         shift

@@ -83,5 +83,5 @@ fn a_history_with_killed_members_passes_the_checker_and_a_stale_read_does_not() 
     assert_eq!(run["verdict"], "ok");
     assert!(run["faults_landed"].as_u64() > Some(0), "{run:#}");
     cli::run(&["check", dir.path().join("history.jsonl").to_str().unwrap()]).expect(0);
-    cli::run(&["check", "crates/check/tests/histories/stale-read.jsonl"]).expect(1);
+    cli::run(&["check", "tools/check/tests/histories/stale-read.jsonl"]).expect(1);
 }

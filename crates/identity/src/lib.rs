@@ -8,7 +8,7 @@
 //! A [`Record`] holds what a member knows: its settings, what its data directory says, and the last answer of each
 //! address. [`Record::next_step`] turns that into a [`Step`], and [`Record::judge`] decides whether to follow a member
 //! to a new address. Nothing here has a clock, a lock or a socket. `node/identity` makes the calls and takes the steps,
-//! and the model in `crates/model` runs the same functions against an operator who makes mistakes.
+//! and the model in `tools/model` runs the same functions against an operator who makes mistakes.
 //!
 //! # Rules
 //!

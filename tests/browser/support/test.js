@@ -50,7 +50,7 @@ export const test = base.extend(
 export async function serveFromSource(page) {
   await page.route(/^[^?]*\.(js|css)$/, (route) => {
     const { pathname } = new URL(route.request().url());
-    const path = `${ROOT}crates/${pathname === "/theme.css" ? "check/src/report" : "console/src"}${pathname}`;
+    const path = `${ROOT}tools/${pathname === "/theme.css" ? "check/src/report" : "console/src"}${pathname}`;
     return existsSync(path) ? route.fulfill({ path }) : route.continue();
   });
 }

@@ -9,7 +9,7 @@ use crate::support::cli::{self, Done};
 
 /// Returns the path of one of the checker's known histories.
 fn path(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/check/tests/histories").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tools/check/tests/histories").join(name)
 }
 
 fn check(name: &str, options: &[&str]) -> Done {

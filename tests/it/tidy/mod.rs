@@ -20,7 +20,7 @@ fn no_task_ends_unnoticed() {
     report(findings.collect());
 }
 
-/// The generator (`crates/codegen`) records a checksum of the protobuf files in `proto/CHECKSUM`. A mismatch
+/// The generator (`tools/codegen`) records a checksum of the protobuf files in `proto/CHECKSUM`. A mismatch
 /// means that they have changed since the code was generated.
 #[test]
 fn generated_code_is_up_to_date_with_the_protobuf_files() {

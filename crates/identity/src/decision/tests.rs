@@ -1,4 +1,4 @@
-//! Single decisions. `crates/model` explores how they combine. Addresses have one letter each.
+//! Single decisions. `tools/model` explores how they combine. Addresses have one letter each.
 
 use super::*;
 use crate::{Answer, Call, Data, Memory, Origin, Settings};

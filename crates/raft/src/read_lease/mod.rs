@@ -5,7 +5,7 @@
 //! `grants` is the leader's side of borrowing, with the gate that makes commits wait for the borrowers.
 //! `node/read/local` obtains and renews the leases.
 //!
-//! `crates/model` states the same rules for a model checker. The simulator replays each [`Event`] through it, so
+//! `tools/model` states the same rules for a model checker. The simulator replays each [`Event`] through it, so
 //! change both together.
 
 mod event;

@@ -7,7 +7,9 @@ use toml::{Table, Value};
 use super::Names;
 
 pub fn names(source: &Path) -> Names {
-    let crates = fs::read_dir(source.join("crates")).unwrap().map(|entry| entry.unwrap().path());
+    // Releases before 0.1.4 have no folder `tools`.
+    let folders = ["crates", "tools"].into_iter().flat_map(|folder| fs::read_dir(source.join(folder)));
+    let crates = folders.flatten().map(|entry| entry.unwrap().path());
     let manifests = crates.chain([source.into()]).flat_map(|dir| fs::read_to_string(dir.join("Cargo.toml")));
     let is_published = |manifest: &Table| manifest["package"].get("publish") != Some(&Value::Boolean(false));
     manifests.map(|text| text.parse().unwrap()).filter(is_published).flat_map(names_in).collect()

@@ -107,7 +107,7 @@ impl Drop for Running {
 
 pub fn names(program: &Path, cluster: &Cluster) -> Names {
     let dir = tempfile::tempdir().unwrap();
-    let history = Path::new(ROOT).join("crates/check/tests/histories/stale-read.jsonl");
+    let history = Path::new(ROOT).join("tools/check/tests/histories/stale-read.jsonl");
     fs::copy(history, dir.path().join("history.jsonl")).unwrap();
     fs::write(dir.path().join("password"), "the password").unwrap();
     fs::write(dir.path().join("keys.jsonl"), r#"{"key":"loaded/k","value":"v"}"#).unwrap();

@@ -1,4 +1,4 @@
-//! Replays a member's decisions about read leases through the steps of the model (`crates/model`). The model has
+//! Replays a member's decisions about read leases through the steps of the model (`tools/model`). The model has
 //! been searched for stale reads, and that says something about the code only if the code never does what the model
 //! forbids.
 
