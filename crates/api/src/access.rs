@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn every_rpc_has_an_entry() {
         let sets = [
-            quorate_client::pb::DESCRIPTORS,
+            quorate_common::pb::DESCRIPTORS,
             quorate_etcd_proto::DESCRIPTORS,
             tonic_health::pb::FILE_DESCRIPTOR_SET,
         ];

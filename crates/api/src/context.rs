@@ -6,7 +6,7 @@ use std::{future::Future, ops::Range, pin::pin, sync::Arc, time::Duration};
 use futures::{Stream, StreamExt, stream};
 use http::{HeaderMap, HeaderName};
 use quorate_audit::AuditedCall;
-use quorate_client::{
+use quorate_common::{
     env::random,
     pb::{
         convert,
@@ -27,7 +27,7 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-use super::{Messages, Reply, deadline};
+use crate::{Messages, Reply, deadline};
 
 /// [`REQUEST_ID`] as a header name, so that it is not parsed again for every call.
 pub(super) const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static(REQUEST_ID);

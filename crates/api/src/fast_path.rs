@@ -16,12 +16,12 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header::CONTEN
 use http_body::Frame;
 use http_body_util::{BodyExt, BodyStream, StreamBody};
 use prost::Message;
-use quorate_client::pb::codec::CHECKED_BYTES_MIN;
+use quorate_common::pb::codec::CHECKED_BYTES_MIN;
 use quorate_transport::HEADER_BYTES;
 use tonic::{Status, body::Body, metadata::GRPC_CONTENT_TYPE};
 use tower::Service;
 
-use super::Reply;
+use crate::Reply;
 
 const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 

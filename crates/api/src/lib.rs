@@ -19,7 +19,7 @@
 //!    the caller may use the method (`access`). The node checks the permissions for keys later.
 //! 3. [`Services`] routes the call to a *handler*.
 //! 4. The handler converts the message, calls the node, and converts the result back.
-//!    [`quorate_client::pb::convert::error`] turns errors into gRPC statuses, including tonic's own refusals
+//!    [`quorate_common::pb::convert::error`] turns errors into gRPC statuses, including tonic's own refusals
 //!    (`refusal`). etcd's clients compare error texts, so [`etcd`] has its own table.
 //!
 //! The node handles queueing and admission control, and the client handles retries.
@@ -54,7 +54,7 @@ mod tests;
 use std::sync::Arc;
 
 use futures::stream::BoxStream;
-use quorate_client::pb::{
+use quorate_common::pb::{
     DESCRIPTORS,
     v1::{
         auth_admin_server::{self, AuthAdminServer},

@@ -1,10 +1,10 @@
 //! Refuses calls whose metadata is misspelled, or names another cluster.
 
 use http::HeaderMap;
-use quorate_client::pb::metadata::{CLUSTER_ID, PASSWORD};
+use quorate_common::pb::metadata::{CLUSTER_ID, PASSWORD};
 use quorate_types::{ClusterId, Error};
 
-use super::etcd;
+use crate::etcd;
 
 /// Fails if a name begins with `quorate-` or `quorate_`, and has no meaning in a call of `path`. A misspelled guard
 /// would otherwise protect nothing.

@@ -5,7 +5,7 @@
 //! [`Error::TooLarge`], which tell the client what to change.
 
 use http::{HeaderValue, Response};
-use quorate_client::pb::convert;
+use quorate_common::pb::convert;
 use quorate_types::{Error, Limit};
 use tonic::{Code, Status, body::Body};
 

@@ -14,7 +14,7 @@ use std::{
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response};
 use quorate_audit::{AuditedCall, Event, Line};
-use quorate_client::pb::convert;
+use quorate_common::pb::convert;
 use quorate_config::Config;
 use quorate_node::Node;
 use quorate_telemetry::trace::{self, Tracer};
@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Status, body::Body};
 use tower::Service;
 
-use super::{
+use crate::{
     access,
     context::{REQUEST_ID_HEADER, RpcContext, Timeouts, discard_invalid_id, log_error, random_id},
     etcd::{self, EtcdError},

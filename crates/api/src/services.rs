@@ -8,12 +8,12 @@ use std::{
 
 use futures::future::Either;
 use http::{Request, Response};
-use quorate_client::pb::v1::kv_server::{Kv, KvServer};
+use quorate_common::pb::v1::kv_server::{Kv, KvServer};
 use quorate_etcd_proto::etcdserverpb::kv_server::Kv as EtcdKv;
 use tonic::{body::Body, service::Routes};
 use tower::Service;
 
-use super::{
+use crate::{
     Handlers, etcd,
     fast_path::{Answering, FastPath},
 };

@@ -2,7 +2,7 @@
 
 use std::{future, time::Duration};
 
-use quorate_client::pb::{
+use quorate_common::pb::{
     convert::{self, RequestKind},
     v1::{self, maintenance_server::MaintenanceServer},
 };
@@ -18,7 +18,7 @@ use tonic::{
     transport::{Channel, server::TcpIncoming},
 };
 
-use super::{RequestService, context::RpcContext};
+use crate::{RequestService, context::RpcContext};
 
 const BYTES_MAX: usize = 100;
 const ID: &str = "x-request-id";

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, atomic::AtomicU64};
 
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 use quorate_raft::state_machine::CommitSink;
 use quorate_store::state::{Committed, View};
 use quorate_telemetry::stages::{Stage, Stages};
@@ -13,7 +13,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{call::Call, divergence::Divergence, leases::deadlines::Deadlines};
+use crate::{call::Call, divergence::Divergence, leases::deadlines::Deadlines};
 
 /// Publishes the changes made by applied entries. It runs on the apply path, so it must be fast.
 #[derive(Clone)]

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 use quorate_config::Config;
 use quorate_store::state::ReadError;
 use quorate_telemetry::{measures::Measures, stages::Stages, trace::Tracer};

@@ -3,7 +3,7 @@
 use std::{future::Future, time::Duration};
 
 use futures::FutureExt;
-use quorate_client::{
+use quorate_common::{
     env::{Env, Moment},
     pb::{metadata::check_options, v1},
 };
@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{
+use crate::{
     Node,
     admission::{Origin, Permit},
 };

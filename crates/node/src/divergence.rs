@@ -16,24 +16,21 @@ use std::{
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use quorate_client::env::blocking;
-use quorate_raft::peer_clients::PeerClients;
+use quorate_common::env::blocking;
 use quorate_raft::{
     members::MemberStatus,
+    peer_clients::PeerClients,
     peers::{VoterSets, is_quorum},
     wire::{CompareRequest, Fingerprint},
 };
-use quorate_store::state::StateReader;
-use quorate_store::state::{SliceHash, View};
+use quorate_store::state::{SliceHash, StateReader, View};
 use quorate_telemetry::{error, warn};
 use quorate_types::{Error, NodeId};
 use tokio::time::{Instant, sleep};
 
-use super::Node;
-use crate::applied::ApplyProgress;
-use crate::base::Base;
-use crate::data_dir::identity_file::IdentityFile;
-use crate::leader::Leadership;
+use crate::{
+    Node, applied::ApplyProgress, base::Base, data_dir::identity_file::IdentityFile, leader::Leadership,
+};
 
 /// Why a member has stopped, and refuses to start.
 pub const DIVERGED: &str = "its data differs from that of a majority: keep its data directory, which may hold the only copy of some writes, \

@@ -101,11 +101,11 @@ use std::{
 use quorate_audit::{AuditLog, AuditedCall};
 use quorate_client::{
     api::{Api, KvApi, LeaseApi, WatchStream},
-    env::Env,
     recipes::Holders,
     requests::Turns,
     session::Sessions,
 };
+use quorate_common::env::Env;
 use quorate_config::Config;
 use quorate_raft::members::Members;
 use quorate_store::state::{Caller, StateReader, View};

@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
-use quorate_client::env::{Env, Listener, Net, Tcp};
+use quorate_common::env::{Env, Listener, Net, Tcp};
 use quorate_config::Config;
 use quorate_telemetry::warn;
 

@@ -3,10 +3,12 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use futures::FutureExt;
-use quorate_client::env::Env;
-use quorate_client::pb::{
-    convert::member_change,
-    v1::{ChangeMembersRequest, ChangeMembersResponse},
+use quorate_common::{
+    env::Env,
+    pb::{
+        convert::member_change,
+        v1::{ChangeMembersRequest, ChangeMembersResponse},
+    },
 };
 use quorate_config::{Config, explain_listening};
 use quorate_raft::{
@@ -21,7 +23,7 @@ use quorate_telemetry::{debug, warn};
 use quorate_transport::{Acceptor, Connections};
 use quorate_types::{CallOptions, ClusterId, Error, LogId, NodeId, Revision};
 
-use super::{
+use crate::{
     Inner, StartCause, StartError,
     admission::Origin,
     call::Call,

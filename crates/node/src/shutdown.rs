@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use quorate_client::env::blocking;
+use quorate_common::env::blocking;
 use quorate_telemetry::{info, warn};
 use quorate_types::Error;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Inner, Node};
+use crate::{Inner, Node};
 
 /// The last `1 / RESERVED_FRACTION` of `shutdown_timeout` is reserved for stopping Raft and syncing the disk.
 /// The shutdown stops waiting for Raft halfway through that period.

@@ -3,7 +3,7 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use openraft::{RaftMetrics, async_runtime::WatchReceiver};
-use quorate_client::pb::v1::{
+use quorate_common::pb::v1::{
     Member,
     status_response::{Lag, Stage},
 };
@@ -16,12 +16,12 @@ use quorate_telemetry::stages::Stages;
 use quorate_transport::Acceptor;
 use quorate_types::{CallOptions, Error, Header, MemberRole, NodeId, Revision};
 
-use super::{
+use crate::{
     Conflict, Node, ScheduledBackups, TimeoutAdvice,
     admission::{Load, ReadQueue},
+    base::IDLE_TICK,
     call::cooperate,
 };
-use crate::base::IDLE_TICK;
 
 /// The status of one member.
 ///

@@ -13,42 +13,42 @@ use openraft::{
     raft::ClientWriteResponse,
 };
 use quorate_audit::Line;
-use quorate_client::env::blocking;
-use quorate_raft::health::Health;
-use quorate_raft::members::Members;
-use quorate_raft::peer_clients::PeerClients;
-use quorate_raft::peers::Peers;
-use quorate_raft::space::DiskSpace;
-use quorate_raft::state_machine::Applier;
-use quorate_raft::types::Raft;
+use quorate_common::env::blocking;
 use quorate_raft::{
     codec::{caller_bytes, log_id},
-    space::{InFlight, Purpose},
-    types::{Peer, Proposal, Responder, Response, Retained, TypeConfig},
+    health::Health,
+    members::Members,
+    peer_clients::PeerClients,
+    peers::Peers,
+    space::{DiskSpace, InFlight, Purpose},
+    state_machine::Applier,
+    types::{Peer, Proposal, Raft, Responder, Response, Retained, TypeConfig},
     wire::ProposeRequest,
 };
-use quorate_store::state::StateReader;
-use quorate_store::state::{self, Applied, Command, Forecast, Need, Operation, Outcome};
+use quorate_store::state::{self, Applied, Command, Forecast, Need, Operation, Outcome, StateReader};
 use quorate_telemetry::{
     debug,
     stages::Stage,
     trace::{self, Kind},
 };
-use quorate_types::{CallOptions, Error, Header, Limit, NodeId, WriteAnswer, WriteEvidence, mutant::Mutant};
-use quorate_types::{LeaseId, Revision};
+use quorate_types::{
+    CallOptions, Error, Header, LeaseId, Limit, NodeId, Revision, WriteAnswer, WriteEvidence, mutant::Mutant,
+};
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep},
 };
 
-use super::{Node, Origin, admission::Permit, call::Call, leader::Leader};
-use crate::admission::Admission;
-use crate::base::Base;
-use crate::exactly_once::needs_session;
-use crate::leader::Leadership;
-use crate::leases::deadlines::Deadlines;
-use crate::leases::{PENDING_POLL, unapplied::Tracked};
-use crate::room::Room;
+use crate::{
+    Node, Origin,
+    admission::{Admission, Permit},
+    base::Base,
+    call::Call,
+    exactly_once::needs_session,
+    leader::{Leader, Leadership},
+    leases::{PENDING_POLL, deadlines::Deadlines, unapplied::Tracked},
+    room::Room,
+};
 
 /// The tombstones of a delete need no free space up to this size, so that a full disk can be cleaned up. They
 /// fit into the reserve.

@@ -3,17 +3,17 @@
 //! In etcd, a member may have several peer URLs. Here it has one address, so one of them is chosen. The answer
 //! shows which.
 
-use quorate_client::pb::v1;
+use quorate_common::pb::v1;
 use quorate_types::{Error, MemberChange, NewMember, NodeId, input::Address};
 use tonic::Request;
 
 use super::{
-    super::Reply,
     Etcd,
     call::EtcdCall,
     error::{EtcdError, LAST_VOTER, LEARNER_NOT_READY, MEMBER_NOT_FOUND, URLS_INVALID, URLS_TAKEN},
     pb,
 };
+use crate::Reply;
 
 impl Etcd {
     async fn members(&self, is_linearizable: bool, call: &EtcdCall) -> Result<Vec<pb::Member>, EtcdError> {

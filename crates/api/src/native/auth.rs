@@ -1,9 +1,7 @@
 //! `quorate.v1.Auth` and `quorate.v1.AuthAdmin`.
 
-use quorate_client::{
-    api::AuthApi,
-    pb::{convert, metadata::PASSWORD, v1},
-};
+use quorate_client::api::AuthApi;
+use quorate_common::pb::{convert, metadata::PASSWORD, v1};
 use quorate_node::Expiry;
 use quorate_types::{AuthChange, Error, LeaseOwner, Secret};
 use tonic::Request;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::{FutureExt, future::try_join};
-use quorate_client::pb::{
+use quorate_common::pb::{
     convert,
     metadata::{REJOINS, REQUEST_ID, REQUEST_ID_BYTES_MAX},
     v1,

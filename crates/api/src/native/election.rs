@@ -2,10 +2,8 @@
 //! other languages.
 
 use futures::{StreamExt, TryFutureExt, stream};
-use quorate_client::{
-    pb::v1::{self, lock_server::Lock},
-    recipes::election,
-};
+use quorate_client::recipes::election;
+use quorate_common::pb::v1::{self, lock_server::Lock};
 use quorate_types::{Error, Guard};
 use tonic::Request;
 

@@ -4,11 +4,8 @@ use std::future;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
-use quorate_client::{
-    ScanAnswer,
-    api::KvApi,
-    pb::{convert, v1},
-};
+use quorate_client::{ScanAnswer, api::KvApi};
+use quorate_common::pb::{convert, v1};
 use quorate_node::only_delete;
 use quorate_store::state::Operation;
 use quorate_types::{CallOptions, Consistency, Error, Range, RangeAnswer, Scan, Txn, TxnResult, WriteAnswer};

@@ -10,12 +10,10 @@ use futures::{
     Stream, StreamExt,
     stream::{self, FuturesUnordered},
 };
-use quorate_client::{
-    api::LeaseApi,
-    pb::{
-        convert,
-        v1::{self, lease_server::Lease, session_server::Session},
-    },
+use quorate_client::api::LeaseApi;
+use quorate_common::pb::{
+    convert,
+    v1::{self, lease_server::Lease, session_server::Session},
 };
 use quorate_node::Renewal;
 use quorate_types::{Error, SESSION_RESPONSES_MAX};

@@ -7,10 +7,8 @@ use futures::{
     Stream, StreamExt, TryFutureExt, TryStreamExt,
     stream::{self, BoxStream},
 };
-use quorate_client::{
-    pb::{convert, v1},
-    recipes::lock::{self, CleanUp},
-};
+use quorate_client::recipes::lock::{self, CleanUp};
+use quorate_common::pb::{convert, v1};
 use quorate_node::Node;
 use quorate_types::{Acquire, CallOptions, Error, Guard, LockKey, LockProgress};
 use tokio::time::timeout;

@@ -1,10 +1,8 @@
 //! `quorate.v1.Maintenance`.
 
 use futures::{StreamExt, TryStreamExt, stream};
-use quorate_client::{
-    BackupAnswer,
-    pb::{convert, v1},
-};
+use quorate_client::BackupAnswer;
+use quorate_common::pb::{convert, v1};
 use quorate_store::state::Import;
 use quorate_types::{Error, Header};
 use tonic::Request;

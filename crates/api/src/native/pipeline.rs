@@ -18,7 +18,7 @@ use std::{
 
 use futures::{Stream, StreamExt, stream::FuturesUnordered};
 use prost::Message;
-use quorate_client::pb::{
+use quorate_common::pb::{
     convert,
     large::AnswerSize,
     v1::{self, pipeline_answer::Answer, pipeline_call::Request},
@@ -602,7 +602,7 @@ mod tests {
             frames.extend((message.len() as u32).to_be_bytes());
             frames.extend(message);
         }
-        let mut codec = quorate_client::pb::codec::Codec::<(), v1::PipelineRequest>::default();
+        let mut codec = quorate_common::pb::codec::Codec::<(), v1::PipelineRequest>::default();
         let decoder = tonic::codec::Codec::decoder(&mut codec);
         let body = http_body_util::Full::new(bytes::Bytes::from(frames));
         let mut messages = tonic::Streaming::new_request(decoder, body, None, None);

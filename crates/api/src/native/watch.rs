@@ -14,7 +14,7 @@ use futures::{
     future::{self, AbortHandle, BoxFuture, FusedFuture},
     stream::{self, BoxStream, SelectAll, abortable},
 };
-use quorate_client::pb::{
+use quorate_common::pb::{
     convert,
     v1::{self, watch_request},
 };

@@ -52,7 +52,7 @@ const BIDI_STREAM: &str = "bidi_stream";
 /// The methods of both APIs and of the health service.
 static METHODS: LazyLock<Vec<Method>> = LazyLock::new(|| {
     let sets = [
-        quorate_client::pb::DESCRIPTORS,
+        quorate_common::pb::DESCRIPTORS,
         quorate_etcd_proto::DESCRIPTORS,
         tonic_health::pb::FILE_DESCRIPTOR_SET,
     ];

@@ -6,12 +6,10 @@
 use std::{pin::pin, time::Duration};
 
 use bytes::Bytes;
-use quorate_client::{
-    pb::{
-        convert,
-        v1::{self, lock_acquire_response::Progress},
-    },
-    recipes::lock::THE_LOCK,
+use quorate_client::recipes::lock::THE_LOCK;
+use quorate_common::pb::{
+    convert,
+    v1::{self, lock_acquire_response::Progress},
 };
 use quorate_node::Renewal;
 use quorate_store::state::GENERATED_IDS;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http_body_util::BodyExt;
 use percent_encoding::percent_decode_str;
-use quorate_client::pb::convert::{self, RequestKind};
+use quorate_common::pb::convert::{self, RequestKind};
 use quorate_config::Config;
 use quorate_transport::CallMemory;
 use quorate_types::Error;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header};
-use quorate_client::{env::random, pb::v1};
+use quorate_common::{env::random, pb::v1};
 use quorate_types::{
     Compare, Error, KeyRange, LeaseId, Level, Op, OpResult, Put, Range, RangeAnswer, Txn, TxnResult,
     WriteAnswer,

@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_client::{
-    pb::{convert, v1},
-    recipes::lock::is_granted_entry,
-};
+use quorate_client::recipes::lock::is_granted_entry;
+use quorate_common::pb::{convert, v1};
 use quorate_node::Renewal;
 use quorate_types::{
     Error, Header, KeyRange, KeyValue, Level, LockEntry, Range,

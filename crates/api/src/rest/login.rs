@@ -1,6 +1,6 @@
 //! Exchanges a password for a token.
 
-use quorate_client::pb::{convert, v1};
+use quorate_common::pb::{convert, v1};
 use quorate_types::json::objects::AnswerObject;
 use serde::Deserialize;
 use serde_json::json;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
-use quorate_client::pb::convert::{self, RequestKind};
+use quorate_common::pb::convert::{self, RequestKind};
 use quorate_types::{
     Error,
     json::{

@@ -4,7 +4,7 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures::stream;
 use http::{HeaderMap, Request, Response};
-use quorate_client::pb::{
+use quorate_common::pb::{
     convert,
     metadata::REQUEST_ID,
     v1::{

@@ -5,7 +5,7 @@ use std::{pin::pin, time::Duration};
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, stream};
 use prost::Message;
-use quorate_client::pb::{
+use quorate_common::pb::{
     convert,
     v1::{self, watch_request::Request},
 };

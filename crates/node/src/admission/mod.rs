@@ -23,7 +23,7 @@ use std::{
 
 use futures::FutureExt;
 use parking_lot::Mutex;
-use quorate_client::env::blocking;
+use quorate_common::env::blocking;
 use quorate_platform::usable_memory;
 use quorate_raft::types::Retained;
 use quorate_telemetry::stages::{Buckets, Histogram};
@@ -42,7 +42,7 @@ use self::{
     shares::{Sender, Shares},
     turns::Turn,
 };
-use super::call::Call;
+use crate::call::Call;
 
 /// Maximum number of large reads (ranges, pages of scans, hashes) that run at once.
 ///
@@ -410,7 +410,7 @@ impl Drop for Admitted {
 
 #[cfg(test)]
 mod tests {
-    use quorate_client::env::Moment;
+    use quorate_common::env::Moment;
 
     use super::*;
 

@@ -15,14 +15,13 @@ use std::{
 };
 
 use quorate_audit::AuditedCall;
-use quorate_client::env::blocking;
+use quorate_common::env::blocking;
 use quorate_store::{atomic_file, state::AuthUpdate};
 use quorate_telemetry::warn;
 use quorate_types::{CallOptions, Error, ROOT, Secret};
 use tokio::time::{sleep, timeout};
 
-use crate::base::IDLE_TICK;
-use crate::{Inner, Node, data_dir::identity::has_identity, login::hash_password};
+use crate::{Inner, Node, base::IDLE_TICK, data_dir::identity::has_identity, login::hash_password};
 
 /// The file with the hash.
 const REQUEST: &str = "reset-root-request";

@@ -24,7 +24,8 @@ use futures::{
     stream,
 };
 use parking_lot::Mutex;
-use quorate_client::{BackupAnswer, BackupStream, env::blocking};
+use quorate_client::{BackupAnswer, BackupStream};
+use quorate_common::env::blocking;
 use quorate_store::state::{Need, snapshot::backup};
 use quorate_types::{CallOptions, Consistency, Error, Revision};
 use tokio::{
@@ -35,7 +36,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 pub use self::schedule::{ScheduledBackups, run as run_schedule};
-use super::{
+use crate::{
     Node,
     admission::ReadQueue,
     call::{Call, cooperate},

@@ -15,7 +15,7 @@ use std::{
     sync::Arc,
 };
 
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 use quorate_config::{Config, blame_data_dir};
 use quorate_identity::{Memory, Refusal};
 use quorate_store::{

@@ -8,7 +8,7 @@ use std::{
 
 use futures::FutureExt;
 use parking_lot::Mutex;
-use quorate_client::env::blocking;
+use quorate_common::env::blocking;
 use quorate_config::Config;
 use quorate_identity::Memory;
 use quorate_types::{ClusterId, Error, LogId, NodeId};

@@ -8,12 +8,10 @@ use std::{
     sync::Arc,
 };
 
-use quorate_client::env::blocking;
+use quorate_common::env::blocking;
 
-use crate::{
-    base::{Base, IDLE_TICK},
-    data_dir::identity::DataDir,
-};
+use super::identity::DataDir;
+use crate::base::{Base, IDLE_TICK};
 
 /// Returns the reason once the data directory, or one of the folders that the member writes to, is gone.
 pub async fn watch_directory(base: Arc<Base>, dir: Arc<DataDir>) -> String {

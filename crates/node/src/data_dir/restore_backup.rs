@@ -15,7 +15,7 @@ use std::{
 
 use bytes::Bytes;
 use quorate_backup::{BackupReader, Location, unpack};
-use quorate_client::env::random;
+use quorate_common::env::random;
 use quorate_config::Config;
 use quorate_identity::{Memory, Origin};
 use quorate_raft::{

@@ -18,12 +18,14 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_client::env::is_simulated;
-use quorate_raft::health::Health;
-use quorate_raft::health::{Delays, Diagnosis, Sickness, Stopwatch};
-use quorate_raft::log_store::LogStore;
-use quorate_raft::peer_clients::PeerClients;
-use quorate_raft::{peers::Peers, space::DiskSpace};
+use quorate_common::env::is_simulated;
+use quorate_raft::{
+    health::{Delays, Diagnosis, Health, Sickness, Stopwatch},
+    log_store::LogStore,
+    peer_clients::PeerClients,
+    peers::Peers,
+    space::DiskSpace,
+};
 use quorate_telemetry::{info, warn};
 use quorate_types::Error;
 use tokio::{
@@ -33,9 +35,11 @@ use tokio::{
 
 use self::lateness::Lateness;
 pub use self::{give_way::give_way, reachability::probe_peers};
-use super::{Node, TimeoutAdvice};
-use crate::base::{Base, IDLE_TICK};
-use crate::leader::Leadership;
+use crate::{
+    Node, TimeoutAdvice,
+    base::{Base, IDLE_TICK},
+    leader::Leadership,
+};
 
 /// A timer that is late counts as starved only beyond this multiple of the CPU time that the process has used
 /// meanwhile. A leader that is merely busy would be just as busy on another machine.

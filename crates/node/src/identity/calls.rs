@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, io, slice, sync::Arc, time::Duration};
 
 use futures::future::{BoxFuture, join_all, ready};
-use quorate_client::env::{BoxIo, Env, Listener, Net};
+use quorate_common::env::{BoxIo, Env, Listener, Net};
 use quorate_config::{Config, discover};
 use quorate_identity::{Answer, Found, Origin, Record, Target};
 use quorate_raft::{

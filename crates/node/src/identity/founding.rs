@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 use quorate_config::Config;
 use quorate_identity::{Directory, Step};
 use quorate_raft::{format::LOG_FORMAT, peer_clients::PeerClient, types::Peer};

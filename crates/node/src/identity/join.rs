@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 use quorate_config::{Config, discover};
 use quorate_raft::{
     format::LOG_FORMAT,

@@ -23,7 +23,7 @@ mod waiting;
 use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
-use quorate_client::env::random;
+use quorate_common::env::random;
 use quorate_config::Config;
 use quorate_identity::{Call, Directory, Record, Refusal, Settings};
 use quorate_raft::{format::LOG_FORMAT, service::BootstrapHandler, types::Peer, wire::IdentifyReply};

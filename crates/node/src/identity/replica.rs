@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 use quorate_config::Config;
 use quorate_identity::{Directory, Memory, Record, Step};
 use quorate_raft::{

@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use quorate_client::env::random;
+use quorate_common::env::random;
 use quorate_telemetry::warn;
 use tokio::time::{Instant, sleep};
 

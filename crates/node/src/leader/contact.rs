@@ -6,7 +6,7 @@ use std::{
 };
 
 use openraft::async_runtime::{Instant as _, WatchReceiver};
-use quorate_client::env::Moment;
+use quorate_common::env::Moment;
 
 use super::Leadership;
 

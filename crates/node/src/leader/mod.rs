@@ -6,28 +6,25 @@ pub mod distance;
 mod sickness;
 pub mod transfer;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
-use std::{future::pending, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::pending,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
-use openraft::RaftMetrics;
-use openraft::{ServerState, async_runtime::WatchReceiver, metrics::RaftServerMetrics};
-use quorate_client::pb::v1::Member;
-use quorate_raft::health::Health;
-use quorate_raft::log_store::LogStore;
-use quorate_raft::members::Members;
-use quorate_raft::peer_clients::PeerClients;
-use quorate_raft::peers::Peers;
-use quorate_raft::read_lease::ReadLeases;
-use quorate_raft::state_machine::Applier;
-use quorate_raft::timeouts::Timeouts;
-use quorate_raft::types::Raft;
-use quorate_raft::types::{Joined, Membership};
+use openraft::{RaftMetrics, ServerState, async_runtime::WatchReceiver, metrics::RaftServerMetrics};
+use quorate_common::pb::v1::Member;
 use quorate_raft::{
-    peer_clients::PeerClient,
-    peers::VoterSets,
-    types::{Peer, TypeConfig},
+    health::Health,
+    log_store::LogStore,
+    members::Members,
+    peer_clients::{PeerClient, PeerClients},
+    peers::{Peers, VoterSets},
+    read_lease::ReadLeases,
+    state_machine::Applier,
+    timeouts::Timeouts,
+    types::{Joined, Membership, Peer, Raft, TypeConfig},
 };
 use quorate_store::state::StateReader;
 use quorate_telemetry::{debug, info};
@@ -37,8 +34,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::call::Call;
-use crate::base::Base;
+use crate::{base::Base, call::Call};
 
 /// A member has caught up if it is at most this many log entries behind. The leader can send that many in a
 /// fraction of a second.

@@ -6,7 +6,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use quorate_client::env::{Moment, blocking};
+use quorate_common::env::{Moment, blocking};
 use quorate_raft::{format::CLAIMS_FORMAT, space::Purpose};
 use quorate_store::state::{Applied, Expire, ExpiredLease, LeaseProgress, Operation};
 use quorate_telemetry::{debug, info};

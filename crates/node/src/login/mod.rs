@@ -23,7 +23,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_client::env::blocking;
+use quorate_common::env::blocking;
 use quorate_types::{Error, Refusal, Secret};
 use ring::hmac;
 use tokio::{
@@ -36,7 +36,7 @@ use self::{
     attempts::{Account, Attempt, Attempts},
     password::{PASSWORD_BYTES_MAX, check_password},
 };
-use super::{
+use crate::{
     admission::{QueueLoad, Queued, Turns},
     auth::Tokens,
 };

@@ -2,7 +2,7 @@
 //! thread.
 
 use argon2::{Argon2, Params, PasswordHasher, PasswordVerifier};
-use quorate_client::env::{is_simulated, random};
+use quorate_common::env::{is_simulated, random};
 use quorate_types::Error;
 
 /// The maximum length of a password.

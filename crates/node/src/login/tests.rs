@@ -1,5 +1,5 @@
 use futures::{FutureExt, future::join_all};
-use quorate_client::env::simulate;
+use quorate_common::env::simulate;
 use tokio::time::advance;
 
 use super::*;

@@ -28,21 +28,17 @@ use openraft::{
     errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError},
     raft::{ClientWriteResponse, Precondition},
 };
-use quorate_audit::AuditLog;
-use quorate_audit::AuditedCall;
-use quorate_client::pb::v1::{ChangeMembersRequest, ChangeMembersResponse as ChangedMembers};
-use quorate_raft::members::{Members, in_progress};
-use quorate_raft::peer_clients::PeerClients;
-use quorate_raft::peers::Peers;
-use quorate_raft::space::DiskSpace;
-use quorate_raft::state_machine::Applier;
-use quorate_raft::types::Raft;
+use quorate_audit::{AuditLog, AuditedCall};
+use quorate_common::pb::v1::{ChangeMembersRequest, ChangeMembersResponse as ChangedMembers};
 use quorate_raft::{
     format::LOG_FORMAT,
+    members::{Members, in_progress},
     membership_steps::{Step, steps},
-    peer_clients::PeerClient,
-    space::Purpose,
-    types::{RaftLogId, StoredMembership, TypeConfig},
+    peer_clients::{PeerClient, PeerClients},
+    peers::Peers,
+    space::{DiskSpace, Purpose},
+    state_machine::Applier,
+    types::{Raft, RaftLogId, StoredMembership, TypeConfig},
     wire::{JoinReply, JoinRequest},
 };
 use quorate_store::state::StateReader;
@@ -52,16 +48,20 @@ use tokio::time::{Instant, sleep};
 
 use self::plan::{Current, Plan, check_syntax};
 pub use self::upkeep::{announce, complete_changes, stop_when_removed};
-use super::{Node, call::Call, leader::Leader, write};
-use crate::applied::ApplyProgress;
-use crate::base::Base;
-use crate::data_dir::identity_file::IdentityFile;
-use crate::identity::{
-    calls::{Calls, Route},
-    guard::Guard,
+use crate::{
+    Node,
+    applied::ApplyProgress,
+    base::Base,
+    call::Call,
+    data_dir::identity_file::IdentityFile,
+    identity::{
+        calls::{Calls, Route},
+        guard::Guard,
+    },
+    leader::{Leader, Leadership},
+    read::Reads,
+    write,
 };
-use crate::leader::Leadership;
-use crate::read::Reads;
 
 /// The first log format whose members understand membership changes.
 const MEMBERSHIP_FORMAT: u32 = 2;

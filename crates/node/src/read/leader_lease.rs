@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use quorate_client::env::Clock;
+use quorate_common::env::Clock;
 use quorate_config::Config;
 use quorate_raft::promises::Promises;
 use quorate_types::mutant::Mutant;

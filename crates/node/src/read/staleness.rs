@@ -8,7 +8,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use parking_lot::Mutex;
-use quorate_client::env::Moment;
+use quorate_common::env::Moment;
 
 /// The maximum number of bounds. Beyond it, every other bound is dropped, so a member that lags far
 /// behind reports a slightly looser bound than necessary.

@@ -5,7 +5,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use quorate_client::env::Moment;
+use quorate_common::env::Moment;
 use quorate_types::Revision;
 
 /// The number of samples per period that is kept. Each can cause a compaction, which scans the whole state. As a

@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use quorate_client::env::blocking;
+use quorate_common::env::blocking;
 
 use super::Room;
 use crate::ticker::Ticker;

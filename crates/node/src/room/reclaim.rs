@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::env::{blocking, is_simulated};
+use quorate_common::env::{blocking, is_simulated};
 use quorate_config::machine;
 use quorate_raft::{runtime::on_disk, space::Purpose};
 use quorate_store::state::{Compactor, Need, Step};
@@ -21,8 +21,8 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::Room;
 use super::{
+    Room,
     plan::Reclaimed,
     snapshots::{SNAPSHOT_POLL_INTERVAL, with_margin},
 };

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::env::blocking;
+use quorate_common::env::blocking;
 use quorate_raft::space::Purpose;
 use quorate_store::state::{Compactor, Step};
 use tokio::time::{Instant, sleep};

@@ -3,7 +3,7 @@
 use std::{fs::File, io, mem, sync::Arc, time::Duration};
 
 use openraft::async_runtime::WatchReceiver;
-use quorate_client::env::blocking;
+use quorate_common::env::blocking;
 use quorate_raft::snapshots::{SnapshotFile, SnapshotStore};
 use quorate_telemetry::{info, warn};
 use quorate_types::Error;

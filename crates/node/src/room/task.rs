@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures::future::{Fuse, FusedFuture, FutureExt};
-use quorate_client::log_limit::LogLimit;
+use quorate_common::log_limit::LogLimit;
 use quorate_store::state::Compactor;
 use quorate_telemetry::{debug, error, info, warn};
 use quorate_types::{Error, Revision};

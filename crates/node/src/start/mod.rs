@@ -16,7 +16,7 @@ use std::{
 use futures::{FutureExt, future::BoxFuture};
 use openraft::errors::{InitializeError, RaftError};
 use quorate_audit::AuditLog;
-use quorate_client::env::{Env, blocking, is_simulated};
+use quorate_common::env::{Env, blocking, is_simulated};
 use quorate_config::{Config, blame_setting};
 use quorate_raft::{
     log_store::LogStore,
@@ -42,7 +42,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::error::{StartCause, StartError};
 use self::handles::Handles;
-use super::{
+use crate::{
     Node,
     base::Base,
     data_dir::{

@@ -4,7 +4,8 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use futures::FutureExt;
-use quorate_client::{env::is_simulated, recipes::Holders};
+use quorate_client::recipes::Holders;
+use quorate_common::env::is_simulated;
 use quorate_raft::{state_machine::Applier, types::Raft};
 use quorate_types::Error;
 use quorate_watch::Hub;

@@ -1,11 +1,13 @@
 //! Translates between the headers of HTTP and the metadata of gRPC.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use quorate_client::pb::metadata::REQUEST_ID;
+use quorate_common::pb::metadata::REQUEST_ID;
 use tonic::metadata::MetadataMap;
 
-use super::super::gate::{API_VERSION, REQUIRE_LEADER};
-use crate::deadline;
+use crate::{
+    deadline,
+    etcd::gate::{API_VERSION, REQUIRE_LEADER},
+};
 
 /// etcd's gateway passes a header on as metadata if its name has this prefix, and removes the prefix.
 const METADATA_PREFIX: &str = "grpc-metadata-";

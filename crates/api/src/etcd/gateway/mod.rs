@@ -19,7 +19,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use prost_reflect::{MessageDescriptor, MethodDescriptor};
-use quorate_client::env::blocking;
+use quorate_common::env::blocking;
 use quorate_transport::CallMemory;
 use quorate_types::Error;
 use tokio::time::timeout;

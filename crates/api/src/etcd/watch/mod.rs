@@ -17,7 +17,7 @@ use futures::{
     future::{self, AbortHandle, BoxFuture, FusedFuture},
     stream::{self, BoxStream, FuturesUnordered, StreamFuture, abortable},
 };
-use quorate_client::pb::convert::{RequestKind, from_status};
+use quorate_common::pb::convert::{RequestKind, from_status};
 use quorate_store::state::Need;
 use quorate_types::{Error, KeyRange, Refusal, Revision, Watch};
 use quorate_watch::ProgressRequest;
@@ -29,13 +29,13 @@ use self::{
     progress::Progress,
 };
 use super::{
-    super::{Messages, Reply},
     Etcd,
     call::EtcdCall,
     convert::key_range,
     error::{COMPACTED, EtcdError, WATCH_ID_TAKEN, WATCH_RANGE_EMPTY},
     pb::{self, WatchCreateRequest, watch_create_request::FilterType, watch_request::RequestUnion},
 };
+use crate::{Messages, Reply};
 
 /// The id in the response to a rejected request, and in a progress report about all watches.
 const NO_ID: i64 = -1;

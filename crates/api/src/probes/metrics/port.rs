@@ -6,7 +6,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_client::pb::v1::Reason;
+use quorate_common::pb::v1::Reason;
 use quorate_transport::Connections;
 use quorate_types::{Error, Refusal};
 

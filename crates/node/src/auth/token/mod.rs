@@ -10,7 +10,7 @@ mod tests;
 
 use std::{fmt, sync::Arc};
 
-use quorate_client::env::{Env, is_simulated};
+use quorate_common::env::{Env, is_simulated};
 use quorate_raft::format::ROTATION_FORMAT;
 use quorate_store::state::{Auth, AuthUpdate, Caller, SigningKey};
 use quorate_types::{CallOptions, Error, Refusal};

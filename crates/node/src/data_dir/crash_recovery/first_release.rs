@@ -6,7 +6,7 @@
 use std::{io, sync::mpsc};
 
 use futures::future::join_all;
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 use quorate_config::Config;
 use quorate_raft::snapshots::{SnapshotFile, SnapshotStore};
 use quorate_store::log::{self, RaftLog};

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate_client::env::Moment;
+use quorate_common::env::Moment;
 
 /// Of a longer time between two ticks, only this much counts. The process was paused for the rest.
 const STEP_MAX: Duration = Duration::from_millis(250);

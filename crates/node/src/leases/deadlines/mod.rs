@@ -17,7 +17,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_client::env::Moment;
+use quorate_common::env::Moment;
 use quorate_store::state::{ExpiredLease, LeaseChange, LeaseProgress, LeaseRecord, LeaseTime, LeaseTimes};
 use quorate_types::{Error, LeaseId};
 use tokio::sync::Notify;

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::env::Moment;
+use quorate_common::env::Moment;
 use quorate_store::state::{IdleLease, LeaseProgress, LeaseTime};
 use quorate_types::LeaseId;
 

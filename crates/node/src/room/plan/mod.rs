@@ -6,7 +6,7 @@ mod tests;
 
 use std::time::Duration;
 
-use quorate_client::env::Moment;
+use quorate_common::env::Moment;
 use quorate_config::Config;
 use quorate_store::state::IndexUse;
 use quorate_types::{Error, Limit, Revision};
