@@ -1,54 +1,13 @@
-//! Tracks this member's applied position and publishes the applied changes.
+//! Tracks this member's applied position.
 
-use std::sync::{Arc, atomic::AtomicU64};
+use std::{collections::VecDeque, sync::atomic::AtomicU64};
 
-use quorate_common::env::Env;
-use quorate_raft::state_machine::CommitSink;
-use quorate_store::state::{Committed, View};
-use quorate_telemetry::stages::{Stage, Stages};
-use quorate_types::{Error, Revision, mutant::Mutant};
-use quorate_watch::Hub;
-use tokio::{
-    sync::{Notify, watch},
-    time::{Instant, timeout_at},
-};
+use parking_lot::Mutex;
+use quorate_store::state::View;
+use quorate_types::{Error, Revision};
+use tokio::{sync::watch, time::timeout_at};
 
-use crate::{call::Call, divergence::Divergence, leases::deadlines::Deadlines};
-
-/// Publishes the changes made by applied entries. It runs on the apply path, so it must be fast.
-#[derive(Clone)]
-pub struct Publisher {
-    pub env: Env,
-    pub deadlines: Arc<Deadlines>,
-    pub divergence: Arc<Divergence>,
-    pub watches: Hub,
-    /// Notified when the users or roles may have changed.
-    pub auth_changed: Arc<Notify>,
-    pub stages: Arc<Stages>,
-}
-
-impl CommitSink for Publisher {
-    fn committed(&self, committed: Committed, view: &View, began: Instant) {
-        if !committed.leases.is_empty() {
-            self.deadlines.update(&committed.leases, self.deadlines.clock.wake(self.env.now()));
-        }
-        if committed.has_auth_changes {
-            self.auth_changed.notify_one();
-        }
-        self.divergence.record_position(view);
-        self.watches.publish(committed.events, view.revision);
-        self.stages.record(Stage::Apply, began.elapsed());
-    }
-
-    fn replaced(&self, view: &View) {
-        self.divergence.record_position(view);
-        self.deadlines.forget_last_reading();
-        self.auth_changed.notify_one();
-        if !Mutant::SnapshotWithoutWatchEvent.is_on() {
-            self.watches.reset(view.revision);
-        }
-    }
-}
+use crate::call::Call;
 
 /// This member's progress in applying the log.
 pub struct ApplyProgress {
@@ -102,4 +61,25 @@ impl ApplyProgress {
 
 fn has_applied(view: &View, index: u64) -> bool {
     view.applied.is_some_and(|at| at.index >= index)
+}
+
+/// How many of its past positions a member remembers. For an older one, it can compare only the slice.
+const POSITIONS_MAX: usize = 1024;
+
+/// The state's position after each of the last batches. Members compare their states at one of them.
+#[derive(Default)]
+pub struct Positions(Mutex<VecDeque<View>>);
+
+impl Positions {
+    pub fn record(&self, view: &View) {
+        let mut positions = self.0.lock();
+        if positions.len() == POSITIONS_MAX {
+            positions.pop_front();
+        }
+        positions.push_back(*view);
+    }
+
+    pub fn at(&self, index: u64) -> Option<View> {
+        self.0.lock().iter().rfind(|view| view.applied.is_some_and(|at| at.index == index)).copied()
+    }
 }

@@ -9,7 +9,10 @@ use quorate_telemetry::{measures::Measures, stages::Stages, trace::Tracer};
 use quorate_types::{CallOptions, ClusterId, Error};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use crate::{Origin, call::Call, lifecycle::Lifecycle};
+use crate::{
+    call::{Call, Origin},
+    lifecycle::Lifecycle,
+};
 
 /// An idle member does all its periodic work at this interval, in one wake-up.
 pub const IDLE_TICK: Duration = Duration::from_secs(1);

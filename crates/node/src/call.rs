@@ -5,19 +5,15 @@ use std::{future::Future, time::Duration};
 use futures::FutureExt;
 use quorate_common::{
     env::{Env, Moment},
-    pb::{metadata::check_options, v1},
+    pb::v1,
 };
 use quorate_config::Config;
+use quorate_raft::types::Retained;
 use quorate_store::state::{Caller, Command, Operation};
-use quorate_types::{CallOptions, Consistency, Error};
+use quorate_types::{CallOptions, Consistency, Error, NodeId};
 use tokio::{
     task::coop::consume_budget,
     time::{Instant, timeout_at},
-};
-
-use crate::{
-    Node,
-    admission::{Origin, Permit},
 };
 
 /// What a request costs of the 128 units that tokio gives a task between two yields. One unit suits an
@@ -39,14 +35,25 @@ pub fn check_consistency(consistency: Consistency) -> Result<(), Error> {
     Consistency::try_from(v1::Consistency::from(consistency)).map(drop)
 }
 
-impl Node {
-    /// Begins a request. This must be the request's first step, before any check that can fail: see
-    /// [`cooperate`].
-    pub(super) async fn enter(&self, options: CallOptions) -> Result<Call, Error> {
-        cooperate().await;
-        check_options(&options)?;
-        self.inner.guard.check_serves()?;
-        Ok(self.begin(options))
+/// The sender of a request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Origin {
+    /// The program that embeds the node, or the member itself.
+    #[default]
+    Program,
+    /// The client on the connection with this number.
+    Client(u64),
+    /// The etcd client on the connection with this number. Its writes return only once this member has
+    /// applied them: etcd clients expect to read their own writes from the same member.
+    EtcdClient(u64),
+    /// A client whose requests are forwarded by another member. `client` is 0 for that member's own requests.
+    Peer { member: NodeId, client: u64 },
+}
+
+impl Origin {
+    /// The number of the client's connection to this member, or 0 if there is none.
+    pub fn client(self) -> u64 {
+        if let Origin::Client(number) | Origin::EtcdClient(number) = self { number } else { 0 }
     }
 }
 
@@ -61,7 +68,7 @@ pub struct Call {
     /// Whether the caller would ask another member if this one refused a read.
     pub can_move: bool,
     /// The write permit. Raft holds it until the write is done, even if the caller stops waiting.
-    pub permit: Option<Permit>,
+    pub permit: Option<Retained>,
 }
 
 impl Call {

@@ -8,7 +8,7 @@
 //! all voters have confirmed all of its slices.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::Duration,
 };
@@ -18,7 +18,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_common::env::blocking;
 use quorate_raft::{
-    members::MemberStatus,
+    members::{MemberStatus, Members},
     peer_clients::PeerClients,
     peers::{VoterSets, is_quorum},
     wire::{CompareRequest, Fingerprint},
@@ -29,12 +29,11 @@ use quorate_types::{Error, NodeId};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    Node, applied::ApplyProgress, base::Base, data_dir::identity_file::IdentityFile, leader::Leadership,
+    applied::{ApplyProgress, Positions},
+    base::Base,
+    data_dir::{identity::DIVERGED, identity_file::IdentityFile},
+    leader::Leadership,
 };
-
-/// Why a member has stopped, and refuses to start.
-pub const DIVERGED: &str = "its data differs from that of a majority: keep its data directory, which may hold the only copy of some writes, \
-     and replace this member (docs/runbook.md#diverged-member)";
 
 /// The pause after a comparison is this many times as long as the hashing took. A member hashes about as much for the
 /// others as for itself, so it spends 0.5 % of one core.
@@ -44,9 +43,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// How long another member may take to reach the position and hash the slice.
 const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How many of its past positions a member remembers. For an older one, it can compare only the slice.
-const POSITIONS_MAX: usize = 1024;
 
 /// The fields of a fingerprint. Each is compared on its own, because any of them can be unknown.
 const FIELDS: [fn(&Fingerprint) -> Option<u64>; 3] = [|of| of.revision, |of| of.keys, |of| of.slice_hash];
@@ -59,13 +55,13 @@ pub struct Comparison {
     pub applied: Arc<ApplyProgress>,
     pub peer_clients: Arc<PeerClients>,
     pub identity: Arc<IdentityFile>,
-    pub divergence: Arc<Divergence>,
+    pub positions: Arc<Positions>,
+    pub members: Arc<Members>,
+    pub divergence: Divergence,
 }
 
 #[derive(Default)]
 pub struct Divergence {
-    /// The state after each of the last batches.
-    positions: Mutex<VecDeque<View>>,
     /// The members whose state has differed from this one's.
     differing: Mutex<BTreeSet<NodeId>>,
     /// The request of another member that this one could not confirm. Its slice is compared next.
@@ -73,18 +69,6 @@ pub struct Divergence {
 }
 
 impl Divergence {
-    pub fn record_position(&self, view: &View) {
-        let mut positions = self.positions.lock();
-        if positions.len() == POSITIONS_MAX {
-            positions.pop_front();
-        }
-        positions.push_back(*view);
-    }
-
-    fn position_at(&self, index: u64) -> Option<View> {
-        self.positions.lock().iter().rfind(|view| view.applied.is_some_and(|at| at.index == index)).copied()
-    }
-
     /// Returns whether the fingerprint of `member` contradicts the request's, and reports the first time that it does.
     fn check(&self, member: NodeId, request: &CompareRequest, answer: &Fingerprint) -> bool {
         let asked = request.fingerprint.unwrap_or_default();
@@ -101,14 +85,6 @@ impl Divergence {
             );
         }
         differs
-    }
-}
-
-impl Node {
-    /// How many members have shown other data than this one since it started, and have not been removed.
-    pub fn diverged_members(&self) -> usize {
-        let differing = self.inner.comparison.divergence.differing.lock();
-        differing.iter().filter(|id| self.inner.members.status(**id) != MemberStatus::Removed).count()
     }
 }
 
@@ -166,6 +142,12 @@ pub async fn compare_states(comparison: Arc<Comparison>) -> &'static str {
 }
 
 impl Comparison {
+    /// How many members have shown other data than this one since it started, and have not been removed.
+    pub fn diverged_members(&self) -> usize {
+        let differing = self.divergence.differing.lock();
+        differing.iter().filter(|id| self.members.status(**id) != MemberStatus::Removed).count()
+    }
+
     /// Returns this member's fingerprint for the position and the slice that the member `from` has hashed. A copied state
     /// gives no fingerprint that would contradict that member's.
     pub async fn answer_comparison(
@@ -174,7 +156,7 @@ impl Comparison {
         request: CompareRequest,
     ) -> Result<Fingerprint, Error> {
         self.applied.wait_for(request.index, &self.base.begin_internal(TIMEOUT)).await?;
-        let position = self.divergence.position_at(request.index);
+        let position = self.positions.at(request.index);
         let own = fingerprint(position, self.hash_slice(&request).await.as_ref());
         let differs = self.divergence.check(from, &request, &own);
         if differs {

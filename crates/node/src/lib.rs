@@ -2,7 +2,7 @@
 //!
 //! A [`Node`] connects Raft (`quorate-raft`), the data (`quorate-store`) and the watches (`quorate-watch`). It
 //! decodes no client's messages. `quorate-api` and an embedding application call the same methods, so both get the
-//! same guarantees. The methods in `etcd` add the writes whose rules differ in etcd's API.
+//! same guarantees. The methods in `requests::etcd` add the writes whose rules differ in etcd's API.
 //!
 //! # Writes
 //!
@@ -40,16 +40,16 @@
 //!
 //! | to follow | start at |
 //! |---|---|
-//! | a read | `kv`, then `read` (how each consistency level is proved) |
-//! | a write | `write` (validation, admission, and the proposal, here or at the leader) |
-//! | a write of the embedding program, during a failover | `exactly_once` |
-//! | a transaction that only reads, or a write with a large answer | `txn` |
+//! | a read | `requests::kv`, then `read` (how each consistency level is proved) |
+//! | a write | `requests::write` (validation and admission), then `write` (the proposal, here or at the leader) |
+//! | a write of the embedding program, during a failover | `requests::exactly_once` |
+//! | a transaction that only reads, or a write with a large answer | `requests::txn` |
 //! | startup | `start`, then `data_dir` (a restart, a restore) |
 //! | a new cluster, a new member, a wiped disk, a copy, or two clusters on one list | `identity` |
 //! | who leads, and a leadership transfer | `leader` |
 //! | membership changes | `members` |
-//! | client leases, and their expiry | `leases` |
-//! | a client that waits for a lock | `lock_calls` |
+//! | client leases, and their expiry | `leases` and `deadlines` |
+//! | a client that waits for a lock | `requests::locks`, then `lock_calls` |
 //! | users, permissions and tokens | `auth` |
 //! | logins and passwords | `login` |
 //! | backups, and their schedule | `backup` |
@@ -67,12 +67,12 @@ mod backup;
 mod base;
 mod call;
 mod data_dir;
+mod deadlines;
 mod divergence;
-mod etcd;
-mod exactly_once;
+mod fitness;
+mod handles;
 mod health;
 mod identity;
-mod kv;
 mod leader;
 mod leases;
 mod lifecycle;
@@ -81,15 +81,17 @@ mod lock_calls;
 pub mod login;
 mod measures;
 mod members;
+mod peer_port;
 mod peers;
 mod read;
+mod requests;
 mod room;
 mod shutdown;
+mod simulation;
 mod start;
+mod start_error;
 mod status;
 mod ticker;
-mod txn;
-mod watches;
 mod write;
 
 use std::{
@@ -121,27 +123,30 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub use self::admission::{Load, Origin, QueueLoad};
+pub use self::admission::{Load, QueueLoad};
 pub use self::auth::root_reset::reset_root_password;
 pub use self::auth::{Expiry, TokenInUse};
 pub use self::backup::ScheduledBackups;
+pub use self::call::Origin;
 pub use self::data_dir::disaster_recovery::Survivor;
 pub use self::data_dir::identity::{IDENTITY, WORKERS_SOCKET};
 pub use self::data_dir::restore_backup::{RestorePoint, RestoredCluster, inspect_backup, restore};
 pub use self::data_dir::settings::admit;
 pub use self::data_dir::stores::{Disks, FreeSpace, Stores};
 pub use self::leader::distance::TimeoutAdvice;
-pub use self::leases::Renewal;
 pub use self::listeners::warn_about_plaintext;
-pub use self::read::pairs::{Fetched, PairReader};
-pub use self::start::{StartCause, StartError};
-pub use self::status::{StateHash, Status};
-pub use self::txn::{only_delete, only_put, only_range};
-pub use self::watches::{RevisionLimit, WatchOutputs};
+pub use self::requests::leases::Renewal;
+pub use self::requests::maintenance::StateHash;
+pub use self::requests::pairs::{Fetched, PairReader};
+pub use self::requests::txn::{only_delete, only_put, only_range};
+pub use self::requests::watches::{RevisionLimit, WatchOutputs};
+pub use self::start_error::{StartCause, StartError};
+pub use self::status::Status;
 use self::{
-    admission::Admission, backup::Backups, base::Base, call::Call, data_dir::identity_file::IdentityFile,
-    divergence::Comparison, health::Monitor, identity::guard::Guard, leader::Leadership, leases::Leases,
-    lock_calls::LockCalls, login::Logins, members::MembershipChanges, read::Reads, room::Room, write::Writes,
+    admission::Admission, auth::Tokens, backup::Backups, base::Base, call::Call,
+    data_dir::identity_file::IdentityFile, divergence::Comparison, health::Monitor, identity::guard::Guard,
+    leader::Leadership, leases::Leases, lock_calls::LockCalls, login::Logins, members::MembershipChanges,
+    read::Reads, room::Room, write::Writes,
 };
 pub use quorate_identity::{Conflict, ConflictCause};
 pub use quorate_raft::format::LOG_FORMAT;
@@ -182,6 +187,8 @@ struct Inner {
     update_turns: Turns,
     watches: Hub,
     logins: Logins,
+    /// The tokens from logins on any member that clients have presented here.
+    tokens: Tokens,
     backups: Backups,
     state: StateReader,
     members: Arc<Members>,

@@ -13,24 +13,17 @@
 use std::{collections::BTreeSet, convert::Infallible, mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
 use parking_lot::Mutex;
-use quorate_client::recipes::lock::EntryClaim;
-use quorate_raft::format::CLAIMS_FORMAT;
-use quorate_store::state::StateReader;
-use quorate_store::state::{Claim, Claimant, LockCall, Operation, Outcome};
+use quorate_store::state::{Claimant, LockCall, Operation, Outcome, StateReader};
 use quorate_telemetry::debug;
-use quorate_types::{CallOptions, Error, NodeId, Txn, TxnResult, WriteAnswer};
+use quorate_types::{Error, NodeId};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, timeout_at},
 };
 
-use super::{Node, write::result_of};
-use crate::base::Base;
-use crate::leader::Leadership;
-use crate::ticker::Ticker;
-use crate::write::Writes;
+use crate::{base::Base, leader::Leadership, ticker::Ticker, write::Writes};
 
 /// How often to look for claims that no call needs, and to repeat a failed withdrawal.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -73,108 +66,6 @@ impl KnownCalls {
     }
 }
 
-/// A running call. Dropping it withdraws its claim in the background.
-struct RunningCall {
-    node: Node,
-    call: LockCall,
-    /// Whether the state may hold a claim that must be withdrawn if the call ends now.
-    has_claim: bool,
-}
-
-impl Node {
-    /// Begins a call that relies on the queue entry `key`. Returns `None` while the cluster's log format has no
-    /// claims.
-    ///
-    /// # Errors
-    /// Fails if the format cannot be confirmed. Without its claim, this call would lose the lock as soon as an earlier
-    /// attempt is withdrawn.
-    pub async fn claim_entry(
-        &self,
-        key: Bytes,
-        options: &mut CallOptions,
-    ) -> Result<Option<Box<dyn EntryClaim>>, Error> {
-        if !self.confirm_log_format(CLAIMS_FORMAT, options).await? {
-            return Ok(None);
-        }
-        let claimant =
-            Claimant { member: self.id(), number: self.inner.base.env.random(), is_granted: false };
-        self.inner.lock_calls.known.running.lock().insert(claimant.number);
-        let call = LockCall { key, claimant };
-        Ok(Some(Box::new(RunningCall { node: self.clone(), call, has_claim: false })))
-    }
-}
-
-impl RunningCall {
-    async fn claim(
-        &mut self,
-        is_granted: bool,
-        txn: Txn,
-        options: CallOptions,
-    ) -> Result<WriteAnswer<TxnResult>, Error> {
-        let answer = self.write(is_granted, txn, options).await?;
-        // A stored response belongs to an earlier call, and has not claimed the entry for this one.
-        if answer.write.deduplicated {
-            self.write(false, Txn::default(), CallOptions::default()).await?;
-        }
-        Ok(answer)
-    }
-
-    async fn write(
-        &mut self,
-        is_granted: bool,
-        txn: Txn,
-        options: CallOptions,
-    ) -> Result<WriteAnswer<TxnResult>, Error> {
-        let had_claim = mem::replace(&mut self.has_claim, true);
-        self.call.claimant.is_granted |= is_granted;
-        let call =
-            LockCall { key: self.call.key.clone(), claimant: Claimant { is_granted, ..self.call.claimant } };
-        let claim = Operation::Claim(Box::new(Claim { call, txn }));
-        let answer = self.node.write(claim, options, result_of!(Txn)).await;
-        self.has_claim = had_claim || answer.as_ref().err().is_none_or(Error::maybe_committed);
-        answer
-    }
-}
-
-impl EntryClaim for RunningCall {
-    fn enter(
-        &mut self,
-        txn: Txn,
-        options: CallOptions,
-    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
-        Box::pin(self.claim(false, txn, options))
-    }
-
-    fn confirm(
-        &mut self,
-        txn: Txn,
-        options: CallOptions,
-    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
-        Box::pin(self.claim(true, txn, options))
-    }
-
-    fn keep(mut self: Box<Self>) {
-        self.has_claim = false;
-    }
-
-    fn withdraw(mut self: Box<Self>) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            self.has_claim = self.node.inner.lock_calls.withdraw(vec![self.call.clone()]).await.is_err();
-        })
-    }
-}
-
-impl Drop for RunningCall {
-    fn drop(&mut self) {
-        let calls = &self.node.inner.lock_calls.known;
-        calls.running.lock().remove(&self.call.claimant.number);
-        if self.has_claim {
-            calls.add_failed(std::slice::from_ref(&self.call));
-            calls.has_failed.notify_one();
-        }
-    }
-}
-
 /// Withdraws the claims that no call needs. Runs until the member stops.
 pub async fn withdraw_unneeded(lock_calls: Arc<LockCalls>, mut ticker: Ticker) -> Infallible {
     let (mut led_term, mut led_since, mut searched) = (None, Instant::now(), Instant::now());
@@ -211,6 +102,23 @@ pub async fn withdraw_unneeded(lock_calls: Arc<LockCalls>, mut ticker: Ticker) -
 }
 
 impl LockCalls {
+    /// Registers a call for the queue entry `key`. Its claim is left alone until the call [ends](LockCalls::end).
+    pub fn begin(&self, key: Bytes) -> LockCall {
+        let claimant =
+            Claimant { member: self.base.config.id, number: self.base.env.random(), is_granted: false };
+        self.known.running.lock().insert(claimant.number);
+        LockCall { key, claimant }
+    }
+
+    /// Forgets a call. If it `has_claim`, that claim is withdrawn in the background.
+    pub fn end(&self, call: &LockCall, has_claim: bool) {
+        self.known.running.lock().remove(&call.claimant.number);
+        if has_claim {
+            self.known.add_failed(std::slice::from_ref(call));
+            self.known.has_failed.notify_one();
+        }
+    }
+
     /// Withdraws the claims of all calls on this member that have not succeeded. Call this when the member admits
     /// no more writes. If it fails, the leader withdraws them later.
     pub async fn withdraw_all_calls(&self, until: Instant) {
@@ -236,7 +144,7 @@ impl LockCalls {
         calls
     }
 
-    async fn withdraw(&self, calls: Vec<LockCall>) -> Result<(), Error> {
+    pub async fn withdraw(&self, calls: Vec<LockCall>) -> Result<(), Error> {
         let call = self.base.begin_internal(TIMEOUT);
         match self.writes.propose(call.command(Operation::Withdraw(calls)), &call).await?.outcome {
             Outcome::Refused(refusal) => Err(refusal.into()),

@@ -1,35 +1,32 @@
-//! Handles calls from other members. Read index requests are handled in `read::index`.
+//! Handles calls from other members.
 
-use std::sync::{Arc, OnceLock, Weak};
-
-use futures::FutureExt;
-use quorate_common::{
-    env::Env,
-    pb::{
-        convert::member_change,
-        v1::{ChangeMembersRequest, ChangeMembersResponse},
-    },
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
 };
-use quorate_config::{Config, explain_listening};
+
+use quorate_common::pb::{
+    convert::member_change,
+    v1::{ChangeMembersRequest, ChangeMembersResponse},
+};
 use quorate_raft::{
     codec::log_id,
     peer_clients::LeaseTime,
-    service::{self, BootstrapHandler, LeaderHandler, PeerContext, PeerService, Refusals},
+    service::{LeaderHandler, PeerContext, ReadIndexHandler},
     types::RaftLogId,
-    wire::{CompareRequest, Fingerprint, JoinReply, JoinRequest, LeaseRequest, ProposeRequest},
+    wire::{
+        CompareRequest, Fingerprint, JoinReply, JoinRequest, LeaseRequest, ProposeRequest, ReadIndexRequest,
+    },
 };
 use quorate_store::state::{Applied, Caller};
 use quorate_telemetry::{debug, warn};
-use quorate_transport::{Acceptor, Connections};
-use quorate_types::{CallOptions, ClusterId, Error, LogId, NodeId, Revision};
+use quorate_types::{CallOptions, Error, LogId, NodeId, Revision};
 
 use crate::{
-    Inner, StartCause, StartError,
-    admission::Origin,
-    call::Call,
+    Inner,
+    call::{Call, Origin},
     data_dir::crash_recovery::{RecoverError, end_of_log},
-    lifecycle::Lifecycle,
-    listeners,
+    handles::Handles,
 };
 
 /// A handle to the node for serving peer calls. The reference is weak because the listener may
@@ -145,32 +142,32 @@ impl LeaderHandler for NodeHandler {
     }
 }
 
-/// A peer port that is not open yet.
-pub struct PeerPort<'a> {
-    pub config: &'a Config,
-    pub env: &'a Env,
-    pub tls: Option<Arc<Acceptor>>,
-    pub lifecycle: &'a Lifecycle,
+impl ReadIndexHandler for NodeHandler {
+    async fn confirm_read_index(&self, from: NodeId, request: ReadIndexRequest) -> Result<LogId, Error> {
+        self.node()?.reads.answer_follower(from, request).await
+    }
 }
 
-impl PeerPort<'_> {
-    /// Serves the port until the lifecycle stops. Only `bootstrap` answers until `context` is set.
-    pub async fn open(
-        self,
-        bootstrap: Arc<impl BootstrapHandler>,
-        cluster_id: Arc<OnceLock<ClusterId>>,
-        context: Arc<OnceLock<PeerContext<NodeHandler>>>,
-    ) -> Result<Arc<Connections>, StartError> {
-        let PeerPort { config, env, tls, lifecycle } = self;
-        let listening = listeners::listen_for_peers(config, env).await.map_err(|error| {
-            let (addr, why) = (listeners::peer_listener(config), explain_listening(error, "listen_peer"));
-            StartCause::Address.of(Error::Invalid(format!("cannot listen for peers on {addr}: {why}")))
-        })?;
-        let (me, env, refusals, stop) = (config.id, env.clone(), Refusals::default(), lifecycle.stopping());
-        let service = PeerService { me, cluster_id, env, bootstrap, context, refusals, tls, stop };
-        let connections = Connections::new(&service::LIMITS);
-        let serving = service.serve(connections.clone(), listening.incoming);
-        lifecycle.spawn_last("peer listener", serving.map(|()| Some("it stopped".to_owned())));
-        Ok(connections)
+/// Returns what the peer port needs to answer the other members.
+pub fn context(handles: &Handles, inner: &Arc<Inner>, vote_guard: Duration) -> PeerContext<NodeHandler> {
+    let leadership = Arc::downgrade(&inner.leadership);
+    PeerContext {
+        raft: inner.leadership.raft.clone(),
+        log: handles.log.clone(),
+        snapshots: handles.snapshots.clone(),
+        space: handles.space.clone(),
+        members: handles.members.clone(),
+        peer_clients: handles.peer_clients.clone(),
+        read_leases: handles.read_leases.clone(),
+        health: handles.health.clone(),
+        peers: handles.peers.clone(),
+        promise: handles.base.config.promise(),
+        vote_guard_until: handles.base.env.now() + vote_guard,
+        leader_contact: Box::new(move || {
+            if let Some(leadership) = leadership.upgrade() {
+                leadership.contact.record(leadership.base.env.now());
+            }
+        }),
+        leader: NodeHandler(Arc::downgrade(inner)),
     }
 }

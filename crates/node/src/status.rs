@@ -8,19 +8,14 @@ use quorate_common::pb::v1::{
     status_response::{Lag, Stage},
 };
 use quorate_raft::{health::Sickness, types::TypeConfig};
-use quorate_store::{
-    log,
-    state::{Need, RevisionHash},
-};
+use quorate_store::log;
 use quorate_telemetry::stages::Stages;
 use quorate_transport::Acceptor;
-use quorate_types::{CallOptions, Error, Header, MemberRole, NodeId, Revision};
+use quorate_types::{Error, Header, MemberRole, NodeId, Revision};
 
 use crate::{
-    Conflict, Node, ScheduledBackups, TimeoutAdvice,
-    admission::{Load, ReadQueue},
-    base::IDLE_TICK,
-    call::cooperate,
+    Conflict, Node, ScheduledBackups, admission::Load, base::IDLE_TICK, call::cooperate,
+    leader::distance::TimeoutAdvice,
 };
 
 /// The status of one member.
@@ -106,30 +101,6 @@ pub struct Status {
     pub backups: ScheduledBackups,
 }
 
-/// A hash of all keys and values that are visible at a revision.
-///
-/// ```
-/// # use quorate_node as quorate;
-/// use quorate::StateHash;
-///
-/// fn have_diverged(a: &StateHash, b: &StateHash) -> bool {
-///     a.revision == b.revision && a.hash != b.hash
-/// }
-/// ```
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StateHash {
-    /// The member's identity and position.
-    pub header: Header,
-    /// The hash of the keys and values.
-    pub hash: u128,
-    /// The revision that was hashed.
-    pub revision: Revision,
-    /// The number of keys at this revision.
-    pub keys: u64,
-    /// A hash of all leases and sessions at the header's applied index. Leases have no history.
-    pub leases_hash: u128,
-}
-
 impl Node {
     fn write_refusals(&self) -> Vec<Error> {
         let (state, limits) = (&self.inner.state, self.limits());
@@ -147,7 +118,7 @@ impl Node {
             });
         let mut refusals: Vec<_> = state.alarms().into_iter().map(|(alarm, _)| Error::Alarm(alarm)).collect();
         refusals.dedup();
-        refusals.into_iter().chain(self.inner.room.check_index().err()).chain(reached).collect()
+        refusals.into_iter().chain(self.inner.writes.check_index().err()).chain(reached).collect()
     }
 
     /// This member's role, position and disk usage.
@@ -278,30 +249,14 @@ impl Node {
         Ok(members)
     }
 
+    /// How many members have shown other data than this one since it started, and have not been removed.
+    pub fn diverged_members(&self) -> usize {
+        self.inner.comparison.diverged_members()
+    }
+
     /// Whether the voters are changing, as far as this member knows.
     pub fn is_in_joint_consensus(&self) -> bool {
         self.inner.leadership.voters().len() > 1
-    }
-
-    /// Hashes all data that is visible at a revision.
-    pub async fn state_hash(&self, revision: Revision) -> Result<StateHash, Error> {
-        let node = &self.inner;
-        let call = self.enter(CallOptions::default()).await?;
-        node.reads.require_first_catch_up(&call).await?;
-        self.check(Need::Root)?;
-        let permit = node.admission.read(&call)?;
-        let state = node.state.clone();
-        let turn = node.admission.hash(&permit, &call).await?;
-        let hash = move || {
-            let _turn = turn;
-            (state.hash(revision), state.leases_hash())
-        };
-        let hashing = node.admission.start_read(ReadQueue::Large, permit, call.deadline, hash).await?;
-        let (hashed, (leases_hash, view)) = hashing.await?;
-        self.check(Need::Root)?;
-        let RevisionHash { hash, revision, keys } = hashed.map_err(|e| node.base.unreadable(e))?;
-        let header = node.header(String::new(), &view);
-        Ok(StateHash { header, hash, revision, keys, leases_hash })
     }
 }
 

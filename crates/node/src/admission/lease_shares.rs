@@ -8,7 +8,7 @@ use std::collections::HashMap;
 
 use parking_lot::Mutex;
 
-use super::Origin;
+use crate::call::Origin;
 
 /// The number of grants that a client can request before it loses access to the reserved quarter.
 const RESERVE_GRANTS: usize = 16;

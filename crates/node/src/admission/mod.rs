@@ -27,7 +27,7 @@ use quorate_common::env::blocking;
 use quorate_platform::usable_memory;
 use quorate_raft::types::Retained;
 use quorate_telemetry::stages::{Buckets, Histogram};
-use quorate_types::{Error, Limits, NodeId};
+use quorate_types::{Error, Limits};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, oneshot},
     task::yield_now,
@@ -68,28 +68,6 @@ const SLOW_WRITES_PER_ORIGIN_MAX: usize = 8;
 /// The maximum memory for the pages of large answers that are kept from measuring them until they are sent. A
 /// member uses at most a sixteenth of its memory for them. Further pages are read twice.
 const KEPT_PAGES_BYTES_MAX: usize = 256 << 20;
-
-/// The sender of a request.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Origin {
-    /// The program that embeds the node, or the member itself.
-    #[default]
-    Program,
-    /// The client on the connection with this number.
-    Client(u64),
-    /// The etcd client on the connection with this number. Its writes return only once this member has
-    /// applied them: etcd clients expect to read their own writes from the same member.
-    EtcdClient(u64),
-    /// A client whose requests are forwarded by another member. `client` is 0 for that member's own requests.
-    Peer { member: NodeId, client: u64 },
-}
-
-impl Origin {
-    /// The number of the client's connection to this member, or 0 if there is none.
-    pub fn client(self) -> u64 {
-        if let Origin::Client(number) | Origin::EtcdClient(number) = self { number } else { 0 }
-    }
-}
 
 /// Admission control for one member. If too many requests are in flight, new ones fail with
 /// [`Error::Overloaded`].
@@ -413,6 +391,7 @@ mod tests {
     use quorate_common::env::Moment;
 
     use super::*;
+    use crate::call::Origin;
 
     fn call(client: u64) -> Call {
         Call {

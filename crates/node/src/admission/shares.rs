@@ -3,8 +3,8 @@
 
 use std::collections::HashMap;
 
-use super::{Origin, turns::Queued};
-use crate::call::Call;
+use super::turns::Queued;
+use crate::call::{Call, Origin};
 
 /// The sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

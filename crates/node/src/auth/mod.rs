@@ -4,10 +4,11 @@
 //! are applied. Its reads are judged here: [`Node::authorize`] before the work, and [`Node::check`] after each
 //! part of the data is read.
 //!
-//! `token` identifies callers, `admin` changes and lists users and roles, and `passwords` decides who may set a password.
+//! `log_in` issues tokens, `token` identifies callers, `admin` changes and lists users and roles, and `passwords` decides who may set a password.
 //! `upkeep` and `root_reset` run in the background.
 
 mod admin;
+mod log_in;
 mod passwords;
 pub mod root_reset;
 mod token;

@@ -7,7 +7,6 @@ mod files;
 mod names;
 mod schedule;
 mod slot;
-pub mod times;
 
 use std::{
     fs::File,

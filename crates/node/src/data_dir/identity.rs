@@ -32,7 +32,7 @@ use super::{
     settings::is_founder,
     stores::{FreeSpace, Stores},
 };
-use crate::{StartCause, StartError};
+use crate::start_error::{StartCause, StartError};
 
 /// The newest format of the data directory that this version reads. All formats have the same layout. A higher number
 /// keeps out the versions that would overlook something.
@@ -79,6 +79,9 @@ pub const RECOVERY: &str = "recovery";
 pub const NO_SPACE: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
 /// The operating system's message for a missing permission.
 const DENIED: &str = "Permission denied";
+/// Why a member has stopped, and refuses to start.
+pub const DIVERGED: &str = "its data differs from that of a majority: keep its data directory, which may hold the only copy of some writes, \
+     and replace this member (docs/runbook.md#diverged-member)";
 
 /// The contents of `identity.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -173,7 +176,7 @@ impl Identity {
             return Err(Error::Removed(self.node_id));
         }
         if self.diverged {
-            return refuse(crate::divergence::DIVERGED.to_owned());
+            return refuse(DIVERGED.to_owned());
         }
         // A member that joined a cluster has no configured id.
         if self.node_id != config.id && config.id != 0 {

@@ -20,25 +20,20 @@ use std::{
 use parking_lot::Mutex;
 use quorate_common::env::is_simulated;
 use quorate_raft::{
-    health::{Delays, Diagnosis, Health, Sickness, Stopwatch},
+    health::{Delays, Diagnosis, Health, Stopwatch},
     log_store::LogStore,
     peer_clients::PeerClients,
     peers::Peers,
     space::DiskSpace,
 };
 use quorate_telemetry::{info, warn};
-use quorate_types::Error;
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep_until},
-};
+use tokio::time::{Instant, sleep_until};
 
 use self::lateness::Lateness;
 pub use self::{give_way::give_way, reachability::probe_peers};
 use crate::{
-    Node, TimeoutAdvice,
     base::{Base, IDLE_TICK},
-    leader::Leadership,
+    leader::{Leadership, distance::TimeoutAdvice},
 };
 
 /// A timer that is late counts as starved only beyond this multiple of the CPU time that the process has used
@@ -47,9 +42,6 @@ const BUSY_FACTOR: u32 = 4;
 
 /// After a slow sync, an idle disk is tested again after this long.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-
-/// `/livez` fails once a part has been stuck for this long.
-const FATAL_AFTER: Duration = Duration::from_secs(20);
 
 /// Examines this member and its peers.
 pub struct Monitor {
@@ -75,43 +67,6 @@ pub struct Vitals {
 impl Vitals {
     pub fn new(applying: Stopwatch) -> Vitals {
         Vitals { applying, timeout_advice: Mutex::default(), simulated_lateness_us: 0.into() }
-    }
-}
-
-impl Node {
-    /// Makes this member's timers seem late. The simulator cannot starve a host of processor time.
-    pub fn simulate_starvation(&self, lateness: Duration) {
-        self.inner.monitor.vitals.simulated_lateness_us.store(lateness.as_micros() as u64, Relaxed);
-    }
-
-    /// Subscribes to this member falling sick and recovering.
-    pub fn sickness_changes(&self) -> watch::Receiver<Option<Sickness>> {
-        self.inner.leadership.health.changes()
-    }
-
-    /// Returns a handle for a caller that cannot move to another member, such as one that waits in a lock's queue. A
-    /// slow member serves its reads instead of refusing them.
-    pub fn without_failover(self) -> Node {
-        Node { can_move: false, ..self }
-    }
-
-    /// Awaits a client's long wait, such as one for a lock. Fails once this member is stuck and another one leads.
-    pub async fn unless_stuck<T>(&self, wait: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        self.inner
-            .leadership
-            .health
-            .unless_stuck(wait)
-            .await
-            .unwrap_or_else(|| Err(self.inner.leadership.sick_error()))
-    }
-
-    /// Returns the member's sickness, if it has been stuck for so long that a restart may help.
-    pub fn lasting_hang(&self) -> Option<Sickness> {
-        self.inner
-            .leadership
-            .health
-            .sickness()
-            .filter(|sickness| sickness.is_stuck && sickness.delay >= FATAL_AFTER)
     }
 }
 
@@ -163,6 +118,10 @@ fn processor_time() -> Duration {
 }
 
 impl Monitor {
+    pub fn simulate_starvation(&self, lateness: Duration) {
+        self.vitals.simulated_lateness_us.store(lateness.as_micros() as u64, Relaxed);
+    }
+
     fn delays(&self, lateness: Duration) -> Delays {
         let syncs = self.log.syncs();
         Delays {

@@ -14,7 +14,7 @@ use quorate_types::{Error, NodeId};
 use tokio::time::Instant;
 
 use super::Monitor;
-use crate::TimeoutAdvice;
+use crate::leader::distance::TimeoutAdvice;
 
 /// A single failed probe may be due to a pause of this process, or to a quick restart of the other.
 const FAILURES_UNTIL_LOST: u32 = 2;

@@ -21,11 +21,11 @@ use super::{
     waiting::Waiting,
 };
 use crate::{
-    StartError,
     data_dir::{
         identity::Identity,
         settings::{founding_members, is_founder},
     },
+    start_error::StartError,
 };
 
 /// The delay between attempts to reach the other members.

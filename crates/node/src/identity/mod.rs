@@ -32,8 +32,8 @@ use tokio::sync::Notify;
 
 pub use self::founding::Founded;
 use crate::{
-    StartCause, StartError,
     data_dir::{identity::Identity, identity_file::IdentityFile, settings::is_founder},
+    start_error::{StartCause, StartError},
 };
 
 /// What a member knows about its place, from the moment its peer port opens. It also answers those who ask.

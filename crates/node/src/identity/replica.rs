@@ -11,6 +11,7 @@ use quorate_config::Config;
 use quorate_identity::{Directory, Memory, Record, Step};
 use quorate_raft::{
     peer_clients::PeerClients,
+    service::LeaderHandler,
     snapshots::SnapshotStore,
     wire::{JoinReply, JoinRequest},
 };
@@ -27,10 +28,10 @@ use super::{
     waiting::Waiting,
 };
 use crate::{
-    StartError,
     data_dir::identity::{DataDir, Identity},
     lifecycle::Lifecycle,
-    peers::PeerPort,
+    peer_port::PeerPort,
+    start_error::StartError,
 };
 
 /// The pause between two rounds of calls. Each round makes new connections, because a name may lead to another machine
@@ -47,7 +48,9 @@ enum Entrance {
 }
 
 /// Returns the settings with which the replica starts. Waits until it can belong to a cluster.
-pub async fn find_place(
+///
+/// `Handler` only names the type of the peer service. No handler runs before the replica has a cluster.
+pub async fn find_place<Handler: LeaderHandler>(
     config: &Config,
     dir: &Arc<DataDir>,
     env: &Env,
@@ -66,7 +69,7 @@ pub async fn find_place(
     let founding = as_founding_member(config).unwrap_or_else(|| as_member(config, NodeId::MAX));
     let lobby = Arc::new(Lobby::new(founding.clone(), dir.clone(), process, left));
     let port = PeerPort { config: &founding, env, tls, lifecycle };
-    port.open(lobby.clone(), Arc::default(), Arc::default()).await?;
+    port.open::<Handler>(lobby.clone(), Arc::default(), Arc::default()).await?;
     let entrance = wait_in_lobby(config, dir, env, process, left).await;
     lobby.close();
     match entrance? {

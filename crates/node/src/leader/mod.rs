@@ -142,12 +142,6 @@ pub async fn follow_raft(leadership: Arc<Leadership>) -> String {
     }
 }
 
-impl crate::Node {
-    pub fn is_leader(&self) -> bool {
-        matches!(self.inner.leadership.leader(), Leader::Me) && !self.inner.base.lifecycle.has_failed()
-    }
-}
-
 impl Leadership {
     pub fn timeouts(&self) -> Timeouts {
         self.peers.timeouts()

@@ -4,7 +4,7 @@ use quorate_raft::health::Sickness;
 use quorate_types::Error;
 
 use super::Leadership;
-use crate::{Origin, call::Call};
+use crate::call::{Call, Origin};
 
 impl Leadership {
     /// Returns the member's sickness, if its clients are better off elsewhere.

@@ -11,28 +11,11 @@ use quorate_telemetry::{info, warn};
 use quorate_types::{Error, NodeId};
 use tokio::time::{Instant, timeout_at};
 
-use super::Leader;
-use super::Leadership;
-use crate::{Node, call::cooperate, members::lagging_error};
+use super::{Leader, Leadership};
 
 /// The minimum time to wait for a new leader during a handover. Even with a very short election timeout, an
 /// election needs time for disk syncs.
 const HANDOVER_MIN: Duration = Duration::from_secs(1);
-
-impl Node {
-    /// Starts an election, as if a quorum had granted a pre-vote. For the simulator's scenarios.
-    pub async fn campaign_without_pre_vote(&self) {
-        // A member that has stopped does not campaign.
-        let _ = self.inner.leadership.raft.trigger().elect(false).await;
-    }
-
-    /// Hands leadership to a reachable voter, and returns the id of the new leader.
-    pub async fn transfer_leadership(&self) -> Result<NodeId, Error> {
-        cooperate().await;
-        let call = self.inner.base.begin_internal(self.inner.leadership.handover_timeout());
-        self.inner.changes.hand_over_to(0, &call).await.map(|handed| handed.id)
-    }
-}
 
 impl Leadership {
     /// How long to wait for a new leader.
@@ -139,4 +122,9 @@ impl Candidate {
     pub fn fitness(&self) -> impl Ord + use<> {
         (self.is_caught_up, !self.is_sick(), self.headroom, self.matched)
     }
+}
+
+/// The error for a member that is unreachable or has not caught up.
+pub fn lagging_error(id: NodeId) -> Error {
+    Error::ChangeRefused(format!("member {id} is unreachable or has not caught up yet"))
 }

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Leases;
-use crate::Origin;
+use crate::call::Origin;
 
 /// The longest delay of a renewal.
 const WINDOW: Duration = Duration::from_millis(25);
@@ -21,7 +21,7 @@ pub struct Pace(Mutex<Option<(Origin, Instant)>>);
 impl Leases {
     /// Waits until the end of the window, if another connection has just sent a renewal. A client that renews its
     /// leases one after the other is not slowed down.
-    pub(super) async fn gather_renewals(&self, origin: Origin) {
+    pub async fn gather_renewals(&self, origin: Origin) {
         let end = self.base.next_tick(WINDOW);
         let last = self.renewal_pace.0.lock().replace((origin, end));
         if last.is_some_and(|(other, at)| other != origin && at + WINDOW >= end)

@@ -6,7 +6,6 @@
 //!   password tries it again and again. Neither costs a second hash, or counts as a second failure.
 
 mod attempts;
-mod calls;
 mod password;
 #[cfg(test)]
 mod tests;
@@ -36,10 +35,7 @@ use self::{
     attempts::{Account, Attempt, Attempts},
     password::{PASSWORD_BYTES_MAX, check_password},
 };
-use crate::{
-    admission::{QueueLoad, Queued, Turns},
-    auth::Tokens,
-};
+use crate::admission::{QueueLoad, Queued, Turns};
 
 /// The maximum number of hashes that run at once. A member gives them at most a quarter of its processors, but at
 /// least one.
@@ -73,8 +69,6 @@ impl Queued for Lane {
 
 /// The logins on one member.
 pub struct Logins {
-    /// The tokens from logins on any member that clients have presented here.
-    pub(super) tokens: Tokens,
     /// The key of the digests. It is random and never stored, so the time that a lookup takes reveals nothing.
     key: hmac::Key,
     recent: Mutex<Recent>,
@@ -105,7 +99,6 @@ impl Default for Logins {
     fn default() -> Logins {
         let processors = available_parallelism().map_or(1, usize::from);
         Logins {
-            tokens: Tokens::default(),
             key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<Digest>()),
             recent: Mutex::default(),
             turns: Turns::new((processors / 4).clamp(1, HASHES_MAX)),

@@ -9,7 +9,7 @@ use crate::identity::calls::Route;
 
 impl MembershipChanges {
     /// Checks the addresses in a change, and rewrites them as `host:port`.
-    pub(super) fn with_plain_addresses(&self, mut change: MemberChange) -> Result<MemberChange, Error> {
+    pub fn with_plain_addresses(&self, mut change: MemberChange) -> Result<MemberChange, Error> {
         if let MemberChange::Add(NewMember { peer_addr, client_addr, .. })
         | MemberChange::Update { peer_addr, client_addr, .. } = &mut change
         {

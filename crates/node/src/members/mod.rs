@@ -9,7 +9,6 @@
 //! they survive a leader change.
 
 mod addresses;
-mod log_format;
 mod moves;
 mod plan;
 mod replicas;
@@ -29,12 +28,12 @@ use openraft::{
     raft::{ClientWriteResponse, Precondition},
 };
 use quorate_audit::{AuditLog, AuditedCall};
-use quorate_common::pb::v1::{ChangeMembersRequest, ChangeMembersResponse as ChangedMembers};
+use quorate_common::pb::v1::ChangeMembersResponse as ChangedMembers;
 use quorate_raft::{
     format::LOG_FORMAT,
     members::{Members, in_progress},
     membership_steps::{Step, steps},
-    peer_clients::{PeerClient, PeerClients},
+    peer_clients::PeerClients,
     peers::Peers,
     space::{DiskSpace, Purpose},
     state_machine::Applier,
@@ -43,13 +42,12 @@ use quorate_raft::{
 };
 use quorate_store::state::StateReader;
 use quorate_telemetry::info;
-use quorate_types::{CallOptions, Error, MemberChange, NewMember, NodeId, input::Address};
+use quorate_types::{Error, MemberChange, NewMember, NodeId, input::Address};
 use tokio::time::{Instant, sleep};
 
 use self::plan::{Current, Plan, check_syntax};
 pub use self::upkeep::{announce, complete_changes, stop_when_removed};
 use crate::{
-    Node,
     applied::ApplyProgress,
     base::Base,
     call::Call,
@@ -58,7 +56,7 @@ use crate::{
         calls::{Calls, Route},
         guard::Guard,
     },
-    leader::{Leader, Leadership},
+    leader::{Leader, Leadership, transfer::lagging_error},
     read::Reads,
     write,
 };
@@ -90,40 +88,6 @@ pub struct MembershipChanges {
     /// The random number of this process.
     pub process: u64,
     pub audit_log: Option<Arc<AuditLog>>,
-}
-
-impl Node {
-    /// Changes the cluster's membership or leader.
-    pub async fn change_members(
-        &self,
-        change: MemberChange,
-        force: bool,
-        options: CallOptions,
-    ) -> Result<ChangedMembers, Error> {
-        let (node, call) = (&self.inner, &self.enter(options).await?);
-        let change = node.changes.with_plain_addresses(change)?;
-        if change == MemberChange::Upgrade && !node.leadership.leads() {
-            // A leader of an older version would report success, because it knows of no newer format.
-            node.changes.check_versions(true).await?;
-        }
-        let request = ChangeMembersRequest { change: Some(change.clone().into()), force };
-        let there = |_, mut client: PeerClient| {
-            let request = request.clone();
-            async move { client.change_members(request, &call.caller, &call.request_id, call.left()).await }
-        };
-        let here = || node.changes.change_members_here(&change, force, call);
-        let audit =
-            |audited| AuditedCall::member_change(audited, &change, self.caller.name(), &call.request_id);
-        let mut line = self.audited.as_ref().map(audit);
-        // Wait for the answer even if the leader changes, because only the answer shows whether the change
-        // took effect.
-        let changed = call
-            .outcome("the membership change", node.leadership.call_leader(call, here, there))
-            .await
-            .flatten();
-        line.iter_mut().for_each(|line| line.ended(&changed));
-        changed
-    }
 }
 
 impl MembershipChanges {
@@ -314,7 +278,7 @@ impl MembershipChanges {
 
     /// Checks that no member runs a version too old to understand the change. Only an upgrade needs the
     /// newest log format and an answer from every member. It must remain possible to remove an unreachable one.
-    async fn check_versions(&self, is_upgrade: bool) -> Result<(), Error> {
+    pub async fn check_versions(&self, is_upgrade: bool) -> Result<(), Error> {
         let membership = self.leadership.membership();
         let needed = if is_upgrade { LOG_FORMAT } else { MEMBERSHIP_FORMAT };
         if !is_upgrade && membership.nodes().all(|(_, peer)| peer.format >= needed) {
@@ -394,11 +358,6 @@ fn purpose(change: &MemberChange) -> Purpose {
         MemberChange::Add(_) => Purpose::Follow,
         MemberChange::Update { .. } | MemberChange::Demote(_) | MemberChange::Upgrade => Purpose::Keep,
     }
-}
-
-/// The error for a member that is unreachable or has not caught up.
-pub fn lagging_error(id: NodeId) -> Error {
-    Error::ChangeRefused(format!("member {id} is unreachable or has not caught up yet"))
 }
 
 fn listed(ids: &BTreeSet<NodeId>) -> String {

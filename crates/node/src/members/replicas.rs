@@ -9,54 +9,38 @@ use quorate_raft::{
     types::{Membership, Peer},
 };
 use quorate_telemetry::info;
-use quorate_types::{CallOptions, Error, MemberChange, NewMember, NodeId, input::Address, mutant::Mutant};
-use tokio::time::{Instant, sleep, timeout};
+use quorate_types::{Error, MemberChange, NewMember, NodeId, input::Address, mutant::Mutant};
+use tokio::time::timeout;
 
 use super::{
     JOIN_TIMEOUT, MembershipChanges, in_progress, listed,
     plan::{Admit, Plan, has_vacancy, only_voter},
 };
-use crate::{Node, identity::calls::Route};
-
-/// The pause before a member asks again to be removed.
-const LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+use crate::identity::calls::Route;
 
 /// How long the answer to a removal waits for the other members' `peers`. A member that is down never sends them.
 const LISTS_TIMEOUT: Duration = Duration::from_millis(500);
 
-impl Node {
+impl MembershipChanges {
     /// Returns the peer address of member `id` if that member, or any other, has it in its `peers`. After its
     /// removal, such a replica asks to join again whenever it starts.
     pub async fn listed_address(&self, id: NodeId) -> Option<String> {
-        let leadership = &self.inner.leadership;
+        let leadership = &self.leadership;
         let addrs = leadership.peer_addrs();
         let address = Address::tidy(addrs.get(&id)?);
-        if self.config().peers.contains(&address) {
+        if self.base.config.peers.contains(&address) {
             return Some(address);
         }
-        let others = addrs.iter().filter(|(other, _)| **other != self.id());
-        let answers = others.map(|(other, addr)| {
-            timeout(LISTS_TIMEOUT, self.inner.changes.calls.identify(Route::Member(*other), addr))
-        });
+        let others = addrs.iter().filter(|(other, _)| **other != self.base.config.id);
+        let answers = others
+            .map(|(other, addr)| timeout(LISTS_TIMEOUT, self.calls.identify(Route::Member(*other), addr)));
         let mut replies = join_all(answers).await.into_iter().flatten().flatten();
         replies.any(|reply| reply.peers.contains(&address)).then_some(address)
     }
 
-    /// Hands the program's locks over, and removes this member from its cluster.
-    pub async fn leave(&self) -> Result<(), Error> {
-        self.check_others_suffice().await?;
-        let left = match self.inner.holders.dismiss(Instant::now() + self.config().shutdown_timeout).await {
-            0 => self.remove_itself().await,
-            leases => Err(Error::ChangeRefused(format!(
-                "the program still has locks or leases ({leases}) after shutdown_timeout: drop them, and leave again"
-            ))),
-        };
-        left.inspect_err(|_| self.inner.holders.readmit())
-    }
-
     /// Foresees the usual refusals of the leader, before any of the program's work is ended.
-    async fn check_others_suffice(&self) -> Result<(), Error> {
-        let (id, leadership) = (self.id(), &self.inner.leadership);
+    pub async fn check_others_suffice(&self) -> Result<(), Error> {
+        let (id, leadership) = (self.base.config.id, &self.leadership);
         if leadership.is_only_voter() {
             return Err(only_voter(id));
         }
@@ -64,13 +48,7 @@ impl Node {
         others.remove(&id);
         let silent =
             addrs.iter().filter(|(other, _)| others.contains(other)).map(|(other, addr)| async move {
-                self.inner
-                    .changes
-                    .calls
-                    .identify(Route::Member(*other), addr)
-                    .await
-                    .is_err()
-                    .then_some(*other)
+                self.calls.identify(Route::Member(*other), addr).await.is_err().then_some(*other)
             });
         let down: BTreeSet<_> = join_all(silent).await.into_iter().flatten().collect();
         if down.len() * 2 < others.len() {
@@ -82,28 +60,6 @@ impl Node {
         )))
     }
 
-    /// Repeats the request for up to `default_timeout`, for example while another member leaves.
-    async fn remove_itself(&self) -> Result<(), Error> {
-        let (id, deadline) = (self.id(), Instant::now() + self.config().default_timeout);
-        loop {
-            let removed = match self.inner.base.lifecycle.is_ready() {
-                true => self.change_members(MemberChange::Remove(id), false, CallOptions::default()).await,
-                // It may still be replacing a member, which would then stay behind.
-                false => Err(Error::NotReady("it cannot leave its cluster yet".to_owned())),
-            };
-            // The answer can be lost, because nobody talks to a removed member.
-            if removed.is_ok() || self.is_removed() || *self.inner.changes.peer_clients.removal().borrow() {
-                return self.inner.identity.record_removed();
-            }
-            if matches!(removed, Err(Error::Invalid(_) | Error::ShuttingDown)) || Instant::now() >= deadline {
-                return removed.map(drop);
-            }
-            sleep(LEAVE_RETRY_INTERVAL).await;
-        }
-    }
-}
-
-impl MembershipChanges {
     /// Fails unless this leader has a quorum, and `peer_addr` leads to the replica's process and no longer to a member.
     pub(super) async fn check_claim(&self, peer_addr: &str, key: u64, process: u64) -> Result<(), Error> {
         // A leader without a quorum could admit nobody, and the replica should report that as the cause.

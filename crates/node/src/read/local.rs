@@ -6,25 +6,18 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use quorate_raft::{
-    read_lease::{Lease, LeaseOrigin, Observer, Position},
+    read_lease::{Lease, LeaseOrigin, Position},
     types::{Peer, Vote},
     wire::BorrowRequest,
 };
 use quorate_types::{Level, LogId, NodeId, mutant::Mutant};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::read::Reads;
-use crate::{Node, leader::Leader};
+use super::Reads;
+use crate::leader::Leader;
 
 /// The shortest pause between two requests for a grant that is about to end.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
-
-impl Node {
-    /// Reports this member's decisions about leases to the simulator.
-    pub fn observe_read_leases(&self, observer: Observer) {
-        self.inner.leadership.read_leases.observe(observer);
-    }
-}
 
 impl Reads {
     /// Returns the read index, if this member's own lease proves `level` and the index is applied already.

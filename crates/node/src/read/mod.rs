@@ -2,18 +2,17 @@
 //!
 //! `level` decides what a read waits for. `index` obtains a read index from the leader, which relies on
 //! a quorum or on its `leader_lease`; `quorum` saves that round in a cluster of three. `local` keeps the
-//! lease that lets a member answer without any of that. `staleness` bounds the age of the local state. `scan` reads
-//! large ranges page by page.
+//! lease that lets a member answer without any of that. `staleness` bounds the age of the local state. `data` then reads
+//! the pairs.
 
+mod data;
 pub mod index;
 pub mod leader_lease;
 pub mod level;
 pub mod local;
-pub mod pairs;
 pub mod quorum;
 pub mod recovery;
 pub mod renewal;
-pub mod scan;
 pub mod staleness;
 
 use std::sync::Arc;

@@ -6,8 +6,11 @@ use quorate_telemetry::{info, warn};
 use quorate_types::{Error, mutant::Mutant};
 use tokio::time::{sleep, timeout_at};
 
-use crate::read::Reads;
-use crate::{Origin, call::Call, data_dir::identity_file::IdentityFile};
+use super::Reads;
+use crate::{
+    call::{Call, Origin},
+    data_dir::identity_file::IdentityFile,
+};
 
 impl Reads {
     /// Whether this member may answer from its own state without asking the leader.

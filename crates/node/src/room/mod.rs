@@ -57,12 +57,6 @@ impl Room {
         own.and_then(|()| if self.leadership.leads() { on_followers() } else { Ok(()) }).err()
     }
 
-    /// Fails if the index of the smallest voter has no room for a put.
-    pub fn check_index(&self) -> Result<(), Error> {
-        let can_compact = self.base.config.history_kept_under_pressure().is_some();
-        plan::check_index(self.state.index_use(), self.peers.summary().index_limit.bytes, can_compact)
-    }
-
     /// Whether compacted records should be removed at full speed.
     fn is_short_of_room(&self) -> bool {
         self.is_index_half_full() || !self.space.has_room.load(Relaxed)

@@ -13,9 +13,9 @@ use std::{
 use quorate_common::env::{blocking, is_simulated};
 use quorate_config::machine;
 use quorate_raft::{runtime::on_disk, space::Purpose};
-use quorate_store::state::{Compactor, Need, Step};
+use quorate_store::state::{Compactor, Step};
 use quorate_telemetry::{info, warn};
-use quorate_types::{CallOptions, Error, LogId, Revision};
+use quorate_types::{Error, LogId, Revision};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, sleep},
@@ -26,7 +26,6 @@ use super::{
     plan::Reclaimed,
     snapshots::{SNAPSHOT_POLL_INTERVAL, with_margin},
 };
-use crate::Node;
 
 /// On a disk that is nearly full, files are rewritten if they have at least this size.
 pub const REWRITE_BYTES_MIN: u64 = 16 << 20;
@@ -62,20 +61,6 @@ impl Defragmenter {
     pub fn new() -> (Defragmenter, Requests) {
         let (sender, receiver) = mpsc::channel(REQUESTS_MAX);
         (Defragmenter(sender), Requests(receiver))
-    }
-}
-
-impl Node {
-    /// Returns the space of deleted and compacted data to the file system, on this member only.
-    pub async fn defragment(&self, options: CallOptions) -> Result<(), Error> {
-        let call = self.enter(options).await?;
-        self.check(Need::Root)?;
-        let (request, done) = oneshot::channel();
-        let asked = async {
-            self.inner.room.defragmenter.0.send(request).await.map_err(|_| Error::ShuttingDown)?;
-            done.await.map_err(|_| Error::ShuttingDown)?
-        };
-        call.within("the defragmentation, which continues", asked).await?
     }
 }
 
@@ -151,6 +136,13 @@ struct Measured {
 }
 
 impl Room {
+    /// Has the task defragment this member's files, and waits until it is done.
+    pub async fn request_defragmentation(&self) -> Result<(), Error> {
+        let (request, done) = oneshot::channel();
+        self.defragmenter.0.send(request).await.map_err(|_| Error::ShuttingDown)?;
+        done.await.map_err(|_| Error::ShuttingDown)?
+    }
+
     async fn defragment(&self, compactor: &Compactor) -> Result<(), Error> {
         info!("defragmenting on request");
         self.finish_compaction(compactor).await?;

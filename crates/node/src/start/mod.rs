@@ -1,8 +1,5 @@
-//! Starts a member: identity, bootstrap, recovery and Raft. `handles` opens what Raft and the member share, and `parts`
-//! lists the member's parts with their background tasks.
+//! Starts a member: identity, bootstrap, recovery and Raft. `parts` lists what is built once Raft runs.
 
-mod error;
-mod handles;
 mod parts;
 
 use std::{
@@ -40,8 +37,6 @@ use quorate_types::{ClusterId, Error, NodeId, mutant::Mutant};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub use self::error::{StartCause, StartError};
-use self::handles::Handles;
 use crate::{
     Node,
     base::Base,
@@ -52,10 +47,13 @@ use crate::{
         settings::{admit, founding_members},
         stores::{Disks, Stores},
     },
+    handles::Handles,
     identity::{Belonging, Founded, join, replica},
     lifecycle::Lifecycle,
     listeners,
-    peers::{NodeHandler, PeerPort},
+    peer_port::PeerPort,
+    peers::{self, NodeHandler},
+    start_error::{StartCause, StartError},
 };
 
 impl Node {
@@ -120,7 +118,10 @@ impl Opened {
     async fn find_place(&self, config: &Config, lobby: &Lifecycle) -> Result<Config, StartError> {
         match config.peers.is_empty() {
             true => Ok(join::join_if_needed(config.clone(), &self.dir, &self.env).await?),
-            false => replica::find_place(config, &self.dir, &self.env, self.tls.clone(), lobby).await,
+            false => {
+                replica::find_place::<NodeHandler>(config, &self.dir, &self.env, self.tls.clone(), lobby)
+                    .await
+            }
         }
     }
 
@@ -196,7 +197,7 @@ impl Starting {
             let _ = raft.shutdown().await;
             return Err(refusal);
         }
-        context.get_or_init(|| handles.peer_context(&inner, vote_guard));
+        context.get_or_init(|| peers::context(&handles, &inner, vote_guard));
         if let Some(members) = first_members {
             initialize(&inner.identity, &raft, members).await?;
         }

@@ -10,13 +10,14 @@ use quorate_raft::{state_machine::Applier, types::Raft};
 use quorate_types::Error;
 use quorate_watch::Hub;
 
-use super::{Starting, handles::Handles};
+use super::Starting;
 use crate::{
     Inner,
     admission::Admission,
     auth, backup,
     data_dir::{presence, upkeep},
     divergence::{self, Comparison},
+    handles::Handles,
     health::{self, Monitor, Vitals},
     identity::{calls::Calls, guard::Guard},
     leader::{self, Leadership, campaign, contact::LeaderContact},
@@ -32,7 +33,7 @@ use crate::{
     },
     room::{Room, flush, reclaim::Defragmenter, removal, task},
     ticker::Ticker,
-    write::Writes,
+    write::{Writes, times},
 };
 
 /// Builds the parts. Their tasks are returned, to be started once Raft is initialized.
@@ -91,7 +92,6 @@ pub fn assemble(
     let writes = Arc::new(Writes {
         base: base.clone(),
         leadership: leadership.clone(),
-        room: room.clone(),
         raft: raft.clone(),
         state: handles.state.clone(),
         members: handles.members.clone(),
@@ -102,7 +102,7 @@ pub fn assemble(
         admission: admission.clone(),
         deadlines: handles.deadlines.clone(),
     });
-    tasks.add("recorded times", backup::times::record_periodically(writes.clone()));
+    tasks.add("recorded times", times::record_periodically(writes.clone()));
     tasks.add(
         "room",
         task::make_room(room.clone(), writes.clone(), handles.compactor.clone(), defragmentations),
@@ -201,7 +201,9 @@ pub fn assemble(
         applied: handles.applied.clone(),
         peer_clients: handles.peer_clients.clone(),
         identity: identity.clone(),
-        divergence: handles.divergence.clone(),
+        positions: handles.positions.clone(),
+        members: handles.members.clone(),
+        divergence: Default::default(),
     });
     tasks.add("state comparison", divergence::compare_states(comparison.clone()));
 
@@ -234,6 +236,7 @@ pub fn assemble(
         admission,
         watches: handles.watches.clone(),
         logins: Default::default(),
+        tokens: Default::default(),
         backups: Default::default(),
         state: handles.state.clone(),
         members: handles.members.clone(),

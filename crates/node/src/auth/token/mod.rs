@@ -103,7 +103,7 @@ impl Node {
         let outlives_key = node.members.log_format() >= ROTATION_FORMAT;
         let conditions =
             Conditions { key: auth.signing_key(), now_ms: unix_ms(&node.base.env), ttl_ms, outlives_key };
-        let Some(known) = node.logins.tokens.verify(token, conditions).filter(|_| auth.is_enabled()) else {
+        let Some(known) = node.tokens.verify(token, conditions).filter(|_| auth.is_enabled()) else {
             return (Caller::BadToken, None);
         };
         let caller = known.caller.clone();

@@ -21,7 +21,7 @@ use super::{
     Belonging,
     calls::{Calls, Route},
 };
-use crate::{StartError, base::Base, leader::Leadership, lifecycle::Tasks};
+use crate::{base::Base, leader::Leadership, lifecycle::Tasks, start_error::StartError};
 
 /// A member counts as leaderless after this many heartbeat intervals, and then calls its peers at that interval.
 const CALL_HEARTBEATS: u32 = 2;

@@ -9,7 +9,7 @@
 //!    request for all of its reads, over a stream that stays open (`PeerClient::read_index` in
 //!    `raft/peer_clients`).
 //! 3. On the leader, `PeerService::read_index` (`raft/service`) calls
-//!    [`NodeHandler::confirm_read_index`](ReadIndexHandler::confirm_read_index). In a cluster of
+//!    [`Reads::answer_follower`]. In a cluster of
 //!    three, the request itself proves that a quorum still follows the leader, so the handler only asks
 //!    openraft for the index (`get_read_log_id`).
 //!
@@ -30,17 +30,13 @@ use openraft::{
     LinearizerOption,
     errors::{LinearizableReadError, RaftError},
 };
-use quorate_raft::{
-    codec::log_id, peer_clients::ReadIndexStream, service::ReadIndexHandler, types::Peer,
-    wire::ReadIndexRequest,
-};
+use quorate_raft::{codec::log_id, peer_clients::ReadIndexStream, types::Peer, wire::ReadIndexRequest};
 use quorate_telemetry::debug;
 use quorate_types::{Error, LogId, NodeId};
 
 pub use self::batcher::Batcher;
-use super::{leader_lease::LeaderLease, staleness::StalenessBounds};
-use crate::read::Reads;
-use crate::{call::Call, peers::NodeHandler};
+use super::{Reads, leader_lease::LeaderLease, staleness::StalenessBounds};
+use crate::call::Call;
 
 /// How a member proves that it is still the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,6 +111,33 @@ impl Reads {
         }
     }
 
+    /// Answers the request of the member `from` for a read index. Fails unless this member leads.
+    pub async fn answer_follower(&self, from: NodeId, request: ReadIndexRequest) -> Result<LogId, Error> {
+        let ReadIndexRequest { by_lease, voted_term, request_id } = request;
+        if !request_id.is_empty() {
+            debug!(%request_id, by_lease, from, "received a read index request");
+        }
+        self.leadership.check_is_leader()?;
+        if by_lease {
+            return self.confirm_by_lease().await;
+        }
+        // When `from` sent the request, its latest vote was for this member, in `voted_term`. If the two
+        // members form a quorum, no newer leader could have been elected by then, because a new leader needs
+        // a vote from one of them. The request therefore proves as much as a round of heartbeats,
+        // provided that this member is still the leader in the same term. Only Raft's own task can verify
+        // that and supply the commit index.
+        if voted_term != 0 && self.forms_quorum_with(from) {
+            // openraft answers without waiting if it has heard from a quorum within the lease period, which
+            // is almost always the case.
+            let at_once = LinearizerOption::new(None, false).with_wait_timeout(Duration::ZERO);
+            match self.ask_raft(at_once, Error::NoQuorum).await {
+                Ok(read_index) if read_index.term == voted_term => return Ok(read_index),
+                _ => {}
+            }
+        }
+        self.read_index.by_quorum.join(&request_id).await
+    }
+
     /// Confirms leadership with a round of heartbeats to a quorum.
     pub async fn confirm_by_quorum(&self) -> Result<LogId, Error> {
         self.confirm_by_round(true).await
@@ -165,34 +188,5 @@ impl Reads {
             }
             Err(RaftError::Fatal(fatal)) => Err(Error::Stopped(fatal.to_string())),
         }
-    }
-}
-
-impl ReadIndexHandler for NodeHandler {
-    async fn confirm_read_index(&self, from: NodeId, request: ReadIndexRequest) -> Result<LogId, Error> {
-        let node = self.node()?;
-        let ReadIndexRequest { by_lease, voted_term, request_id } = request;
-        if !request_id.is_empty() {
-            debug!(%request_id, by_lease, from, "received a read index request");
-        }
-        node.leadership.check_is_leader()?;
-        if by_lease {
-            return node.reads.confirm_by_lease().await;
-        }
-        // When `from` sent the request, its latest vote was for this member, in `voted_term`. If the two
-        // members form a quorum, no newer leader could have been elected by then, because a new leader needs
-        // a vote from one of them. The request therefore proves as much as a round of heartbeats,
-        // provided that this member is still the leader in the same term. Only Raft's own task can verify
-        // that and supply the commit index.
-        if voted_term != 0 && node.reads.forms_quorum_with(from) {
-            // openraft answers without waiting if it has heard from a quorum within the lease period, which
-            // is almost always the case.
-            let at_once = LinearizerOption::new(None, false).with_wait_timeout(Duration::ZERO);
-            match node.reads.ask_raft(at_once, Error::NoQuorum).await {
-                Ok(read_index) if read_index.term == voted_term => return Ok(read_index),
-                _ => {}
-            }
-        }
-        node.reads.read_index.by_quorum.join(&request_id).await
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_common::env::Moment;
 use quorate_config::Config;
 use quorate_store::state::IndexUse;
-use quorate_types::{Error, Limit, Revision};
+use quorate_types::Revision;
 
 use super::ages::Records;
 
@@ -136,20 +136,6 @@ impl Sizes {
     fn would_history_free_index(&self) -> bool {
         self.index.live <= self.index_limit
             && self.index.history >= self.index_limit / HISTORY_INDEX_FRACTION_MIN
-    }
-}
-
-/// Fails if the index is full. While history can make room, the index may exceed its limit by a quarter, and writers
-/// are then told to retry.
-pub fn check_index(index: IndexUse, limit: u64, can_compact: bool) -> Result<(), Error> {
-    let what = || Limit::IndexBytes.into();
-    match index.total().saturating_sub(limit) {
-        0 => Ok(()),
-        _ if index.live > limit || !can_compact => {
-            Err(Error::TooLarge { what: what(), limit, actual: index.total() })
-        }
-        excess if excess <= limit / 4 => Ok(()),
-        _ => Err(Error::Overloaded { what: what(), limit, retry_after: QUICK_INTERVAL }),
     }
 }
 

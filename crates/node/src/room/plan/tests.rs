@@ -88,19 +88,14 @@ fn the_older_half_of_the_history_goes_before_room_runs_out() {
 }
 
 #[test]
-fn the_last_seconds_of_history_stay_and_writers_are_told_to_retry() {
+fn the_last_seconds_of_history_stay() {
     assert_eq!(compaction(with_index(62, 30, 9)), None);
     assert_eq!(compaction(with_index(62, 30, 60)), Some(Step::Compact(4801, Cause::Index)));
-    let check = |history| check_index(with_index(62, history, 0).index, 64 * MIB, true);
-    assert_eq!(check(18), Ok(()));
-    assert!(matches!(check(19), Err(Error::Overloaded { .. })));
 }
 
 #[test]
 fn the_history_stays_if_the_keys_alone_overfill_the_index() {
-    let sizes = with_index(65, 10, 60);
-    assert_eq!(compaction(sizes), None);
-    assert!(matches!(check_index(sizes.index, sizes.index_limit, true), Err(Error::TooLarge { .. })));
+    assert_eq!(compaction(with_index(65, 10, 60)), None);
 }
 
 #[test]

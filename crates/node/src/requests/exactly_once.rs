@@ -10,7 +10,11 @@ use quorate_store::state::{Applied, Command, GrantLease, Operation, Outcome, Rej
 use quorate_types::{CallOptions, Error, Grant, LeaseId};
 use tokio::time::{Instant, sleep};
 
-use crate::{Node, Origin, call::Call, leases::Requester};
+use super::lease_ids::Requester;
+use crate::{
+    Node,
+    call::{Call, Origin},
+};
 
 impl Node {
     /// Proposes a command that [needs this member's session](needs_session).

@@ -10,7 +10,7 @@ use quorate_telemetry::debug;
 use quorate_types::{Error, FIRST_REVISION};
 use tokio::time::sleep;
 
-use crate::write::Writes;
+use super::Writes;
 
 /// The minimum interval between records. A point-in-time restore can miss writes made up to one interval
 /// before the requested time.

@@ -6,7 +6,11 @@ use quorate_store::state::{Hold, Listing, Need, Plan, Results};
 use quorate_types::{Error, KeyValue, Limit, Revision, TxnResult};
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 
-use crate::{Node, Origin, admission::ReadQueue, call::Call};
+use crate::{
+    Node,
+    admission::ReadQueue,
+    call::{Call, Origin},
+};
 
 /// The size of the pages in which [`Fetched::whole`] reads.
 const PAGE_BYTES: usize = 4 << 20;

@@ -6,9 +6,9 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::Duration,
 };
 
+use quorate_common::env::Env;
 use quorate_raft::{
     health::{Health, Stopwatch},
     log_store::LogStore,
@@ -18,24 +18,21 @@ use quorate_raft::{
     peers::Peers,
     promises::Promises,
     read_lease::ReadLeases,
-    service::PeerContext,
     snapshots::SnapshotStore,
     space::DiskSpace,
-    state_machine::Applier,
+    state_machine::{Applier, CommitSink},
 };
-use quorate_store::state::{Compactor, StateReader};
-use quorate_types::Error;
+use quorate_store::state::{Committed, Compactor, StateReader, View};
+use quorate_telemetry::stages::{Stage, Stages};
+use quorate_types::{Error, mutant::Mutant};
 use quorate_watch::Hub;
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use crate::{
-    Inner,
-    applied::{ApplyProgress, Publisher},
+    applied::{ApplyProgress, Positions},
     base::Base,
     data_dir::{crash_recovery::RecoveredState, identity_file::IdentityFile},
-    divergence::Divergence,
-    leases::deadlines::Deadlines,
-    peers::NodeHandler,
+    deadlines::Deadlines,
 };
 
 pub struct Handles {
@@ -57,7 +54,7 @@ pub struct Handles {
     /// Times the batches that are applied.
     pub applying: Stopwatch,
     pub deadlines: Arc<Deadlines>,
-    pub divergence: Arc<Divergence>,
+    pub positions: Arc<Positions>,
     pub watches: Hub,
     pub auth_changed: Arc<Notify>,
 }
@@ -88,10 +85,10 @@ impl Handles {
             stages: base.stages.clone(),
             watches: Hub::new(state.clone(), config.limits.watches_max),
             deadlines: Arc::default(),
-            divergence: Arc::default(),
+            positions: Arc::default(),
             auth_changed: Arc::default(),
         };
-        publisher.divergence.record_position(&state.view());
+        publisher.positions.record(&state.view());
         let applier =
             Applier::new(machine, generations, log.clone(), snapshots.clone(), Box::new(publisher.clone()));
         // Otherwise a member that restarts often would never take a snapshot.
@@ -124,7 +121,7 @@ impl Handles {
             applied_bytes: applier.applied_bytes(),
             applying: applier.batches(),
             deadlines: publisher.deadlines,
-            divergence: publisher.divergence,
+            positions: publisher.positions,
             watches: publisher.watches,
             auth_changed: publisher.auth_changed,
             base,
@@ -145,28 +142,39 @@ impl Handles {
             answer_timeout: self.base.config.election_timeout_max,
         }
     }
+}
 
-    /// Returns what the peer port needs to answer the other members.
-    pub fn peer_context(&self, inner: &Arc<Inner>, vote_guard: Duration) -> PeerContext<NodeHandler> {
-        let leadership = Arc::downgrade(&inner.leadership);
-        PeerContext {
-            raft: inner.leadership.raft.clone(),
-            log: self.log.clone(),
-            snapshots: self.snapshots.clone(),
-            space: self.space.clone(),
-            members: self.members.clone(),
-            peer_clients: self.peer_clients.clone(),
-            read_leases: self.read_leases.clone(),
-            health: self.health.clone(),
-            peers: self.peers.clone(),
-            promise: self.base.config.promise(),
-            vote_guard_until: self.base.env.now() + vote_guard,
-            leader_contact: Box::new(move || {
-                if let Some(leadership) = leadership.upgrade() {
-                    leadership.contact.record(leadership.base.env.now());
-                }
-            }),
-            leader: NodeHandler(Arc::downgrade(inner)),
+/// Publishes the changes made by applied entries. It runs on the apply path, so it must be fast.
+#[derive(Clone)]
+struct Publisher {
+    env: Env,
+    deadlines: Arc<Deadlines>,
+    positions: Arc<Positions>,
+    watches: Hub,
+    /// Notified when the users or roles may have changed.
+    auth_changed: Arc<Notify>,
+    stages: Arc<Stages>,
+}
+
+impl CommitSink for Publisher {
+    fn committed(&self, committed: Committed, view: &View, began: Instant) {
+        if !committed.leases.is_empty() {
+            self.deadlines.update(&committed.leases, self.deadlines.clock.wake(self.env.now()));
+        }
+        if committed.has_auth_changes {
+            self.auth_changed.notify_one();
+        }
+        self.positions.record(view);
+        self.watches.publish(committed.events, view.revision);
+        self.stages.record(Stage::Apply, began.elapsed());
+    }
+
+    fn replaced(&self, view: &View) {
+        self.positions.record(view);
+        self.deadlines.forget_last_reading();
+        self.auth_changed.notify_one();
+        if !Mutant::SnapshotWithoutWatchEvent.is_on() {
+            self.watches.reset(view.revision);
         }
     }
 }

@@ -12,11 +12,8 @@ use quorate_types::{
 };
 use tokio::time::Instant;
 
-use super::{
-    Node, Origin,
-    admission::ReadQueue,
-    read::pairs::{Fetched, PairReader},
-};
+use super::pairs::{Fetched, PairReader};
+use crate::{Node, admission::ReadQueue, call::Origin};
 
 impl Node {
     /// Runs a put, a delete or a transaction. A put or a delete has one result.

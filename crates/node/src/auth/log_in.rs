@@ -6,8 +6,11 @@ use quorate_audit::Event;
 use quorate_store::state::Auth;
 use quorate_types::{CallOptions, Error, Header, Refusal, Secret};
 
-use super::{Login, LoginOrigin, Logins};
-use crate::{Expiry, Node};
+use super::Expiry;
+use crate::{
+    Node,
+    login::{Login, LoginOrigin, Logins},
+};
 
 impl Node {
     /// Checks a password, and issues a token.

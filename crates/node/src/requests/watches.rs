@@ -6,29 +6,22 @@ use std::{
     pin::Pin,
     sync::{Arc, atomic::Ordering::Relaxed},
     task::{Poll, ready},
-    time::Duration,
 };
 
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use quorate_client::api::{WatchApi, WatchStream, started_watch};
-use quorate_raft::timeouts::Timeouts;
 use quorate_store::state::{self, Need};
 use quorate_types::{CallOptions, Error, Header, Limit, Range, Watch, WatchUpdate};
 use quorate_watch::{Output, ProgressRequest, wire_bytes};
 use tokio::{
     sync::Notify,
     task::{coop::poll_proceed, yield_now},
-    time::sleep,
 };
 
-use super::{Node, Origin, call::cooperate};
-
-/// A member is out of touch only once this many renewals of its staleness bound have failed.
-const MISSED_RENEWALS: u32 = 4;
-
-/// A member does not lack a leader sooner than this, however short its election timeout. etcd's clients expect no
-/// less patience than etcd has by default.
-const LEADERLESS_TIME_MIN: Duration = Duration::from_secs(1);
+use crate::{
+    Node,
+    call::{Origin, cooperate},
+};
 
 /// The maximum size of one revision's events for an in-process watch with `prev_kv`. The previous key-value
 /// pairs are loaded separately for each such watch. Other watches need no limit, because their events are no
@@ -203,50 +196,6 @@ impl Node {
             Output::Progress(revision) => WatchUpdate::Progress(header(revision)),
             Output::Events { revision, events, .. } => {
                 WatchUpdate::Events { header: header(revision), events }
-            }
-        }
-    }
-
-    /// Returns the current waits for other members.
-    pub fn timeouts(&self) -> Timeouts {
-        self.inner.leadership.timeouts()
-    }
-
-    /// Returns whether this member has gone several election timeouts without confirmation from a
-    /// quorum.
-    pub fn is_out_of_touch(&self) -> bool {
-        self.inner
-            .reads
-            .staleness(&self.inner.state.view())
-            .is_none_or(|age| age > self.unconfirmed_time_max())
-            || self.inner.leadership.sickness_to_avoid().is_some()
-            || self.inner.leadership.peers.stands_aside()
-    }
-
-    /// Returns whether no leader with a quorum has answered this member for several election timeouts. Unlike
-    /// [`Node::is_out_of_touch`], it is false for a member that is merely slow to apply its log, or is starting.
-    pub fn lacks_leader(&self) -> bool {
-        let node = &self.inner;
-        let confirmed = node.reads.read_index.staleness.newest().unwrap_or(node.leadership.contact.started);
-        let is_unconfirmed =
-            node.base.env.now().since(confirmed) > self.unconfirmed_time_max().max(LEADERLESS_TIME_MIN);
-        // A member that is stuck can follow no leader.
-        node.reads.is_recovered() && is_unconfirmed
-            || node.leadership.sickness_to_avoid().is_some_and(|sickness| sickness.is_stuck)
-            || node.leadership.peers.stands_aside()
-    }
-
-    fn unconfirmed_time_max(&self) -> Duration {
-        let renewals = self.inner.base.config.staleness_interval * MISSED_RENEWALS;
-        self.inner.leadership.timeouts().out_of_touch().max(renewals)
-    }
-
-    /// Completes when this member is [out of touch](Node::is_out_of_touch).
-    pub async fn wait_until_out_of_touch(&self) {
-        loop {
-            sleep(self.inner.base.config.election_timeout_max).await;
-            if self.is_out_of_touch() {
-                return;
             }
         }
     }

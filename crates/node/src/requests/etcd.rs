@@ -5,7 +5,8 @@ use quorate_types::{
     Alarm, CallOptions, Error, Grant, Granted, NodeId, Revision, WriteAnswer, WriteEvidence,
 };
 
-use super::{Node, leases::Requester};
+use super::lease_ids::Requester;
+use crate::Node;
 
 impl Node {
     /// Grants a lease. Unlike native clients, etcd clients expect ids with 16 hexadecimal digits.

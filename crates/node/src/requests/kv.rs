@@ -1,23 +1,18 @@
 //! Reads and writes of keys. A read first proves its consistency level (`read`), and a write goes through the
 //! log (`write`).
 
-use std::sync::Arc;
-
 use quorate_client::api::KvApi;
-use quorate_store::state::{self, Need, Operation, Outcome, ReadError, StateReader, View};
+use quorate_store::state::{self, Need, Operation, Outcome};
 use quorate_types::{
-    CallOptions, Consistency, Delete, DeleteResult, Error, KeyValue, Put, Range, RangeAnswer, RangeResult,
-    Revision, Txn, TxnResult, WriteAnswer,
+    CallOptions, Consistency, Delete, DeleteResult, Error, KeyValue, Put, Range, RangeAnswer, Revision, Txn,
+    TxnResult, WriteAnswer,
 };
 
 use super::{
-    Node,
-    admission::{Permit, ReadQueue},
-    call::Call,
     txn::{only_delete, only_put},
     write::result_of,
 };
-use crate::read::Reads;
+use crate::Node;
 
 impl KvApi for Node {
     async fn range_with(
@@ -65,46 +60,5 @@ impl KvApi for Node {
             _ => None,
         })
         .await
-    }
-}
-
-impl Reads {
-    /// Reads a range from the local state. Returns the pairs and the state's position at the same instant.
-    async fn read_range(
-        &self,
-        range: &Range,
-        permit: &Permit,
-        call: &Call,
-    ) -> Result<(RangeResult, View), Error> {
-        call.check_time("the read to start")?;
-        if self.state.is_cheap(range) {
-            return self
-                .state
-                .range(range, &self.base.config.limits)
-                .map_err(|error| self.base.unreadable(error));
-        }
-        let queue = if range.keys.single().is_some() { ReadQueue::Point } else { ReadQueue::Large };
-        let (range, limits) = (range.clone(), self.base.config.limits.clone());
-        // Boxed so that it does not inflate the future of every read.
-        Box::pin(self.read_slowly(queue, permit.clone(), call, move |state, is_cancelled| {
-            state.cancellable_range(&range, &limits, is_cancelled)
-        }))
-        .await
-    }
-
-    /// Runs `read` on a blocking thread when it is the client's turn. Its second argument tells it whether the
-    /// call has been cancelled or has timed out.
-    pub(super) async fn read_slowly<T: Send + 'static>(
-        &self,
-        queue: ReadQueue,
-        permit: Permit,
-        call: &Call,
-        read: impl FnOnce(&StateReader, &dyn Fn() -> bool) -> Result<T, ReadError> + Send + 'static,
-    ) -> Result<T, Error> {
-        let (state, waiting) = (self.state.clone(), Arc::new(()));
-        let caller = Arc::downgrade(&waiting);
-        let read = move || read(&state, &|| caller.strong_count() == 0);
-        let reading = self.admission.start_read(queue, permit, call.deadline, read).await?;
-        call.within("the data to be read", reading).await??.map_err(|error| self.base.unreadable(error))
     }
 }

@@ -10,6 +10,7 @@
 
 mod clock;
 mod progress;
+pub mod unapplied;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,12 +23,18 @@ use quorate_store::state::{ExpiredLease, LeaseChange, LeaseProgress, LeaseRecord
 use quorate_types::{Error, LeaseId};
 use tokio::sync::Notify;
 
-use self::{clock::ServiceClock, progress::Progress};
-use super::unapplied::{Tracked, Unapplied};
+use self::{
+    clock::ServiceClock,
+    progress::Progress,
+    unapplied::{Tracked, Unapplied},
+};
 
 /// How much of the time since the last recorded reading of the lease clock a new leader counts. It covers an
 /// election. A longer outage is not counted, because no client could renew its lease during it.
 const UNRECORDED_MAX: Duration = Duration::from_secs(1);
+
+/// How often a call rechecks a lease while it waits for log entries that change the lease.
+pub const PENDING_POLL: Duration = Duration::from_millis(10);
 
 /// The deadlines of all leases. Empty unless this member is the leader. Bounded by the number of
 /// leases in the cluster.

@@ -1,0 +1,99 @@
+//! Whether this member is fit to serve: whether it leads, is sick, or has lost touch with its cluster.
+
+use std::{future::Future, time::Duration};
+
+use quorate_raft::{health::Sickness, timeouts::Timeouts};
+use quorate_types::Error;
+use tokio::{sync::watch, time::sleep};
+
+use crate::{Node, leader::Leader};
+
+/// A member is out of touch only once this many renewals of its staleness bound have failed.
+const MISSED_RENEWALS: u32 = 4;
+
+/// A member does not lack a leader sooner than this, however short its election timeout. etcd's clients expect no
+/// less patience than etcd has by default.
+const LEADERLESS_TIME_MIN: Duration = Duration::from_secs(1);
+
+/// `/livez` fails once a part has been stuck for this long.
+const FATAL_AFTER: Duration = Duration::from_secs(20);
+
+impl Node {
+    pub fn is_leader(&self) -> bool {
+        matches!(self.inner.leadership.leader(), Leader::Me) && !self.inner.base.lifecycle.has_failed()
+    }
+
+    /// Subscribes to this member falling sick and recovering.
+    pub fn sickness_changes(&self) -> watch::Receiver<Option<Sickness>> {
+        self.inner.leadership.health.changes()
+    }
+
+    /// Returns a handle for a caller that cannot move to another member, such as one that waits in a lock's queue. A
+    /// slow member serves its reads instead of refusing them.
+    pub fn without_failover(self) -> Node {
+        Node { can_move: false, ..self }
+    }
+
+    /// Awaits a client's long wait, such as one for a lock. Fails once this member is stuck and another one leads.
+    pub async fn unless_stuck<T>(&self, wait: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        self.inner
+            .leadership
+            .health
+            .unless_stuck(wait)
+            .await
+            .unwrap_or_else(|| Err(self.inner.leadership.sick_error()))
+    }
+
+    /// Returns the member's sickness, if it has been stuck for so long that a restart may help.
+    pub fn lasting_hang(&self) -> Option<Sickness> {
+        self.inner
+            .leadership
+            .health
+            .sickness()
+            .filter(|sickness| sickness.is_stuck && sickness.delay >= FATAL_AFTER)
+    }
+
+    /// Returns the current waits for other members.
+    pub fn timeouts(&self) -> Timeouts {
+        self.inner.leadership.timeouts()
+    }
+
+    /// Returns whether this member has gone several election timeouts without confirmation from a
+    /// quorum.
+    pub fn is_out_of_touch(&self) -> bool {
+        self.inner
+            .reads
+            .staleness(&self.inner.state.view())
+            .is_none_or(|age| age > self.unconfirmed_time_max())
+            || self.inner.leadership.sickness_to_avoid().is_some()
+            || self.inner.leadership.peers.stands_aside()
+    }
+
+    /// Returns whether no leader with a quorum has answered this member for several election timeouts. Unlike
+    /// [`Node::is_out_of_touch`], it is false for a member that is merely slow to apply its log, or is starting.
+    pub fn lacks_leader(&self) -> bool {
+        let node = &self.inner;
+        let confirmed = node.reads.read_index.staleness.newest().unwrap_or(node.leadership.contact.started);
+        let is_unconfirmed =
+            node.base.env.now().since(confirmed) > self.unconfirmed_time_max().max(LEADERLESS_TIME_MIN);
+        // A member that is stuck can follow no leader.
+        node.reads.is_recovered() && is_unconfirmed
+            || node.leadership.sickness_to_avoid().is_some_and(|sickness| sickness.is_stuck)
+            || node.leadership.peers.stands_aside()
+    }
+
+    fn unconfirmed_time_max(&self) -> Duration {
+        let renewals = self.inner.base.config.staleness_interval * MISSED_RENEWALS;
+        self.inner.leadership.timeouts().out_of_touch().max(renewals)
+    }
+
+    /// Completes when this member is [out of touch](Node::is_out_of_touch).
+    pub async fn wait_until_out_of_touch(&self) {
+        loop {
+            sleep(self.inner.base.config.election_timeout_max).await;
+            if self.is_out_of_touch() {
+                return;
+            }
+        }
+    }
+}

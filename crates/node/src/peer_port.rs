@@ -1,0 +1,46 @@
+//! Opens the port on which the other members call this one.
+
+use std::sync::{Arc, OnceLock};
+
+use futures::FutureExt;
+use quorate_common::env::Env;
+use quorate_config::{Config, explain_listening};
+use quorate_raft::service::{self, BootstrapHandler, LeaderHandler, PeerContext, PeerService, Refusals};
+use quorate_transport::{Acceptor, Connections};
+use quorate_types::{ClusterId, Error};
+
+use crate::{
+    lifecycle::Lifecycle,
+    listeners,
+    start_error::{StartCause, StartError},
+};
+
+/// A peer port that is not open yet.
+pub struct PeerPort<'a> {
+    pub config: &'a Config,
+    pub env: &'a Env,
+    pub tls: Option<Arc<Acceptor>>,
+    pub lifecycle: &'a Lifecycle,
+}
+
+impl PeerPort<'_> {
+    /// Serves the port until the lifecycle stops. Only `bootstrap` answers until `context` is set.
+    pub async fn open<Handler: LeaderHandler>(
+        self,
+        bootstrap: Arc<impl BootstrapHandler>,
+        cluster_id: Arc<OnceLock<ClusterId>>,
+        context: Arc<OnceLock<PeerContext<Handler>>>,
+    ) -> Result<Arc<Connections>, StartError> {
+        let PeerPort { config, env, tls, lifecycle } = self;
+        let listening = listeners::listen_for_peers(config, env).await.map_err(|error| {
+            let (addr, why) = (listeners::peer_listener(config), explain_listening(error, "listen_peer"));
+            StartCause::Address.of(Error::Invalid(format!("cannot listen for peers on {addr}: {why}")))
+        })?;
+        let (me, env, refusals, stop) = (config.id, env.clone(), Refusals::default(), lifecycle.stopping());
+        let service = PeerService { me, cluster_id, env, bootstrap, context, refusals, tls, stop };
+        let connections = Connections::new(&service::LIMITS);
+        let serving = service.serve(connections.clone(), listening.incoming);
+        lifecycle.spawn_last("peer listener", serving.map(|()| Some("it stopped".to_owned())));
+        Ok(connections)
+    }
+}

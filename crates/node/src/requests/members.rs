@@ -1,0 +1,93 @@
+//! Changes the cluster's members or its leader, and lets this member leave.
+
+use std::time::Duration;
+
+use quorate_audit::AuditedCall;
+use quorate_common::pb::v1::{ChangeMembersRequest, ChangeMembersResponse as ChangedMembers};
+use quorate_raft::peer_clients::PeerClient;
+use quorate_types::{CallOptions, Error, MemberChange, NodeId};
+use tokio::time::{Instant, sleep};
+
+use crate::{Node, call::cooperate};
+
+/// The pause before a member asks again to be removed.
+const LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Node {
+    /// Changes the cluster's membership or leader.
+    pub async fn change_members(
+        &self,
+        change: MemberChange,
+        force: bool,
+        options: CallOptions,
+    ) -> Result<ChangedMembers, Error> {
+        let (node, call) = (&self.inner, &self.enter(options).await?);
+        let change = node.changes.with_plain_addresses(change)?;
+        if change == MemberChange::Upgrade && !node.leadership.leads() {
+            // A leader of an older version would report success, because it knows of no newer format.
+            node.changes.check_versions(true).await?;
+        }
+        let request = ChangeMembersRequest { change: Some(change.clone().into()), force };
+        let there = |_, mut client: PeerClient| {
+            let request = request.clone();
+            async move { client.change_members(request, &call.caller, &call.request_id, call.left()).await }
+        };
+        let here = || node.changes.change_members_here(&change, force, call);
+        let audit =
+            |audited| AuditedCall::member_change(audited, &change, self.caller.name(), &call.request_id);
+        let mut line = self.audited.as_ref().map(audit);
+        // Wait for the answer even if the leader changes, because only the answer shows whether the change
+        // took effect.
+        let changed = call
+            .outcome("the membership change", node.leadership.call_leader(call, here, there))
+            .await
+            .flatten();
+        line.iter_mut().for_each(|line| line.ended(&changed));
+        changed
+    }
+
+    /// Hands leadership to a reachable voter, and returns the id of the new leader.
+    pub async fn transfer_leadership(&self) -> Result<NodeId, Error> {
+        cooperate().await;
+        let call = self.inner.base.begin_internal(self.inner.leadership.handover_timeout());
+        self.inner.changes.hand_over_to(0, &call).await.map(|handed| handed.id)
+    }
+
+    /// Hands the program's locks over, and removes this member from its cluster.
+    pub async fn leave(&self) -> Result<(), Error> {
+        self.inner.changes.check_others_suffice().await?;
+        let left = match self.inner.holders.dismiss(Instant::now() + self.config().shutdown_timeout).await {
+            0 => self.remove_itself().await,
+            leases => Err(Error::ChangeRefused(format!(
+                "the program still has locks or leases ({leases}) after shutdown_timeout: drop them, and leave again"
+            ))),
+        };
+        left.inspect_err(|_| self.inner.holders.readmit())
+    }
+
+    /// Repeats the request for up to `default_timeout`, for example while another member leaves.
+    async fn remove_itself(&self) -> Result<(), Error> {
+        let (id, deadline) = (self.id(), Instant::now() + self.config().default_timeout);
+        loop {
+            let removed = match self.inner.base.lifecycle.is_ready() {
+                true => self.change_members(MemberChange::Remove(id), false, CallOptions::default()).await,
+                // It may still be replacing a member, which would then stay behind.
+                false => Err(Error::NotReady("it cannot leave its cluster yet".to_owned())),
+            };
+            // The answer can be lost, because nobody talks to a removed member.
+            if removed.is_ok() || self.is_removed() || *self.inner.changes.peer_clients.removal().borrow() {
+                return self.inner.identity.record_removed();
+            }
+            if matches!(removed, Err(Error::Invalid(_) | Error::ShuttingDown)) || Instant::now() >= deadline {
+                return removed.map(drop);
+            }
+            sleep(LEAVE_RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Returns the peer address of member `id` if that member, or any other, has it in its `peers`. After its
+    /// removal, such a replica asks to join again whenever it starts.
+    pub async fn listed_address(&self, id: NodeId) -> Option<String> {
+        self.inner.changes.listed_address(id).await
+    }
+}

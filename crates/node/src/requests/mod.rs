@@ -1,0 +1,47 @@
+//! The requests that a [`Node`] serves. Each combines the member's parts, and no part knows about this module.
+//!
+//! | requests | module |
+//! |---|---|
+//! | get, put, delete and compact | `kv` |
+//! | the steps that all writes share | `write`, and `exactly_once` for those of the embedding program |
+//! | transactions, and answers of any size | `txn`, `pairs` and `scan` |
+//! | watches | `watches` |
+//! | leases and sessions | `leases` and `lease_ids` |
+//! | a client's wait for a lock | `locks` |
+//! | membership changes | `members` and `log_format` |
+//! | defragmentation and hashes | `maintenance` |
+//! | what only etcd's API has | `etcd` |
+
+mod etcd;
+mod exactly_once;
+mod kv;
+mod lease_ids;
+pub mod leases;
+mod locks;
+mod log_format;
+pub mod maintenance;
+mod members;
+pub mod pairs;
+mod scan;
+pub mod txn;
+pub mod watches;
+mod write;
+
+use quorate_common::pb::metadata::check_options;
+use quorate_types::{CallOptions, Error};
+
+use crate::{
+    Node,
+    call::{Call, cooperate},
+};
+
+impl Node {
+    /// Begins a request. This must be the request's first step, before any check that can fail: see
+    /// [`cooperate`].
+    pub(crate) async fn enter(&self, options: CallOptions) -> Result<Call, Error> {
+        cooperate().await;
+        check_options(&options)?;
+        self.inner.guard.check_serves()?;
+        Ok(self.begin(options))
+    }
+}

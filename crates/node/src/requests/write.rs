@@ -1,0 +1,105 @@
+//! The steps that every write takes: validation, admission, the audit log, the proposal, and the answer.
+
+use std::{mem, sync::atomic::Ordering::Relaxed};
+
+use quorate_audit::Line;
+use quorate_store::state::{self, Applied, Command, Need, Operation, Outcome};
+use quorate_telemetry::stages::Stage;
+use quorate_types::{CallOptions, Error, Header, WriteAnswer, WriteEvidence};
+use tokio::time::Instant;
+
+use super::exactly_once::needs_session;
+use crate::{
+    Node,
+    call::{Call, Origin},
+};
+
+/// Builds a closure for [`Node::write`] that extracts the result of an operation of this kind.
+macro_rules! result_of {
+    ($kind:ident) => {
+        |outcome| match outcome {
+            quorate_store::state::Outcome::$kind(result) => Some(result),
+            _ => None,
+        }
+    };
+}
+pub(super) use result_of;
+
+impl Node {
+    /// Applies an operation to the replicated state. `result` extracts the result from the outcome.
+    /// A refusal by the state machine is an error.
+    pub(crate) async fn write<T>(
+        &self,
+        op: Operation,
+        mut options: CallOptions,
+        result: impl FnOnce(Outcome) -> Option<T>,
+    ) -> Result<WriteAnswer<T>, Error> {
+        let node = &self.inner;
+        let (session, guards) = (options.session, mem::take(&mut options.guards));
+        let mut call = self.enter(options).await?;
+        let command =
+            Command { request_id: call.request_id.clone(), session, guards, caller: self.caller.clone(), op };
+        state::validate_command(&command, self.limits())?;
+        call.permit = Some(node.admission.write(&call)?.held());
+        let mut line = self.audited.as_ref().and_then(|audited| audited.command(&command));
+        if let Some(line) = &mut line {
+            Box::pin(self.foresee_effect(line, &command, &call)).await?;
+        }
+        let began = Instant::now();
+        let pending = node.base.measures.begin_proposal();
+        let proposed = match needs_session(&command, &call) {
+            // Boxed so that it does not inflate the future of every client's write.
+            true => Box::pin(self.propose_once(command, &call)).await,
+            false => node.writes.propose(command, &call).await,
+        };
+        pending.end(&proposed);
+        if let Some(mut line) = line {
+            line.applied(&proposed);
+        }
+        let Applied { outcome, revision, log_index, log_term, deduplicated } = proposed?;
+        node.reads.applied.acknowledged.fetch_max(revision, Relaxed);
+        if matches!(call.origin, Origin::EtcdClient(_))
+            && !node.reads.applied.has(log_index)
+            && !node.leadership.health.is_sick()
+        {
+            // The write is committed, so it is acknowledged even if this wait times out.
+            let _ =
+                Box::pin(node.leadership.health.unless_stuck(node.reads.applied.wait_for(log_index, &call)))
+                    .await;
+        }
+        node.base.stages.record(Stage::Write, began.elapsed());
+        if let Outcome::Refused(refusal) = outcome {
+            return Err(refusal.into());
+        }
+        let result = result(outcome).ok_or_else(|| match deduplicated {
+            true => Error::Invalid(
+                "this session already used this seq for a different kind of request".to_owned(),
+            ),
+            false => Error::Protocol("the state machine returned the result of another request".to_owned()),
+        })?;
+        // The header reports the write's revision and index. This member's own state may be behind or ahead
+        // of them.
+        let own = node.header(call.request_id, &node.state.view());
+        let header = Header { revision, applied_index: log_index, ..own };
+        Ok(WriteAnswer { header, result, write: WriteEvidence { log_index, log_term, deduplicated } })
+    }
+
+    /// Tells the audit log whether a command can change anything. A forbidden command is proposed all the same, because
+    /// it may be a retry that must get its stored answer.
+    async fn foresee_effect(&self, line: &mut Line, command: &Command, call: &Call) -> Result<(), Error> {
+        let may_change = || {
+            let has_no_keys = matches!(command.op, Operation::Revoke(lease) if self.inner.state.lease_key_count(lease) == 0);
+            !has_no_keys && self.check(Need::Run(command)).is_ok()
+        };
+        if may_change() {
+            return Ok(());
+        }
+        line.set_may_change(false);
+        let caught_up = self.inner.reads.catch_up_with_leader(call).await;
+        match caught_up {
+            Ok(()) => line.set_may_change(may_change()),
+            Err(_) => line.ended(&caught_up),
+        }
+        caught_up
+    }
+}

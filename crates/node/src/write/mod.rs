@@ -1,0 +1,236 @@
+//! Gets a command into the log, and waits until it is applied.
+//!
+//! The leader runs the `checks` and proposes the command to Raft. A follower sends it to the leader (`forward`).
+//! `times` is the one command that this part proposes by itself.
+
+mod checks;
+mod forward;
+pub mod times;
+
+use std::{sync::Arc, time::Duration};
+
+use openraft::{
+    errors::{ClientWriteError, ForwardReason},
+    raft::ClientWriteResponse,
+};
+use quorate_raft::{
+    codec::log_id,
+    health::Health,
+    members::Members,
+    peer_clients::PeerClients,
+    peers::Peers,
+    space::DiskSpace,
+    state_machine::Applier,
+    types::{Proposal, Raft, Responder, Response, TypeConfig},
+};
+use quorate_store::state::{Applied, Command, Operation, Outcome, StateReader};
+use quorate_telemetry::{debug, stages::Stage};
+use quorate_types::{Error, LeaseId, Revision, mutant::Mutant};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep},
+};
+
+use crate::{
+    admission::Admission,
+    base::Base,
+    call::Call,
+    deadlines::{Deadlines, PENDING_POLL, unapplied::Tracked},
+    leader::{Leader, Leadership},
+};
+
+/// The timeout for committing a compaction that the member has decided on by itself.
+const COMPACTION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Raft's answer to a proposal.
+type Written = Result<ClientWriteResponse<TypeConfig>, ClientWriteError<TypeConfig>>;
+
+/// Proposes commands, here or at the leader.
+pub struct Writes {
+    pub base: Arc<Base>,
+    pub leadership: Arc<Leadership>,
+    pub raft: Raft<Applier>,
+    pub state: StateReader,
+    pub members: Arc<Members>,
+    pub health: Arc<Health>,
+    pub peers: Arc<Peers>,
+    pub space: Arc<DiskSpace>,
+    pub peer_clients: Arc<PeerClients>,
+    pub admission: Arc<Admission>,
+    pub deadlines: Arc<Deadlines>,
+}
+
+/// Why an attempt to propose failed.
+pub enum Attempt {
+    /// Nothing was appended to the log, so another attempt is safe.
+    NotAppended(Error),
+    /// The error is returned to the caller without a retry. The command may have been appended.
+    Final(Error),
+}
+
+impl From<Attempt> for Error {
+    fn from(attempt: Attempt) -> Error {
+        match attempt {
+            Attempt::NotAppended(error) | Attempt::Final(error) => error,
+        }
+    }
+}
+
+impl Writes {
+    /// Proposes a command at the leader, wherever it is. Waits for a new leader if there is none.
+    pub async fn propose(&self, command: Command, call: &Call) -> Result<Applied, Error> {
+        self.propose_encoded(&Proposal::new(command)?, call).await
+    }
+
+    pub async fn propose_encoded(&self, proposal: &Proposal, call: &Call) -> Result<Applied, Error> {
+        self.check_size(proposal)?;
+        let mut search = self.leadership.search_leader(call);
+        loop {
+            call.check_time("the write to be proposed")?;
+            let attempt = match self.leadership.leader() {
+                Leader::Me => self.propose_here(proposal.clone(), call).await,
+                // Boxed so that forwarding does not inflate the future of writes on the leader.
+                Leader::Other(id, peer) => Box::pin(self.forward(id, &peer, proposal, call)).await,
+                Leader::Unknown => Err(Attempt::NotAppended(Error::NoLeader)),
+            };
+            match attempt {
+                Ok(applied) => return Ok(applied),
+                Err(Attempt::Final(error)) => return Err(error),
+                Err(Attempt::NotAppended(error)) => Box::pin(search.retry(error)).await?,
+            }
+        }
+    }
+
+    /// Proposes an internal command if this member is the leader.
+    pub async fn propose_internal(&self, command: Command, call: &Call) -> Result<Applied, Attempt> {
+        let proposal = Proposal::new(command).map_err(|error| Attempt::Final(error.into()))?;
+        self.propose_here(proposal, call).await
+    }
+
+    /// Proposes a command if this member is the leader.
+    pub async fn propose_here(&self, proposal: Proposal, call: &Call) -> Result<Applied, Attempt> {
+        let mut held = call.permit.clone();
+        let op = &proposal.command().op;
+        let (is_expensive, mut tombstone_bytes) = (self.state.is_expensive(op), 0);
+        if is_expensive || self.state.may_read_slowly(op) {
+            // The rare steps are boxed, so that they do not inflate the future of every write.
+            let turn = Box::pin(self.admission.slow_write(call)).await.map_err(Attempt::Final)?;
+            held = Some(Arc::new((turn, held)));
+            if is_expensive {
+                tombstone_bytes = self.check_work(&proposal, held.clone()).await.map_err(Attempt::Final)?;
+                call.check_time("the write to be checked").map_err(Attempt::Final)?;
+            }
+        } else if matches!(op, Operation::Compact(_)) {
+            let turn = Box::pin(self.admission.compaction(call)).await.map_err(Attempt::Final)?;
+            held = Some(Arc::new((turn, held)));
+        }
+        if let Some(tracked) = self.deadlines.unapplied.track(op) {
+            Box::pin(self.await_expiries(&tracked, call)).await.map_err(Attempt::Final)?;
+            held = Some(Arc::new((tracked, held)));
+        }
+        let space = self.accept(&proposal, tombstone_bytes).map_err(Attempt::Final)?;
+        let revoked = if let Operation::Revoke(lease) = proposal.command().op { Some(lease) } else { None };
+        debug!(request_id = %call.request_id, "proposing");
+        let began = Instant::now();
+        let span = self.base.tracer.child("propose");
+        let proposal = proposal.traced(span.context());
+        let (responder, result) = Responder::new(held, space);
+        self.submit(proposal, responder, call).await?;
+        match self.await_result(result, call).await?.data {
+            Response::Applied(applied) => {
+                self.base.stages.record(Stage::Propose, began.elapsed());
+                if let Some(lease) = revoked {
+                    let ended = call.outcome("the lease's keys to be deleted", self.lease_ended(lease));
+                    Box::pin(ended).await.map_err(Attempt::Final)?;
+                }
+                Ok(applied)
+            }
+            Response::Internal => Err(Attempt::Final(Error::Protocol("a command returned no result".into()))),
+        }
+    }
+
+    /// Proposes a small internal command if this member is the leader. Returns the entry's term as soon as it is
+    /// committed, even if a large command before it is still being applied.
+    pub async fn commit_internal(&self, command: Command, call: &Call) -> Result<u64, Attempt> {
+        let proposal = Proposal::new(command).map_err(|error| Attempt::Final(error.into()))?;
+        let (mut responder, result) =
+            Responder::new(None, self.accept(&proposal, 0).map_err(Attempt::NotAppended)?);
+        let committed = responder.committed();
+        self.submit(proposal, responder, call).await?;
+        tokio::select! {
+            biased;
+            Ok(at) = committed, if !Mutant::RenewalAwaitsApply.is_on() => Ok(log_id(at).term),
+            written = self.await_result(result, call) => Ok(log_id(written?.log_id).term),
+        }
+    }
+
+    async fn submit(
+        &self,
+        proposal: Proposal,
+        responder: Responder<Written>,
+        call: &Call,
+    ) -> Result<(), Attempt> {
+        if self.leadership.is_far_from_quorum() {
+            Box::pin(self.leadership.await_recent_quorum(call)).await;
+        } else if self.leadership.awaits_first_quorum() {
+            // After a refusal, the write would be repeated only a heartbeat later.
+            Box::pin(self.leadership.first_quorum(self.base.config.heartbeat.min(call.left() / 2))).await;
+        }
+        let sent =
+            call.within("Raft to accept the write", self.raft.client_write_ff(proposal, Some(responder)));
+        sent.await.map_err(Attempt::Final)?.map_err(unknown)
+    }
+
+    /// Waits until a proposal is applied. A member that is stuck gives up, so that the client can ask another one.
+    async fn await_result(
+        &self,
+        result: oneshot::Receiver<Written>,
+        call: &Call,
+    ) -> Result<ClientWriteResponse<TypeConfig>, Attempt> {
+        let written = call.outcome("the write to be committed", self.health.unless_stuck(result)).await;
+        let written =
+            written.map_err(Attempt::Final)?.ok_or_else(|| unknown(self.leadership.sick_error()))?;
+        written.map_err(|_| unknown("Raft has stopped"))?.map_err(refused)
+    }
+
+    /// Waits while a lease is ending. Whichever member leads deletes its keys in steps.
+    pub async fn lease_ended(&self, lease: LeaseId) {
+        while self.state.is_ending(lease) && !Mutant::RevocationAnsweredEarly.is_on() {
+            sleep(PENDING_POLL).await;
+        }
+    }
+
+    /// Holds a proposal back while it races with an expiry. Its puts then find their leases either gone, or safe.
+    pub async fn await_expiries(&self, proposal: &Tracked, call: &Call) -> Result<(), Error> {
+        while self.deadlines.races_with_expiry(proposal) {
+            call.within("the log to expire the lease", sleep(PENDING_POLL)).await?;
+        }
+        Ok(())
+    }
+
+    /// Compacts the history up to `revision`, if this member is the leader.
+    pub async fn propose_compaction(&self, revision: Revision) -> Result<(), Error> {
+        let call = self.base.begin_internal(COMPACTION_TIMEOUT);
+        match self.propose_internal(call.command(Operation::Compact(revision)), &call).await?.outcome {
+            Outcome::Refused(refusal) => Err(refusal.into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn unknown(why: impl ToString) -> Attempt {
+    Attempt::Final(Error::UnknownOutcome(why.to_string()))
+}
+
+/// Classifies a write error from openraft. `ForwardToLeader` means that nothing was appended.
+/// `LogEntryDiscarded` means that the entry was appended, and another leader may still commit it. openraft's
+/// own helper treats both as `ForwardToLeader`.
+pub fn refused(error: ClientWriteError<TypeConfig>) -> Attempt {
+    match error {
+        ClientWriteError::ForwardToLeader(forward) => Attempt::NotAppended(match forward.reason {
+            ForwardReason::LeaseExpired => Error::NoQuorum,
+            ForwardReason::NotLeader | ForwardReason::LeadershipTransfer => Error::NoLeader,
+        }),
+        other => Attempt::Final(Error::UnknownOutcome(other.to_string())),
+    }
+}
