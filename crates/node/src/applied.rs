@@ -1,6 +1,9 @@
 //! Tracks this member's applied position.
 
-use std::{collections::VecDeque, sync::atomic::AtomicU64};
+use std::{
+    collections::VecDeque,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+};
 
 use parking_lot::Mutex;
 use quorate_store::state::View;
@@ -12,20 +15,47 @@ use crate::call::Call;
 /// This member's progress in applying the log.
 pub struct ApplyProgress {
     /// The state's position after the last applied entry.
-    pub progress: watch::Receiver<View>,
+    progress: watch::Receiver<View>,
     /// The last index in the log when the member started. Clients may have seen every entry up to this index
     /// before the restart.
-    pub recovered_to: Option<u64>,
+    recovered_to: Option<u64>,
     /// Whether the member had never caught up with its cluster when it started.
-    pub is_new: bool,
+    is_new: bool,
     /// The newest revision that this member has reported for a write. A follower may not have applied it yet.
-    pub acknowledged: AtomicU64,
+    acknowledged: AtomicU64,
 }
 
 impl ApplyProgress {
+    pub fn new(progress: watch::Receiver<View>, recovered_to: Option<u64>, is_new: bool) -> ApplyProgress {
+        ApplyProgress { progress, recovered_to, is_new, acknowledged: AtomicU64::new(0) }
+    }
+
+    /// Subscribes to the state's position.
+    pub fn changes(&self) -> watch::Receiver<View> {
+        self.progress.clone()
+    }
+
+    /// The index of the last entry whose changes have been published.
+    pub fn index(&self) -> Option<u64> {
+        self.progress.borrow().applied.map(|at| at.index)
+    }
+
+    pub fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    /// Notes that a client has been told of a write at `revision`.
+    pub fn record_acknowledged(&self, revision: Revision) {
+        self.acknowledged.fetch_max(revision, Relaxed);
+    }
+
+    pub fn acknowledged(&self) -> Revision {
+        self.acknowledged.load(Relaxed)
+    }
+
     /// Whether everything that was in the log at startup has been replayed.
     pub fn is_recovered(&self) -> bool {
-        self.progress.borrow().applied.map(|at| at.index) >= self.recovered_to
+        self.index() >= self.recovered_to
     }
 
     /// Whether the entry at `index` is applied.

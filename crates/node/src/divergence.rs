@@ -32,7 +32,9 @@ use crate::{
     applied::{ApplyProgress, Positions},
     base::Base,
     data_dir::{identity::DIVERGED, identity_file::IdentityFile},
+    handles::Handles,
     leader::Leadership,
+    lifecycle::Tasks,
 };
 
 /// The pause after a comparison is this many times as long as the hashing took. A member hashes about as much for the
@@ -49,19 +51,38 @@ const FIELDS: [fn(&Fingerprint) -> Option<u64>; 3] = [|of| of.revision, |of| of.
 
 /// Compares this member's state with those of the voters.
 pub struct Comparison {
-    pub base: Arc<Base>,
-    pub leadership: Arc<Leadership>,
-    pub state: StateReader,
-    pub applied: Arc<ApplyProgress>,
-    pub peer_clients: Arc<PeerClients>,
-    pub identity: Arc<IdentityFile>,
-    pub positions: Arc<Positions>,
-    pub members: Arc<Members>,
-    pub divergence: Divergence,
+    base: Arc<Base>,
+    leadership: Arc<Leadership>,
+    state: StateReader,
+    applied: Arc<ApplyProgress>,
+    peer_clients: Arc<PeerClients>,
+    identity: Arc<IdentityFile>,
+    positions: Arc<Positions>,
+    members: Arc<Members>,
+    divergence: Divergence,
+}
+
+impl Comparison {
+    /// Builds the part, and adds its task.
+    pub fn new(handles: &Handles, leadership: &Arc<Leadership>, tasks: &mut Tasks) -> Arc<Comparison> {
+        let comparison = Arc::new(Comparison {
+            base: handles.base.clone(),
+            leadership: leadership.clone(),
+            state: handles.state.clone(),
+            applied: handles.applied.clone(),
+            peer_clients: handles.peer_clients.clone(),
+            identity: handles.identity.clone(),
+            positions: handles.positions.clone(),
+            members: handles.members.clone(),
+            divergence: Divergence::default(),
+        });
+        tasks.add("state comparison", compare_states(comparison.clone()));
+        comparison
+    }
 }
 
 #[derive(Default)]
-pub struct Divergence {
+struct Divergence {
     /// The members whose state has differed from this one's.
     differing: Mutex<BTreeSet<NodeId>>,
     /// The request of another member that this one could not confirm. Its slice is compared next.
@@ -89,7 +110,7 @@ impl Divergence {
 }
 
 /// Compares this member's state with that of the voters. Returns only if the member must stop.
-pub async fn compare_states(comparison: Arc<Comparison>) -> &'static str {
+async fn compare_states(comparison: Arc<Comparison>) -> &'static str {
     let (mut after, mut pause, mut turn) = (None, PAUSE_MIN, 0);
     // The log index at which this pass over the slices began, as long as all voters have confirmed each of them.
     let mut unanimous_since = None;

@@ -25,7 +25,7 @@ impl Node {
 
     /// Subscribes to this member falling sick and recovering.
     pub fn sickness_changes(&self) -> watch::Receiver<Option<Sickness>> {
-        self.inner.leadership.health.changes()
+        self.inner.health.changes()
     }
 
     /// Returns a handle for a caller that cannot move to another member, such as one that waits in a lock's queue. A
@@ -36,21 +36,12 @@ impl Node {
 
     /// Awaits a client's long wait, such as one for a lock. Fails once this member is stuck and another one leads.
     pub async fn unless_stuck<T>(&self, wait: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        self.inner
-            .leadership
-            .health
-            .unless_stuck(wait)
-            .await
-            .unwrap_or_else(|| Err(self.inner.leadership.sick_error()))
+        self.inner.health.unless_stuck(wait).await.unwrap_or_else(|| Err(self.inner.leadership.sick_error()))
     }
 
     /// Returns the member's sickness, if it has been stuck for so long that a restart may help.
     pub fn lasting_hang(&self) -> Option<Sickness> {
-        self.inner
-            .leadership
-            .health
-            .sickness()
-            .filter(|sickness| sickness.is_stuck && sickness.delay >= FATAL_AFTER)
+        self.inner.health.sickness().filter(|sickness| sickness.is_stuck && sickness.delay >= FATAL_AFTER)
     }
 
     /// Returns the current waits for other members.
@@ -66,20 +57,20 @@ impl Node {
             .staleness(&self.inner.state.view())
             .is_none_or(|age| age > self.unconfirmed_time_max())
             || self.inner.leadership.sickness_to_avoid().is_some()
-            || self.inner.leadership.peers.stands_aside()
+            || self.inner.peers.stands_aside()
     }
 
     /// Returns whether no leader with a quorum has answered this member for several election timeouts. Unlike
     /// [`Node::is_out_of_touch`], it is false for a member that is merely slow to apply its log, or is starting.
     pub fn lacks_leader(&self) -> bool {
         let node = &self.inner;
-        let confirmed = node.reads.read_index.staleness.newest().unwrap_or(node.leadership.contact.started);
+        let confirmed = node.reads.last_confirmed().unwrap_or(node.leadership.started());
         let is_unconfirmed =
             node.base.env.now().since(confirmed) > self.unconfirmed_time_max().max(LEADERLESS_TIME_MIN);
         // A member that is stuck can follow no leader.
         node.reads.is_recovered() && is_unconfirmed
             || node.leadership.sickness_to_avoid().is_some_and(|sickness| sickness.is_stuck)
-            || node.leadership.peers.stands_aside()
+            || node.peers.stands_aside()
     }
 
     fn unconfirmed_time_max(&self) -> Duration {

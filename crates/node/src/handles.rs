@@ -1,4 +1,4 @@
-//! The handles that must exist before Raft starts, because Raft and the member's parts share them.
+//! The handles that Raft and the member's parts share. They exist before either, and each part takes those that it needs.
 
 use std::{
     io,
@@ -8,6 +8,7 @@ use std::{
     },
 };
 
+use quorate_audit::AuditLog;
 use quorate_common::env::Env;
 use quorate_raft::{
     health::{Health, Stopwatch},
@@ -29,14 +30,21 @@ use quorate_watch::Hub;
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{
+    admission::Admission,
     applied::{ApplyProgress, Positions},
     base::Base,
     data_dir::{crash_recovery::RecoveredState, identity_file::IdentityFile},
     deadlines::Deadlines,
+    ticker::Ticker,
 };
 
 pub struct Handles {
     pub base: Arc<Base>,
+    pub identity: Arc<IdentityFile>,
+    /// The random number that tells this process from others with the same member id.
+    pub process: u64,
+    pub audit_log: Option<Arc<AuditLog>>,
+    pub admission: Arc<Admission>,
     pub log: LogStore,
     pub state: StateReader,
     pub compactor: Compactor,
@@ -65,6 +73,7 @@ impl Handles {
         base: Arc<Base>,
         identity: &Arc<IdentityFile>,
         process: u64,
+        audit_log: Option<Arc<AuditLog>>,
         recovered: RecoveredState,
     ) -> Result<(Handles, Applier), Error> {
         let RecoveredState { log, generations, machine, snapshots, bytes_since_snapshot } = recovered;
@@ -94,8 +103,7 @@ impl Handles {
         // Otherwise a member that restarts often would never take a snapshot.
         applier.applied_bytes().fetch_add(bytes_since_snapshot, Ordering::Relaxed);
         let is_new = identity.identity().is_some_and(|own| own.awaits_data);
-        let applied =
-            ApplyProgress { progress: applier.progress(), recovered_to, is_new, acknowledged: 0.into() };
+        let applied = ApplyProgress::new(applier.progress(), recovered_to, is_new);
 
         let (members, dir) = (applier.members()?, identity.dir().clone());
         let peer_clients =
@@ -106,6 +114,10 @@ impl Handles {
         let space =
             DiskSpace::new(config.free_bytes_min, config.limits.request_bytes_max, move || dir.free_space());
         let handles = Handles {
+            identity: identity.clone(),
+            process,
+            audit_log,
+            admission: Arc::new(Admission::new(&config.limits)),
             log,
             state,
             compactor,
@@ -127,6 +139,10 @@ impl Handles {
             base,
         };
         Ok((handles, applier))
+    }
+
+    pub fn ticker(&self) -> Ticker {
+        Ticker::new(self.base.clone(), self.applied.changes())
     }
 
     /// Returns what Raft needs to call the other members.

@@ -109,7 +109,10 @@ use quorate_client::{
 };
 use quorate_common::env::Env;
 use quorate_config::Config;
-use quorate_raft::members::Members;
+use quorate_raft::{
+    health::Health, log_store::LogStore, members::Members, peer_clients::PeerClients, peers::Peers,
+    read_lease::ReadLeases, snapshots::SnapshotStore, space::DiskSpace, state_machine::Applier, types::Raft,
+};
 use quorate_store::state::{Caller, StateReader, View};
 use quorate_telemetry::error;
 use quorate_transport::{Acceptor, Connections};
@@ -143,7 +146,7 @@ pub use self::requests::watches::{RevisionLimit, WatchOutputs};
 pub use self::start_error::{StartCause, StartError};
 pub use self::status::Status;
 use self::{
-    admission::Admission, auth::Tokens, backup::Backups, base::Base, call::Call,
+    admission::Admission, applied::ApplyProgress, auth::Tokens, backup::Backups, base::Base, call::Call,
     data_dir::identity_file::IdentityFile, divergence::Comparison, health::Monitor, identity::guard::Guard,
     leader::Leadership, leases::Leases, lock_calls::LockCalls, login::Logins, members::MembershipChanges,
     read::Reads, room::Room, write::Writes,
@@ -166,34 +169,47 @@ pub struct Node {
     audited: Option<Arc<AuditedCall>>,
 }
 
-/// The parts of a member, which `start::parts` puts together. Each has only the handles that it needs. A [`Node`]
-/// combines them to serve a request.
+/// The whole member, which `start::parts` puts together. A [`Node`] combines its parts to serve a request.
 struct Inner {
-    base: Arc<Base>,
+    // The parts, from the bottom up.
     leadership: Arc<Leadership>,
-    room: Arc<Room>,
+    guard: Arc<Guard>,
     writes: Arc<Writes>,
+    room: Arc<Room>,
     reads: Arc<Reads>,
     leases: Arc<Leases>,
     lock_calls: Arc<LockCalls>,
     changes: Arc<MembershipChanges>,
     monitor: Arc<Monitor>,
     comparison: Arc<Comparison>,
-    guard: Arc<Guard>,
+
+    // The handles that the requests need. The parts have their own.
+    base: Arc<Base>,
+    raft: Raft<Applier>,
+    log: LogStore,
+    state: StateReader,
+    snapshots: Arc<SnapshotStore>,
+    space: Arc<DiskSpace>,
+    members: Arc<Members>,
+    peers: Arc<Peers>,
+    peer_clients: Arc<PeerClients>,
+    health: Arc<Health>,
+    read_leases: Arc<ReadLeases>,
+    applied: Arc<ApplyProgress>,
     admission: Arc<Admission>,
-    /// The session, the leases and the updates of the embedding program.
+    watches: Hub,
+    identity: Arc<IdentityFile>,
+    audit_log: Option<Arc<AuditLog>>,
+
+    // The session, the leases and the updates of the embedding program.
     sessions: Sessions,
     holders: Arc<Holders>,
     update_turns: Turns,
-    watches: Hub,
+
     logins: Logins,
     /// The tokens from logins on any member that clients have presented here.
     tokens: Tokens,
     backups: Backups,
-    state: StateReader,
-    members: Arc<Members>,
-    identity: Arc<IdentityFile>,
-    audit_log: Option<Arc<AuditLog>>,
     /// Accepts the TLS connections of peers, if they use TLS.
     peer_tls: Option<Arc<Acceptor>>,
     peer_connections: Arc<Connections>,
@@ -400,7 +416,7 @@ impl Inner {
             // The runtime has ended, and Raft's tasks with it.
             return;
         }
-        let raft = self.leadership.raft.clone();
+        let raft = self.raft.clone();
         // This runs in its own task, because the caller may be a task that Raft waits for.
         self.base.lifecycle.spawn_last("raft shutdown", async move {
             if let Err(error) = raft.shutdown().await {

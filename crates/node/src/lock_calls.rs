@@ -23,7 +23,9 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-use crate::{base::Base, leader::Leadership, ticker::Ticker, write::Writes};
+use crate::{
+    base::Base, handles::Handles, leader::Leadership, lifecycle::Tasks, ticker::Ticker, write::Writes,
+};
 
 /// How often to look for claims that no call needs, and to repeat a failed withdrawal.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -43,15 +45,35 @@ const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
 
 /// Withdraws the claims that no call needs.
 pub struct LockCalls {
-    pub base: Arc<Base>,
-    pub leadership: Arc<Leadership>,
-    pub writes: Arc<Writes>,
-    pub state: StateReader,
-    pub known: KnownCalls,
+    base: Arc<Base>,
+    leadership: Arc<Leadership>,
+    writes: Arc<Writes>,
+    state: StateReader,
+    known: KnownCalls,
+}
+
+impl LockCalls {
+    /// Builds the part, and adds its task.
+    pub fn new(
+        handles: &Handles,
+        leadership: &Arc<Leadership>,
+        writes: &Arc<Writes>,
+        tasks: &mut Tasks,
+    ) -> Arc<LockCalls> {
+        let lock_calls = Arc::new(LockCalls {
+            base: handles.base.clone(),
+            leadership: leadership.clone(),
+            writes: writes.clone(),
+            state: handles.state.clone(),
+            known: KnownCalls::default(),
+        });
+        tasks.add("lock calls", withdraw_unneeded(lock_calls.clone(), handles.ticker()));
+        lock_calls
+    }
 }
 
 #[derive(Default)]
-pub struct KnownCalls {
+struct KnownCalls {
     /// The numbers of the calls that are running.
     running: Mutex<BTreeSet<u64>>,
     failed: Mutex<Vec<LockCall>>,
@@ -67,7 +89,7 @@ impl KnownCalls {
 }
 
 /// Withdraws the claims that no call needs. Runs until the member stops.
-pub async fn withdraw_unneeded(lock_calls: Arc<LockCalls>, mut ticker: Ticker) -> Infallible {
+async fn withdraw_unneeded(lock_calls: Arc<LockCalls>, mut ticker: Ticker) -> Infallible {
     let (mut led_term, mut led_since, mut searched) = (None, Instant::now(), Instant::now());
     let mut has_waiters = true;
     loop {

@@ -20,12 +20,12 @@ impl Node {
     }
 
     pub fn read_leases(&self) -> &ReadLeases {
-        &self.inner.leadership.read_leases
+        &self.inner.read_leases
     }
 
     /// Returns the traffic with each other member.
     pub fn peer_traffic(&self) -> Vec<(NodeId, Arc<PeerTraffic>)> {
-        self.inner.leadership.peer_clients.traffic()
+        self.inner.peer_clients.traffic()
     }
 
     /// Returns the connections of the peer port.
@@ -42,7 +42,7 @@ impl Node {
         let others = [
             ("reads", reads),
             ("writes", writes),
-            ("log_queue", share(node.leadership.log.queued_bytes(), quorate_store::log::QUEUE_BYTES_MAX)),
+            ("log_queue", share(node.log.queued_bytes(), quorate_store::log::QUEUE_BYTES_MAX)),
             ("index_memory", self.index_bytes() as f64 / node.base.config.index_bytes_max as f64),
             ("leases", share(node.state.lease_count(), limits.leases_max)),
             ("watches", share(node.watches.count(), limits.watches_max)),

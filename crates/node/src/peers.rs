@@ -65,7 +65,7 @@ impl LeaderHandler for NodeHandler {
             Ok(node) => node,
             Err(error) => return error,
         };
-        let (entry, last) = (log_id(acknowledged), node.leadership.log.last());
+        let (entry, last) = (log_id(acknowledged), node.log.last());
         if node.leadership.has_complete_log() {
             return Error::Invalid(format!("member {} never acknowledged {entry}", node.base.config.id));
         }
@@ -152,7 +152,7 @@ impl ReadIndexHandler for NodeHandler {
 pub fn context(handles: &Handles, inner: &Arc<Inner>, vote_guard: Duration) -> PeerContext<NodeHandler> {
     let leadership = Arc::downgrade(&inner.leadership);
     PeerContext {
-        raft: inner.leadership.raft.clone(),
+        raft: inner.raft.clone(),
         log: handles.log.clone(),
         snapshots: handles.snapshots.clone(),
         space: handles.space.clone(),
@@ -165,7 +165,7 @@ pub fn context(handles: &Handles, inner: &Arc<Inner>, vote_guard: Duration) -> P
         vote_guard_until: handles.base.env.now() + vote_guard,
         leader_contact: Box::new(move || {
             if let Some(leadership) = leadership.upgrade() {
-                leadership.contact.record(leadership.base.env.now());
+                leadership.record_contact();
             }
         }),
         leader: NodeHandler(Arc::downgrade(inner)),

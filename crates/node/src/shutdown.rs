@@ -28,7 +28,7 @@ impl Node {
         let drained_by = deadline - timeout / RESERVED_FRACTION;
         let stopped_by = deadline - timeout / RESERVED_FRACTION / 2;
         node.base.lifecycle.set_unready();
-        node.room.snapshots.pacing().speed_up();
+        node.snapshots.pacing().speed_up();
         node.dismiss_holders().await;
         node.watches.close(Error::ShuttingDown);
         if let Err(error) = node.leadership.hand_over(None, drained_by).await {
@@ -46,14 +46,14 @@ impl Node {
         node.reads.outlast_grant(drained_by).await;
         node.base.lifecycle.stop();
         let stopped = node.stop_raft(stopped_by).await;
-        node.room.snapshots.pacing().cancel();
+        node.snapshots.pacing().cancel();
         stopped?;
         let _ = timeout_at(stopped_by, node.base.lifecycle.stopped()).await;
         let synced = timeout_at(deadline, node.sync()).await;
         synced
             .map_err(|_| Error::Stopped("the disk was not synced within shutdown_timeout".to_owned()))??;
         // A cancelled snapshot keeps the state's files open until its next write fails.
-        while node.room.snapshots.is_writing() && Instant::now() < deadline {
+        while node.snapshots.is_writing() && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;
         }
         info!("member has stopped");
@@ -101,7 +101,7 @@ impl Inner {
     /// Stops Raft, giving up at the deadline. openraft's shutdown runs in its own task: if its future were
     /// dropped halfway, all running calls to openraft would panic.
     async fn stop_raft(&self, deadline: Instant) -> Result<(), Error> {
-        let raft = self.leadership.raft.clone();
+        let raft = self.raft.clone();
         let stopping = tokio::spawn(async move { raft.shutdown().await.map_err(|error| error.to_string()) });
         match timeout_at(deadline, stopping).await {
             Ok(stopped) => stopped.map_err(|panic| panic.to_string()).flatten().map_err(Error::Stopped),
@@ -115,7 +115,7 @@ impl Inner {
     /// Flushes the state, and syncs and closes the log. A failed flush is harmless, because the
     /// state can be rebuilt from the log.
     async fn sync(&self) -> Result<(), Error> {
-        let (log, state) = (self.leadership.log.clone(), self.state.clone());
+        let (log, state) = (self.log.clone(), self.state.clone());
         let synced = blocking(move || {
             if let Err(error) = state.flush() {
                 warn!(%error, "cannot flush the state");

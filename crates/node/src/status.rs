@@ -130,14 +130,14 @@ impl Node {
     /// Like [`Node::status`], for callers that are not async.
     pub fn status_now(&self) -> Status {
         let node = &self.inner;
-        let metrics = node.leadership.raft.metrics().borrow_watched().clone();
+        let metrics = node.raft.metrics().borrow_watched().clone();
         let view = node.state.view();
         // A snapshot from the leader may be ahead of the last commit that it has announced.
         let committed =
             metrics.cluster_committed.map_or(0, |at| at.index()).max(view.applied.map_or(0, |at| at.index));
         let first = metrics.purged.map_or(0, |at| at.index() + 1);
-        let sickness = node.leadership.health.sickness();
-        let index_limit = node.room.peers.summary().index_limit;
+        let sickness = node.health.sickness();
+        let index_limit = node.peers.summary().index_limit;
         let is_in_contact = node.leadership.leads() || !self.lacks_leader();
         Status {
             header: node.header(String::new(), &view),
@@ -154,9 +154,9 @@ impl Node {
             snapshot_index: metrics.snapshot.map_or(0, |at| at.index()),
             compact_revision: view.compact_revision,
             keys: view.keys,
-            log_bytes: node.leadership.log.size(),
+            log_bytes: node.log.size(),
             state_bytes: node.state.size(),
-            free_disk_bytes: node.room.space.free_bytes(),
+            free_disk_bytes: node.space.free_bytes(),
             log_format: node.members.log_format(),
             leases: node.state.lease_count(),
             watches: node.watches.count(),
@@ -170,8 +170,8 @@ impl Node {
             ready: self.has_recovered_and_a_quorum() && is_in_contact && sickness.is_none(),
             sickness,
             conflict: self.conflict(),
-            timeout_advice: *node.monitor.vitals.timeout_advice.lock(),
-            uptime: node.base.env.now().since(node.leadership.contact.started),
+            timeout_advice: node.monitor.timeout_advice(),
+            uptime: node.base.env.now().since(node.leadership.started()),
             leader_contact_age: node.leadership.leader_contact_age(),
             lag: lag(&metrics),
             log_store: node.base.config.log_store,

@@ -15,7 +15,7 @@ pub async fn fence_older_versions(
     members: Arc<Members>,
     applied: Arc<ApplyProgress>,
 ) {
-    let mut progress = applied.progress.clone();
+    let mut progress = applied.changes();
     let is_upgraded = progress.wait_for(|_| members.log_format() >= FENCED_FORMAT).await.is_ok();
     if is_upgraded && let Err(error) = file.record(&base.lifecycle, IdentityFile::record_fence).await {
         // Older versions still refuse the membership, with a less helpful message.

@@ -30,10 +30,11 @@ use quorate_telemetry::{info, warn};
 use tokio::time::{Instant, sleep_until};
 
 use self::lateness::Lateness;
-pub use self::{give_way::give_way, reachability::probe_peers};
 use crate::{
     base::{Base, IDLE_TICK},
+    handles::Handles,
     leader::{Leadership, distance::TimeoutAdvice},
+    lifecycle::Tasks,
 };
 
 /// A timer that is late counts as starved only beyond this multiple of the CPU time that the process has used
@@ -45,34 +46,53 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Examines this member and its peers.
 pub struct Monitor {
-    pub base: Arc<Base>,
-    pub leadership: Arc<Leadership>,
-    pub log: LogStore,
-    pub health: Arc<Health>,
-    pub peers: Arc<Peers>,
-    pub space: Arc<DiskSpace>,
-    pub peer_clients: Arc<PeerClients>,
-    pub vitals: Vitals,
-}
-
-/// What the examination needs besides the log.
-pub struct Vitals {
+    base: Arc<Base>,
+    leadership: Arc<Leadership>,
+    log: LogStore,
+    health: Arc<Health>,
+    peers: Arc<Peers>,
+    space: Arc<DiskSpace>,
+    peer_clients: Arc<PeerClients>,
     /// Times the batches that are applied.
     applying: Stopwatch,
     /// Set while the timeouts are too short for this member's distance from the others.
-    pub timeout_advice: Mutex<Option<TimeoutAdvice>>,
+    timeout_advice: Mutex<Option<TimeoutAdvice>>,
     simulated_lateness_us: AtomicU64,
 }
 
-impl Vitals {
-    pub fn new(applying: Stopwatch) -> Vitals {
-        Vitals { applying, timeout_advice: Mutex::default(), simulated_lateness_us: 0.into() }
+impl Monitor {
+    /// Builds the part, and adds its tasks.
+    pub fn new(handles: &Handles, leadership: &Arc<Leadership>, tasks: &mut Tasks) -> Arc<Monitor> {
+        let monitor = Arc::new(Monitor {
+            base: handles.base.clone(),
+            leadership: leadership.clone(),
+            log: handles.log.clone(),
+            health: handles.health.clone(),
+            peers: handles.peers.clone(),
+            space: handles.space.clone(),
+            peer_clients: handles.peer_clients.clone(),
+            applying: handles.applying.clone(),
+            timeout_advice: Mutex::default(),
+            simulated_lateness_us: 0.into(),
+        });
+        tasks.add("health", examine(monitor.clone()));
+        tasks.add("peer probes", reachability::probe_peers(monitor.clone()));
+        tasks.add("giving way", give_way::give_way(monitor.clone()));
+        monitor
+    }
+
+    pub fn timeout_advice(&self) -> Option<TimeoutAdvice> {
+        *self.timeout_advice.lock()
+    }
+
+    pub fn simulate_starvation(&self, lateness: Duration) {
+        self.simulated_lateness_us.store(lateness.as_micros() as u64, Relaxed);
     }
 }
 
 /// Measures this member's delays, and publishes whether it is sick. While nothing is written and nothing is late, it does
 /// that with each heartbeat, and needs no wake-up of its own.
-pub async fn examine(monitor: Arc<Monitor>) -> Infallible {
+async fn examine(monitor: Arc<Monitor>) -> Infallible {
     let (health, timeouts) = (&monitor.health, monitor.peers.timeouts());
     let (mut diagnosis, mut lateness) = (Diagnosis::new(timeouts), Lateness::default());
     let (mut examined, mut used) = (Instant::now(), processor_time());
@@ -98,7 +118,7 @@ pub async fn examine(monitor: Arc<Monitor>) -> Infallible {
         }
         let sickness = diagnosis.update(delays, health.majority_delay(), passed);
         // A member that is done with a large command keeps reporting it, for the sake of those that are not.
-        if health.record_own(delays.longest().max(monitor.vitals.applying.recent_peak()), sickness) {
+        if health.record_own(delays.longest().max(monitor.applying.recent_peak()), sickness) {
             match sickness {
                 Some(why) => warn!(%why, "this member is sick (docs/runbook.md#sick-member)"),
                 None => info!("this member is healthy again"),
@@ -118,17 +138,13 @@ fn processor_time() -> Duration {
 }
 
 impl Monitor {
-    pub fn simulate_starvation(&self, lateness: Duration) {
-        self.vitals.simulated_lateness_us.store(lateness.as_micros() as u64, Relaxed);
-    }
-
     fn delays(&self, lateness: Duration) -> Delays {
         let syncs = self.log.syncs();
         Delays {
             syncing: syncs.running().unwrap_or_default(),
             synced: syncs.last().map_or(Duration::ZERO, |last| last.delay),
-            applying: self.vitals.applying.running().unwrap_or_default(),
-            processor: lateness + Duration::from_micros(self.vitals.simulated_lateness_us.load(Relaxed)),
+            applying: self.applying.running().unwrap_or_default(),
+            processor: lateness + Duration::from_micros(self.simulated_lateness_us.load(Relaxed)),
         }
     }
 
@@ -137,7 +153,7 @@ impl Monitor {
         let (syncs, on_time) = (self.log.syncs(), self.base.config.heartbeat * 3 / 2);
         let has_pulse =
             passed < on_time && self.leadership.leader_contact_age().is_some_and(|age| age < on_time);
-        syncs.running().or(self.vitals.applying.running()).is_none()
+        syncs.running().or(self.applying.running()).is_none()
             && syncs.last().is_none_or(|last| last.at.elapsed() >= IDLE_TICK)
             && (has_pulse || self.leadership.is_only_voter())
     }

@@ -135,7 +135,7 @@ impl Monitor {
         let is_voter = voters.iter().any(|set| set.contains(&self.base.config.id));
         let advice = TimeoutAdvice::new(&self.base.config, self.peers.summary().distance_to_quorum)
             .filter(|_| is_voter);
-        let mut given = self.vitals.timeout_advice.lock();
+        let mut given = self.timeout_advice.lock();
         if advice.is_some() != given.is_some() {
             logged.contrary_rounds += 1;
             if logged.contrary_rounds < ROUNDS_UNTIL_ADVICE {

@@ -13,7 +13,7 @@ use super::Leadership;
 /// The time of the last message from a leader.
 pub struct LeaderContact {
     /// When Raft was started.
-    pub started: Moment,
+    started: Moment,
     /// Milliseconds from `started` to the last message, plus one. Zero means that none has arrived yet.
     last: AtomicU64,
 }
@@ -23,8 +23,7 @@ impl LeaderContact {
         LeaderContact { started, last: AtomicU64::new(0) }
     }
 
-    /// Records that a leader has sent a message.
-    pub fn record(&self, now: Moment) {
+    fn record(&self, now: Moment) {
         self.last.store(now.since(self.started).as_millis() as u64 + 1, Ordering::Relaxed);
     }
 
@@ -35,6 +34,16 @@ impl LeaderContact {
 }
 
 impl Leadership {
+    /// When Raft was started.
+    pub fn started(&self) -> Moment {
+        self.contact.started
+    }
+
+    /// Records that a leader has sent a message.
+    pub fn record_contact(&self) {
+        self.contact.record(self.base.env.now());
+    }
+
     /// Whether the log is known to have all entries that this member acknowledged before it
     /// started.
     ///

@@ -1,7 +1,7 @@
 //! Tracks the current leader and waits for leader changes.
 
-pub mod campaign;
-pub mod contact;
+mod campaign;
+mod contact;
 pub mod distance;
 mod sickness;
 pub mod transfer;
@@ -34,7 +34,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use crate::{base::Base, call::Call};
+use crate::{base::Base, call::Call, handles::Handles, lifecycle::Tasks};
 
 /// A member has caught up if it is at most this many log entries behind. The leader can send that many in a
 /// fraction of a second.
@@ -42,21 +42,51 @@ const LAG_MAX: u64 = 1000;
 
 /// Knows who leads, decides when this member may campaign, and hands leadership over.
 pub struct Leadership {
-    pub base: Arc<Base>,
-    pub raft: Raft<Applier>,
-    pub log: LogStore,
-    pub state: StateReader,
-    pub members: Arc<Members>,
-    pub health: Arc<Health>,
-    pub peers: Arc<Peers>,
-    pub peer_clients: Arc<PeerClients>,
-    pub read_leases: Arc<ReadLeases>,
+    base: Arc<Base>,
+    raft: Raft<Applier>,
+    log: LogStore,
+    state: StateReader,
+    members: Arc<Members>,
+    health: Arc<Health>,
+    peers: Arc<Peers>,
+    peer_clients: Arc<PeerClients>,
+    read_leases: Arc<ReadLeases>,
     /// Signalled when the leader, the term, this member's role or the membership changes.
-    pub changed: watch::Sender<()>,
-    pub contact: contact::LeaderContact,
-    pub restraint: campaign::Restraint,
+    changed: watch::Sender<()>,
+    contact: contact::LeaderContact,
+    restraint: campaign::Restraint,
     /// The queue of writes that wait for an answer from a distant quorum.
-    pub quorum_waiters: tokio::sync::Mutex<()>,
+    quorum_waiters: tokio::sync::Mutex<()>,
+}
+
+impl Leadership {
+    /// Builds the part, and adds its tasks. The member does not campaign before `vote_guard` has passed.
+    pub fn new(
+        handles: &Handles,
+        raft: &Raft<Applier>,
+        vote_guard: Duration,
+        tasks: &mut Tasks,
+    ) -> Arc<Leadership> {
+        let leadership = Arc::new(Leadership {
+            base: handles.base.clone(),
+            raft: raft.clone(),
+            log: handles.log.clone(),
+            state: handles.state.clone(),
+            members: handles.members.clone(),
+            health: handles.health.clone(),
+            peers: handles.peers.clone(),
+            peer_clients: handles.peer_clients.clone(),
+            read_leases: handles.read_leases.clone(),
+            changed: Default::default(),
+            contact: contact::LeaderContact::new(handles.base.env.now()),
+            restraint: Default::default(),
+            quorum_waiters: Default::default(),
+        });
+        tasks.add("raft", follow_raft(leadership.clone()));
+        let vote_guard = campaign::end_vote_guard(leadership.clone(), handles.identity.clone(), vote_guard);
+        tasks.add_finite("vote guard", vote_guard);
+        leadership
+    }
 }
 
 /// The leader, as this member sees it.
@@ -114,7 +144,7 @@ impl LeadershipChanges {
 /// Announces the changes of the leader and the members. Returns the reason when Raft stops, as it does if its storage fails.
 ///
 /// Raft's own metrics also change with each message from a leader, so no other task waits for them.
-pub async fn follow_raft(leadership: Arc<Leadership>) -> String {
+async fn follow_raft(leadership: Arc<Leadership>) -> String {
     let (mut metrics, mut known, mut announced) = (leadership.raft.server_metrics(), None, None);
     loop {
         let now =

@@ -130,7 +130,7 @@ impl Leases {
             && self.peers.check_space(Purpose::Keep, || self.leadership.voters()).is_ok();
         let may_mark = has_space || Mutant::RenewalNeedsSpace.is_on();
         // Read the index first: the deadlines then include every lease that was granted up to it.
-        let applied_index = self.applied.progress.borrow().applied?.index;
+        let applied_index = self.applied.index()?;
         Some(LeaseProgress { applied_index, ..self.deadlines.take_progress(self.lease_now(), may_mark)? })
     }
 

@@ -1,8 +1,8 @@
 //! Client leases. They are granted and revoked through the log. Only the leader tracks their
 //! deadlines, so only the leader renews them.
 
-pub mod expirer;
-pub mod pace;
+mod expirer;
+mod pace;
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,27 +23,55 @@ use crate::{
     base::Base,
     call::Call,
     deadlines::{Deadlines, PENDING_POLL},
+    handles::Handles,
     leader::Leadership,
+    lifecycle::Tasks,
     read::Reads,
     write::Writes,
 };
 
 /// Renews and expires the leases of clients.
 pub struct Leases {
-    pub base: Arc<Base>,
-    pub leadership: Arc<Leadership>,
-    pub reads: Arc<Reads>,
-    pub writes: Arc<Writes>,
-    pub state: StateReader,
-    pub members: Arc<Members>,
-    pub applied: Arc<ApplyProgress>,
-    pub peers: Arc<Peers>,
-    pub space: Arc<DiskSpace>,
-    pub deadlines: Arc<Deadlines>,
-    pub renewal_pace: pace::Pace,
+    base: Arc<Base>,
+    leadership: Arc<Leadership>,
+    reads: Arc<Reads>,
+    writes: Arc<Writes>,
+    state: StateReader,
+    members: Arc<Members>,
+    applied: Arc<ApplyProgress>,
+    peers: Arc<Peers>,
+    space: Arc<DiskSpace>,
+    deadlines: Arc<Deadlines>,
+    renewal_pace: pace::Pace,
 }
 
 impl Leases {
+    /// Builds the part, and adds its tasks.
+    pub fn new(
+        handles: &Handles,
+        leadership: &Arc<Leadership>,
+        reads: &Arc<Reads>,
+        writes: &Arc<Writes>,
+        tasks: &mut Tasks,
+    ) -> Arc<Leases> {
+        let leases = Arc::new(Leases {
+            base: handles.base.clone(),
+            leadership: leadership.clone(),
+            reads: reads.clone(),
+            writes: writes.clone(),
+            state: handles.state.clone(),
+            members: handles.members.clone(),
+            applied: handles.applied.clone(),
+            peers: handles.peers.clone(),
+            space: handles.space.clone(),
+            deadlines: handles.deadlines.clone(),
+            renewal_pace: Default::default(),
+        });
+        tasks.add("lease expiry", expirer::run(leases.clone(), handles.ticker()));
+        tasks.add("lease clock", expirer::count_time(leases.clone(), handles.ticker()));
+        leases
+    }
+
     /// Asks the leader for a lease's remaining time, renewing the lease if requested.
     pub async fn lease_time(&self, request: LeaseRequest, call: &Call) -> Result<LeaseTime, Error> {
         let there = |leader, mut client: PeerClient| async move {
@@ -61,7 +89,7 @@ impl Leases {
     /// its full TTL, and therefore cannot cut a renewal short.
     pub async fn lease_time_here(&self, request: LeaseRequest, call: &Call) -> Result<LeaseTime, Error> {
         let LeaseRequest { lease, renew } = request;
-        let confirming = self.reads.read_index.by_quorum.join(&call.request_id);
+        let confirming = self.reads.join_next_batch(&call.request_id);
         let confirmed = call.within("a quorum to confirm the leader", confirming).await??;
         let remaining = match renew {
             true => self.renew_here(lease, confirmed, call).await?,

@@ -46,17 +46,18 @@ use quorate_types::{Error, MemberChange, NewMember, NodeId, input::Address};
 use tokio::time::{Instant, sleep};
 
 use self::plan::{Current, Plan, check_syntax};
-pub use self::upkeep::{announce, complete_changes, stop_when_removed};
 use crate::{
     applied::ApplyProgress,
     base::Base,
     call::Call,
     data_dir::identity_file::IdentityFile,
+    handles::Handles,
     identity::{
         calls::{Calls, Route},
         guard::Guard,
     },
     leader::{Leader, Leadership, transfer::lagging_error},
+    lifecycle::Tasks,
     read::Reads,
     write,
 };
@@ -72,25 +73,58 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Changes the membership, and keeps this member's own entry in it right.
 pub struct MembershipChanges {
-    pub base: Arc<Base>,
-    pub leadership: Arc<Leadership>,
-    pub reads: Arc<Reads>,
-    pub raft: Raft<Applier>,
-    pub state: StateReader,
-    pub members: Arc<Members>,
-    pub applied: Arc<ApplyProgress>,
-    pub peers: Arc<Peers>,
-    pub space: Arc<DiskSpace>,
-    pub peer_clients: Arc<PeerClients>,
-    pub identity: Arc<IdentityFile>,
-    pub guard: Arc<Guard>,
-    pub calls: Arc<Calls>,
+    base: Arc<Base>,
+    leadership: Arc<Leadership>,
+    reads: Arc<Reads>,
+    raft: Raft<Applier>,
+    state: StateReader,
+    members: Arc<Members>,
+    applied: Arc<ApplyProgress>,
+    peers: Arc<Peers>,
+    space: Arc<DiskSpace>,
+    peer_clients: Arc<PeerClients>,
+    identity: Arc<IdentityFile>,
+    guard: Arc<Guard>,
+    calls: Arc<Calls>,
     /// The random number of this process.
-    pub process: u64,
-    pub audit_log: Option<Arc<AuditLog>>,
+    process: u64,
+    audit_log: Option<Arc<AuditLog>>,
 }
 
 impl MembershipChanges {
+    /// Builds the part, and adds its tasks.
+    pub fn new(
+        handles: &Handles,
+        raft: &Raft<Applier>,
+        leadership: &Arc<Leadership>,
+        reads: &Arc<Reads>,
+        guard: &Arc<Guard>,
+        calls: Arc<Calls>,
+        tasks: &mut Tasks,
+    ) -> Arc<MembershipChanges> {
+        let changes = Arc::new(MembershipChanges {
+            base: handles.base.clone(),
+            leadership: leadership.clone(),
+            reads: reads.clone(),
+            raft: raft.clone(),
+            state: handles.state.clone(),
+            members: handles.members.clone(),
+            applied: handles.applied.clone(),
+            peers: handles.peers.clone(),
+            space: handles.space.clone(),
+            peer_clients: handles.peer_clients.clone(),
+            identity: handles.identity.clone(),
+            guard: guard.clone(),
+            calls,
+            process: handles.process,
+            audit_log: handles.audit_log.clone(),
+        });
+        tasks.add("members", upkeep::complete_changes(changes.clone(), handles.ticker()));
+        tasks.add("announcement", upkeep::announce(changes.clone(), handles.ticker()));
+        tasks.add_finite("removal", upkeep::stop_when_removed(changes.clone(), handles.ticker()));
+        changes
+    }
+
     /// Performs a membership change. Fails unless this member is the leader. If the change would demote or
     /// remove this member, it hands over leadership first, and the next leader makes the change.
     pub async fn change_members_here(

@@ -7,43 +7,84 @@
 
 mod data;
 pub mod index;
-pub mod leader_lease;
-pub mod level;
-pub mod local;
-pub mod quorum;
-pub mod recovery;
-pub mod renewal;
-pub mod staleness;
+mod leader_lease;
+mod level;
+mod local;
+mod quorum;
+mod recovery;
+mod renewal;
+mod staleness;
 
 use std::sync::Arc;
 
-use quorate_raft::health::Health;
-use quorate_raft::log_store::LogStore;
-use quorate_raft::peer_clients::PeerClients;
-use quorate_raft::read_lease::ReadLeases;
-use quorate_raft::state_machine::Applier;
-use quorate_raft::types::Raft;
+use quorate_raft::{
+    health::Health, log_store::LogStore, peer_clients::PeerClients, peers::Peers, read_lease::ReadLeases,
+    state_machine::Applier, types::Raft,
+};
 use quorate_store::state::StateReader;
 
-use self::index::ReadIndex;
-use crate::admission::Admission;
-use crate::applied::ApplyProgress;
-use crate::base::Base;
-use crate::leader::Leadership;
-use crate::write::Writes;
+use self::{
+    index::{Batcher, Proof, ReadIndex, mutants},
+    leader_lease::LeaderLease,
+};
+use crate::{
+    admission::Admission, applied::ApplyProgress, base::Base, handles::Handles, leader::Leadership,
+    lifecycle::Tasks, write::Writes,
+};
 
 /// Proves the consistency level of reads.
 pub struct Reads {
-    pub base: Arc<Base>,
-    pub leadership: Arc<Leadership>,
-    pub writes: Arc<Writes>,
-    pub raft: Raft<Applier>,
-    pub log: LogStore,
-    pub state: StateReader,
-    pub applied: Arc<ApplyProgress>,
-    pub health: Arc<Health>,
-    pub peer_clients: Arc<PeerClients>,
-    pub read_leases: Arc<ReadLeases>,
-    pub admission: Arc<Admission>,
-    pub read_index: ReadIndex,
+    base: Arc<Base>,
+    leadership: Arc<Leadership>,
+    writes: Arc<Writes>,
+    raft: Raft<Applier>,
+    log: LogStore,
+    state: StateReader,
+    applied: Arc<ApplyProgress>,
+    health: Arc<Health>,
+    peers: Arc<Peers>,
+    peer_clients: Arc<PeerClients>,
+    read_leases: Arc<ReadLeases>,
+    admission: Arc<Admission>,
+    read_index: ReadIndex,
+}
+
+impl Reads {
+    /// Builds the part, and adds its tasks.
+    pub fn new(
+        handles: &Handles,
+        raft: &Raft<Applier>,
+        leadership: &Arc<Leadership>,
+        writes: &Arc<Writes>,
+        tasks: &mut Tasks,
+    ) -> Arc<Reads> {
+        let config = &handles.base.config;
+        let (by_quorum, quorum_reads) = Batcher::new(config.limits.inflight_reads_max);
+        let (by_lease, lease_reads) = Batcher::new(config.limits.inflight_reads_max);
+        let lease = LeaderLease::new(handles.promises.clone(), config, handles.base.env.clock());
+        let reads = Arc::new(Reads {
+            base: handles.base.clone(),
+            leadership: leadership.clone(),
+            writes: writes.clone(),
+            raft: raft.clone(),
+            log: handles.log.clone(),
+            state: handles.state.clone(),
+            applied: handles.applied.clone(),
+            health: handles.health.clone(),
+            peers: handles.peers.clone(),
+            peer_clients: handles.peer_clients.clone(),
+            read_leases: handles.read_leases.clone(),
+            admission: handles.admission.clone(),
+            read_index: ReadIndex { by_quorum, by_lease, lease, staleness: Default::default() },
+        });
+        let quorum_reads = mutants::inject(&reads, quorum_reads);
+        tasks.add("quorum reads", reads.clone().confirm_batches(Proof::Quorum, quorum_reads));
+        tasks.add("lease reads", reads.clone().confirm_batches(Proof::Lease, lease_reads));
+        tasks.add("staleness bounds", renewal::renew_staleness_bound(reads.clone()));
+        tasks.add_finite("readiness", recovery::become_ready(reads.clone(), handles.identity.clone()));
+        if config.local_reads {
+            tasks.add("local reads", local::keep_lease(reads.clone()));
+        }
+        reads
+    }
 }

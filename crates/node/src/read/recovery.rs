@@ -26,7 +26,7 @@ impl Reads {
     /// Whether this member is new and has not yet applied a position that a quorum confirmed. Until then, it
     /// lacks keys that clients may have read from the member that it replaces.
     pub fn awaits_first_catch_up(&self) -> bool {
-        self.applied.is_new
+        self.applied.is_new()
             && !self.base.lifecycle.is_ready()
             && self.staleness(&self.state.view()).is_none()
             && !Mutant::ReadBeforeCatchUp.is_on()

@@ -49,14 +49,14 @@ impl Reads {
 
     /// Whether this member leads, and a quorum answers each regular round long before the next one.
     fn can_await_heartbeats(&self) -> bool {
-        let is_near = self.leadership.peers.summary().round_trip_to_quorum < self.base.config.heartbeat / 4;
+        let is_near = self.peers.summary().round_trip_to_quorum < self.base.config.heartbeat / 4;
         self.follows_heartbeats() && is_near && self.leadership.leads()
     }
 
     /// Waits until the renewal after the one at `began` is due.
     async fn next_renewal(&self, began: Instant) {
         let (interval, heartbeat) = (self.base.config.staleness_interval, self.base.config.heartbeat);
-        let pulse = &self.leadership.peers.pulse;
+        let pulse = &self.peers.pulse;
         if self.can_await_heartbeats() {
             // Ask early, because the answer takes up to one heartbeat interval.
             sleep_until(began + interval - heartbeat * 11 / 10).await;

@@ -63,7 +63,7 @@ impl LeaseApi for Node {
         node.leadership.check_is_fit_to_read(&call)?;
         let LeaseTime { read_index, remaining } =
             node.leases.lease_time(LeaseRequest { lease, renew: false }, &call).await?;
-        node.reads.applied.wait_for(read_index.index, &call).await?;
+        node.applied.wait_for(read_index.index, &call).await?;
         let record = node.state.lease(lease).ok_or(Error::LeaseNotFound(lease))?;
         let key_count = self.visible_key_count(lease);
         let page = keys_after.map(|after| self.keys_of_lease(lease, &after)).transpose()?.unwrap_or_default();
@@ -115,10 +115,10 @@ impl Node {
             node.leases.lease_time(LeaseRequest { lease, renew: true }, &call).await?;
         // Renewals that wait for a slow disk must not use up the permits of those that do not.
         drop(permit);
-        if renewal == Renewal::CatchUp && !node.reads.applied.has(read_index.index) {
+        if renewal == Renewal::CatchUp && !node.applied.has(read_index.index) {
             let _permit = node.admission.read(&call)?;
             node.leadership.check_is_fit_to_read(&call)?;
-            self.unless_stuck(node.reads.applied.wait_for(read_index.index, &call)).await?;
+            self.unless_stuck(node.applied.wait_for(read_index.index, &call)).await?;
         }
         let header = node.header(call.request_id, &node.state.view());
         Ok(KeptAlive { header: Header { term: read_index.term, ..header }, id: lease, ttl: remaining })

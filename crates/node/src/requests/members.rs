@@ -75,7 +75,7 @@ impl Node {
                 false => Err(Error::NotReady("it cannot leave its cluster yet".to_owned())),
             };
             // The answer can be lost, because nobody talks to a removed member.
-            if removed.is_ok() || self.is_removed() || *self.inner.changes.peer_clients.removal().borrow() {
+            if removed.is_ok() || self.is_removed() || *self.inner.peer_clients.removal().borrow() {
                 return self.inner.identity.record_removed();
             }
             if matches!(removed, Err(Error::Invalid(_) | Error::ShuttingDown)) || Instant::now() >= deadline {

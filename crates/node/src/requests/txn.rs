@@ -137,7 +137,7 @@ impl Node {
             plan.complete(state, result, revision, is_cancelled)
         };
         let results = async {
-            node.reads.applied.wait_for(index, &call).await?;
+            node.applied.wait_for(index, &call).await?;
             // The answer may be a stored one, and the request with the same seq need not be the same.
             self.check(Need::Answer(&reader.plan))?;
             let permit = node.admission.next_read(&call).await?;

@@ -4,7 +4,7 @@
 use std::{
     future::Future,
     pin::Pin,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::Arc,
     task::{Poll, ready},
 };
 
@@ -73,7 +73,7 @@ impl Node {
         self.authorize(Need::Read(&watch.keys), call.deadline).await?;
         watch.progress_interval.take_if(|interval| interval.is_zero());
         if watch.start_revision == 0 {
-            let acknowledged = self.inner.reads.applied.acknowledged.load(Relaxed);
+            let acknowledged = self.inner.applied.acknowledged();
             watch.start_revision = acknowledged.max(self.inner.state.view().revision) + 1;
         }
         let bytes = if watch.prev_kv { PREV_KV_REVISION_BYTES_MAX } else { usize::MAX };

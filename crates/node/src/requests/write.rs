@@ -1,6 +1,6 @@
 //! The steps that every write takes: validation, admission, the audit log, the proposal, and the answer.
 
-use std::{mem, sync::atomic::Ordering::Relaxed};
+use std::mem;
 
 use quorate_audit::Line;
 use quorate_store::state::{self, Applied, Command, Need, Operation, Outcome};
@@ -57,15 +57,13 @@ impl Node {
             line.applied(&proposed);
         }
         let Applied { outcome, revision, log_index, log_term, deduplicated } = proposed?;
-        node.reads.applied.acknowledged.fetch_max(revision, Relaxed);
+        node.applied.record_acknowledged(revision);
         if matches!(call.origin, Origin::EtcdClient(_))
-            && !node.reads.applied.has(log_index)
-            && !node.leadership.health.is_sick()
+            && !node.applied.has(log_index)
+            && !node.health.is_sick()
         {
             // The write is committed, so it is acknowledged even if this wait times out.
-            let _ =
-                Box::pin(node.leadership.health.unless_stuck(node.reads.applied.wait_for(log_index, &call)))
-                    .await;
+            let _ = Box::pin(node.health.unless_stuck(node.applied.wait_for(log_index, &call))).await;
         }
         node.base.stages.record(Stage::Write, began.elapsed());
         if let Outcome::Refused(refusal) = outcome {

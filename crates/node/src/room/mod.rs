@@ -5,12 +5,12 @@
 //! writes buffers out. A leader that is short of disk space hands over by itself (`health::give_way`).
 
 mod ages;
-pub mod flush;
+mod flush;
 mod plan;
 pub mod reclaim;
-pub mod removal;
+mod removal;
 mod snapshots;
-pub mod task;
+mod task;
 
 use std::sync::{
     Arc,
@@ -29,26 +29,57 @@ use quorate_store::state::StateReader;
 use quorate_types::Error;
 
 use self::reclaim::Defragmenter;
-use crate::{base::Base, leader::Leadership};
+use crate::{base::Base, handles::Handles, leader::Leadership, lifecycle::Tasks, write::Writes};
 
 /// Says whether there is room for a write, and makes room.
 pub struct Room {
-    pub base: Arc<Base>,
-    pub leadership: Arc<Leadership>,
-    pub raft: Raft<Applier>,
-    pub log: LogStore,
-    pub state: StateReader,
-    pub snapshots: Arc<SnapshotStore>,
-    pub peers: Arc<Peers>,
-    pub space: Arc<DiskSpace>,
-    pub defragmenter: Defragmenter,
+    base: Arc<Base>,
+    leadership: Arc<Leadership>,
+    writes: Arc<Writes>,
+    raft: Raft<Applier>,
+    log: LogStore,
+    state: StateReader,
+    snapshots: Arc<SnapshotStore>,
+    peers: Arc<Peers>,
+    space: Arc<DiskSpace>,
+    defragmenter: Defragmenter,
     /// The size of the entries that were applied since the last snapshot.
-    pub applied_bytes: Arc<AtomicU64>,
+    applied_bytes: Arc<AtomicU64>,
     /// The compact revision whose records have been removed.
-    pub removed_upto: AtomicU64,
+    removed_upto: AtomicU64,
 }
 
 impl Room {
+    /// Builds the part, and adds its tasks.
+    pub fn new(
+        handles: &Handles,
+        raft: &Raft<Applier>,
+        leadership: &Arc<Leadership>,
+        writes: &Arc<Writes>,
+        tasks: &mut Tasks,
+    ) -> Arc<Room> {
+        let (defragmenter, defragmentations) = Defragmenter::new();
+        let room = Arc::new(Room {
+            base: handles.base.clone(),
+            leadership: leadership.clone(),
+            writes: writes.clone(),
+            raft: raft.clone(),
+            log: handles.log.clone(),
+            state: handles.state.clone(),
+            snapshots: handles.snapshots.clone(),
+            peers: handles.peers.clone(),
+            space: handles.space.clone(),
+            defragmenter,
+            applied_bytes: handles.applied_bytes.clone(),
+            removed_upto: 0.into(),
+        });
+        tasks.add("compaction", removal::compact(room.clone(), handles.compactor.clone(), handles.ticker()));
+        tasks.add("log sync", flush::sync_log(room.clone()));
+        tasks.add("state flush", flush::flush_state(room.clone(), handles.ticker()));
+        tasks.add("room", task::make_room(room.clone(), handles.compactor.clone(), defragmentations));
+        room
+    }
+
     /// Returns the error for writes that add data if disk space is low, either on this member or, if it is
     /// the leader, on too many followers.
     pub fn low_space(&self) -> Option<Error> {

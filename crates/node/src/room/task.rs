@@ -18,18 +18,12 @@ use super::{
     reclaim::{Reclaimer, Requests},
     snapshots::check_newest_snapshot,
 };
-use crate::write::Writes;
 
 /// No value is larger while the state has no slow reads.
 const SMALL_VALUE_BYTES: u64 = 32 << 10;
 
 /// Runs until the member stops. A compaction and a rewrite take long, so the measurements go on beside them.
-pub async fn make_room(
-    room: Arc<Room>,
-    writes: Arc<Writes>,
-    compactor: Compactor,
-    mut requests: Requests,
-) -> String {
+pub async fn make_room(room: Arc<Room>, compactor: Compactor, mut requests: Requests) -> String {
     check_newest_snapshot(room.snapshots.clone()).await;
     let mut planner = Planner::new(&room.base.config, room.state.view().compact_revision);
     let last = Reclaimed { ended: room.base.env.now(), took: Duration::ZERO, upto: None };
@@ -66,27 +60,27 @@ pub async fn make_room(
                     idle.take().into_iter().for_each(|it| reclaiming.set(it.run(Vec::new()).fuse()))
                 }
                 Step::Compact(revision, cause) => {
-                    compacting.set(compact(&writes, revision, cause, &log).fuse())
+                    compacting.set(compact(&room, revision, cause, &log).fuse())
                 }
             }
         }
     }
 }
 
-async fn compact(writes: &Writes, revision: Revision, cause: Cause, log: &LogLimit) {
-    if let Err(error) = writes.propose_compaction(revision).await {
+async fn compact(room: &Room, revision: Revision, cause: Cause, log: &LogLimit) {
+    if let Err(error) = room.writes.propose_compaction(revision).await {
         debug!(%error, revision, "the history was not compacted");
         // The next plan follows at once, and would only fail again.
         return tokio::time::sleep(DISK_INTERVAL).await;
     }
     let what = match cause {
         Cause::Age => {
-            return info!(revision, kept = ?writes.base.config.history_kept, "compacted the history");
+            return info!(revision, kept = ?room.base.config.history_kept, "compacted the history");
         }
         Cause::Index => "the index (index_bytes_max)",
         Cause::Disk => "the disk",
     };
-    writes.base.measures.early_compactions.fetch_add(1, Relaxed);
+    room.base.measures.early_compactions.fetch_add(1, Relaxed);
     if log.allows() {
         warn!(revision, "compacted history that is younger than history_kept, because {what} is nearly full");
     }

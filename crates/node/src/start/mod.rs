@@ -185,13 +185,14 @@ impl Starting {
             // started.
             self.identity.record_initialized()?;
         }
+        let (base, process) = (self.base(cluster_id), self.belonging.process());
         let (handles, applier) =
-            Handles::open(self.base(cluster_id), &self.identity, self.belonging.process(), recovered)?;
+            Handles::open(base, &self.identity, process, self.audit_log.clone(), recovered)?;
         // The promise must be on disk before Raft starts and sends it to a leader.
         let promise = self.identity.record_promise()?;
         let raft = self.run_raft(has_voted, handles.network(), handles.log.clone(), applier).await?;
         let vote_guard = self.vote_guard(has_voted, promise, &raft).await?;
-        let (inner, tasks) = parts::assemble(self, &handles, raft.clone(), vote_guard);
+        let (inner, tasks) = parts::assemble(self, &handles, &raft, vote_guard);
         if let Err(refusal) = inner.guard.check_at_start().await {
             // The refusal matters more than a failure to stop cleanly.
             let _ = raft.shutdown().await;

@@ -1,5 +1,4 @@
-//! The parts of a member, from the bottom up, and the background tasks of each. A part uses only those above it in
-//! this file.
+//! Builds the parts of a member. Each is given the parts that it uses, so it comes after them in the list.
 
 use std::{future::pending, sync::Arc, time::Duration};
 
@@ -12,244 +11,100 @@ use quorate_watch::Hub;
 
 use super::Starting;
 use crate::{
-    Inner,
-    admission::Admission,
-    auth, backup,
+    Inner, auth, backup,
     data_dir::{presence, upkeep},
-    divergence::{self, Comparison},
+    divergence::Comparison,
     handles::Handles,
-    health::{self, Monitor, Vitals},
+    health::Monitor,
     identity::{calls::Calls, guard::Guard},
-    leader::{self, Leadership, campaign, contact::LeaderContact},
-    leases::{Leases, expirer},
+    leader::Leadership,
+    leases::Leases,
     lifecycle::Tasks,
-    lock_calls::{self, LockCalls},
-    members::{self, MembershipChanges},
-    read::{
-        Reads,
-        index::{Batcher, Proof, ReadIndex, mutants},
-        leader_lease::LeaderLease,
-        local, recovery, renewal,
-    },
-    room::{Room, flush, reclaim::Defragmenter, removal, task},
-    ticker::Ticker,
-    write::{Writes, times},
+    lock_calls::LockCalls,
+    members::MembershipChanges,
+    read::Reads,
+    room::Room,
+    write::Writes,
 };
 
 /// Builds the parts. Their tasks are returned, to be started once Raft is initialized.
 pub fn assemble(
     starting: Starting,
     handles: &Handles,
-    raft: Raft<Applier>,
+    raft: &Raft<Applier>,
     vote_guard: Duration,
 ) -> (Arc<Inner>, Tasks) {
-    let Starting { identity, belonging, audit_log, peer_tls, peer_connections, .. } = starting;
-    let (base, config, mut tasks) = (&handles.base, &handles.base.config, Tasks::default());
-    let ticker = || Ticker::new(base.clone(), handles.applied.progress.clone());
-    let admission = Arc::new(Admission::new(&config.limits));
-
-    let leadership = Arc::new(Leadership {
-        base: base.clone(),
-        raft: raft.clone(),
-        log: handles.log.clone(),
-        state: handles.state.clone(),
-        members: handles.members.clone(),
-        health: handles.health.clone(),
-        peers: handles.peers.clone(),
-        peer_clients: handles.peer_clients.clone(),
-        read_leases: handles.read_leases.clone(),
-        changed: Default::default(),
-        contact: LeaderContact::new(base.env.now()),
-        restraint: Default::default(),
-        quorum_waiters: Default::default(),
-    });
-    tasks.add("raft", leader::follow_raft(leadership.clone()));
-    tasks
-        .add_finite("vote guard", campaign::end_vote_guard(leadership.clone(), identity.clone(), vote_guard));
-
+    let Starting { config, env, belonging, peer_tls, peer_connections, lifecycle, .. } = starting;
+    let calls = Arc::new(Calls::new(&config, &env).with_members(handles.peer_clients.clone()));
     let holders = Arc::new(Holders::default());
-    let calls = Arc::new(Calls::new(config, &base.env).with_members(handles.peer_clients.clone()));
-    let guard = Guard::new(leadership.clone(), belonging.clone(), calls.clone(), holders.clone(), &mut tasks);
+    let mut tasks = Tasks::default();
 
-    let (defragmenter, defragmentations) = Defragmenter::new();
-    let room = Arc::new(Room {
-        base: base.clone(),
-        leadership: leadership.clone(),
-        raft: raft.clone(),
-        log: handles.log.clone(),
-        state: handles.state.clone(),
-        snapshots: handles.snapshots.clone(),
-        peers: handles.peers.clone(),
-        space: handles.space.clone(),
-        defragmenter,
-        applied_bytes: handles.applied_bytes.clone(),
-        removed_upto: 0.into(),
-    });
-    tasks.add("compaction", removal::compact(room.clone(), handles.compactor.clone(), ticker()));
-    tasks.add("log sync", flush::sync_log(room.clone()));
-    tasks.add("state flush", flush::flush_state(room.clone(), ticker()));
-
-    let writes = Arc::new(Writes {
-        base: base.clone(),
-        leadership: leadership.clone(),
-        raft: raft.clone(),
-        state: handles.state.clone(),
-        members: handles.members.clone(),
-        health: handles.health.clone(),
-        peers: handles.peers.clone(),
-        space: handles.space.clone(),
-        peer_clients: handles.peer_clients.clone(),
-        admission: admission.clone(),
-        deadlines: handles.deadlines.clone(),
-    });
-    tasks.add("recorded times", times::record_periodically(writes.clone()));
-    tasks.add(
-        "room",
-        task::make_room(room.clone(), writes.clone(), handles.compactor.clone(), defragmentations),
-    );
-
-    let [(by_quorum, quorum_reads), (by_lease, lease_reads)] =
-        [config.limits.inflight_reads_max; 2].map(Batcher::new);
-    let lease = LeaderLease::new(handles.promises.clone(), config, base.env.clock());
-    let reads = Arc::new(Reads {
-        base: base.clone(),
-        leadership: leadership.clone(),
-        writes: writes.clone(),
-        raft: raft.clone(),
-        log: handles.log.clone(),
-        state: handles.state.clone(),
-        applied: handles.applied.clone(),
-        health: handles.health.clone(),
-        peer_clients: handles.peer_clients.clone(),
-        read_leases: handles.read_leases.clone(),
-        admission: admission.clone(),
-        read_index: ReadIndex { by_quorum, by_lease, lease, staleness: Default::default() },
-    });
-    let quorum_reads = mutants::inject(&reads, quorum_reads);
-    tasks.add("quorum reads", reads.clone().confirm_batches(Proof::Quorum, quorum_reads));
-    tasks.add("lease reads", reads.clone().confirm_batches(Proof::Lease, lease_reads));
-    tasks.add("staleness bounds", renewal::renew_staleness_bound(reads.clone()));
-    tasks.add_finite("readiness", recovery::become_ready(reads.clone(), identity.clone()));
-    if config.local_reads {
-        tasks.add("local reads", local::keep_lease(reads.clone()));
-    }
-
-    let leases = Arc::new(Leases {
-        base: base.clone(),
-        leadership: leadership.clone(),
-        reads: reads.clone(),
-        writes: writes.clone(),
-        state: handles.state.clone(),
-        members: handles.members.clone(),
-        applied: handles.applied.clone(),
-        peers: handles.peers.clone(),
-        space: handles.space.clone(),
-        deadlines: handles.deadlines.clone(),
-        renewal_pace: Default::default(),
-    });
-    tasks.add("lease expiry", expirer::run(leases.clone(), ticker()));
-    tasks.add("lease clock", expirer::count_time(leases.clone(), ticker()));
-
-    let lock_calls = Arc::new(LockCalls {
-        base: base.clone(),
-        leadership: leadership.clone(),
-        writes: writes.clone(),
-        state: handles.state.clone(),
-        known: Default::default(),
-    });
-    tasks.add("lock calls", lock_calls::withdraw_unneeded(lock_calls.clone(), ticker()));
-
-    let changes = Arc::new(MembershipChanges {
-        base: base.clone(),
-        leadership: leadership.clone(),
-        reads: reads.clone(),
-        raft: raft.clone(),
-        state: handles.state.clone(),
-        members: handles.members.clone(),
-        applied: handles.applied.clone(),
-        peers: handles.peers.clone(),
-        space: handles.space.clone(),
-        peer_clients: handles.peer_clients.clone(),
-        identity: identity.clone(),
-        guard: guard.clone(),
-        calls,
-        process: belonging.process(),
-        audit_log: audit_log.clone(),
-    });
-    tasks.add("members", members::complete_changes(changes.clone(), ticker()));
-    tasks.add("announcement", members::announce(changes.clone(), ticker()));
-    tasks.add_finite("removal", members::stop_when_removed(changes.clone(), ticker()));
-
-    let monitor = Arc::new(Monitor {
-        base: base.clone(),
-        leadership: leadership.clone(),
-        log: handles.log.clone(),
-        health: handles.health.clone(),
-        peer_clients: handles.peer_clients.clone(),
-        peers: handles.peers.clone(),
-        space: handles.space.clone(),
-        vitals: Vitals::new(handles.applying.clone()),
-    });
-    tasks.add("health", health::examine(monitor.clone()));
-    tasks.add("peer probes", health::probe_peers(monitor.clone()));
-    tasks.add("giving way", health::give_way(monitor.clone()));
-
-    let comparison = Arc::new(Comparison {
-        base: base.clone(),
-        leadership: leadership.clone(),
-        state: handles.state.clone(),
-        applied: handles.applied.clone(),
-        peer_clients: handles.peer_clients.clone(),
-        identity: identity.clone(),
-        positions: handles.positions.clone(),
-        members: handles.members.clone(),
-        divergence: Default::default(),
-    });
-    tasks.add("state comparison", divergence::compare_states(comparison.clone()));
-
-    let fencing = upkeep::fence_older_versions(
-        base.clone(),
-        identity.clone(),
-        handles.members.clone(),
-        handles.applied.clone(),
-    );
-    tasks.add_finite("log format", fencing);
-    tasks.add("data directory", presence::watch_directory(base.clone(), identity.dir().clone()));
-
-    tasks.add("watches", dispatch_events(handles.watches.clone()));
+    let leadership = Leadership::new(handles, raft, vote_guard, &mut tasks);
+    let guard = Guard::new(handles, raft, &leadership, belonging, calls.clone(), holders.clone(), &mut tasks);
+    let writes = Writes::new(handles, raft, &leadership, &mut tasks);
+    let room = Room::new(handles, raft, &leadership, &writes, &mut tasks);
+    let reads = Reads::new(handles, raft, &leadership, &writes, &mut tasks);
+    let leases = Leases::new(handles, &leadership, &reads, &writes, &mut tasks);
+    let lock_calls = LockCalls::new(handles, &leadership, &writes, &mut tasks);
+    let changes = MembershipChanges::new(handles, raft, &leadership, &reads, &guard, calls, &mut tasks);
+    let monitor = Monitor::new(handles, &leadership, &mut tasks);
+    let comparison = Comparison::new(handles, &leadership, &mut tasks);
+    add_upkeep(handles, &mut tasks);
 
     let inner = Arc::new(Inner {
-        sessions: Default::default(),
-        holders,
-        update_turns: Default::default(),
-        base: base.clone(),
         leadership,
-        room,
+        guard,
         writes,
+        room,
         reads,
         leases,
         lock_calls,
         changes,
         monitor,
         comparison,
-        guard,
-        admission,
+        base: handles.base.clone(),
+        raft: raft.clone(),
+        log: handles.log.clone(),
+        state: handles.state.clone(),
+        snapshots: handles.snapshots.clone(),
+        space: handles.space.clone(),
+        members: handles.members.clone(),
+        peers: handles.peers.clone(),
+        peer_clients: handles.peer_clients.clone(),
+        health: handles.health.clone(),
+        read_leases: handles.read_leases.clone(),
+        applied: handles.applied.clone(),
+        admission: handles.admission.clone(),
         watches: handles.watches.clone(),
+        identity: handles.identity.clone(),
+        audit_log: handles.audit_log.clone(),
+        sessions: Default::default(),
+        holders,
+        update_turns: Default::default(),
         logins: Default::default(),
         tokens: Default::default(),
         backups: Default::default(),
-        state: handles.state.clone(),
-        members: handles.members.clone(),
-        identity,
-        audit_log,
         peer_tls,
         peer_connections,
     });
     add_own_clients(&inner, handles, &mut tasks);
-    let failed = Arc::downgrade(&inner);
-    base.lifecycle
-        .on_failure(move |reason| failed.upgrade().iter().for_each(|node| node.stop_serving(reason)));
+    let member = Arc::downgrade(&inner);
+    lifecycle.on_failure(move |reason| {
+        if let Some(member) = member.upgrade() {
+            member.stop_serving(reason);
+        }
+    });
     (inner, tasks)
+}
+
+/// Adds the tasks that belong to no part, because they need only handles.
+fn add_upkeep(handles: &Handles, tasks: &mut Tasks) {
+    let Handles { base, identity, members, applied, watches, .. } = handles;
+    let fencing =
+        upkeep::fence_older_versions(base.clone(), identity.clone(), members.clone(), applied.clone());
+    tasks.add_finite("log format", fencing);
+    tasks.add("data directory", presence::watch_directory(base.clone(), identity.dir().clone()));
+    tasks.add("watches", dispatch_events(watches.clone()));
 }
 
 /// Adds the tasks that send requests to the whole member, as an embedding program does.

@@ -25,7 +25,7 @@ async fn a_snapshot_is_cancelled_by_the_shutdown() {
     let node = &cluster.nodes[0];
     node.shutdown().await.expect("a graceful shutdown");
     let state = StateMachine::open(Arc::new(MemoryEngine::default())).expect("a state");
-    let cancelled = node.inner.room.snapshots.write(&state.pin(), LogId::default()).expect_err("no snapshot");
+    let cancelled = node.inner.snapshots.write(&state.pin(), LogId::default()).expect_err("no snapshot");
     assert!(cancelled.to_string().contains("no longer needed"), "{cancelled}");
     assert_eq!(
         std::fs::read_dir(node.inner.identity.dir().join("snapshots")).expect("a directory").count(),

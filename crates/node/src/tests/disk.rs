@@ -65,8 +65,7 @@ async fn comparisons_and_leases_cannot_use_up_the_space_for_deletes() {
     delete(node).await.expect("deletes succeed");
 
     cluster.disks[&1].set_free(mib(40));
-    eventually("the space is measured", || (node.inner.room.space.free_bytes() == 40 << 20).then_some(()))
-        .await;
+    eventually("the space is measured", || (node.inner.space.free_bytes() == 40 << 20).then_some(())).await;
     let deleted = delete(node).await;
     assert!(is_refused_for(1)(&deleted), "{deleted:?}");
     let revision = node.inner.state.view().revision;
@@ -104,16 +103,16 @@ async fn a_follower_with_a_full_disk_waits_and_catches_up() {
     let (leader, others) = cluster.roles().await;
     let follower = &others[0];
     cluster.disks[&follower.id()].set_free(mib(1));
-    eventually("the follower's disk is full", || follower.inner.room.space.report()).await;
-    let before = follower.inner.leadership.log.last();
+    eventually("the follower's disk is full", || follower.inner.space.report()).await;
+    let before = follower.inner.log.last();
     for _ in 0..20 {
         write(&leader).await.expect("the other members form a quorum");
     }
-    assert_eq!(follower.inner.leadership.log.last(), before, "the follower stores nothing");
+    assert_eq!(follower.inner.log.last(), before, "the follower stores nothing");
     assert!(follower.status().await.low_space.is_some());
 
     cluster.disks[&follower.id()].set_free(FreeSpace::UNLIMITED);
-    let last = leader.inner.leadership.log.last();
+    let last = leader.inner.log.last();
     eventually("the follower catches up", || (follower.inner.state.view().applied >= last).then_some(()))
         .await;
 }
@@ -128,7 +127,7 @@ async fn followers_low_on_space_still_store_a_delete_that_the_leader_accepted() 
         cluster.disks[&follower.id()].set_free(mib(20));
         // The leader has not heard about the shortage yet. In production, this happens right after a follower
         // allocates a log segment.
-        follower.inner.room.space.measure().expect("measured");
+        follower.inner.space.measure().expect("measured");
     }
     delete(&leader).await.expect("the followers store the delete");
 }
@@ -169,8 +168,7 @@ async fn a_leader_frees_its_space_while_a_follower_is_down() {
     let cluster = Cluster::start(3, stable_leader).await;
     let (leader, others) = cluster.roles().await;
     stop_silently(&others[0]).await;
-    let is_needed =
-        || !leader.inner.room.peers.can_follow_successor(&leader.inner.leadership.voters(), false);
+    let is_needed = || !leader.inner.peers.can_follow_successor(&leader.inner.leadership.voters(), false);
     eventually("the others are no quorum without the leader", || is_needed().then_some(())).await;
     put_values(&leader, 20, 1 << 20).await;
     eventually("the state is large", || (leader.inner.state.size() > 20 << 20).then_some(())).await;
@@ -190,7 +188,7 @@ async fn equally_full(free: FreeSpace) -> (Cluster, Node) {
     let (leader, others) = cluster.roles().await;
     for follower in &others {
         cluster.disks[&follower.id()].set_free(free);
-        let is_known = || (leader.inner.room.peers.headroom(follower.id()) < Headroom::Ample).then_some(());
+        let is_known = || (leader.inner.peers.headroom(follower.id()) < Headroom::Ample).then_some(());
         eventually("the follower reports its space", is_known).await;
     }
     cluster.disks[&leader.id()].set_free(free);
@@ -213,10 +211,10 @@ async fn low_disk_space_purges_the_log_up_to_the_snapshot() {
     let cluster = Cluster::start(1, |config| config.snapshot_log_bytes = 16 << 10).await;
     let node = &cluster.nodes[0];
     fill(node, 40).await;
-    eventually("a snapshot", || node.inner.room.snapshots.newest().ok().flatten()).await;
+    eventually("a snapshot", || node.inner.snapshots.newest().ok().flatten()).await;
     assert_eq!(node.status().await.first_log_index, 0, "control: the entries are kept for followers");
     cluster.disks[&1].set_free(mib(100));
-    let purged = || node.inner.leadership.raft.metrics().borrow_watched().purged.map(|at| at.index());
+    let purged = || node.inner.raft.metrics().borrow_watched().purged.map(|at| at.index());
     assert!(eventually("the log is purged", purged).await > 10);
 }
 
@@ -226,12 +224,12 @@ async fn space_is_freed_as_soon_as_a_large_write_would_be_refused() {
     let cluster = Cluster::start(1, |config| config.snapshot_log_bytes = 16 << 10).await;
     let node = &cluster.nodes[0];
     fill(node, 40).await;
-    eventually("a snapshot", || node.inner.room.snapshots.newest().ok().flatten()).await;
+    eventually("a snapshot", || node.inner.snapshots.newest().ok().flatten()).await;
     set_measured(&cluster, mib(130));
     let large = Put { value: vec![0; 1 << 20].into(), ..put("k") };
     let written = node.put_with(large, within(SOON)).await.map(drop);
     assert!(is_refused_for(1)(&written), "{written:?}");
-    eventually("the log is purged", || node.inner.leadership.raft.metrics().borrow_watched().purged).await;
+    eventually("the log is purged", || node.inner.raft.metrics().borrow_watched().purged).await;
 }
 
 /// The usual estimate of a snapshot's size is too high here, and does not fit into the free space.
@@ -245,7 +243,7 @@ async fn a_log_of_deleted_data_is_purged_when_only_a_small_snapshot_fits() {
     let is_small = || node.inner.state.snapshot_size().ok().filter(|size| *size < 2 << 20);
     eventually("the compaction ends", is_small).await;
     set_measured(&cluster, mib(20));
-    eventually("the log is purged", || node.inner.leadership.raft.metrics().borrow_watched().purged).await;
+    eventually("the log is purged", || node.inner.raft.metrics().borrow_watched().purged).await;
 }
 
 /// Regression: only a growing log caused a new snapshot, and the log cannot grow while writes are refused.
@@ -255,7 +253,7 @@ async fn a_snapshot_of_deleted_data_is_replaced_when_space_is_low() {
     let node = &cluster.nodes[0];
     put_values(node, 20, 1 << 20).await;
     node.inner.room.open_snapshot(0).await.expect("a snapshot");
-    let size = || node.inner.room.snapshots.newest().ok().flatten().map(|file| file.size());
+    let size = || node.inner.snapshots.newest().ok().flatten().map(|file| file.size());
     assert!(size() > Some(20 << 20), "control: the snapshot has all versions");
     delete(node).await.expect("deletes succeed");
     KvApi::compact(node, node.inner.state.view().revision, within(SOON)).await.expect("compaction succeeds");
@@ -274,12 +272,7 @@ async fn a_snapshot_taken_during_a_compaction_is_replaced_without_a_further_writ
     put_values(node, 4, 1 << 20).await;
     delete(node).await.expect("a delete");
     // No record is removed while the state is pinned.
-    let pin = node
-        .inner
-        .leadership
-        .raft
-        .with_state_machine(|applier| Box::pin(applier.get_snapshot_builder()))
-        .await;
+    let pin = node.inner.raft.with_state_machine(|applier| Box::pin(applier.get_snapshot_builder())).await;
     KvApi::compact(node, node.inner.state.view().revision, within(SOON)).await.expect("a compaction");
     let applied = node.inner.state.view().applied.expect("entries").index;
     let size = async || node.inner.room.open_snapshot(applied).await.unwrap().metadata().unwrap().len();
@@ -292,7 +285,7 @@ async fn a_snapshot_taken_during_a_compaction_is_replaced_without_a_further_writ
 /// Sets the free space of the only member, and has the member measure it.
 fn set_measured(cluster: &Cluster, free: FreeSpace) {
     cluster.disks[&1].set_free(free);
-    cluster.nodes[0].inner.room.space.measure().expect("measured");
+    cluster.nodes[0].inner.space.measure().expect("measured");
 }
 
 #[tokio::test]
@@ -303,7 +296,7 @@ async fn a_cancelled_write_keeps_its_space_until_it_is_applied() {
     let large = Put { value: vec![0; 1 << 20].into(), ..put("k") };
     // Raft runs on this thread, so it cannot apply the write before the next await.
     assert!(node.put_with(large, within(SOON)).now_or_never().is_none());
-    let reserve = || node.inner.room.space.accept(Purpose::Add, 1 << 20).ok();
+    let reserve = || node.inner.space.accept(Purpose::Add, 1 << 20).ok();
     assert!(reserve().is_none(), "there is space for only one such write");
     eventually("the space is released", reserve).await;
 }
@@ -317,8 +310,7 @@ async fn copied_values_count_toward_snapshots_and_the_reserve() {
     let copy = EtcdOp::Put(EtcdPut { put: put("k"), keep_value: true, keep_lease: false });
     let txn = Operation::EtcdTxn(EtcdTxn::only(copy));
     node.transact_whole(txn.clone(), within(SOON), Ok).await.expect("a copy");
-    eventually("a snapshot after 80 KiB of writes", || node.inner.room.snapshots.newest().ok().flatten())
-        .await;
+    eventually("a snapshot after 80 KiB of writes", || node.inner.snapshots.newest().ok().flatten()).await;
 
     set_measured(&cluster, mib(130));
     write(node).await.expect("control: a small write fits");
@@ -359,11 +351,8 @@ async fn starting_a_snapshot_resets_the_applied_bytes_counter() {
     let cluster = Cluster::start(1, |_| ()).await;
     let node = &cluster.nodes[0];
     fill(node, 4).await;
-    let counter = node
-        .inner
-        .leadership
-        .raft
-        .with_state_machine(|applier| Box::pin(std::future::ready(applier.applied_bytes())));
+    let counter =
+        node.inner.raft.with_state_machine(|applier| Box::pin(std::future::ready(applier.applied_bytes())));
     let applied_bytes: Arc<AtomicU64> = counter.await.expect("Raft is running");
     assert!(applied_bytes.load(Ordering::Relaxed) >= 4 << 10);
     node.inner.room.open_snapshot(0).await.expect("a snapshot");

@@ -43,7 +43,7 @@ async fn a_leader_that_completed_its_own_demotion_hands_over() {
     for step in quorate_raft::membership_steps::steps(&leader.inner.leadership.membership(), demotion, true)
         .expect("a valid change")
     {
-        leader.inner.leadership.raft.change_membership(step, true).await.expect("a demotion");
+        leader.inner.raft.change_membership(step, true).await.expect("a demotion");
     }
     eventually("a voter is the leader", || others.iter().find(|node| node.inner.leadership.leads())).await;
 }

@@ -9,11 +9,11 @@ use super::*;
 /// Starts three members whose log format has no claims.
 async fn old_cluster() -> Cluster {
     let cluster = Cluster::start(3, no_elections).await;
-    let leadership = cluster.roles().await.0.inner.leadership.clone();
-    let membership = leadership.membership();
+    let (leader, _) = cluster.roles().await;
+    let membership = leader.inner.leadership.membership();
     let old = membership.nodes().map(|(id, peer)| (*id, Peer { format: 2, ..peer.clone() })).collect();
     for step in steps(&membership, ChangeMembers::SetNodes(old), true).unwrap() {
-        leadership.raft.change_membership(step, true).await.unwrap();
+        leader.inner.raft.change_membership(step, true).await.unwrap();
     }
     let is_old = |node: &Node| node.inner.members.log_format() == 2;
     eventually("all have the old format", || cluster.nodes.iter().all(is_old).then_some(())).await;

@@ -166,7 +166,7 @@ async fn eventually<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
 
 /// Stops a member without a handover.
 async fn stop_silently(node: &Node) {
-    node.inner.leadership.raft.shutdown().await.expect("raft stops");
+    node.inner.raft.shutdown().await.expect("raft stops");
     node.inner.base.lifecycle.stop();
 }
 
@@ -266,7 +266,7 @@ async fn a_request_to_a_silent_leader_ends_when_the_leader_changes() {
     let early = tokio::time::timeout(Duration::from_millis(300), &mut asking).await;
     early.expect_err("control: there is no answer");
 
-    leader.inner.leadership.raft.trigger().transfer_leader(successor.id()).await.expect("Raft is running");
+    leader.inner.raft.trigger().transfer_leader(successor.id()).await.expect("Raft is running");
     let known = eventually("the reader knows the new leader", || {
         reader.inner.leadership.leader_id().filter(|id| *id == successor.id())
     });
@@ -548,7 +548,7 @@ async fn bytes_written_before_a_restart_count_toward_the_next_snapshot() {
     assert_eq!(snapshot_index(&cluster.nodes[0]).await, 0, "40 KiB is below the threshold");
     fill(&cluster.nodes[0], 40).await;
     let node = &cluster.nodes[0];
-    let taken = || node.inner.room.snapshots.newest().expect("a directory");
+    let taken = || node.inner.snapshots.newest().expect("a directory");
     eventually("a snapshot after 80 KiB of writes", taken).await;
 }
 
@@ -570,10 +570,8 @@ async fn a_snapshot_waits_for_disk_space_and_warns_once() {
 
     cluster.disks[&1].set_free(FreeSpace::UNLIMITED);
     let node = &cluster.nodes[0];
-    eventually("control: a snapshot, once there is space", || {
-        node.inner.room.snapshots.newest().ok().flatten()
-    })
-    .await;
+    eventually("control: a snapshot, once there is space", || node.inner.snapshots.newest().ok().flatten())
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -589,7 +587,7 @@ async fn a_lease_is_no_longer_than_the_shortest_promise() {
     let (first, _) = cluster.roles().await;
     let (leader, others) = (&cluster.nodes[0], &cluster.nodes[1..]);
     if first.id() != leader.id() {
-        first.inner.leadership.raft.trigger().transfer_leader(leader.id()).await.expect("Raft is running");
+        first.inner.raft.trigger().transfer_leader(leader.id()).await.expect("Raft is running");
     }
     eventually("member 1 is the leader", || leader.inner.leadership.leads().then_some(())).await;
     let by_lease = || leader.range_with(get("k"), Consistency::from(Level::Lease), within(SOON));

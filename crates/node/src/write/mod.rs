@@ -5,7 +5,7 @@
 
 mod checks;
 mod forward;
-pub mod times;
+mod times;
 
 use std::{sync::Arc, time::Duration};
 
@@ -36,7 +36,9 @@ use crate::{
     base::Base,
     call::Call,
     deadlines::{Deadlines, PENDING_POLL, unapplied::Tracked},
+    handles::Handles,
     leader::{Leader, Leadership},
+    lifecycle::Tasks,
 };
 
 /// The timeout for committing a compaction that the member has decided on by itself.
@@ -47,17 +49,43 @@ type Written = Result<ClientWriteResponse<TypeConfig>, ClientWriteError<TypeConf
 
 /// Proposes commands, here or at the leader.
 pub struct Writes {
-    pub base: Arc<Base>,
-    pub leadership: Arc<Leadership>,
-    pub raft: Raft<Applier>,
-    pub state: StateReader,
-    pub members: Arc<Members>,
-    pub health: Arc<Health>,
-    pub peers: Arc<Peers>,
-    pub space: Arc<DiskSpace>,
-    pub peer_clients: Arc<PeerClients>,
-    pub admission: Arc<Admission>,
-    pub deadlines: Arc<Deadlines>,
+    base: Arc<Base>,
+    leadership: Arc<Leadership>,
+    raft: Raft<Applier>,
+    state: StateReader,
+    members: Arc<Members>,
+    health: Arc<Health>,
+    peers: Arc<Peers>,
+    space: Arc<DiskSpace>,
+    peer_clients: Arc<PeerClients>,
+    admission: Arc<Admission>,
+    deadlines: Arc<Deadlines>,
+}
+
+impl Writes {
+    /// Builds the part, and adds its task.
+    pub fn new(
+        handles: &Handles,
+        raft: &Raft<Applier>,
+        leadership: &Arc<Leadership>,
+        tasks: &mut Tasks,
+    ) -> Arc<Writes> {
+        let writes = Arc::new(Writes {
+            base: handles.base.clone(),
+            leadership: leadership.clone(),
+            raft: raft.clone(),
+            state: handles.state.clone(),
+            members: handles.members.clone(),
+            health: handles.health.clone(),
+            peers: handles.peers.clone(),
+            space: handles.space.clone(),
+            peer_clients: handles.peer_clients.clone(),
+            admission: handles.admission.clone(),
+            deadlines: handles.deadlines.clone(),
+        });
+        tasks.add("recorded times", times::record_periodically(writes.clone()));
+        writes
+    }
 }
 
 /// Why an attempt to propose failed.

@@ -94,7 +94,7 @@ impl Node {
                 true => Error::NotReady(format!("it could not create the key for tokens: {error}")),
                 false => error,
             })?;
-        self.inner.reads.applied.wait_for(answer.write.log_index, &call).await
+        self.inner.applied.wait_for(answer.write.log_index, &call).await
     }
 
     /// Returns who a token stands for, as far as this member knows. The call must keep the second value until it ends.

@@ -12,7 +12,16 @@ use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use quorate_client::recipes::Holders;
 use quorate_identity::{Conflict, Data, Directory, Memory, Refusal, Step};
-use quorate_raft::{peer_clients::PeerClient, wire::IdentifyRequest};
+use quorate_raft::{
+    log_store::LogStore,
+    members::Members,
+    peer_clients::{PeerClient, PeerClients},
+    peers::Peers,
+    state_machine::Applier,
+    types::Raft,
+    wire::IdentifyRequest,
+};
+use quorate_store::state::StateReader;
 use quorate_telemetry::{error, info, warn};
 use quorate_types::{Error, LogId, NodeId, Revision};
 use tokio::time::{Instant, timeout};
@@ -21,7 +30,7 @@ use super::{
     Belonging,
     calls::{Calls, Route},
 };
-use crate::{base::Base, leader::Leadership, lifecycle::Tasks, start_error::StartError};
+use crate::{base::Base, handles::Handles, leader::Leadership, lifecycle::Tasks, start_error::StartError};
 
 /// A member counts as leaderless after this many heartbeat intervals, and then calls its peers at that interval.
 const CALL_HEARTBEATS: u32 = 2;
@@ -32,6 +41,12 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 pub struct Guard {
     base: Arc<Base>,
     leadership: Arc<Leadership>,
+    raft: Raft<Applier>,
+    log: LogStore,
+    state: StateReader,
+    members: Arc<Members>,
+    peers: Arc<Peers>,
+    peer_clients: Arc<PeerClients>,
     belonging: Arc<Belonging>,
     calls: Arc<Calls>,
     holders: Arc<Holders>,
@@ -42,18 +57,26 @@ pub struct Guard {
 }
 
 impl Guard {
+    /// Builds the part, and adds its task.
     pub fn new(
-        leadership: Arc<Leadership>,
+        handles: &Handles,
+        raft: &Raft<Applier>,
+        leadership: &Arc<Leadership>,
         belonging: Arc<Belonging>,
         calls: Arc<Calls>,
         holders: Arc<Holders>,
         tasks: &mut Tasks,
     ) -> Arc<Guard> {
-        let saved = belonging.file.identity().map(|own| own.memory()).unwrap_or_default();
-        let base = leadership.base.clone();
+        let saved = handles.identity.identity().map(|own| own.memory()).unwrap_or_default();
         let guard = Arc::new(Guard {
-            base,
-            leadership,
+            base: handles.base.clone(),
+            leadership: leadership.clone(),
+            raft: raft.clone(),
+            log: handles.log.clone(),
+            state: handles.state.clone(),
+            members: handles.members.clone(),
+            peers: handles.peers.clone(),
+            peer_clients: handles.peer_clients.clone(),
             belonging,
             calls,
             holders,
@@ -70,7 +93,7 @@ impl Guard {
         self.ask_once().await;
         let acted = self.act().await;
         // The peers' answers also tell a member that it was removed while it was down.
-        if *self.leadership.peer_clients.removal().borrow() && !self.keeps_lost_writes() {
+        if *self.peer_clients.removal().borrow() && !self.keeps_lost_writes() {
             self.belonging.file.record_removed()?;
             return Err(Error::Removed(self.base.config.id).into());
         }
@@ -92,7 +115,7 @@ impl Guard {
 
     /// Fails while this member stands aside.
     pub fn check_serves(&self) -> Result<(), Error> {
-        if !self.leadership.peers.stands_aside() {
+        if !self.peers.stands_aside() {
             return Ok(());
         }
         Err(refusal_of_requests(self.conflict().as_ref()))
@@ -101,7 +124,7 @@ impl Guard {
     /// Notes that the leader lacks entries which this member has committed. Raft is cut off at once, and the member stops.
     pub fn note_lost_writes(&self) {
         self.belonging.record.lock().observe_lost_writes();
-        self.leadership.peers.stand_aside(true);
+        self.peers.stand_aside(true);
         self.belonging.news.notify_one();
     }
 
@@ -121,9 +144,9 @@ impl Guard {
 
     /// Brings the record's view of this member's own data up to date, and returns it.
     fn refresh(&self, is_starting: bool) -> Data {
-        let stored = self.leadership.raft.server_metrics().borrow_watched().membership_config.clone();
+        let stored = self.raft.server_metrics().borrow_watched().membership_config.clone();
         let members = stored.nodes().map(|(id, peer)| (*id, peer.peer_addr.clone()));
-        let view = self.leadership.state.view();
+        let view = self.state.view();
         let mut data = Data {
             cluster_id: self.base.cluster_id,
             revision: view.revision,
@@ -135,8 +158,7 @@ impl Guard {
             has_leader: self.has_leader(),
             ..Data::default()
         };
-        data.highest_id =
-            data.members.keys().copied().fold(self.leadership.members.highest_id(), NodeId::max);
+        data.highest_id = data.members.keys().copied().fold(self.members.highest_id(), NodeId::max);
         if let Some(own) = self.belonging.file.identity() {
             (data.founded_alone, data.known_addresses, data.founders) =
                 (own.founded_alone, own.addresses, own.founders);
@@ -153,7 +175,7 @@ impl Guard {
     fn unrecorded_founders(&self, data: &Data, has_never_changed: bool) -> BTreeSet<NodeId> {
         match has_never_changed {
             true => data.members.keys().copied().collect(),
-            false => self.leadership.log.founders().unwrap_or_default(),
+            false => self.log.founders().unwrap_or_default(),
         }
     }
 
@@ -188,7 +210,7 @@ impl Guard {
         let mut record = self.belonging.record.lock();
         record.observe_standing(stands_aside);
         // An append may have shown a loss since the decision.
-        self.leadership.peers.stand_aside(stands_aside || record.memory().has_lost_writes());
+        self.peers.stand_aside(stands_aside || record.memory().has_lost_writes());
         if self.base.lifecycle.suspend(stands_aside) {
             self.holders.set_refusal(refusal);
         }
@@ -231,10 +253,8 @@ impl Guard {
 
     /// Tells the other members that they have lost writes, so that they raise an alert.
     async fn report_lost_writes(&self) {
-        let request = IdentifyRequest {
-            lost_revision: Some(self.leadership.state.view().revision),
-            ..IdentifyRequest::default()
-        };
+        let request =
+            IdentifyRequest { lost_revision: Some(self.state.view().revision), ..IdentifyRequest::default() };
         let others = self.other_members();
         let reports = others.iter().map(|(id, address)| {
             let report = async move |mut client: PeerClient| client.identify(request).await;

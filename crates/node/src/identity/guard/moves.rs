@@ -18,7 +18,7 @@ impl Guard {
         new: &str,
         announcer: Option<u64>,
     ) -> Result<(), Error> {
-        let (members, me) = (&self.leadership.members, self.base.config.id);
+        let (members, me) = (&self.members, self.base.config.id);
         if id == me {
             members.use_announced(id, new.to_owned());
             return Ok(());
@@ -44,7 +44,7 @@ impl Guard {
 
     /// Fails if this member must not take entries from the leader `id`, which advertises `address`.
     pub fn check_leader(&self, id: NodeId, address: &str) -> Result<(), Error> {
-        if self.leadership.members.peer_addr(id).is_some_and(|dialled| dialled == address) {
+        if self.members.peer_addr(id).is_some_and(|dialled| dialled == address) {
             return Ok(());
         }
         let checked = self.belonging.record.lock().check_leader(id, address);
@@ -54,7 +54,7 @@ impl Guard {
     /// Looks for the member `id` at its address and at the one that it has announced, and asks it about `mover`.
     async fn witness(&self, id: NodeId, address: String, mover: NodeId) -> Witness {
         let at_claimed = async {
-            let claimed = self.leadership.members.claimed_addr(id)?;
+            let claimed = self.members.claimed_addr(id)?;
             self.answer_in_place_of(id, &claimed).await.filter(|it| self.is_member(id, it)).map(|_| claimed)
         };
         let (answer, moved_to) = tokio::join!(self.answer_in_place_of(id, &address), at_claimed);

@@ -71,13 +71,13 @@ impl Guard {
 
     /// Waits for the next idle tick, or for a much shorter time if this member has no leader.
     async fn next_tick(&self) {
-        if !self.has_leader() && !self.leadership.peers.stands_aside() {
+        if !self.has_leader() && !self.peers.stands_aside() {
             return self.base.tick(self.base.config.heartbeat * CALL_HEARTBEATS).await;
         }
         let (tick, had_leader) = (self.base.next_tick(IDLE_TICK), self.has_leader());
         let loss_of_leader = async {
             while self.has_leader() {
-                self.leadership.peers.pulse.next().await;
+                self.peers.pulse.next().await;
             }
         };
         tokio::select! {
@@ -109,7 +109,7 @@ impl Guard {
             _ if record.has_rivals() => Some(IDLE_TICK),
             // A founder that has lost its data learns from these calls that its cluster exists.
             Target::Member(..) if !self.has_leader() => Some(self.base.config.heartbeat * CALL_HEARTBEATS),
-            Target::Member(id, _) if self.leadership.peers.row(*id).failed_probes > 0 => Some(IDLE_TICK),
+            Target::Member(id, _) if self.peers.row(*id).failed_probes > 0 => Some(IDLE_TICK),
             // Not every network lets a machine reach itself by its name.
             Target::OwnName(_) => None,
             target => (!record.has_member_at(target.address())).then_some(IDLE_TICK),
@@ -124,7 +124,7 @@ impl Guard {
     }
 
     async fn ask_who_is_at(&self, target: &Target) {
-        let (log, before) = (&self.leadership.log, self.leadership.log.commitment());
+        let (log, before) = (&self.log, self.log.commitment());
         // Once this member follows a leader, its newest entries are that leader's.
         let compared_index = before.index().filter(|_| self.belonging.record.lock().is_starting());
         let replies = self.calls.comparing(compared_index).ask(target).await;

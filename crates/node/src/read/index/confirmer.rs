@@ -39,8 +39,7 @@ struct Confirmer {
 impl Reads {
     /// Confirms batches until the member stops.
     pub async fn confirm_batches(self: Arc<Self>, proof: Proof, mut joined: JoinedReads) -> &'static str {
-        let rounds =
-            Rounds::new(self.base.config.id, self.peer_clients.clone(), self.leadership.peers.clone());
+        let rounds = Rounds::new(self.base.config.id, self.peer_clients.clone(), self.peers.clone());
         let confirmer = Confirmer { reads: self, proof, rounds, idle_streams: Mutex::default() };
         let mut in_flight = FuturesUnordered::new();
         let (mut last_began, mut last_took) = (Instant::now(), Duration::ZERO);
@@ -68,12 +67,12 @@ impl Reads {
 impl Confirmer {
     /// How many confirmations may be in flight.
     fn depth(&self) -> usize {
-        let leadership = &self.reads.leadership;
+        let (leadership, peers) = (&self.reads.leadership, &self.reads.peers);
         // A distance leaves out the waits for a processor, but on a busy machine it leaves out too much.
         let span = |round_trip, distance| if round_trip >= overlap::DISTANT { round_trip } else { distance };
-        let summary = leadership.peers.summary();
+        let summary = peers.summary();
         let to_quorum = span(summary.round_trip_to_quorum, summary.distance_to_quorum);
-        let to_leader = leadership.leader_id().and_then(|id| leadership.peers.row(id).probe());
+        let to_leader = leadership.leader_id().and_then(|id| peers.row(id).probe());
         let distance =
             to_leader.map_or(to_quorum, |probe| span(probe.round_trip, probe.distance).max(to_quorum));
         IN_FLIGHT_MAX.min(1 + distance.div_duration_f64(DISTANCE_PER_CONFIRMATION) as usize)
@@ -137,6 +136,6 @@ impl Confirmer {
         });
         let answer = reads.health.unless_stuck(asked).await.ok_or(Error::NoLeader)?;
         let answer = answer.map_err(|fatal| Error::Stopped(fatal.to_string()))?;
-        Ok(answer.filter(|_| !reads.leadership.peers.stands_aside()))
+        Ok(answer.filter(|_| !reads.peers.stands_aside()))
     }
 }

@@ -30,6 +30,7 @@ use openraft::{
     LinearizerOption,
     errors::{LinearizableReadError, RaftError},
 };
+use quorate_common::env::Moment;
 use quorate_raft::{codec::log_id, peer_clients::ReadIndexStream, types::Peer, wire::ReadIndexRequest};
 use quorate_telemetry::debug;
 use quorate_types::{Error, LogId, NodeId};
@@ -47,7 +48,7 @@ pub enum Proof {
     Lease,
 }
 
-pub struct ReadIndex {
+pub(super) struct ReadIndex {
     pub by_quorum: Batcher,
     pub by_lease: Batcher,
     pub lease: LeaderLease,
@@ -75,6 +76,16 @@ impl Reads {
                 confirmed => return confirmed.map(|id| id.index),
             }
         }
+    }
+
+    /// Like [`Reads::wait_for_read_index`] with [`Proof::Quorum`], but fails at once if there is no leader.
+    pub async fn join_next_batch(&self, request_id: &str) -> Result<LogId, Error> {
+        self.read_index.by_quorum.join(request_id).await
+    }
+
+    /// When a quorum has last confirmed a leader for this member, whether or not it has applied that position.
+    pub fn last_confirmed(&self) -> Option<Moment> {
+        self.read_index.staleness.newest()
     }
 
     /// Asks a remote leader for a read index.
