@@ -36,6 +36,15 @@
 //! Background tasks are supervised. If one ends unexpectedly, or the disk fails, the member stops serving and the
 //! others continue without it.
 //!
+//! # Layers
+//!
+//! A module uses only the modules below it. `tests/it/tidy/layers.rs` has the order, and checks it.
+//!
+//! 1. The whole member: [`Node`], its `requests`, and `start`.
+//! 2. The *parts*, such as `write`, `read` and `leases`. Each has private fields, and a constructor that adds its
+//!    background tasks. No part knows the `Node`.
+//! 3. What the parts share: the `handles` to the log, the state and the peers, and the context of a `call`.
+//!
 //! # Where to look
 //!
 //! | to follow | start at |

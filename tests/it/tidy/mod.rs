@@ -1,6 +1,7 @@
-//! Checks rules that neither the compiler nor clippy can enforce: which files may start tasks,
-//! and the links and paths in documents.
+//! Checks rules that neither the compiler nor clippy can enforce: which files may start tasks, the layers of a
+//! member, and the links and paths in documents.
 
+mod layers;
 mod markdown;
 mod tasks;
 
@@ -16,6 +17,16 @@ fn no_task_ends_unnoticed() {
         // The CLI is not part of a member.
         let is_member = !name.starts_with("src/cli/");
         is_member.then(|| tasks::check(&name, &fs::read_to_string(path).expect("a readable source file")))?
+    });
+    report(findings.collect());
+}
+
+#[test]
+fn the_modules_of_a_member_form_layers() {
+    let dir = root().join("crates/node/src");
+    let findings = files(&dir, "rs").into_iter().flat_map(|path| {
+        let name = path.strip_prefix(&dir).expect("a path under the folder").to_string_lossy();
+        layers::check(&name, &fs::read_to_string(&path).expect("a readable source file"))
     });
     report(findings.collect());
 }

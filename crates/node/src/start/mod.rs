@@ -1,5 +1,6 @@
 //! Starts a member: identity, bootstrap, recovery and Raft. `parts` lists what is built once Raft runs.
 
+mod first_release;
 mod parts;
 
 use std::{
@@ -37,11 +38,12 @@ use quorate_types::{ClusterId, Error, NodeId, mutant::Mutant};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use self::first_release::refuse_first_release_peers;
 use crate::{
     Node,
     base::Base,
     data_dir::{
-        crash_recovery::{RecoverError, RecoveredState, recover, refuse_first_release_peers},
+        crash_recovery::{RecoverError, RecoveredState, recover},
         identity::{DataDir, NO_SPACE},
         identity_file::IdentityFile,
         settings::{admit, founding_members},

@@ -41,7 +41,6 @@ use quorate_store::{
 use quorate_telemetry::{info, warn};
 use quorate_types::{Error, LogId, mutant::Mutant};
 
-pub use self::first_release::refuse_first_release_peers;
 use super::{
     identity::{DataDir, Identity},
     stores::{FreeSpace, Stores},
