@@ -40,7 +40,7 @@ pub use self::{
         answer::{Answer, Call, Found, Target},
         directory::{Data, Directory, Memory, Origin, Settings},
     },
-    refusal::Refusal,
+    refusal::IdentityRefusal,
     wait::Wait,
 };
 

@@ -7,7 +7,7 @@ use quorate_types::{ClusterId, NodeId};
 use crate::{Call, Conflict, Settings, conflict::describe, decision::sides::Side};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum IdentityRefusal {
     /// A founding member has data, and this one has none. `is_prepared` says whether this one would found a cluster.
     ClusterExists { member: NodeId, cluster_id: ClusterId, is_prepared: bool },
     /// The founding members are enrolled in these different clusters.
@@ -36,33 +36,33 @@ pub enum Refusal {
     UnconfirmedMove { id: NodeId, old: String, new: String },
 }
 
-impl Refusal {
-    /// The file in the data directory that keeps a member from starting again after [`Refusal::LostData`].
+impl IdentityRefusal {
+    /// The file in the data directory that keeps a member from starting again after [`IdentityRefusal::LostData`].
     pub const FORMER_CLUSTER: &str = "former-cluster";
 
     /// Says what is wrong and what to do, to a member with these settings and this data directory.
     pub fn explain(&self, settings: &Settings, dir: &Path) -> String {
-        let (me, marker, dir) = (settings.id, dir.join(Refusal::FORMER_CLUSTER), dir.display());
+        let (me, marker, dir) = (settings.id, dir.join(IdentityRefusal::FORMER_CLUSTER), dir.display());
         // `peers` cannot be combined with `join` or `replace`.
         let rejoin = |id: &NodeId| match settings.is_replica() {
             true => "start it with that cluster's members in `peers`".to_owned(),
             false => format!("start it with --join and --replace {id}"),
         };
         match self {
-            Refusal::ClusterExists { member, cluster_id, is_prepared: true } => format!(
+            IdentityRefusal::ClusterExists { member, cluster_id, is_prepared: true } => format!(
                 "data directory {dir} would found a new cluster, but member {member} has the data of cluster \
                  {cluster_id}. To replace that cluster, stop that member and move its data aside. Otherwise member \
                  {me} has lost its data and must not come back under its old id (docs/runbook.md, \"Wiped voter\")"
             ),
-            Refusal::ClusterExists { member, cluster_id, is_prepared: false } => format!(
+            IdentityRefusal::ClusterExists { member, cluster_id, is_prepared: false } => format!(
                 "data directory {dir} is new, but member {member} says that cluster {cluster_id} already exists: \
                  member {me} has lost its data and must not come back under its old id (docs/runbook.md, \"Wiped \
                  voter\"), or these addresses belong to another cluster"
             ),
-            Refusal::MixedFounders(clusters) => {
+            IdentityRefusal::MixedFounders(clusters) => {
                 format!("the founding members belong to clusters {clusters:?}")
             }
-            Refusal::LostData(Call { cluster_id, caller, called, .. }) => format!(
+            IdentityRefusal::LostData(Call { cluster_id, caller, called, .. }) => format!(
                 "data directory {dir} does not belong to cluster {cluster_id}, but member {caller} of that cluster \
                  called this address as its member {called}: member {called} has lost its data and must not come back \
                  under its old id. To replace it, move this data directory aside, and {} (docs/runbook.md, \"Wiped \
@@ -71,43 +71,43 @@ impl Refusal {
                 rejoin(called),
                 marker.display()
             ),
-            Refusal::StillCalls(Call { cluster_id, caller, called, .. }) => format!(
+            IdentityRefusal::StillCalls(Call { cluster_id, caller, called, .. }) => format!(
                 "data directory {dir} would found a new cluster, but cluster {cluster_id} is still running: its \
                  leader, member {caller}, calls this address as its member {called}. To repair one member, move this \
                  data directory aside, and {} (docs/runbook.md, \"Wiped voter\"). To replace that cluster, stop its \
                  members first, and move their data directories aside",
                 rejoin(called)
             ),
-            Refusal::StillAnswers(side) => format!(
+            IdentityRefusal::StillAnswers(side) => format!(
                 "data directory {dir} would found a new cluster, but another one is still running: {}. To join that \
                  cluster, move this data directory aside. To replace it, stop its replicas first, and move their data \
                  directories aside (docs/replicas.md#a-majority-has-lost-its-disks)",
                 describe(slice::from_ref(side))
             ),
-            Refusal::OtherSettings { cluster_id, members, why } => format!(
+            IdentityRefusal::OtherSettings { cluster_id, members, why } => format!(
                 "data directory {dir} belongs to cluster {cluster_id}, with members {members:?}, but {why}. To join \
                  the other cluster, move the data directory aside. To keep this data, correct the setting \
                  (docs/runbook.md, \"Data of another cluster\")"
             ),
-            Refusal::Replaced { cluster_id, by } => format!(
+            IdentityRefusal::Replaced { cluster_id, by } => format!(
                 "data directory {dir} belongs to cluster {cluster_id}, but most of its voters now belong to cluster \
                  {by}. To join that cluster, move the data directory aside (docs/runbook.md, \"Data of another \
                  cluster\")"
             ),
-            Refusal::Copy { id, address } => Refusal::explain_copy(*id, address),
-            Refusal::LostWrites(conflict) => format!("data directory {dir}: {conflict}"),
-            Refusal::UnreachableMove { id, new } => format!("member {id} is unreachable at {new}"),
-            Refusal::UnlistedMove { id, new } => format!(
+            IdentityRefusal::Copy { id, address } => IdentityRefusal::explain_copy(*id, address),
+            IdentityRefusal::LostWrites(conflict) => format!("data directory {dir}: {conflict}"),
+            IdentityRefusal::UnreachableMove { id, new } => format!("member {id} is unreachable at {new}"),
+            IdentityRefusal::UnlistedMove { id, new } => format!(
                 "member {id} announces the address {new}, which no other member has in its `peers`. If it has moved \
                  there, restart another replica with that address in its list. If it is a copy, such as a staging \
                  clone, stop it (docs/runbook.md#changed-address)"
             ),
-            Refusal::UnlistedLeader { id, new } => format!(
+            IdentityRefusal::UnlistedLeader { id, new } => format!(
                 "member {id} leads from the address {new}, which member {me} does not have in its `peers`. If it has \
                  moved there, restart member {me} with that address in its list. If it is a copy, such as a staging \
                  clone, stop it (docs/runbook.md#changed-address)"
             ),
-            Refusal::UnconfirmedMove { id, old, new } => {
+            IdentityRefusal::UnconfirmedMove { id, old, new } => {
                 let setting = if settings.is_replica() { "`peers`" } else { "`members` or `peer_dial`" };
                 format!(
                     "member {id} may still run at {old}, or start there again, with a majority that member {me} \

@@ -33,7 +33,7 @@ use crate::{
     base::Base,
     data_dir::{identity::DIVERGED, identity_file::IdentityFile},
     handles::Handles,
-    leader::Leadership,
+    leader::LeaderTracker,
     lifecycle::Tasks,
 };
 
@@ -52,7 +52,7 @@ const FIELDS: [fn(&Fingerprint) -> Option<u64>; 3] = [|of| of.revision, |of| of.
 /// Compares this member's state with those of the voters.
 pub struct Comparison {
     base: Arc<Base>,
-    leadership: Arc<Leadership>,
+    leadership: Arc<LeaderTracker>,
     state: StateReader,
     applied: Arc<ApplyProgress>,
     peer_clients: Arc<PeerClients>,
@@ -64,7 +64,7 @@ pub struct Comparison {
 
 impl Comparison {
     /// Builds the part, and adds its task.
-    pub fn new(handles: &Handles, leadership: &Arc<Leadership>, tasks: &mut Tasks) -> Arc<Comparison> {
+    pub fn new(handles: &Handles, leadership: &Arc<LeaderTracker>, tasks: &mut Tasks) -> Arc<Comparison> {
         let comparison = Arc::new(Comparison {
             base: handles.base.clone(),
             leadership: leadership.clone(),

@@ -156,9 +156,9 @@ pub use self::start_error::{StartCause, StartError};
 pub use self::status::Status;
 use self::{
     admission::Admission, applied::ApplyProgress, auth::Tokens, backup::Backups, base::Base, call::Call,
-    data_dir::identity_file::IdentityFile, divergence::Comparison, health::Monitor, identity::guard::Guard,
-    leader::Leadership, leases::Leases, lock_calls::LockCalls, login::Logins, members::MembershipChanges,
-    read::Reads, room::Room, write::Writes,
+    data_dir::identity_file::IdentityFile, divergence::Comparison, health::Monitor,
+    identity::guard::IdentityGuard, leader::LeaderTracker, leases::Leases, lock_calls::LockCalls,
+    login::Logins, members::MembershipChanges, read::Reads, room::Room, write::Writes,
 };
 pub use quorate_identity::{Conflict, ConflictCause};
 pub use quorate_raft::format::LOG_FORMAT;
@@ -181,8 +181,8 @@ pub struct Node {
 /// The whole member, which `start::parts` puts together. A [`Node`] combines its parts to serve a request.
 struct Inner {
     // The parts, from the bottom up.
-    leadership: Arc<Leadership>,
-    guard: Arc<Guard>,
+    leadership: Arc<LeaderTracker>,
+    guard: Arc<IdentityGuard>,
     writes: Arc<Writes>,
     room: Arc<Room>,
     reads: Arc<Reads>,

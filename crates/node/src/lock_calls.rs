@@ -24,7 +24,7 @@ use tokio::{
 };
 
 use crate::{
-    base::Base, handles::Handles, leader::Leadership, lifecycle::Tasks, ticker::Ticker, write::Writes,
+    base::Base, handles::Handles, leader::LeaderTracker, lifecycle::Tasks, ticker::Ticker, write::Writes,
 };
 
 /// How often to look for claims that no call needs, and to repeat a failed withdrawal.
@@ -46,7 +46,7 @@ const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
 /// Withdraws the claims that no call needs.
 pub struct LockCalls {
     base: Arc<Base>,
-    leadership: Arc<Leadership>,
+    leadership: Arc<LeaderTracker>,
     writes: Arc<Writes>,
     state: StateReader,
     known: KnownCalls,
@@ -56,7 +56,7 @@ impl LockCalls {
     /// Builds the part, and adds its task.
     pub fn new(
         handles: &Handles,
-        leadership: &Arc<Leadership>,
+        leadership: &Arc<LeaderTracker>,
         writes: &Arc<Writes>,
         tasks: &mut Tasks,
     ) -> Arc<LockCalls> {

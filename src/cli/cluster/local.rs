@@ -10,7 +10,7 @@ use quorate_types::{CallOptions, Error, NodeId};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    POLL_INTERVAL, args::Target, dir::ClusterDir, error::ClusterError, node::Node, settings::Settings,
+    POLL_INTERVAL, args::Target, dir::ClusterDir, error::ClusterError, node::LocalNode, settings::Settings,
 };
 
 /// How long a node has to answer a single request.
@@ -38,12 +38,12 @@ impl LocalCluster {
         LocalCluster::find(dir)?.ok_or_else(|| ClusterError::NoCluster(dir.path().to_owned()))
     }
 
-    pub fn nodes(&self) -> Vec<Node> {
-        self.settings.ids().map(|id| Node::new(self.dir.path(), id, self.settings.addrs(id))).collect()
+    pub fn nodes(&self) -> Vec<LocalNode> {
+        self.settings.ids().map(|id| LocalNode::new(self.dir.path(), id, self.settings.addrs(id))).collect()
     }
 
     /// Returns the node that the user means.
-    pub async fn node(&self, target: Target) -> Result<Node, ClusterError> {
+    pub async fn node(&self, target: Target) -> Result<LocalNode, ClusterError> {
         let id = match target {
             Target::Node(id) => id,
             Target::Leader => self.wait_for_leader().await?,
@@ -64,7 +64,7 @@ impl LocalCluster {
     }
 
     /// Returns the command that runs a node.
-    pub fn serve_command(&self, node: &Node, program: &Path) -> Command {
+    pub fn serve_command(&self, node: &LocalNode, program: &Path) -> Command {
         let founders = self.settings.ids().map(|id| (id, self.settings.addrs(id)));
         let mut serve = Bootstrap::founder(node.id, founders, &node.dir.data()).serve(Command::new(program));
         serve.args(["--log-store", self.settings.log_store]);
@@ -88,11 +88,11 @@ impl LocalCluster {
 
     /// Checks that a node reports that it is ready, and answers a linearizable read. With authentication on, a
     /// refusal must do: the node has recovered its state, or it would not know that it must refuse.
-    pub async fn probe(&self, node: &Node) -> Result<(), Error> {
+    pub async fn probe(&self, node: &LocalNode) -> Result<(), Error> {
         self.read(node).await.or_else(|error| if error.refusal().is_some() { Ok(()) } else { Err(error) })
     }
 
-    async fn read(&self, node: &Node) -> Result<(), Error> {
+    async fn read(&self, node: &LocalNode) -> Result<(), Error> {
         if !self.status(node).await?.ready {
             return Err(Error::NotReady("it is running, but has not caught up with a leader".into()));
         }
@@ -136,17 +136,17 @@ impl LocalCluster {
     }
 
     /// Returns the nodes that are running and not paused.
-    pub fn awake_nodes(&self) -> Vec<Node> {
+    pub fn awake_nodes(&self) -> Vec<LocalNode> {
         let mut nodes = self.nodes();
         nodes.retain(|node| node.daemon.process().is_some_and(|process| !process.is_stopped));
         nodes
     }
 
-    pub async fn status(&self, node: &Node) -> Result<StatusResponse, Error> {
+    pub async fn status(&self, node: &LocalNode) -> Result<StatusResponse, Error> {
         self.client(node)?.status(&node.addrs.client, CallOptions::default()).await
     }
 
-    fn client(&self, node: &Node) -> Result<Client, Error> {
+    fn client(&self, node: &LocalNode) -> Result<Client, Error> {
         let client = ClientBuilder::new([&node.addrs.client]).timeout(REQUEST_TIMEOUT);
         client.tls(self.client_tls()).credentials(self.dir.credentials.clone()).sessions(false).build()
     }

@@ -30,7 +30,7 @@ use self::{
     dir::ClusterDir,
     error::ClusterError,
     local::LocalCluster,
-    node::Node,
+    node::LocalNode,
     report::{Outcome, Report},
 };
 
@@ -90,7 +90,7 @@ async fn act(
     dir: &ClusterDir,
     target: Target,
     action: impl AsyncFnOnce(&Daemon) -> Result<(), ClusterError>,
-) -> Result<Node, ClusterError> {
+) -> Result<LocalNode, ClusterError> {
     let _lock = dir.lock().await?;
     let node = LocalCluster::open(dir)?.node(target).await?;
     action(&node.daemon).await?;

@@ -14,19 +14,19 @@ use super::{
 /// How long a port may stay in use, since a node that was killed by hand may still be exiting.
 const PORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) struct Node {
+pub(super) struct LocalNode {
     pub id: NodeId,
     pub addrs: Addrs,
     pub dir: MemberDir,
     pub daemon: Daemon,
 }
 
-impl Node {
-    pub fn new(cluster_dir: &Path, id: NodeId, addrs: Addrs) -> Node {
+impl LocalNode {
+    pub fn new(cluster_dir: &Path, id: NodeId, addrs: Addrs) -> LocalNode {
         let dir = MemberDir::new(cluster_dir, id);
         let signature = Signature { command: "serve", option: "--data-dir", path: dir.data() };
         let daemon = Daemon { name: format!("node {id}"), dir: dir.path().to_owned(), signature };
-        Node { id, addrs, dir, daemon }
+        LocalNode { id, addrs, dir, daemon }
     }
 
     /// Fails if another program listens on one of the node's ports.

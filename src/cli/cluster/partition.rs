@@ -5,13 +5,15 @@ use std::{collections::BTreeSet, time::Duration};
 use futures::TryFutureExt;
 use quorate_commands::launcher;
 
-use super::{args::Target, dir::ClusterDir, error::ClusterError, local::LocalCluster, node::Node, report};
+use super::{
+    args::Target, dir::ClusterDir, error::ClusterError, local::LocalCluster, node::LocalNode, report,
+};
 
 /// How long the nodes have to react to a change of their links.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Cuts the links between a node and the others. Nodes that are isolated already stay so.
-pub(super) async fn isolate(dir: &ClusterDir, target: Target) -> Result<Node, ClusterError> {
+pub(super) async fn isolate(dir: &ClusterDir, target: Target) -> Result<LocalNode, ClusterError> {
     let _lock = dir.lock().await?;
     let cluster = LocalCluster::open(dir)?;
     let node = cluster.node(target).await?;
@@ -24,7 +26,7 @@ pub(super) async fn isolate(dir: &ClusterDir, target: Target) -> Result<Node, Cl
 }
 
 /// Checks that an isolated node accepts no more writes, and that the others have a leader if they can elect one.
-async fn check_replaced(cluster: &LocalCluster, node: &Node) -> Result<(), String> {
+async fn check_replaced(cluster: &LocalCluster, node: &LocalNode) -> Result<(), String> {
     match cluster.status(node).await {
         // Without a login, nothing more can be learned.
         Err(error) if error.refusal().is_some() => Ok(()),

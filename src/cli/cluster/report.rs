@@ -16,7 +16,7 @@ use quorate_commands::{
 use quorate_types::NodeId;
 use serde::Serialize;
 
-use super::{daemon::pid_of, dir::ClusterDir, local::LocalCluster, node::Node};
+use super::{daemon::pid_of, dir::ClusterDir, local::LocalCluster, node::LocalNode};
 
 /// Standard output, in the form that the user chose.
 pub(super) struct Report<'a> {
@@ -72,7 +72,7 @@ impl Report<'_> {
     }
 
     /// Says what has happened to a node, such as "was killed".
-    pub fn node(&mut self, node: &Node, event: &str) -> io::Result<()> {
+    pub fn node(&mut self, node: &LocalNode, event: &str) -> io::Result<()> {
         self.either(&NodeObject::new(node, self.dir), format!("node {} {event}", node.id))
     }
 
@@ -146,7 +146,7 @@ struct NodeObject {
 }
 
 impl NodeObject {
-    fn new(node: &Node, dir: &ClusterDir) -> NodeObject {
+    fn new(node: &LocalNode, dir: &ClusterDir) -> NodeObject {
         let process = node.daemon.process();
         NodeObject {
             id: node.id,

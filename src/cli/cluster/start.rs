@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::{FutureExt, TryFutureExt};
 use quorate_commands::{
-    launcher::{self, Certificates, Process, StartError},
+    launcher::{self, Certificates, LaunchError, Process},
     signals::Signals,
 };
 
@@ -13,7 +13,7 @@ use super::{
     dir::ClusterDir,
     error::ClusterError,
     local::LocalCluster,
-    node::Node,
+    node::LocalNode,
     report,
     settings::Settings,
 };
@@ -85,7 +85,7 @@ pub(super) async fn restart(
     dir: &ClusterDir,
     target: Target,
     program: &ProgramArgs,
-) -> Result<(Node, bool), ClusterError> {
+) -> Result<(LocalNode, bool), ClusterError> {
     let lock = dir.lock().await?;
     let cluster = LocalCluster::open(dir)?;
     let node = cluster.node(target).await?;
@@ -112,7 +112,7 @@ pub(super) async fn restart(
 
 /// A node that this command has launched.
 struct Starting<'a> {
-    node: &'a Node,
+    node: &'a LocalNode,
     process: Process,
     /// Where the output of this process begins in the node's log.
     log_offset: u64,
@@ -120,7 +120,7 @@ struct Starting<'a> {
 
 async fn launch<'a>(
     cluster: &LocalCluster,
-    nodes: impl IntoIterator<Item = &'a Node>,
+    nodes: impl IntoIterator<Item = &'a LocalNode>,
     program: &ProgramArgs,
 ) -> Result<Vec<Starting<'a>>, ClusterError> {
     for name in launcher::ignored_variables() {
@@ -157,13 +157,13 @@ async fn wait_ready(cluster: &LocalCluster, all: &[Starting<'_>]) -> Result<(), 
 
 impl Starting<'_> {
     /// Shows the end of the node's log, and returns an error that names the cause.
-    fn explain(&self, error: StartError) -> ClusterError {
+    fn explain(&self, error: LaunchError) -> ClusterError {
         let (id, tail) = (self.node.id, self.node.dir.log_tail(LOG_LINES, self.log_offset));
         if !tail.is_empty() {
             report::warn(format!("last lines of {}:\n{tail}", self.node.dir.log().display()));
         }
         match error {
-            StartError::Exited { status, .. } => ClusterError::Exited {
+            LaunchError::Exited { status, .. } => ClusterError::Exited {
                 id,
                 cause: error_line(&tail).map_or(status.to_string(), str::to_owned),
             },

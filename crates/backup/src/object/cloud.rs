@@ -47,7 +47,7 @@ pub(super) fn open_with(url: &str, variables: &[(String, String)]) -> Result<Obj
                 settings(variables.iter().cloned(), $vendor)
                     .fold(builder, |builder, (key, value)| builder.with_config(key, value))
                     .build()
-                    .map(|store| Arc::new(store) as Arc<dyn super::Store>)
+                    .map(|store| Arc::new(store) as Arc<dyn super::ListingStore>)
                     .map_err(|error| error.to_string())
             }};
         }

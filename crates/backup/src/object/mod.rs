@@ -14,16 +14,16 @@ use object_store::{
 pub use self::download::Download;
 
 /// An object store that can list the names with a given beginning.
-pub trait Store: ObjectStore + PaginatedListStore {}
+pub trait ListingStore: ObjectStore + PaginatedListStore {}
 
-impl<S: ObjectStore + PaginatedListStore> Store for S {}
+impl<S: ObjectStore + PaginatedListStore> ListingStore for S {}
 
 /// An object, or the common prefix of several, which acts as their directory.
 #[derive(Clone, Debug)]
 pub struct Object {
-    store: Arc<dyn Store>,
+    store: Arc<dyn ListingStore>,
     /// The same store, with the patience for large requests.
-    uploads: Arc<dyn Store>,
+    uploads: Arc<dyn ListingStore>,
     path: Path,
     /// The variables that are set, and that only the vendor's own tools read.
     ignored: Vec<&'static str>,

@@ -24,7 +24,7 @@ pub use self::{
     group::Group,
     member_dir::MemberDir,
     process::{Process, peak_mib},
-    ready::{StartError, wait_ready},
+    ready::{LaunchError, wait_ready},
 };
 
 /// The address on which all members listen.

@@ -14,7 +14,7 @@ const PROBE_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// Why a member did not become ready.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum StartError {
+pub enum LaunchError {
     /// A process has exited.
     #[error("member {id} exited during startup ({status})")]
     Exited {
@@ -28,12 +28,12 @@ pub enum StartError {
     TimedOut(String),
 }
 
-impl StartError {
+impl LaunchError {
     /// Returns the member that has exited, if one has.
     pub fn exited(&self) -> Option<NodeId> {
         match self {
-            StartError::Exited { id, .. } => Some(*id),
-            StartError::TimedOut(_) => None,
+            LaunchError::Exited { id, .. } => Some(*id),
+            LaunchError::TimedOut(_) => None,
         }
     }
 }
@@ -47,7 +47,7 @@ pub async fn wait_ready<F: Future<Output = Result<(), String>>>(
     watched: &[(NodeId, &Process)],
     limit: Duration,
     probe: impl Fn() -> F,
-) -> Result<(), StartError> {
+) -> Result<(), LaunchError> {
     let start = Instant::now();
     loop {
         let answer = probe().await;
@@ -57,12 +57,12 @@ pub async fn wait_ready<F: Future<Output = Result<(), String>>>(
         }
         match answer {
             Ok(()) => return Ok(()),
-            Err(why) if start.elapsed() >= limit => return Err(StartError::TimedOut(why)),
+            Err(why) if start.elapsed() >= limit => return Err(LaunchError::TimedOut(why)),
             Err(_) => sleep((start.elapsed() / 10).clamp(PROBE_INTERVAL_MIN, PROBE_INTERVAL_MAX)).await,
         }
     }
 }
 
-fn exited(id: NodeId, process: &Process) -> Option<StartError> {
-    process.ended().map(|status| StartError::Exited { id, status })
+fn exited(id: NodeId, process: &Process) -> Option<LaunchError> {
+    process.ended().map(|status| LaunchError::Exited { id, status })
 }

@@ -20,7 +20,7 @@ use crate::{Failure, note, signals::Signals};
 const QUEUE_TIME_MIN: Duration = Duration::from_millis(200);
 
 /// Why a lock was not acquired.
-pub(super) enum Missed {
+pub(super) enum NotAcquired {
     /// Another client held the lock when `--wait` ended.
     Busy,
     /// `--wait` ended before the cluster said whether the lock is free.
@@ -42,7 +42,7 @@ pub(super) struct Request<'a, 'h> {
 
 impl Request<'_, '_> {
     /// Waits for the lock. `options.wait` limits the waits for the service and for the lock together.
-    pub async fn acquire(mut self) -> Result<LockGuard<Client>, Missed> {
+    pub async fn acquire(mut self) -> Result<LockGuard<Client>, NotAcquired> {
         let (began, wait) = (Instant::now(), self.options.wait);
         let time_left =
             || wait.map(|wait| wait.saturating_sub(began.elapsed()).max(wait.min(QUEUE_TIME_MIN)));
@@ -58,24 +58,27 @@ impl Request<'_, '_> {
     }
 
     /// Waits until a check passes. The first check is completed even if no time is left.
-    async fn wait_for_service(&mut self, time_left: impl Fn() -> Option<Duration>) -> Result<(), Missed> {
+    async fn wait_for_service(
+        &mut self,
+        time_left: impl Fn() -> Option<Duration>,
+    ) -> Result<(), NotAcquired> {
         let Some(health) = &mut self.health else { return Ok(()) };
         let healthy = async {
             if health.is_failing() || !health.passes().await {
                 let recovered = timeout(time_left().unwrap_or(Duration::MAX), health.recovered()).await;
-                recovered.map_err(|_| Missed::Failed(health.failure()))?;
+                recovered.map_err(|_| NotAcquired::Failed(health.failure()))?;
             }
             Ok(())
         };
         tokio::select! {
             healthy = healthy => healthy,
-            signal = self.signals.next() => Err(Missed::Interrupted(signal)),
+            signal = self.signals.next() => Err(NotAcquired::Interrupted(signal)),
         }
     }
 
     /// Waits in the queue, or makes a single attempt if `wait` is zero. Leaves the queue and returns `None` if
     /// the service becomes unhealthy.
-    async fn queue(&mut self, wait: Option<Duration>) -> Result<Option<LockGuard<Client>>, Missed> {
+    async fn queue(&mut self, wait: Option<Duration>) -> Result<Option<LockGuard<Client>>, NotAcquired> {
         let options = LockOptions { wait, ..self.options.clone() };
         let (mut signal, mut last_reason) = (None, None);
         let stop = async {
@@ -90,10 +93,10 @@ impl Request<'_, '_> {
             Err(miss) => miss,
         };
         match miss {
-            Miss::Stopped { .. } => signal.map_or(Ok(None), |signal| Err(Missed::Interrupted(signal))),
-            Miss::Busy => Err(Missed::Busy),
-            Miss::Unanswered => Err(Missed::Unanswered),
-            Miss::KeptOut(error) | Miss::Failed(error) => Err(Missed::Failed(error.into())),
+            Miss::Stopped { .. } => signal.map_or(Ok(None), |signal| Err(NotAcquired::Interrupted(signal))),
+            Miss::Busy => Err(NotAcquired::Busy),
+            Miss::Unanswered => Err(NotAcquired::Unanswered),
+            Miss::KeptOut(error) | Miss::Failed(error) => Err(NotAcquired::Failed(error.into())),
         }
     }
 }

@@ -17,7 +17,7 @@ use quorate_types::{CallOptions, Error, Guard, Held};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    acquire::{Missed, Request},
+    acquire::{NotAcquired, Request},
     health::{HealthCheck, unhealthy},
     http::LeaderEndpoint,
     job::{
@@ -140,26 +140,27 @@ impl<'a> Holder<'a, '_> {
     }
 
     /// Says why the lock was not acquired, and returns the exit code.
-    async fn report(&self, missed: Missed) -> Result<ExitCode, Failure> {
+    async fn report(&self, missed: NotAcquired) -> Result<ExitCode, Failure> {
         let busy_code = self.args.busy_exit_code.map(ExitCode::from);
         match (missed, &self.attempt) {
-            (Missed::Failed(failure), _) => Err(failure),
-            (Missed::Interrupted(signal), _) => {
+            (NotAcquired::Failed(failure), _) => Err(failure),
+            (NotAcquired::Interrupted(signal), _) => {
                 note(format_args!("interrupted by {signal} while waiting for the lock"));
                 // A signal is the regular way to stop a standby.
                 Ok(success_if(self.campaigns_again()))
             }
             // The caller may take a busy lock as a success, so an outage must be reported as an error.
-            (Missed::Unanswered, _) if self.confirms_busy() => {
+            (NotAcquired::Unanswered, _) if self.confirms_busy() => {
                 Err(Error::deadline("the cluster to say whether the lock is free").into())
             }
-            (Missed::Busy, Some(attempt)) => {
+            (NotAcquired::Busy, Some(attempt)) => {
                 let is_covered =
                     last_run::report_busy(&self.context.client, &self.options.name, attempt).await?;
                 Ok(busy_code.filter(|code| *code != ExitCode::SUCCESS).unwrap_or(success_if(is_covered)))
             }
-            (missed @ (Missed::Busy | Missed::Unanswered), _) => {
-                let holder = if matches!(missed, Missed::Busy) { self.describe_holder().await } else { None };
+            (missed @ (NotAcquired::Busy | NotAcquired::Unanswered), _) => {
+                let holder =
+                    if matches!(missed, NotAcquired::Busy) { self.describe_holder().await } else { None };
                 note(format_args!("timed out waiting for the lock{}", holder.unwrap_or_default()));
                 Ok(busy_code.unwrap_or(ExitCode::FAILURE))
             }

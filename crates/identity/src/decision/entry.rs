@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_types::{ClusterId, mutant::Mutant};
 
 use super::{Step, sides::winner};
-use crate::{Answer, Directory, Record, Refusal, Wait};
+use crate::{Answer, Directory, IdentityRefusal, Record, Wait};
 
 impl Record {
     /// A replica without data joins the cluster that serves on its list. Only if there is none does it found one.
@@ -68,7 +68,7 @@ impl Record {
         let mut sides = self.sides_of_peers().into_iter();
         let running = sides.find(|side| side.has_majority() || side.addresses.iter().any(has_leader));
         match (running, self.shared_name()) {
-            (Some(side), _) => Step::Stop(Refusal::StillAnswers(side)),
+            (Some(side), _) => Step::Stop(IdentityRefusal::StillAnswers(side)),
             (None, Some(wait)) => Step::Wait(wait),
             (None, None) => self.bootstrap_unless_called(Some(cluster_id)),
         }
@@ -87,7 +87,11 @@ impl Record {
         }
         if let Some(answer) = answers().find(|answer| answer.has_data) {
             let (member, cluster_id) = (answer.member_id, answer.cluster_id);
-            return Step::Stop(Refusal::ClusterExists { member, cluster_id, is_prepared: own.is_some() });
+            return Step::Stop(IdentityRefusal::ClusterExists {
+                member,
+                cluster_id,
+                is_prepared: own.is_some(),
+            });
         }
         let silent = self.silent();
         if !silent.is_empty() || !is_founder {
@@ -97,16 +101,16 @@ impl Record {
         let clusters: BTreeSet<_> = enrolments.chain(own).collect();
         match clusters.len() {
             0 | 1 => self.bootstrap_unless_called(clusters.first().copied()),
-            _ => Step::Stop(Refusal::MixedFounders(clusters)),
+            _ => Step::Stop(IdentityRefusal::MixedFounders(clusters)),
         }
     }
 
     /// The settings may not list the members that have joined later. Those keep calling, though.
     fn bootstrap_unless_called(&self, cluster_id: Option<ClusterId>) -> Step {
         let refusal = match self.directory {
-            Directory::Vacant { enrolled_in: None, .. } => self.calls.last.map(Refusal::LostData),
+            Directory::Vacant { enrolled_in: None, .. } => self.calls.last.map(IdentityRefusal::LostData),
             // Restored data expects calls from the remains of its former cluster.
-            _ => self.calls.from_leader.map(Refusal::StillCalls),
+            _ => self.calls.from_leader.map(IdentityRefusal::StillCalls),
         };
         refusal.map_or(Step::Bootstrap(cluster_id), Step::Stop)
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_types::mutant::Mutant;
 
 use super::{Step, sides::Side};
-use crate::{Conflict, Data, Record, Refusal};
+use crate::{Conflict, Data, IdentityRefusal, Record};
 
 impl Record {
     pub(super) fn step_with_data(&self, data: &Data) -> Step {
@@ -30,15 +30,15 @@ impl Record {
         }
     }
 
-    fn lost_writes(&self, data: &Data) -> Option<Refusal> {
-        self.memory.has_lost_writes.then(|| Refusal::LostWrites(Conflict::own_loss(data.revision)))
+    fn lost_writes(&self, data: &Data) -> Option<IdentityRefusal> {
+        self.memory.has_lost_writes.then(|| IdentityRefusal::LostWrites(Conflict::own_loss(data.revision)))
     }
 
     /// Looks for another process with this member's data (docs/adr/0034-copies.md).
     ///
     /// A starting process gives way to any other. A running one stops only if no member finds it at its address, because
     /// the members can disagree while DNS changes.
-    fn original(&self, data: &Data) -> Option<Refusal> {
+    fn original(&self, data: &Data) -> Option<IdentityRefusal> {
         let (id, process) = (self.settings.id, self.settings.process);
         let at_own_address = data.members.get(&id).filter(|address| {
             let mut answers = self.answers_at(address);
@@ -49,12 +49,12 @@ impl Record {
             true => at_own_address.or(by_members),
             false => by_members.filter(|_| self.found.iter().all(|found| found.process != process)),
         };
-        address.map(|address| Refusal::Copy { id, address: address.clone() })
+        address.map(|address| IdentityRefusal::Copy { id, address: address.clone() })
     }
 
     /// Looks for a process with this member's data that serves elsewhere on the list. A sole voter needs nobody's consent
     /// to move, so the address in its data does not show which of the two is the copy.
-    fn twin(&self, data: &Data) -> Option<Refusal> {
+    fn twin(&self, data: &Data) -> Option<IdentityRefusal> {
         let id = self.settings.id;
         let is_sole_voter = matches!(&data.voters[..], [voters] if voters.iter().eq([&id]));
         let (address, _) = self.answers_of_others().filter(|_| is_sole_voter).find(|(_, it)| {
@@ -62,11 +62,11 @@ impl Record {
                 && it.process != self.settings.process
                 && it.is_serving
         })?;
-        Some(Refusal::Copy { id, address: address.clone() })
+        Some(IdentityRefusal::Copy { id, address: address.clone() })
     }
 
     /// Looks for an entry of `members` or `join` which shows that the data is left over from another cluster.
-    fn contradicted_setting(&self, data: &Data) -> Option<Refusal> {
+    fn contradicted_setting(&self, data: &Data) -> Option<IdentityRefusal> {
         if !data.is_starting || Mutant::MemberListIgnored.is_on() {
             return None;
         }
@@ -89,20 +89,20 @@ impl Record {
             }
         })?;
         let members = data.members.keys().copied().collect();
-        Some(Refusal::OtherSettings { cluster_id: data.cluster_id, members, why })
+        Some(IdentityRefusal::OtherSettings { cluster_id: data.cluster_id, members, why })
     }
 
     /// A member that has founded its cluster alone may have lost its disk while the others were away. Their calls show
     /// that. A cluster keeps calling a member that it misses, so one stray call does not count. If the settings list
     /// other replicas, the answers of those decide instead.
-    fn former_cluster(&self, data: &Data) -> Option<Refusal> {
+    fn former_cluster(&self, data: &Data) -> Option<IdentityRefusal> {
         let has_grown = data.highest_id > self.settings.id || data.members.len() > 1;
         let applies = data.founded_alone && !has_grown && self.settings.peers.len() <= 1;
-        self.calls.repeated.filter(|_| applies).map(Refusal::LostData)
+        self.calls.repeated.filter(|_| applies).map(IdentityRefusal::LostData)
     }
 
     /// Looks for a cluster that has taken the place of most voters. It is an intruder if this member has been ready.
-    fn replacing_cluster(&self, data: &Data) -> Option<Refusal> {
+    fn replacing_cluster(&self, data: &Data) -> Option<IdentityRefusal> {
         if self.settings.is_replica() || data.has_been_ready {
             return None;
         }
@@ -110,7 +110,7 @@ impl Record {
         let other = sides.find(|side| side.has_majority() && side.cluster_id != data.cluster_id)?;
         // The settings need not list those addresses, so an operator could not lift a remembered verdict.
         let answers_now = other.addresses.iter().all(|address| self.answers_at(address).next().is_some());
-        answers_now.then_some(Refusal::Replaced { cluster_id: data.cluster_id, by: other.cluster_id })
+        answers_now.then_some(IdentityRefusal::Replaced { cluster_id: data.cluster_id, by: other.cluster_id })
     }
 
     /// Weighs this member's cluster against the others on its list.

@@ -7,7 +7,7 @@ pub mod sides;
 
 use quorate_types::ClusterId;
 
-use crate::{Conflict, Directory, Record, Refusal, Wait};
+use crate::{Conflict, Directory, IdentityRefusal, Record, Wait};
 
 /// What a member does next. The first four steps are for a member that has not run Raft yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub enum Step {
     /// Refuse all requests and take no part in Raft, but go on asking and answering.
     StandAside(Conflict),
     /// Stop the member, or do not start it.
-    Stop(Refusal),
+    Stop(IdentityRefusal),
 }
 
 impl Record {

@@ -5,7 +5,7 @@
 
 use quorate_types::{NodeId, mutant::Mutant};
 
-use crate::{Answer, Data, Found, Record, Refusal};
+use crate::{Answer, Data, Found, IdentityRefusal, Record};
 
 /// An announced move, and what the calls about it have shown.
 #[derive(Clone, Debug, Default)]
@@ -41,7 +41,7 @@ pub enum MoveStep {
     Follow,
     /// Commit the new address, and dial it only then. Until the other voters have it, they would accept the original.
     Commit,
-    Refuse(Refusal),
+    Refuse(IdentityRefusal),
 }
 
 impl Record {
@@ -59,18 +59,18 @@ impl Record {
 
     /// Fails if a replica must not take entries from the leader `id`, which says that it runs at `address`. Copies of a
     /// majority can elect a leader among themselves, and that leader then calls the remaining originals.
-    pub fn check_leader(&self, id: NodeId, address: &str) -> Result<(), Refusal> {
+    pub fn check_leader(&self, id: NodeId, address: &str) -> Result<(), IdentityRefusal> {
         let known = self.data().and_then(|data| data.members.get(&id));
         let has_moved = known.is_some_and(|known| known != address);
         match self.settings.is_replica() && has_moved && !self.settings.lists(address) {
-            true => Err(Refusal::UnlistedLeader { id, new: address.to_owned() }),
+            true => Err(IdentityRefusal::UnlistedLeader { id, new: address.to_owned() }),
             false => Ok(()),
         }
     }
 
-    fn check_move(&self, data: &Data, change: &Move) -> Result<(), Refusal> {
+    fn check_move(&self, data: &Data, change: &Move) -> Result<(), IdentityRefusal> {
         let (id, new) = (change.id, change.new.clone());
-        let copy_of = |address: &String| Err(Refusal::Copy { id, address: address.clone() });
+        let copy_of = |address: &String| Err(IdentityRefusal::Copy { id, address: address.clone() });
         let process = process_of(data, id, &change.at_new).ok_or_else(|| change.unreachable())?;
         let original = process_of(data, id, &change.at_old);
         // With `peer_dial`, both addresses lead to the same process, which need not be the announcer.
@@ -78,7 +78,7 @@ impl Record {
             return copy_of(&change.old);
         }
         if self.settings.is_replica() && !self.is_listed_by_a_member(data, change) {
-            return Err(Refusal::UnlistedMove { id, new });
+            return Err(IdentityRefusal::UnlistedMove { id, new });
         }
         if original.is_some() || Mutant::MoveUnchecked.is_on() {
             return Ok(());
@@ -95,7 +95,7 @@ impl Record {
         if self.is_confirmed(change) || !is_quorum(data, may_be_with_original) {
             return Ok(());
         }
-        Err(Refusal::UnconfirmedMove { id, old: change.old.clone(), new })
+        Err(IdentityRefusal::UnconfirmedMove { id, old: change.old.clone(), new })
     }
 
     /// The lists of members that have moved themselves do not count, because copies would vouch for each other.
@@ -131,8 +131,8 @@ impl Record {
 }
 
 impl Move {
-    fn unreachable(&self) -> Refusal {
-        Refusal::UnreachableMove { id: self.id, new: self.new.clone() }
+    fn unreachable(&self) -> IdentityRefusal {
+        IdentityRefusal::UnreachableMove { id: self.id, new: self.new.clone() }
     }
 }
 

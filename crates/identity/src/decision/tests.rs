@@ -139,5 +139,5 @@ fn a_call_counts_only_at_the_advertised_address() {
     record.observe_call(call, Some("inherited"));
     assert_eq!(record.next_step(), Step::Bootstrap(None));
     record.observe_call(call, Some("a"));
-    assert_eq!(record.next_step(), Step::Stop(Refusal::LostData(call)));
+    assert_eq!(record.next_step(), Step::Stop(IdentityRefusal::LostData(call)));
 }

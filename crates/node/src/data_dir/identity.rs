@@ -17,7 +17,7 @@ use std::{
 
 use quorate_common::env::Env;
 use quorate_config::{Config, blame_data_dir};
-use quorate_identity::{Memory, Refusal};
+use quorate_identity::{IdentityRefusal, Memory};
 use quorate_store::{
     FileLock,
     atomic_file::{self, ignore_not_found},
@@ -62,7 +62,7 @@ const HARMLESS: [&str; 11] = [
     JOIN_KEY,
     "join.tmp",
     "identity.tmp",
-    Refusal::FORMER_CLUSTER,
+    IdentityRefusal::FORMER_CLUSTER,
     "former-cluster.tmp",
     SET_ASIDE,
     REMOVED,

@@ -33,7 +33,7 @@ use self::lateness::Lateness;
 use crate::{
     base::{Base, IDLE_TICK},
     handles::Handles,
-    leader::{Leadership, distance::TimeoutAdvice},
+    leader::{LeaderTracker, distance::TimeoutAdvice},
     lifecycle::Tasks,
 };
 
@@ -47,7 +47,7 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// Examines this member and its peers.
 pub struct Monitor {
     base: Arc<Base>,
-    leadership: Arc<Leadership>,
+    leadership: Arc<LeaderTracker>,
     log: LogStore,
     health: Arc<Health>,
     peers: Arc<Peers>,
@@ -62,7 +62,7 @@ pub struct Monitor {
 
 impl Monitor {
     /// Builds the part, and adds its tasks.
-    pub fn new(handles: &Handles, leadership: &Arc<Leadership>, tasks: &mut Tasks) -> Arc<Monitor> {
+    pub fn new(handles: &Handles, leadership: &Arc<LeaderTracker>, tasks: &mut Tasks) -> Arc<Monitor> {
         let monitor = Arc::new(Monitor {
             base: handles.base.clone(),
             leadership: leadership.clone(),

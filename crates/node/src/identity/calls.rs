@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 /// How a call reaches an address, and what it tells the receiver.
 #[derive(Clone, Copy)]
-pub enum Route<'a> {
+pub enum Via<'a> {
     /// On the connection that this member keeps to the member with this id. The call names the cluster, so a process
     /// that has lost that member's data learns of it.
     Member(NodeId),
@@ -25,7 +25,7 @@ pub enum Route<'a> {
     /// On a new connection, because an open one still leads to the old machine after a name has been given to another.
     /// Any process may answer.
     Anybody,
-    /// Like [`Route::Anybody`], to one of the addresses that the name has been resolved to.
+    /// Like [`Via::Anybody`], to one of the addresses that the name has been resolved to.
     Host(&'a str),
 }
 
@@ -61,20 +61,20 @@ impl Calls {
     /// Makes one call to an address, and limits its time. The error names the address.
     pub async fn call<T>(
         &self,
-        route: Route<'_>,
+        route: Via<'_>,
         address: &str,
         send: impl AsyncFnOnce(PeerClient) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let anonymous = |net| PeerClients::anonymous(net, BTreeMap::new()).to(0, address);
         let client = match (route, &self.members) {
-            (Route::Member(id), Some(members)) => members.to(id, address),
-            (Route::Member(id) | Route::Expected(id), _) => {
+            (Via::Member(id), Some(members)) => members.to(id, address),
+            (Via::Member(id) | Via::Expected(id), _) => {
                 // A member refuses a call from its own id.
                 let from = if id == self.me { 0 } else { self.me };
                 PeerClients::new(from, 0, self.net.clone(), self.peer_dial.clone()).to(id, address)
             }
-            (Route::Anybody, _) => anonymous(self.net.clone()),
-            (Route::Host(host), _) => {
+            (Via::Anybody, _) => anonymous(self.net.clone()),
+            (Via::Host(host), _) => {
                 anonymous(Arc::new(OneHost { net: self.net.clone(), host: host.to_owned() }))
             }
         };
@@ -83,7 +83,7 @@ impl Calls {
         outcome.unwrap_or_else(late).map_err(|error| at(address, error))
     }
 
-    pub async fn identify(&self, route: Route<'_>, address: &str) -> Result<IdentifyReply, Error> {
+    pub async fn identify(&self, route: Via<'_>, address: &str) -> Result<IdentifyReply, Error> {
         let request =
             IdentifyRequest { wants_log: true, compared_index: self.compared_index, lost_revision: None };
         self.call(route, address, async |mut client| client.identify(request).await).await
@@ -91,11 +91,11 @@ impl Calls {
 
     /// Asks whichever process is where this member would dial the member `id`.
     pub async fn identify_in_place_of(&self, id: NodeId, address: &str) -> Result<IdentifyReply, Error> {
-        self.identify(Route::Anybody, self.peer_dial.get(&id).map_or(address, String::as_str)).await
+        self.identify(Via::Anybody, self.peer_dial.get(&id).map_or(address, String::as_str)).await
     }
 
     /// Asks a member which process it finds at the address of the member `wanted`.
-    pub async fn locate(&self, route: Route<'_>, address: &str, wanted: NodeId) -> Option<Found> {
+    pub async fn locate(&self, route: Via<'_>, address: &str, wanted: NodeId) -> Option<Found> {
         let found = self.call(route, address, async |mut client| client.locate(wanted).await).await.ok()?;
         Some(Found { address: found.peer_addr, process: found.process })
     }
@@ -127,15 +127,15 @@ impl Calls {
 
     async fn ask_host(&self, target: &Target, host: &str) -> Result<IdentifyReply, Error> {
         match target {
-            Target::Member(id, _) => match self.identify(Route::Member(*id), host).await {
+            Target::Member(id, _) => match self.identify(Via::Member(*id), host).await {
                 // A process with another id refuses the call.
                 Err(Error::WrongCluster(_)) => self.identify_in_place_of(*id, host).await,
                 reply => reply,
             },
             Target::InPlaceOf(id, _) => self.identify_in_place_of(*id, host).await,
-            Target::Expected(id, _) => self.identify(Route::Expected(*id), host).await,
-            Target::Listed(_) => self.identify(Route::Anybody, host).await,
-            Target::OwnName(name) => self.identify(Route::Host(host), name).await,
+            Target::Expected(id, _) => self.identify(Via::Expected(*id), host).await,
+            Target::Listed(_) => self.identify(Via::Anybody, host).await,
+            Target::OwnName(name) => self.identify(Via::Host(host), name).await,
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::{fs, io};
 
-use quorate_identity::{Call, Refusal};
+use quorate_identity::{Call, IdentityRefusal};
 use quorate_store::atomic_file;
 use quorate_telemetry::warn;
 use quorate_types::{ClusterId, Error, NodeId};
@@ -23,7 +23,7 @@ struct FormerCluster {
 
 /// Returns the call that an earlier run has recorded, if it still applies.
 pub fn recorded(identity: &IdentityFile) -> Result<Option<Call>, Error> {
-    let path = identity.dir().join(Refusal::FORMER_CLUSTER);
+    let path = identity.dir().join(IdentityRefusal::FORMER_CLUSTER);
     let unreadable = |why: String| Error::Invalid(format!("cannot read {}: {why}", path.display()));
     let text = match fs::read_to_string(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -41,7 +41,7 @@ pub fn recorded(identity: &IdentityFile) -> Result<Option<Call>, Error> {
 
 pub fn record(identity: &IdentityFile, Call { cluster_id, caller, called, .. }: Call) {
     let former = FormerCluster { own_cluster_id: identity.cluster().0, cluster_id, caller, called };
-    let (path, text) = (identity.dir().join(Refusal::FORMER_CLUSTER), toml::to_string(&former));
+    let (path, text) = (identity.dir().join(IdentityRefusal::FORMER_CLUSTER), toml::to_string(&former));
     if let Err(error) =
         text.map_err(io::Error::other).and_then(|text| atomic_file::write(&path, text.as_bytes()))
     {

@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     Belonging,
-    calls::{Calls, Route, observe},
+    calls::{Calls, Via, observe},
     waiting::Waiting,
 };
 use crate::{
@@ -135,7 +135,7 @@ impl Belonging {
         }
         for (id, peer) in others() {
             let found = async |mut client: PeerClient| client.found(cluster_id, &members).await;
-            if let Err(error) = calls.call(Route::Expected(*id), &peer.peer_addr, found).await {
+            if let Err(error) = calls.call(Via::Expected(*id), &peer.peer_addr, found).await {
                 warn!(member = id, %error, "a member could not join the new cluster");
                 return Ok(None);
             }

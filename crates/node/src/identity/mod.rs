@@ -25,7 +25,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use parking_lot::Mutex;
 use quorate_common::env::random;
 use quorate_config::Config;
-use quorate_identity::{Call, Directory, Record, Refusal, Settings};
+use quorate_identity::{Call, Directory, IdentityRefusal, Record, Settings};
 use quorate_raft::{format::LOG_FORMAT, service::BootstrapHandler, types::Peer, wire::IdentifyReply};
 use quorate_types::{ClusterId, Error, NodeId};
 use tokio::sync::Notify;
@@ -64,7 +64,7 @@ impl Belonging {
         if (is_founder(config) || identity.is_some())
             && let Some(call) = former_cluster::recorded(&belonging.file)?
         {
-            return Err(belonging.error(&Refusal::LostData(call)));
+            return Err(belonging.error(&IdentityRefusal::LostData(call)));
         }
         Ok(belonging)
     }
@@ -75,29 +75,29 @@ impl Belonging {
     }
 
     /// Returns the error with which this member stops. Some refusals must outlast a restart, and are recorded.
-    fn refuse(&self, refusal: &Refusal) -> StartError {
-        if let Refusal::LostData(call) = refusal {
+    fn refuse(&self, refusal: &IdentityRefusal) -> StartError {
+        if let IdentityRefusal::LostData(call) = refusal {
             former_cluster::record(&self.file, *call);
         }
         self.error(refusal)
     }
 
-    fn error(&self, refusal: &Refusal) -> StartError {
+    fn error(&self, refusal: &IdentityRefusal) -> StartError {
         let text = refusal.explain(&self.settings, self.file.dir().path());
         match refusal {
-            Refusal::ClusterExists { .. }
-            | Refusal::LostData(_)
-            | Refusal::StillCalls(_)
-            | Refusal::StillAnswers(_) => StartCause::LostData.of(Error::Invalid(text)),
-            Refusal::OtherSettings { .. } | Refusal::Replaced { .. } | Refusal::LostWrites(_) => {
-                StartCause::OtherCluster.of(Error::Invalid(text))
-            }
-            Refusal::MixedFounders(_) => Error::WrongCluster(text).into(),
-            Refusal::Copy { .. } => StartCause::Copy.of(Error::Invalid(text)),
-            Refusal::UnreachableMove { .. }
-            | Refusal::UnlistedMove { .. }
-            | Refusal::UnlistedLeader { .. }
-            | Refusal::UnconfirmedMove { .. } => Error::ChangeRefused(text).into(),
+            IdentityRefusal::ClusterExists { .. }
+            | IdentityRefusal::LostData(_)
+            | IdentityRefusal::StillCalls(_)
+            | IdentityRefusal::StillAnswers(_) => StartCause::LostData.of(Error::Invalid(text)),
+            IdentityRefusal::OtherSettings { .. }
+            | IdentityRefusal::Replaced { .. }
+            | IdentityRefusal::LostWrites(_) => StartCause::OtherCluster.of(Error::Invalid(text)),
+            IdentityRefusal::MixedFounders(_) => Error::WrongCluster(text).into(),
+            IdentityRefusal::Copy { .. } => StartCause::Copy.of(Error::Invalid(text)),
+            IdentityRefusal::UnreachableMove { .. }
+            | IdentityRefusal::UnlistedMove { .. }
+            | IdentityRefusal::UnlistedLeader { .. }
+            | IdentityRefusal::UnconfirmedMove { .. } => Error::ChangeRefused(text).into(),
         }
     }
 }

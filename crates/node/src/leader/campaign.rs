@@ -11,7 +11,7 @@ use quorate_common::env::random;
 use quorate_telemetry::warn;
 use tokio::time::{Instant, sleep};
 
-use super::Leadership;
+use super::LeaderTracker;
 use crate::data_dir::identity_file::IdentityFile;
 
 /// A longer sync was a stall, which says nothing about the next one.
@@ -42,7 +42,7 @@ struct Reasons {
 }
 
 /// Lets this member campaign once the promises that it made before the restart have expired (hazard H2 in ADR 0002).
-pub async fn end_vote_guard(leadership: Arc<Leadership>, identity: Arc<IdentityFile>, guard: Duration) {
+pub async fn end_vote_guard(leadership: Arc<LeaderTracker>, identity: Arc<IdentityFile>, guard: Duration) {
     sleep(guard).await;
     leadership.restraint.0.lock().is_past_vote_guard = true;
     leadership.update_campaigning();
@@ -53,7 +53,7 @@ pub async fn end_vote_guard(leadership: Arc<Leadership>, identity: Arc<IdentityF
     }
 }
 
-impl Leadership {
+impl LeaderTracker {
     /// Leaves the next election to others for this long.
     pub fn postpone_campaign(&self, time: Duration) {
         self.restraint.0.lock().postponed = Some((Instant::now() + time, self.log.term()));

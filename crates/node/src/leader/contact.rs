@@ -8,7 +8,7 @@ use std::{
 use openraft::async_runtime::{Instant as _, WatchReceiver};
 use quorate_common::env::Moment;
 
-use super::Leadership;
+use super::LeaderTracker;
 
 /// The time of the last message from a leader.
 pub struct LeaderContact {
@@ -33,7 +33,7 @@ impl LeaderContact {
     }
 }
 
-impl Leadership {
+impl LeaderTracker {
     /// When Raft was started.
     pub fn started(&self) -> Moment {
         self.contact.started

@@ -8,7 +8,7 @@ use quorate_config::Config;
 use quorate_raft::types::TypeConfig;
 use tokio::time::timeout;
 
-use super::Leadership;
+use super::LeaderTracker;
 use crate::call::Call;
 
 /// How often a write that waits for a quorum's answer asks for a new heartbeat.
@@ -90,7 +90,7 @@ pub fn round_trip_max(config: &Config) -> Duration {
     config.promise().saturating_sub(HEARTBEAT_REFRESH + SUBMISSION_TIME * 2)
 }
 
-impl Leadership {
+impl LeaderTracker {
     /// Whether the quorum is so distant that Raft refuses writes between its answers (hazard H15 in ADR 0002).
     pub fn is_far_from_quorum(&self) -> bool {
         answer_age_max(&self.base.config, self.peers.summary().round_trip_to_quorum)

@@ -41,7 +41,7 @@ use crate::{base::Base, call::Call, handles::Handles, lifecycle::Tasks};
 const LAG_MAX: u64 = 1000;
 
 /// Knows who leads, decides when this member may campaign, and hands leadership over.
-pub struct Leadership {
+pub struct LeaderTracker {
     base: Arc<Base>,
     raft: Raft<Applier>,
     log: LogStore,
@@ -59,15 +59,15 @@ pub struct Leadership {
     quorum_waiters: tokio::sync::Mutex<()>,
 }
 
-impl Leadership {
+impl LeaderTracker {
     /// Builds the part, and adds its tasks. The member does not campaign before `vote_guard` has passed.
     pub fn new(
         handles: &Handles,
         raft: &Raft<Applier>,
         vote_guard: Duration,
         tasks: &mut Tasks,
-    ) -> Arc<Leadership> {
-        let leadership = Arc::new(Leadership {
+    ) -> Arc<LeaderTracker> {
+        let leadership = Arc::new(LeaderTracker {
             base: handles.base.clone(),
             raft: raft.clone(),
             log: handles.log.clone(),
@@ -144,7 +144,7 @@ impl LeadershipChanges {
 /// Announces the changes of the leader and the members. Returns the reason when Raft stops, as it does if its storage fails.
 ///
 /// Raft's own metrics also change with each message from a leader, so no other task waits for them.
-async fn follow_raft(leadership: Arc<Leadership>) -> String {
+async fn follow_raft(leadership: Arc<LeaderTracker>) -> String {
     let (mut metrics, mut known, mut announced) = (leadership.raft.server_metrics(), None, None);
     loop {
         let now =
@@ -172,7 +172,7 @@ async fn follow_raft(leadership: Arc<Leadership>) -> String {
     }
 }
 
-impl Leadership {
+impl LeaderTracker {
     pub fn timeouts(&self) -> Timeouts {
         self.peers.timeouts()
     }

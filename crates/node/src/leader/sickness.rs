@@ -3,10 +3,10 @@
 use quorate_raft::health::Sickness;
 use quorate_types::Error;
 
-use super::Leadership;
+use super::LeaderTracker;
 use crate::call::{Call, Origin};
 
-impl Leadership {
+impl LeaderTracker {
     /// Returns the member's sickness, if its clients are better off elsewhere.
     pub fn sickness_to_avoid(&self) -> Option<Sickness> {
         self.health.sickness().filter(|_| !self.leads())

@@ -11,13 +11,13 @@ use quorate_telemetry::{info, warn};
 use quorate_types::{Error, NodeId};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Leader, Leadership};
+use super::{Leader, LeaderTracker};
 
 /// The minimum time to wait for a new leader during a handover. Even with a very short election timeout, an
 /// election needs time for disk syncs.
 const HANDOVER_MIN: Duration = Duration::from_secs(1);
 
-impl Leadership {
+impl LeaderTracker {
     /// How long to wait for a new leader.
     pub fn handover_timeout(&self) -> Duration {
         self.base.config.election_timeout_max.max(HANDOVER_MIN) + self.handover_time()
@@ -36,7 +36,7 @@ impl Leadership {
         self.transfer_to(self.successor(to)?, deadline).await
     }
 
-    /// Like [`Leadership::hand_over`], for a successor that has been chosen already.
+    /// Like [`LeaderTracker::hand_over`], for a successor that has been chosen already.
     pub async fn transfer_to(&self, successor: NodeId, deadline: Instant) -> Result<(), Error> {
         info!(successor, "handing over leadership");
         // The transfer itself also waits for the grants, but gives up before that of a dead member has ended.

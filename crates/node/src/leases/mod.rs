@@ -24,7 +24,7 @@ use crate::{
     call::Call,
     deadlines::{Deadlines, PENDING_POLL},
     handles::Handles,
-    leader::Leadership,
+    leader::LeaderTracker,
     lifecycle::Tasks,
     read::Reads,
     write::Writes,
@@ -33,7 +33,7 @@ use crate::{
 /// Renews and expires the leases of clients.
 pub struct Leases {
     base: Arc<Base>,
-    leadership: Arc<Leadership>,
+    leadership: Arc<LeaderTracker>,
     reads: Arc<Reads>,
     writes: Arc<Writes>,
     state: StateReader,
@@ -49,7 +49,7 @@ impl Leases {
     /// Builds the part, and adds its tasks.
     pub fn new(
         handles: &Handles,
-        leadership: &Arc<Leadership>,
+        leadership: &Arc<LeaderTracker>,
         reads: &Arc<Reads>,
         writes: &Arc<Writes>,
         tasks: &mut Tasks,

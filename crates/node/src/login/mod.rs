@@ -52,7 +52,7 @@ const VERDICTS_MAX: usize = 16 << 10;
 type Digest = [u8; 32];
 
 /// Whether a password is right. Concurrent logins with the same password wait for one hash.
-type Verdict = Arc<OnceCell<bool>>;
+type PasswordCheck = Arc<OnceCell<bool>>;
 
 /// A user at an address. Addresses take turns at hashing, and so do the users at one address.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -81,7 +81,7 @@ pub struct Logins {
 #[derive(Default)]
 struct Recent {
     attempts: Attempts,
-    verdicts: HashMap<Digest, Verdict>,
+    verdicts: HashMap<Digest, PasswordCheck>,
 }
 
 /// A login, with what the member knows about its user.
@@ -231,7 +231,7 @@ impl Recent {
         attempt: Attempt,
         login: &Login,
         question: Digest,
-    ) -> Result<(Verdict, Vec<Account>), Error> {
+    ) -> Result<(PasswordCheck, Vec<Account>), Error> {
         let accounts = self.attempts.admit(attempt, login)?;
         if let Some(verdict) = self.verdicts.get(&question) {
             return Ok((verdict.clone(), Vec::new()));

@@ -5,7 +5,7 @@ use quorate_types::{Error, MemberChange, NewMember, NodeId, input::Address, muta
 
 use super::MembershipChanges;
 use super::Plan;
-use crate::identity::calls::Route;
+use crate::identity::calls::Via;
 
 impl MembershipChanges {
     /// Checks the addresses in a change, and rewrites them as `host:port`.
@@ -53,7 +53,7 @@ impl MembershipChanges {
 
     /// Returns whether member `id` of this cluster answers at `addr`. Fails if a member of another cluster does.
     async fn answers_at(&self, id: NodeId, addr: &str) -> Result<bool, Error> {
-        match self.calls.identify(Route::Expected(id), addr).await.ok().map(|member| member.cluster_id) {
+        match self.calls.identify(Via::Expected(id), addr).await.ok().map(|member| member.cluster_id) {
             None | Some(0) => Ok(false),
             Some(cluster_id) if cluster_id == self.base.cluster_id => Ok(true),
             Some(other) => Err(Error::ChangeRefused(format!(

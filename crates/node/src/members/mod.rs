@@ -53,10 +53,10 @@ use crate::{
     data_dir::identity_file::IdentityFile,
     handles::Handles,
     identity::{
-        calls::{Calls, Route},
-        guard::Guard,
+        calls::{Calls, Via},
+        guard::IdentityGuard,
     },
-    leader::{Leader, Leadership, transfer::lagging_error},
+    leader::{Leader, LeaderTracker, transfer::lagging_error},
     lifecycle::Tasks,
     read::Reads,
     write,
@@ -74,7 +74,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Changes the membership, and keeps this member's own entry in it right.
 pub struct MembershipChanges {
     base: Arc<Base>,
-    leadership: Arc<Leadership>,
+    leadership: Arc<LeaderTracker>,
     reads: Arc<Reads>,
     raft: Raft<Applier>,
     state: StateReader,
@@ -84,7 +84,7 @@ pub struct MembershipChanges {
     space: Arc<DiskSpace>,
     peer_clients: Arc<PeerClients>,
     identity: Arc<IdentityFile>,
-    guard: Arc<Guard>,
+    guard: Arc<IdentityGuard>,
     calls: Arc<Calls>,
     /// The random number of this process.
     process: u64,
@@ -96,9 +96,9 @@ impl MembershipChanges {
     pub fn new(
         handles: &Handles,
         raft: &Raft<Applier>,
-        leadership: &Arc<Leadership>,
+        leadership: &Arc<LeaderTracker>,
         reads: &Arc<Reads>,
-        guard: &Arc<Guard>,
+        guard: &Arc<IdentityGuard>,
         calls: Arc<Calls>,
         tasks: &mut Tasks,
     ) -> Arc<MembershipChanges> {
@@ -320,7 +320,7 @@ impl MembershipChanges {
         }
         let others = membership.nodes().filter(|(id, _)| **id != self.base.config.id);
         let outdated = others.map(|(id, peer)| async move {
-            let member = self.calls.identify(Route::Member(*id), &peer.peer_addr).await;
+            let member = self.calls.identify(Via::Member(*id), &peer.peer_addr).await;
             member.map_or(is_upgrade, |member| member.format < needed).then_some(*id)
         });
         let outdated: BTreeSet<_> = join_all(outdated).await.into_iter().flatten().collect();
@@ -377,7 +377,7 @@ impl MembershipChanges {
             return Some(probe.index_bytes_max);
         }
         let addr = self.leadership.peer_addrs().remove(&id)?;
-        Some(self.calls.identify(Route::Member(id), &addr).await.ok()?.index_bytes_max)
+        Some(self.calls.identify(Via::Member(id), &addr).await.ok()?.index_bytes_max)
     }
 }
 

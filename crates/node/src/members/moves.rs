@@ -1,4 +1,4 @@
-//! Handles the new address that a member announces. The `Guard` decides whether following it is safe. While there is a
+//! Handles the new address that a member announces. The `IdentityGuard` decides whether following it is safe. While there is a
 //! leader, it alone asks, and the others learn the address from the log.
 
 use quorate_types::{Error, NodeId};

@@ -16,7 +16,7 @@ use super::{
     JOIN_TIMEOUT, MembershipChanges, in_progress, listed,
     plan::{Admit, Plan, has_vacancy, only_voter},
 };
-use crate::identity::calls::Route;
+use crate::identity::calls::Via;
 
 /// How long the answer to a removal waits for the other members' `peers`. A member that is down never sends them.
 const LISTS_TIMEOUT: Duration = Duration::from_millis(500);
@@ -33,7 +33,7 @@ impl MembershipChanges {
         }
         let others = addrs.iter().filter(|(other, _)| **other != self.base.config.id);
         let answers = others
-            .map(|(other, addr)| timeout(LISTS_TIMEOUT, self.calls.identify(Route::Member(*other), addr)));
+            .map(|(other, addr)| timeout(LISTS_TIMEOUT, self.calls.identify(Via::Member(*other), addr)));
         let mut replies = join_all(answers).await.into_iter().flatten().flatten();
         replies.any(|reply| reply.peers.contains(&address)).then_some(address)
     }
@@ -48,7 +48,7 @@ impl MembershipChanges {
         others.remove(&id);
         let silent =
             addrs.iter().filter(|(other, _)| others.contains(other)).map(|(other, addr)| async move {
-                self.calls.identify(Route::Member(*other), addr).await.is_err().then_some(*other)
+                self.calls.identify(Via::Member(*other), addr).await.is_err().then_some(*other)
             });
         let down: BTreeSet<_> = join_all(silent).await.into_iter().flatten().collect();
         if down.len() * 2 < others.len() {
@@ -69,7 +69,7 @@ impl MembershipChanges {
         }
         // An open connection still leads to the old member after its name has been given to another machine.
         let former: Vec<_> = self.current(|current| Ok(current.former_members(peer_addr, key).collect()))?;
-        let at_former = join_all(former.iter().map(|id| self.calls.identify(Route::Member(*id), peer_addr)));
+        let at_former = join_all(former.iter().map(|id| self.calls.identify(Via::Member(*id), peer_addr)));
         let (at_former, at_address, alias) =
             tokio::join!(at_former, self.process_at(peer_addr), self.alias_of(peer_addr, process));
         let found =
@@ -97,7 +97,7 @@ impl MembershipChanges {
     }
 
     async fn process_at(&self, addr: &str) -> Result<u64, Error> {
-        self.calls.identify(Route::Anybody, addr).await.map(|answer| answer.process)
+        self.calls.identify(Via::Anybody, addr).await.map(|answer| answer.process)
     }
 
     /// Plans the join of a replica, or makes room for it and tells it to ask again.

@@ -28,14 +28,14 @@ use self::{
     leader_lease::LeaderLease,
 };
 use crate::{
-    admission::Admission, applied::ApplyProgress, base::Base, handles::Handles, leader::Leadership,
+    admission::Admission, applied::ApplyProgress, base::Base, handles::Handles, leader::LeaderTracker,
     lifecycle::Tasks, write::Writes,
 };
 
 /// Proves the consistency level of reads.
 pub struct Reads {
     base: Arc<Base>,
-    leadership: Arc<Leadership>,
+    leadership: Arc<LeaderTracker>,
     writes: Arc<Writes>,
     raft: Raft<Applier>,
     log: LogStore,
@@ -54,7 +54,7 @@ impl Reads {
     pub fn new(
         handles: &Handles,
         raft: &Raft<Applier>,
-        leadership: &Arc<Leadership>,
+        leadership: &Arc<LeaderTracker>,
         writes: &Arc<Writes>,
         tasks: &mut Tasks,
     ) -> Arc<Reads> {

@@ -29,12 +29,12 @@ use quorate_store::state::StateReader;
 use quorate_types::Error;
 
 use self::reclaim::Defragmenter;
-use crate::{base::Base, handles::Handles, leader::Leadership, lifecycle::Tasks, write::Writes};
+use crate::{base::Base, handles::Handles, leader::LeaderTracker, lifecycle::Tasks, write::Writes};
 
 /// Says whether there is room for a write, and makes room.
 pub struct Room {
     base: Arc<Base>,
-    leadership: Arc<Leadership>,
+    leadership: Arc<LeaderTracker>,
     writes: Arc<Writes>,
     raft: Raft<Applier>,
     log: LogStore,
@@ -54,7 +54,7 @@ impl Room {
     pub fn new(
         handles: &Handles,
         raft: &Raft<Applier>,
-        leadership: &Arc<Leadership>,
+        leadership: &Arc<LeaderTracker>,
         writes: &Arc<Writes>,
         tasks: &mut Tasks,
     ) -> Arc<Room> {

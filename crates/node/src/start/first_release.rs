@@ -8,7 +8,7 @@ use quorate_types::Error;
 
 use crate::{
     data_dir::identity::DataDir,
-    identity::calls::{Calls, Route},
+    identity::calls::{Calls, Via},
 };
 
 /// Refuses to take over the data of the first release while another member still runs that release. The two
@@ -20,7 +20,7 @@ pub async fn refuse_first_release_peers(config: &Config, dir: &DataDir, env: &En
     }
     let calls = Calls::new(config, env);
     let others = config.members.iter().filter(|(id, _)| **id != config.id);
-    let replies = join_all(others.map(|(id, addr)| calls.identify(Route::Expected(*id), &addr.peer))).await;
+    let replies = join_all(others.map(|(id, addr)| calls.identify(Via::Expected(*id), &addr.peer))).await;
     // Every later version reports its log format.
     match replies.into_iter().flatten().find(|reply| reply.format == 0) {
         None => Ok(()),

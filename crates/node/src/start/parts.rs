@@ -16,8 +16,8 @@ use crate::{
     divergence::Comparison,
     handles::Handles,
     health::Monitor,
-    identity::{calls::Calls, guard::Guard},
-    leader::Leadership,
+    identity::{calls::Calls, guard::IdentityGuard},
+    leader::LeaderTracker,
     leases::Leases,
     lifecycle::Tasks,
     lock_calls::LockCalls,
@@ -39,8 +39,9 @@ pub fn assemble(
     let holders = Arc::new(Holders::default());
     let mut tasks = Tasks::default();
 
-    let leadership = Leadership::new(handles, raft, vote_guard, &mut tasks);
-    let guard = Guard::new(handles, raft, &leadership, belonging, calls.clone(), holders.clone(), &mut tasks);
+    let leadership = LeaderTracker::new(handles, raft, vote_guard, &mut tasks);
+    let guard =
+        IdentityGuard::new(handles, raft, &leadership, belonging, calls.clone(), holders.clone(), &mut tasks);
     let writes = Writes::new(handles, raft, &leadership, &mut tasks);
     let room = Room::new(handles, raft, &leadership, &writes, &mut tasks);
     let reads = Reads::new(handles, raft, &leadership, &writes, &mut tasks);

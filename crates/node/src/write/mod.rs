@@ -37,7 +37,7 @@ use crate::{
     call::Call,
     deadlines::{Deadlines, PENDING_POLL, unapplied::Tracked},
     handles::Handles,
-    leader::{Leader, Leadership},
+    leader::{Leader, LeaderTracker},
     lifecycle::Tasks,
 };
 
@@ -50,7 +50,7 @@ type Written = Result<ClientWriteResponse<TypeConfig>, ClientWriteError<TypeConf
 /// Proposes commands, here or at the leader.
 pub struct Writes {
     base: Arc<Base>,
-    leadership: Arc<Leadership>,
+    leadership: Arc<LeaderTracker>,
     raft: Raft<Applier>,
     state: StateReader,
     members: Arc<Members>,
@@ -67,7 +67,7 @@ impl Writes {
     pub fn new(
         handles: &Handles,
         raft: &Raft<Applier>,
-        leadership: &Arc<Leadership>,
+        leadership: &Arc<LeaderTracker>,
         tasks: &mut Tasks,
     ) -> Arc<Writes> {
         let writes = Arc::new(Writes {

@@ -30,13 +30,13 @@ pub(super) struct ReadGrants {
 #[derive(Default)]
 struct Follower {
     received: Position,
-    grant: Option<Grant>,
+    grant: Option<ReadGrant>,
     /// The last grant that was counted as a stall.
-    outwaited: Option<Grant>,
+    outwaited: Option<ReadGrant>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Grant {
+struct ReadGrant {
     ends: Moment,
     /// Tells a grant from its renewal, which a recall that was sent earlier does not cover.
     renewals: u64,
@@ -128,8 +128,8 @@ impl ReadLeases {
             return None;
         }
         let grant = &mut grants.followers.get_mut(&member)?.grant;
-        let earlier = grant.unwrap_or(Grant { ends: now, renewals: 0 });
-        *grant = Some(Grant { ends: earlier.ends.max(own.ends()), renewals: earlier.renewals + 1 });
+        let earlier = grant.unwrap_or(ReadGrant { ends: now, renewals: 0 });
+        *grant = Some(ReadGrant { ends: earlier.ends.max(own.ends()), renewals: earlier.renewals + 1 });
         let duration = own.ends().since(now).mul_f64(1.0 - self.clock_drift_max);
         let lease = Lease { floor, duration, is_lendable: false };
         self.report(Event::Granted(member, lease));
@@ -159,7 +159,7 @@ impl ReadLeases {
         join_all(grants.into_iter().map(|(member, grant)| self.recall_from(member, grant, clients))).await;
     }
 
-    async fn recall_from(&self, member: NodeId, grant: Grant, clients: &PeerClients) {
+    async fn recall_from(&self, member: NodeId, grant: ReadGrant, clients: &PeerClients) {
         let given_up = async {
             let Ok(mut client) = clients.to(member, "") else { return pending().await };
             if client.recall_lease().await.is_err() {
@@ -173,10 +173,10 @@ impl ReadLeases {
         }
     }
 
-    fn record_recall(&self, member: NodeId, grant: Grant) {
+    fn record_recall(&self, member: NodeId, grant: ReadGrant) {
         let mut grants = self.grants.lock();
         if let Some(follower) = grants.followers.get_mut(&member).filter(|f| f.grant == Some(grant)) {
-            follower.grant = Some(Grant { ends: self.env.now(), ..grant });
+            follower.grant = Some(ReadGrant { ends: self.env.now(), ..grant });
             self.report(Event::Recalled(member));
         }
         drop(grants);

@@ -38,7 +38,7 @@ pub struct Request {
 }
 
 #[derive(Default)]
-pub(super) struct Held {
+pub(super) struct HeldLease {
     lease: Option<Running>,
     /// Counts the times that the lease was voided. The answer to an earlier request is void too.
     voidings: u64,
@@ -59,7 +59,7 @@ impl Running {
     }
 }
 
-impl Held {
+impl HeldLease {
     pub fn valid_at(&self, now: Moment) -> Option<Running> {
         self.lease.filter(|lease| now < lease.ends())
     }

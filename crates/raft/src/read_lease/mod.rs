@@ -23,7 +23,7 @@ pub use self::{
     event::{Cause, Event, Observer},
     held::{Lease, LeaseOrigin},
 };
-use self::{grants::ReadGrants, held::Held};
+use self::{grants::ReadGrants, held::HeldLease};
 
 /// An index in the log of the leader of a term. The term is not that of the entry, which may be older.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +39,7 @@ pub struct ReadLeases {
     clock_drift_max: f64,
     /// How long a borrower may take to catch up before it is refused.
     lag_max: Duration,
-    held: RwLock<Held>,
+    held: RwLock<HeldLease>,
     /// Locked before `held`, if both are needed.
     grants: Mutex<ReadGrants>,
     /// Notified when a member acknowledges entries or gives up its grant.

@@ -6,7 +6,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use openraft::async_runtime::WatchReceiver;
-use quorate_identity::Refusal;
+use quorate_identity::IdentityRefusal;
 use quorate_types::{Error, NodeId, mutant::Mutant};
 
 use super::PeerContext;
@@ -26,7 +26,7 @@ impl<L> PeerContext<L> {
         if found.process == process {
             Ok(())
         } else {
-            Err(Error::Invalid(Refusal::explain_copy(id, &found.peer_addr)))
+            Err(Error::Invalid(IdentityRefusal::explain_copy(id, &found.peer_addr)))
         }
     }
 

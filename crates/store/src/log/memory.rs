@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, io, sync::Arc};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{
-    Backend, LogState, Op, RaftLog, Record,
+    Backend, LogOp, LogState, RaftLog, Record,
     queue::{Queue, QueuedLog},
 };
 
@@ -77,21 +77,21 @@ impl Disk {
 }
 
 impl Image {
-    fn apply(&mut self, op: &Op) {
+    fn apply(&mut self, op: &LogOp) {
         match op {
-            Op::Append(records) => {
+            LogOp::Append(records) => {
                 self.entries.extend(records.iter().map(|record| (record.at.index, record.clone())));
             }
-            Op::Truncate(last) => drop(self.entries.split_off(&last.map_or(0, |last| last.index + 1))),
-            Op::Purge(upto) => self.entries = self.entries.split_off(&upto.index.saturating_add(1)),
-            Op::Vote(_) | Op::Committed(_) => {}
+            LogOp::Truncate(last) => drop(self.entries.split_off(&last.map_or(0, |last| last.index + 1))),
+            LogOp::Purge(upto) => self.entries = self.entries.split_off(&upto.index.saturating_add(1)),
+            LogOp::Vote(_) | LogOp::Committed(_) => {}
         }
         self.state.apply(op);
     }
 }
 
 impl Backend for Disk {
-    fn commit(&self, ops: &[Op]) -> io::Result<()> {
+    fn commit(&self, ops: &[LogOp]) -> io::Result<()> {
         let mut image = self.image();
         let failure = image.failure;
         if matches!(failure, None | Some(WriteFault::Written)) {

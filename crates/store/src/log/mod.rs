@@ -172,7 +172,7 @@ pub const QUEUE_BYTES_MAX: usize = 64 << 20;
 
 /// A change to the log.
 #[derive(Clone, Debug)]
-enum Op {
+enum LogOp {
     Append(Vec<Record>),
     Vote(Vote),
     Committed(LogId),
@@ -183,13 +183,13 @@ enum Op {
 
 impl LogState {
     /// Applies an operation that [`view::View::check`] has accepted.
-    fn apply(&mut self, op: &Op) {
+    fn apply(&mut self, op: &LogOp) {
         match op {
-            Op::Append(records) => self.last = records.last().map(|record| record.at).or(self.last),
-            Op::Vote(vote) => self.vote = Some(*vote),
-            Op::Committed(at) => self.committed = Some(*at),
-            Op::Truncate(last) => self.last = last.or(self.purged),
-            Op::Purge(upto) => {
+            LogOp::Append(records) => self.last = records.last().map(|record| record.at).or(self.last),
+            LogOp::Vote(vote) => self.vote = Some(*vote),
+            LogOp::Committed(at) => self.committed = Some(*at),
+            LogOp::Truncate(last) => self.last = last.or(self.purged),
+            LogOp::Purge(upto) => {
                 self.purged = Some(*upto);
                 self.last = self.last.filter(|last| last.index > upto.index).or(self.purged);
             }
@@ -206,7 +206,7 @@ trait Backend: Send + Sync + 'static {
     /// Applies the operations in order. They are readable and durable when this returns.
     ///
     /// Any error or panic is fatal: the queue sends no more operations.
-    fn commit(&self, ops: &[Op]) -> io::Result<()>;
+    fn commit(&self, ops: &[LogOp]) -> io::Result<()>;
 
     /// Reads entry `index`, which must exist, along with any adjacent entries stored with it.
     fn read(&self, index: u64) -> io::Result<Vec<Record>>;

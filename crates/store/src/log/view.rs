@@ -7,7 +7,7 @@ use std::{collections::VecDeque, io, ops::Range};
 
 use quorate_types::LogId;
 
-use super::{LogState, Op, Record, Vote};
+use super::{LogOp, LogState, Record, Vote};
 
 /// The state of a log, including queued operations.
 #[derive(Debug)]
@@ -51,53 +51,53 @@ impl View {
     ///
     /// # Errors
     /// `InvalidInput`: the operation contradicts the log.
-    pub fn check(&self, op: &Op) -> io::Result<bool> {
+    pub fn check(&self, op: &LogOp) -> io::Result<bool> {
         let state = &self.state;
         match op {
-            Op::Append(records) => self.check_append(records).map(|()| !records.is_empty()),
-            Op::Vote(vote) => self.check_vote(*vote).map(|()| true),
-            Op::Committed(at) => {
+            LogOp::Append(records) => self.check_append(records).map(|()| !records.is_empty()),
+            LogOp::Vote(vote) => self.check_vote(*vote).map(|()| true),
+            LogOp::Committed(at) => {
                 Ok(Some(at.index) > state.committed.map(|at| at.index) && at.index < self.next())
             }
-            Op::Truncate(last) => {
+            LogOp::Truncate(last) => {
                 let keep = last.map(|last| last.index);
                 if keep >= state.last.map(|last| last.index) {
                     return Ok(false);
                 }
                 self.check_truncate(*last).map(|()| !self.is_empty())
             }
-            Op::Purge(upto) if Some(upto.index) <= state.purged.map(|at| at.index) => Ok(false),
+            LogOp::Purge(upto) if Some(upto.index) <= state.purged.map(|at| at.index) => Ok(false),
             // There is nothing to purge, because the log begins after `upto`.
-            Op::Purge(upto) if !self.is_empty() && upto.index.saturating_add(1) < self.first => Ok(false),
-            Op::Purge(upto) => self.check_purge(*upto).map(|()| true),
+            LogOp::Purge(upto) if !self.is_empty() && upto.index.saturating_add(1) < self.first => Ok(false),
+            LogOp::Purge(upto) => self.check_purge(*upto).map(|()| true),
         }
     }
 
     /// Applies an operation that [`Self::check`] has accepted. `number` is the operation's sequence number,
     /// which is later passed to [`Self::stored`].
-    pub fn apply(&mut self, number: u64, op: &Op) {
+    pub fn apply(&mut self, number: u64, op: &LogOp) {
         match op {
-            Op::Append(records) => {
+            LogOp::Append(records) => {
                 if self.is_empty() {
                     self.first = records.first().map_or(self.first, |record| record.at.index);
                 }
                 self.pending.extend(records.iter().cloned().map(|record| (number, record)));
             }
-            Op::Truncate(last) => {
+            LogOp::Truncate(last) => {
                 let keep = last.map(|last| last.index);
                 self.removals += 1;
                 while self.pending.back().is_some_and(|(_, record)| Some(record.at.index) > keep) {
                     self.pending.pop_back();
                 }
             }
-            Op::Purge(upto) => {
+            LogOp::Purge(upto) => {
                 self.removals += 1;
                 self.first = self.first.max(upto.index.saturating_add(1));
                 while self.pending.front().is_some_and(|(_, record)| record.at.index <= upto.index) {
                     self.pending.pop_front();
                 }
             }
-            Op::Vote(_) | Op::Committed(_) => {}
+            LogOp::Vote(_) | LogOp::Committed(_) => {}
         }
         self.state.apply(op);
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_identity::{Refusal, Step, Wait};
+use quorate_identity::{IdentityRefusal, Step, Wait};
 
 use crate::{
     rules::Rules,
@@ -68,8 +68,10 @@ impl World {
             return true;
         }
         let refused = steps.iter().find(|(_, step)| {
-            let is_outdated = matches!(step, Step::Stop(Refusal::StillAnswers(_) | Refusal::LostWrites(_)));
-            is_outdated || matches!(step, Step::Stop(Refusal::Copy { .. }) | Step::Wait(Wait::HasLeft(_)))
+            let is_outdated =
+                matches!(step, Step::Stop(IdentityRefusal::StillAnswers(_) | IdentityRefusal::LostWrites(_)));
+            is_outdated
+                || matches!(step, Step::Stop(IdentityRefusal::Copy { .. }) | Step::Wait(Wait::HasLeft(_)))
         });
         if let Some((host, _)) = refused {
             self.mount(*host, Disk::default());

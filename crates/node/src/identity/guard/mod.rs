@@ -1,6 +1,6 @@
 //! The part of a running member that decides whether it may serve, and acts on that.
 //!
-//! `survey` keeps the record current. After each change, [`Guard::act`] takes the step that the decision returns.
+//! `survey` keeps the record current. After each change, [`IdentityGuard::act`] takes the step that the decision returns.
 
 mod moves;
 mod survey;
@@ -11,7 +11,7 @@ use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use quorate_client::recipes::Holders;
-use quorate_identity::{Conflict, Data, Directory, Memory, Refusal, Step};
+use quorate_identity::{Conflict, Data, Directory, IdentityRefusal, Memory, Step};
 use quorate_raft::{
     log_store::LogStore,
     members::Members,
@@ -28,9 +28,9 @@ use tokio::time::{Instant, timeout};
 
 use super::{
     Belonging,
-    calls::{Calls, Route},
+    calls::{Calls, Via},
 };
-use crate::{base::Base, handles::Handles, leader::Leadership, lifecycle::Tasks, start_error::StartError};
+use crate::{base::Base, handles::Handles, leader::LeaderTracker, lifecycle::Tasks, start_error::StartError};
 
 /// A member counts as leaderless after this many heartbeat intervals, and then calls its peers at that interval.
 const CALL_HEARTBEATS: u32 = 2;
@@ -38,9 +38,9 @@ const CALL_HEARTBEATS: u32 = 2;
 /// How often a conflict that lasts is logged again.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
-pub struct Guard {
+pub struct IdentityGuard {
     base: Arc<Base>,
-    leadership: Arc<Leadership>,
+    leadership: Arc<LeaderTracker>,
     raft: Raft<Applier>,
     log: LogStore,
     state: StateReader,
@@ -56,19 +56,19 @@ pub struct Guard {
     saved: Mutex<Memory>,
 }
 
-impl Guard {
+impl IdentityGuard {
     /// Builds the part, and adds its task.
     pub fn new(
         handles: &Handles,
         raft: &Raft<Applier>,
-        leadership: &Arc<Leadership>,
+        leadership: &Arc<LeaderTracker>,
         belonging: Arc<Belonging>,
         calls: Arc<Calls>,
         holders: Arc<Holders>,
         tasks: &mut Tasks,
-    ) -> Arc<Guard> {
+    ) -> Arc<IdentityGuard> {
         let saved = handles.identity.identity().map(|own| own.memory()).unwrap_or_default();
-        let guard = Arc::new(Guard {
+        let guard = Arc::new(IdentityGuard {
             base: handles.base.clone(),
             leadership: leadership.clone(),
             raft: raft.clone(),
@@ -189,14 +189,14 @@ impl Guard {
         let step = self.belonging.record.lock().next_step();
         match &step {
             Step::Serve(conflict) => self.take_stand(conflict.clone()),
-            Step::StandAside(conflict) | Step::Stop(Refusal::LostWrites(conflict)) => {
+            Step::StandAside(conflict) | Step::Stop(IdentityRefusal::LostWrites(conflict)) => {
                 self.take_stand(Some(conflict.clone()));
             }
             Step::Stop(_) | Step::Bootstrap(_) | Step::Join(_) | Step::Resume | Step::Wait(_) => {}
         }
         self.save_memory().await;
         let Step::Stop(refusal) = step else { return Ok(()) };
-        if matches!(refusal, Refusal::LostWrites(_)) {
+        if matches!(refusal, IdentityRefusal::LostWrites(_)) {
             self.report_lost_writes().await;
         }
         Err(self.belonging.refuse(&refusal))
@@ -258,7 +258,7 @@ impl Guard {
         let others = self.other_members();
         let reports = others.iter().map(|(id, address)| {
             let report = async move |mut client: PeerClient| client.identify(request).await;
-            self.calls.call(Route::Member(*id), address, report)
+            self.calls.call(Via::Member(*id), address, report)
         });
         let _ = timeout(self.leadership.timeouts().first_answers(), join_all(reports)).await;
     }

@@ -5,10 +5,10 @@ use quorate_identity::{Answer, Move, MoveStep, Witness};
 use quorate_raft::peer_clients::PeerClients;
 use quorate_types::{Error, NodeId};
 
-use super::Guard;
-use crate::identity::calls::{Calls, Route, answer};
+use super::IdentityGuard;
+use crate::identity::calls::{Calls, Via, answer};
 
-impl Guard {
+impl IdentityGuard {
     /// Fails unless the member `id` may use `new` instead of `old` as its peer address. Starts to dial the new address,
     /// if it cannot be committed otherwise. `announcer` is the process that has asked.
     pub async fn follow_move(
@@ -61,7 +61,7 @@ impl Guard {
         let stays = answer.as_ref().is_some_and(|it| self.is_member(id, it));
         let moved_to = moved_to.filter(|_| !stays);
         let finds = match moved_to.as_ref().or(stays.then_some(&address)) {
-            Some(address) => self.calls_anywhere().locate(Route::Member(id), address, mover).await,
+            Some(address) => self.calls_anywhere().locate(Via::Member(id), address, mover).await,
             None => None,
         };
         Witness { id, answer, moved_to, finds }

@@ -9,10 +9,10 @@ use futures::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
 use quorate_identity::{Record, Target};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{CALL_HEARTBEATS, Guard};
+use super::{CALL_HEARTBEATS, IdentityGuard};
 use crate::{
     base::IDLE_TICK,
-    identity::calls::{Route, observe},
+    identity::calls::{Via, observe},
 };
 
 /// The longest time between two calls to an address at which all is well.
@@ -29,7 +29,7 @@ enum Question {
     WhoIsHere,
 }
 
-impl Guard {
+impl IdentityGuard {
     /// Asks every question once. It waits only briefly for silent addresses.
     pub(super) async fn ask_once(&self) {
         let targets = self.belonging.record.lock().targets();
@@ -142,7 +142,7 @@ impl Guard {
     async fn ask_who_is_here(&self) {
         let (me, others) = (self.base.config.id, self.other_members());
         let mut answers: FuturesUnordered<_> =
-            others.iter().map(|(id, address)| self.calls.locate(Route::Member(*id), address, me)).collect();
+            others.iter().map(|(id, address)| self.calls.locate(Via::Member(*id), address, me)).collect();
         let mut found = Vec::new();
         while let Some(answer) = answers.next().await {
             found.extend(answer);

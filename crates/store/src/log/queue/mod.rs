@@ -22,7 +22,7 @@ use parking_lot::{Condvar, Mutex};
 use quorate_types::{LogId, error::panic_text};
 
 use super::{
-    Backend, Completion, LogState, Op, QUEUE_BYTES_MAX, RaftLog, Record, Stopwatch, Vote, closed, damaged,
+    Backend, Completion, LogOp, LogState, QUEUE_BYTES_MAX, RaftLog, Record, Stopwatch, Vote, closed, damaged,
     view::{ReadPlan, View},
 };
 
@@ -51,13 +51,13 @@ struct Inner {
 }
 
 enum Item {
-    Op(Op),
+    Op(LogOp),
     Done(Completion),
 }
 
 /// Operations that are committed together, and the completions to call once they are durable.
 struct Group {
-    ops: Vec<Op>,
+    ops: Vec<LogOp>,
     completions: Vec<Completion>,
     /// The sequence number of the last operation.
     last_op: u64,
@@ -92,7 +92,7 @@ impl Queue {
     /// and 1 for every other operation.
     pub fn queued_sizes(&self) -> Vec<usize> {
         let size = |item: &Item| match item {
-            Item::Op(Op::Append(records)) => Some(records.len()),
+            Item::Op(LogOp::Append(records)) => Some(records.len()),
             Item::Op(_) => Some(1),
             Item::Done(_) => None,
         };
@@ -136,7 +136,7 @@ impl Queue {
         }
     }
 
-    fn commit(&self, ops: &[Op]) -> io::Result<()> {
+    fn commit(&self, ops: &[LogOp]) -> io::Result<()> {
         let Some(stopwatch) = self.stopwatch.get() else { return self.backend.commit(ops) };
         let mut result = None;
         stopwatch(&mut || result = Some(self.backend.commit(ops)));
@@ -165,7 +165,7 @@ impl Queue {
             let mut inner = self.inner.lock();
             (inner.take(usize::MAX), inner.fail(&io::Error::new(io::ErrorKind::ConnectionAborted, "crashed")))
         };
-        let survivors: Vec<Op> = group.ops.into_iter().flat_map(split).take(keep).collect();
+        let survivors: Vec<LogOp> = group.ops.into_iter().flat_map(split).take(keep).collect();
         let result = catch_panic(|| self.backend.commit(&survivors));
         group.completions.into_iter().for_each(|done| done(Err(end.error())));
         result
@@ -173,7 +173,7 @@ impl Queue {
 
     /// Checks an operation, applies it to the view, and queues it with its completion. If the
     /// operation is refused, the completion gets the error too.
-    fn submit(&self, op: Option<Op>, done: Option<Completion>) -> io::Result<()> {
+    fn submit(&self, op: Option<LogOp>, done: Option<Completion>) -> io::Result<()> {
         let bytes = op.as_ref().map_or(0, payload_bytes);
         let is_full = |inner: &mut Inner| inner.bytes > 0 && inner.bytes + bytes > QUEUE_BYTES_MAX;
         let mut inner = self.inner.lock();
@@ -242,7 +242,7 @@ impl Inner {
     /// Whether the writer should wake up. A committed position is only a hint and not worth a separate
     /// sync, so it waits for the next group.
     fn has_work(&self) -> bool {
-        self.items.iter().any(|item| !matches!(item, Item::Op(Op::Committed(_))))
+        self.items.iter().any(|item| !matches!(item, Item::Op(LogOp::Committed(_))))
     }
 
     fn failure(&self) -> Option<End> {
@@ -263,7 +263,7 @@ impl Inner {
         }
     }
 
-    fn accept(&mut self, op: Option<Op>) -> io::Result<()> {
+    fn accept(&mut self, op: Option<LogOp>) -> io::Result<()> {
         if let Some(end) = &self.end {
             return Err(end.error());
         }
@@ -275,10 +275,12 @@ impl Inner {
         Ok(())
     }
 
-    fn enqueue(&mut self, op: Op) {
+    fn enqueue(&mut self, op: LogOp) {
         self.bytes += payload_bytes(&op);
         // A newer committed position replaces a queued one, so that positions do not pile up between appends.
-        if let (Op::Committed(_), Some(Item::Op(last @ Op::Committed(_)))) = (&op, self.items.back_mut()) {
+        if let (LogOp::Committed(_), Some(Item::Op(last @ LogOp::Committed(_)))) =
+            (&op, self.items.back_mut())
+        {
             self.view.apply(self.queued, &op);
             *last = op;
             return;
@@ -314,17 +316,17 @@ fn catch_panic<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     })
 }
 
-fn payload_bytes(op: &Op) -> usize {
+fn payload_bytes(op: &LogOp) -> usize {
     match op {
-        Op::Append(records) => records.iter().map(|record| record.payload.len()).sum(),
+        LogOp::Append(records) => records.iter().map(|record| record.payload.len()).sum(),
         _ => 0,
     }
 }
 
 /// Splits an append into one operation per entry.
-fn split(op: Op) -> Vec<Op> {
+fn split(op: LogOp) -> Vec<LogOp> {
     match op {
-        Op::Append(records) => records.into_iter().map(|record| Op::Append(vec![record])).collect(),
+        LogOp::Append(records) => records.into_iter().map(|record| LogOp::Append(vec![record])).collect(),
         op => vec![op],
     }
 }
@@ -384,23 +386,23 @@ impl RaftLog for QueuedLog {
     }
 
     fn append(&self, records: Vec<Record>, done: Completion) -> io::Result<()> {
-        self.queue.submit(Some(Op::Append(records)), Some(done))
+        self.queue.submit(Some(LogOp::Append(records)), Some(done))
     }
 
     fn save_vote(&self, vote: Vote, done: Completion) -> io::Result<()> {
-        self.queue.submit(Some(Op::Vote(vote)), Some(done))
+        self.queue.submit(Some(LogOp::Vote(vote)), Some(done))
     }
 
     fn save_committed(&self, at: LogId) -> io::Result<()> {
-        self.queue.submit(Some(Op::Committed(at)), None)
+        self.queue.submit(Some(LogOp::Committed(at)), None)
     }
 
     fn truncate_after(&self, last: Option<LogId>) -> io::Result<()> {
-        self.queue.submit(Some(Op::Truncate(last)), None)
+        self.queue.submit(Some(LogOp::Truncate(last)), None)
     }
 
     fn purge(&self, upto: LogId) -> io::Result<()> {
-        self.queue.submit(Some(Op::Purge(upto)), None)
+        self.queue.submit(Some(LogOp::Purge(upto)), None)
     }
 
     fn sync(&self, done: Completion) -> io::Result<()> {
@@ -412,7 +414,7 @@ impl RaftLog for QueuedLog {
         let mut inner = self.queue.inner.lock();
         let vote = inner.view.state().vote;
         // If the log has ended, `sync` reports that.
-        let _ = inner.accept(vote.map(Op::Vote));
+        let _ = inner.accept(vote.map(LogOp::Vote));
         drop(inner);
         self.sync(done)
     }

@@ -14,7 +14,7 @@ struct Interrupted {
 }
 
 impl Backend for Arc<Interrupted> {
-    fn commit(&self, ops: &[Op]) -> io::Result<()> {
+    fn commit(&self, ops: &[LogOp]) -> io::Result<()> {
         self.commits.fetch_add(1, Ordering::Relaxed);
         self.disk.commit(ops)
     }
@@ -74,7 +74,7 @@ fn read_that_overlaps_with_a_purge_is_refused() {
 fn missing_entry_in_the_backend_is_an_error() {
     let log = interrupted(|_| ());
     // The queue does not know about this truncation.
-    log.queue.backend.commit(&[Op::Truncate(Some(record(1, 2).at))]).unwrap();
+    log.queue.backend.commit(&[LogOp::Truncate(Some(record(1, 2).at))]).unwrap();
     let error = log.read(0..5, usize::MAX).unwrap_err();
     assert_eq!(
         (error.kind(), error.to_string().as_str()),
@@ -138,7 +138,7 @@ fn committed_position_alone_is_not_synced() {
 struct Panicking;
 
 impl Backend for Panicking {
-    fn commit(&self, _ops: &[Op]) -> io::Result<()> {
+    fn commit(&self, _ops: &[LogOp]) -> io::Result<()> {
         panic!("a broken page")
     }
 

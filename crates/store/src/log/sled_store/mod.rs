@@ -33,7 +33,7 @@ use parking_lot::{Mutex, RwLock};
 use quorate_types::{LogId, error::panic_text};
 
 use super::{
-    Backend, LogState, Op, Owner, Record, check_owner, closed,
+    Backend, LogOp, LogState, Owner, Record, check_owner, closed,
     codec::{self, Reader},
     damaged,
     queue::{Queue, QueuedLog},
@@ -169,20 +169,20 @@ impl SledStore {
 }
 
 impl Backend for SledStore {
-    fn commit(&self, ops: &[Op]) -> io::Result<()> {
+    fn commit(&self, ops: &[LogOp]) -> io::Result<()> {
         let db = self.db()?;
         let mut written = self.written.lock();
         let (mut batch, mut records) = (sled::Batch::default(), Vec::new());
         for op in ops {
             match op {
-                Op::Append(appended) => records.extend_from_slice(appended),
-                Op::Vote(vote) => batch.insert(b"v", codec::vote(*vote).to_vec()),
-                Op::Committed(at) => batch.insert(b"c", codec::log_id(*at).to_vec()),
-                Op::Truncate(last) => {
+                LogOp::Append(appended) => records.extend_from_slice(appended),
+                LogOp::Vote(vote) => batch.insert(b"v", codec::vote(*vote).to_vec()),
+                LogOp::Committed(at) => batch.insert(b"c", codec::log_id(*at).to_vec()),
+                LogOp::Truncate(last) => {
                     write(&db, &mut batch, &mut records)?;
                     self.truncate(&db, last.map_or(0, |last| last.index + 1))?;
                 }
-                Op::Purge(upto) => {
+                LogOp::Purge(upto) => {
                     write(&db, &mut batch, &mut records)?;
                     let has_more = written.state.last.is_some_and(|last| last.index > upto.index);
                     let end = if has_more { pack_of(&db, upto.index + 1)? } else { u64::MAX };

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use crate::{
     NewerFormat,
     log::{
-        LogState, Op, Owner, Record,
+        LogOp, LogState, Owner, Record,
         codec::{self, Reader},
         damaged,
     },
@@ -36,7 +36,7 @@ const FORMAT: u32 = 2;
 const FORMAT_WITHOUT_OWNER: u32 = 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Header {
+pub struct FrameHeader {
     pub number: u64,
     /// The number of the first frame in this frame's sync group.
     pub group: u64,
@@ -46,14 +46,14 @@ pub struct Header {
     pub crc: u32,
 }
 
-impl Header {
+impl FrameHeader {
     /// Decodes the header at the beginning of `bytes`. Returns `None` if there is no valid one.
-    pub fn decode(bytes: &[u8]) -> Option<Header> {
+    pub fn decode(bytes: &[u8]) -> Option<FrameHeader> {
         let bytes = bytes.get(..HEADER_BYTES)?;
         let (fields, crc) = bytes.split_at(HEADER_BYTES - 4);
         (crc == crc32fast::hash(fields).to_be_bytes()).then_some(())?;
         let mut reader = Reader::new(Bytes::copy_from_slice(fields));
-        Some(Header {
+        Some(FrameHeader {
             number: reader.u64().ok()?,
             group: reader.u64().ok()?,
             length: reader.u32().ok()?,
@@ -111,7 +111,7 @@ pub enum Item {
     Segment(SegmentHeader),
     Entry(Record),
     /// Any operation except an append.
-    Op(Op),
+    Op(LogOp),
 }
 
 const SEGMENT: u8 = 1;
@@ -133,20 +133,20 @@ pub fn put_entry(body: &mut Vec<u8>, record: &Record) -> io::Result<()> {
     Ok(())
 }
 
-pub fn put_op(body: &mut Vec<u8>, op: &Op) -> io::Result<()> {
+pub fn put_op(body: &mut Vec<u8>, op: &LogOp) -> io::Result<()> {
     let mut put = |kind: u8, fields: &[u8]| {
         body.push(kind);
         body.extend_from_slice(fields);
     };
     match op {
-        Op::Append(records) => return records.iter().try_for_each(|record| put_entry(body, record)),
-        Op::Vote(vote) => put(VOTE, &codec::vote(*vote)),
-        Op::Committed(at) => put(COMMITTED, &codec::log_id(*at)),
-        Op::Truncate(last) => {
+        LogOp::Append(records) => return records.iter().try_for_each(|record| put_entry(body, record)),
+        LogOp::Vote(vote) => put(VOTE, &codec::vote(*vote)),
+        LogOp::Committed(at) => put(COMMITTED, &codec::log_id(*at)),
+        LogOp::Truncate(last) => {
             put(TRUNCATE, &[]);
             put_option(body, last.map(codec::log_id));
         }
-        Op::Purge(upto) => put(PURGE, &codec::log_id(*upto)),
+        LogOp::Purge(upto) => put(PURGE, &codec::log_id(*upto)),
     }
     Ok(())
 }
@@ -178,10 +178,10 @@ pub fn decode(body: Bytes) -> io::Result<Vec<Item>> {
         items.push(match reader.u8()? {
             SEGMENT => Item::Segment(read_segment_header(&mut reader)?),
             ENTRY => Item::Entry(reader.record()?),
-            VOTE => Item::Op(Op::Vote(reader.vote()?)),
-            COMMITTED => Item::Op(Op::Committed(reader.log_id()?)),
-            TRUNCATE => Item::Op(Op::Truncate(read_option(&mut reader, Reader::log_id)?)),
-            PURGE => Item::Op(Op::Purge(reader.log_id()?)),
+            VOTE => Item::Op(LogOp::Vote(reader.vote()?)),
+            COMMITTED => Item::Op(LogOp::Committed(reader.log_id()?)),
+            TRUNCATE => Item::Op(LogOp::Truncate(read_option(&mut reader, Reader::log_id)?)),
+            PURGE => Item::Op(LogOp::Purge(reader.log_id()?)),
             // The checksum of the body is right, so this is not damage.
             other => return Err(NewerFormat(format!("a record of type {other}")).into()),
         });
@@ -191,7 +191,7 @@ pub fn decode(body: Bytes) -> io::Result<Vec<Item>> {
 
 /// Fails if `sector`, the first of a segment, holds an intact frame of a newer format.
 pub fn refuse_newer(sector: &[u8]) -> io::Result<()> {
-    let Some(header) = Header::decode(sector) else { return Ok(()) };
+    let Some(header) = FrameHeader::decode(sector) else { return Ok(()) };
     let body = sector.get(HEADER_BYTES..HEADER_BYTES + header.length as usize);
     match body.filter(|body| header.matches(body)) {
         Some([SEGMENT, rest @ ..]) => read_format(&mut Reader::new(Bytes::copy_from_slice(rest))).map(drop),

@@ -2,8 +2,8 @@
 
 use std::{collections::VecDeque, fs::File, io, os::unix::fs::FileExt, sync::Arc};
 
-use super::frame::{self, HEADER_BYTES, Header, Item};
-use crate::log::{Op, Record, damaged};
+use super::frame::{self, FrameHeader, HEADER_BYTES, Item};
+use crate::log::{LogOp, Record, damaged};
 
 /// The location of a frame that holds entries.
 #[derive(Clone, Debug)]
@@ -31,17 +31,19 @@ impl Index {
     }
 
     /// Applies a truncation or purge. Other operations have no effect.
-    pub fn apply(&mut self, op: &Op) {
+    pub fn apply(&mut self, op: &LogOp) {
         match op {
-            Op::Truncate(last) => {
+            LogOp::Truncate(last) => {
                 let next = last.map_or(0, |last| last.index + 1);
                 while self.frames.pop_back_if(|frame| frame.first >= next).is_some() {}
                 if let Some(frame) = self.frames.back_mut() {
                     frame.last = frame.last.min(next.saturating_sub(1));
                 }
             }
-            Op::Purge(upto) => while self.frames.pop_front_if(|frame| frame.last <= upto.index).is_some() {},
-            Op::Append(_) | Op::Vote(_) | Op::Committed(_) => {}
+            LogOp::Purge(upto) => {
+                while self.frames.pop_front_if(|frame| frame.last <= upto.index).is_some() {}
+            }
+            LogOp::Append(_) | LogOp::Vote(_) | LogOp::Committed(_) => {}
         }
     }
 
@@ -80,7 +82,7 @@ impl FrameLocation {
     pub fn read(&self) -> io::Result<Vec<Record>> {
         let mut bytes = vec![0; HEADER_BYTES + self.length];
         self.file.read_exact_at(&mut bytes, self.offset as u64)?;
-        let header = Header::decode(&bytes);
+        let header = FrameHeader::decode(&bytes);
         let body = bytes::Bytes::from(bytes).slice(HEADER_BYTES..);
         if !header.is_some_and(|header| header.matches(&body)) {
             return Err(damaged(format!("entries {} to {} are damaged", self.first, self.last)));

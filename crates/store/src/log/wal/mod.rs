@@ -42,7 +42,7 @@ use self::{
     segment::Segment,
 };
 use super::{
-    Backend, LogState, Op, Owner, Record, closed,
+    Backend, LogOp, LogState, Owner, Record, closed,
     queue::{Queue, QueuedLog},
     watermark::{Synced, Watermark},
 };
@@ -124,7 +124,7 @@ struct Wal {
 }
 
 impl Backend for Wal {
-    fn commit(&self, ops: &[Op]) -> io::Result<()> {
+    fn commit(&self, ops: &[LogOp]) -> io::Result<()> {
         let mut guard = self.writer.lock();
         let (writer, _) = guard.as_mut().ok_or_else(closed)?;
         writer.commit(ops, &self.index)?;
@@ -181,7 +181,7 @@ impl OpenFrame {
         OpenFrame { body: Vec::new(), entries: None, state, before: state }
     }
 
-    fn add(&mut self, op: &Op) -> io::Result<()> {
+    fn add(&mut self, op: &LogOp) -> io::Result<()> {
         self.state.apply(op);
         frame::put_op(&mut self.body, op)
     }
@@ -202,12 +202,12 @@ impl OpenFrame {
 }
 
 impl Writer {
-    fn commit(&mut self, ops: &[Op], index: &RwLock<Index>) -> io::Result<()> {
+    fn commit(&mut self, ops: &[LogOp], index: &RwLock<Index>) -> io::Result<()> {
         for op in ops {
             match op {
-                Op::Append(records) => self.append(records, index)?,
-                Op::Vote(_) | Op::Committed(_) => self.frame.add(op)?,
-                Op::Truncate(_) | Op::Purge(_) => {
+                LogOp::Append(records) => self.append(records, index)?,
+                LogOp::Vote(_) | LogOp::Committed(_) => self.frame.add(op)?,
+                LogOp::Truncate(_) | LogOp::Purge(_) => {
                     // Close the frame first, so that the index has all entries that the operation
                     // can remove.
                     self.close_frame(index)?;
@@ -218,7 +218,7 @@ impl Writer {
         }
         self.close_frame(index)?;
         self.sync()?;
-        if ops.iter().any(|op| matches!(op, Op::Purge(_))) {
+        if ops.iter().any(|op| matches!(op, LogOp::Purge(_))) {
             self.segments.remove_purged(&index.read());
         }
         self.segments.prepare_next();

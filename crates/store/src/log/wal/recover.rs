@@ -20,7 +20,7 @@ use bytes::Bytes;
 
 use super::{
     LOCK_FILE,
-    frame::{self, HEADER_BYTES, Header, Item, SECTOR, SegmentHeader},
+    frame::{self, FrameHeader, HEADER_BYTES, Item, SECTOR, SegmentHeader},
     index::{FrameLocation, Index},
     segment::{self, Segment},
 };
@@ -153,8 +153,8 @@ impl Recovered {
 
     /// Returns the frame at the beginning of `rest` if it is intact and has the expected number.
     /// The first frame of the oldest segment may have any number.
-    fn intact_frame(&self, rest: &Bytes, begins_segment: bool) -> Option<(Header, Bytes)> {
-        let header = Header::decode(rest)?;
+    fn intact_frame(&self, rest: &Bytes, begins_segment: bool) -> Option<(FrameHeader, Bytes)> {
+        let header = FrameHeader::decode(rest)?;
         let is_oldest = begins_segment && self.segments.is_empty();
         let end = HEADER_BYTES + header.length as usize;
         let body = (header.frame_size() <= rest.len()).then(|| rest.slice(HEADER_BYTES..end))?;
@@ -166,14 +166,14 @@ impl Recovered {
     /// Whether the broken frame at the beginning of `rest` is a torn write. See the module documentation for
     /// the rules.
     fn is_torn(&self, rest: &[u8]) -> bool {
-        let header = Header::decode(rest).filter(|header| header.number == self.next_frame);
+        let header = FrameHeader::decode(rest).filter(|header| header.number == self.next_frame);
         // Without a readable header, only the first sector is known to belong to the frame.
         let extent = header.map_or(SECTOR, |header| header.frame_size()).min(rest.len());
         let is_unwritten = |sector: &[u8]| sector.iter().all(|byte| *byte == 0);
         // A value can contain bytes that look like a header. Ignore headers whose frame number is too high
         // for this segment.
         let highest = self.next_frame + (rest.len() / SECTOR) as u64;
-        let following = rest[extent..].chunks(SECTOR).filter_map(Header::decode);
+        let following = rest[extent..].chunks(SECTOR).filter_map(FrameHeader::decode);
         let mut following =
             following.filter(|header| header.number > self.next_frame && header.number <= highest);
         let has_later_group = following.any(|header| header.group > self.next_frame);

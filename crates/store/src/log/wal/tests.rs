@@ -92,7 +92,7 @@ fn used_of(file: &Path) -> usize {
 }
 
 /// Commits operations as one group, bypassing the queue.
-fn commit(dir: &TempDir, sizes: Sizes, ops: &[Op]) {
+fn commit(dir: &TempDir, sizes: Sizes, ops: &[LogOp]) {
     let (wal, ..) = open_wal(dir.path(), sizes).unwrap();
     wal.commit(ops).unwrap();
     wal.close().unwrap();
@@ -106,8 +106,8 @@ fn read_all_of(dir: &TempDir, sizes: Sizes) -> Vec<Record> {
 }
 
 /// A truncation after entry `index`. If that is the last entry, the only effect is to begin a new frame.
-fn empty_truncation(index: u64) -> Op {
-    Op::Truncate(Some(record(index).at))
+fn empty_truncation(index: u64) -> LogOp {
+    LogOp::Truncate(Some(record(index).at))
 }
 
 /// The bytes of a segment before and after its last group was written.
@@ -132,7 +132,7 @@ impl LastGroup {
     }
 
     /// Writes three entries, then commits `ops` as one group.
-    fn of_ops(sizes: Sizes, ops: &[Op]) -> LastGroup {
+    fn of_ops(sizes: Sizes, ops: &[LogOp]) -> LastGroup {
         let dir = written(3, sizes);
         let file = segments(&dir).remove(0);
         let before = fs::read(&file).unwrap();
@@ -185,7 +185,7 @@ fn torn_write_is_removed_whichever_sectors_were_written() {
 #[test]
 fn either_frame_of_a_group_can_be_torn() {
     // A truncation begins a new frame.
-    let ops = [Op::Append(vec![large(3)]), empty_truncation(2), Op::Append(vec![large(3), large(4)])];
+    let ops = [LogOp::Append(vec![large(3)]), empty_truncation(2), LogOp::Append(vec![large(3), large(4)])];
     let group = LastGroup::of_ops(LARGE, &ops);
     let count = group.sectors().len();
     assert!(count > 6, "{count}");
@@ -205,8 +205,8 @@ fn either_frame_of_a_group_can_be_torn() {
 fn commit_spanning_segments_can_be_torn_only_in_the_last_segment() {
     let dir = written(3, SMALL);
     let before = segments(&dir).iter().filter(|file| used_of(file) > 0).count();
-    let ops: Vec<Op> =
-        (3..9).flat_map(|index| [Op::Append(vec![record(index)]), empty_truncation(index)]).collect();
+    let ops: Vec<LogOp> =
+        (3..9).flat_map(|index| [LogOp::Append(vec![record(index)]), empty_truncation(index)]).collect();
     commit(&dir, SMALL, &ops);
     let files: Vec<_> = segments(&dir).into_iter().filter(|file| used_of(file) > 0).collect();
     assert!(files.len() > before + 1, "{files:?}");
@@ -392,7 +392,7 @@ fn foreign_file_with_the_name_of_the_next_segment_is_an_error_and_is_kept() {
     let (wal, ..) = open_wal(dir.path(), SMALL).unwrap();
     let taken = dir.path().join(format!("{:020}.log", 2));
     fs::write(&taken, "whose?").unwrap();
-    let fill = |index| wal.commit(&[Op::Append(vec![large(index)])]);
+    let fill = |index| wal.commit(&[LogOp::Append(vec![large(index)])]);
     let error = (1..40).find_map(|index| fill(index).err()).expect("creating segment 2 fails");
     assert_eq!(error.kind(), io::ErrorKind::AlreadyExists, "{error}");
     wal.close().unwrap();
