@@ -102,6 +102,7 @@ impl Monitor {
             distance: round_trip.saturating_sub(starvation),
             index_bytes_max: reply.index_bytes_max,
             has_disk_room: reply.has_disk_room,
+            disk_left: reply.disk_left,
         })
     }
 

@@ -124,6 +124,7 @@ impl Room {
                 _ => 0,
             },
             has_roomy_quorum: false,
+            quorum_left: self.peers.disk_left_in_quorum(&self.leadership.voters(), self.space.bytes_left()),
             log: self.log.size(),
             snapshot: self.snapshot_bytes(),
             applied: self.applied_bytes.load(Relaxed),

@@ -368,3 +368,20 @@ async fn the_older_history_gives_way_before_the_disk_is_full() {
     let compacted = || Some(node.inner.state.view().compact_revision).filter(|revision| *revision > 1);
     assert_eq!(eventually("a compaction", compacted).await, 11);
 }
+
+#[tokio::test]
+async fn the_history_gives_way_before_the_followers_of_a_large_leader_are_full() {
+    let cluster = Cluster::start(3, |config| {
+        no_elections(config);
+        config.history_kept_min = Some(Duration::ZERO);
+    })
+    .await;
+    let (leader, followers) = cluster.roles().await;
+    put_values(&leader, 20, 1 << 20).await;
+    for follower in &followers {
+        cluster.disks[&follower.id()].set_free(mib(200));
+    }
+    let compacted = || Some(leader.inner.state.view().compact_revision).filter(|revision| *revision > 1);
+    assert_eq!(eventually("a compaction", compacted).await, 11);
+    write(&leader).await.expect("the followers still have room");
+}

@@ -874,6 +874,9 @@ pub struct IdentifyReply {
     /// Set if the request asks for it, and the member is the leader.
     #[prost(message, optional, tag = "18")]
     pub leader_log: ::core::option::Option<LeaderLog>,
+    /// The bytes that the member can still write before it refuses writes.
+    #[prost(uint64, optional, tag = "19")]
+    pub disk_left: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeaderLog {

@@ -45,6 +45,8 @@ pub struct Probe {
     /// The peer's own limit, or 0 if its release does not report it.
     pub index_bytes_max: u64,
     pub has_disk_room: bool,
+    /// The peer's free bytes beyond its reserve, or `None` if its release does not report them.
+    pub disk_left: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]

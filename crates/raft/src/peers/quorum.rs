@@ -1,6 +1,6 @@
 //! Majorities of the voters.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use quorate_types::NodeId;
 
@@ -13,10 +13,10 @@ pub fn is_quorum(voters: &VoterSets, counts: impl Fn(&NodeId) -> bool) -> bool {
 }
 
 /// The shortest time that a majority of each voter set stays within. `None` if too few voters have a time.
-pub fn longest_in_quorum(
+pub fn longest_in_quorum<Time: Copy + Ord>(
     voters: &VoterSets,
-    time_of: impl Fn(&NodeId) -> Option<Duration>,
-) -> Option<Duration> {
+    time_of: impl Fn(&NodeId) -> Option<Time>,
+) -> Option<Time> {
     let of_majority = voters.iter().map(|voters| {
         let mut times: Vec<_> = voters.iter().filter_map(&time_of).collect();
         times.sort();

@@ -1,10 +1,10 @@
 //! What the rows say about the followers' disk space.
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::{cmp::Reverse, sync::atomic::Ordering::Relaxed};
 
 use quorate_types::{Error, NodeId};
 
-use super::{Peers, Table, VoterSets, is_quorum};
+use super::{Peers, Table, VoterSets, is_quorum, longest_in_quorum};
 use crate::space::{Headroom, Purpose};
 
 impl Peers {
@@ -44,6 +44,20 @@ impl Peers {
             _ if *id == self.me => has_room,
             row => row.space.is_none() && row.probe().is_some_and(|probe| probe.has_disk_room),
         })
+    }
+
+    /// The most bytes that a quorum can still write. This member has `own` bytes left.
+    ///
+    /// Writes go on while any quorum has space, so one small disk among three does not count. A voter that is down
+    /// can store nothing. One that does not report its space is assumed to have enough.
+    pub fn disk_left_in_quorum(&self, voters: &VoterSets, own: u64) -> Option<u64> {
+        let table = self.table.lock();
+        let left_on = |id: &NodeId| match *id == self.me {
+            true => Some(own),
+            false => table.row(*id).probe().map(|probe| probe.disk_left.unwrap_or(u64::MAX)),
+        };
+        let least = longest_in_quorum(voters, |id| left_on(id).map(Reverse));
+        least.map(|Reverse(bytes)| bytes)
     }
 
     /// A follower's headroom according to its last response.

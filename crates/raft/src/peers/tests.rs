@@ -113,3 +113,16 @@ async fn the_limit_of_a_voter_holds_while_it_is_down_and_ends_with_its_removal()
     peers.sum_up(vec![[1, 3].into()], |id| *id != 2);
     assert_eq!(peers.summary().index_limit, IndexLimit { bytes: 500, member: 1 });
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_disk_that_counts_is_the_smallest_of_the_best_quorum() {
+    let (peers, probed) = (three_members(), |disk_left| Some(Probe { disk_left, ..Probe::default() }));
+    assert_eq!(peers.disk_left_in_quorum(&voters(), 900), None);
+    peers.record(2, Observation::Probed(probed(Some(100))));
+    peers.record(3, Observation::Probed(probed(Some(300))));
+    assert_eq!(peers.disk_left_in_quorum(&voters(), 900), Some(300));
+    peers.record(3, Observation::Probed(None));
+    assert_eq!(peers.disk_left_in_quorum(&voters(), 900), Some(100), "member 3 is down");
+    peers.record(3, Observation::Probed(probed(None)));
+    assert_eq!(peers.disk_left_in_quorum(&voters(), 900), Some(900), "member 3 runs an older release");
+}

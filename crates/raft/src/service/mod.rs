@@ -659,6 +659,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
         if let Some(context) = self.context.get() {
             reply.lateness_us = context.health.lateness().as_micros() as u64;
             reply.has_disk_room = context.space.has_room.load(Relaxed);
+            reply.disk_left = Some(context.space.bytes_left());
             let pb::IdentifyRequest { wants_log, compared_index, lost_revision } = *request.get_ref();
             reply.leader_log = wants_log.then(|| context.leader_log(compared_index)).flatten();
             let is_member = self.cluster_id.get() == Some(&caller.cluster_id);

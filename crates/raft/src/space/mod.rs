@@ -195,6 +195,11 @@ impl DiskSpace {
         self.free_bytes.load(Ordering::Relaxed)
     }
 
+    /// The free bytes beyond the reserve, or 0 while space [is tight](DiskSpace::is_tight).
+    pub fn bytes_left(&self) -> u64 {
+        if self.is_tight() { 0 } else { self.free_bytes().saturating_sub(self.bytes_reserve) }
+    }
+
     /// Whether this member should free space, because it would refuse a request of the largest size. Such
     /// refusals begin while free space is still above the reserve. If the member freed space only below the
     /// reserve, they could continue forever.

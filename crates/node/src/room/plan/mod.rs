@@ -64,6 +64,8 @@ pub struct Sizes {
     pub missing: u64,
     /// Whether the voters with ample disk space form a quorum. If this leader is not among them, it will hand over.
     pub has_roomy_quorum: bool,
+    /// The bytes that a quorum of the voters can still write, if this member reaches one.
+    pub quorum_left: Option<u64>,
     pub log: u64,
     pub snapshot: u64,
     /// The entries that were applied since the snapshot.
@@ -109,6 +111,12 @@ impl Sizes {
     /// The free space beyond the reserve, or 0 while writes are refused.
     fn disk_left(&self) -> u64 {
         if self.is_tight || self.is_refusing { 0 } else { self.free.saturating_sub(self.reserve) }
+    }
+
+    /// The bytes that clients can still write. A leader with a large disk must not wait until its followers are full,
+    /// because they need room to free any.
+    fn cluster_left(&self) -> u64 {
+        self.disk_left().min(self.quorum_left.unwrap_or(u64::MAX))
     }
 
     /// With this much left, the disk is no concern. Freeing space takes new copies of the files.
@@ -224,8 +232,8 @@ impl Planner {
         let (cause, left) =
             if sizes.would_history_free_index() && self.index.needs_step(index_left, index_limit / 4) {
                 (Cause::Index, index_left)
-            } else if may_help_disk && self.disk.needs_step(sizes.disk_left(), sizes.disk_ample()) {
-                (Cause::Disk, sizes.disk_left())
+            } else if may_help_disk && self.disk.needs_step(sizes.cluster_left(), sizes.disk_ample()) {
+                (Cause::Disk, sizes.cluster_left())
             } else {
                 return None;
             };

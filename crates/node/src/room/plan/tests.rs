@@ -24,6 +24,7 @@ fn roomy(second: u64) -> Sizes {
         is_refusing: false,
         missing: 0,
         has_roomy_quorum: true,
+        quorum_left: Some(100_000 * MIB),
         log: 40 * MIB,
         snapshot: 0,
         applied: 40 * MIB,
@@ -85,6 +86,13 @@ fn the_older_half_of_the_history_goes_before_room_runs_out() {
     assert_eq!(compaction(with_index(10, 40, 60)), Some(Step::Compact(3001, Cause::Index)));
     let short = Sizes { free: 200 * MIB, has_roomy_quorum: false, ..roomy(60) };
     assert_eq!(compaction(short), Some(Step::Compact(3001, Cause::Disk)));
+}
+
+#[test]
+fn a_leader_with_a_large_disk_plans_by_the_room_of_a_quorum() {
+    let with_followers = |mib| Sizes { quorum_left: Some(mib * MIB), has_roomy_quorum: false, ..roomy(60) };
+    assert_eq!(compaction(with_followers(72)), Some(Step::Compact(3001, Cause::Disk)));
+    assert_eq!(compaction(with_followers(1000)), None);
 }
 
 #[test]
