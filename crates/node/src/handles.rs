@@ -16,7 +16,7 @@ use quorate_raft::{
     members::Members,
     network::Network,
     peer_clients::PeerClients,
-    peers::Peers,
+    peers::{IndexLimit, Peers},
     promises::Promises,
     read_lease::ReadLeases,
     snapshots::SnapshotStore,
@@ -113,6 +113,10 @@ impl Handles {
                 .with_heartbeat(config.heartbeat);
         let space =
             DiskSpace::new(config.free_bytes_min, config.limits.request_bytes_max, move || dir.free_space());
+        let peers = Peers::new(config);
+        if let Some((member, bytes)) = identity.identity().and_then(|own| own.smallest_voter) {
+            peers.recall(IndexLimit { bytes, member });
+        }
         let handles = Handles {
             identity: identity.clone(),
             process,
@@ -125,7 +129,7 @@ impl Handles {
             space: Arc::new(space),
             members,
             peer_clients: Arc::new(peer_clients),
-            peers: Arc::new(Peers::new(config)),
+            peers: Arc::new(peers),
             health: Arc::new(Health::new(config)),
             promises: Arc::new(Promises::new(config.promise())),
             read_leases,

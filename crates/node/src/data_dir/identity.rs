@@ -122,6 +122,9 @@ pub struct Identity {
     /// The addresses from the settings `members` and `join` that are known to have belonged to this cluster.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub addresses: BTreeSet<String>,
+    /// The id and the `index_bytes_max` of the smallest voter, if that one has less than this member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub smallest_voter: Option<(NodeId, u64)>,
     /// Releases before 0.1.4 neither write this nor keep it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory: Option<Memory>,
@@ -152,6 +155,7 @@ impl Identity {
             awaits_data: !is_founder(config),
             founders: config.members.keys().copied().filter(|_| config.join.is_empty()).collect(),
             addresses: listed.chain(&config.join).cloned().collect(),
+            smallest_voter: None,
             memory: None,
         }
     }

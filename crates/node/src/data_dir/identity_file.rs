@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use quorate_common::env::blocking;
 use quorate_config::Config;
 use quorate_identity::Memory;
+use quorate_raft::peers::IndexLimit;
 use quorate_types::{ClusterId, Error, LogId, NodeId};
 
 use super::identity::{DataDir, Identity};
@@ -143,6 +144,11 @@ impl IdentityFile {
     /// Records on disk what the member has learned about other clusters, and about its own origin.
     pub fn record_memory(&self, memory: Memory) -> Result<(), Error> {
         self.update(|own| own.memory = Some(memory)).map(drop)
+    }
+
+    /// Records on disk which voter limits the index, so that the limit holds even if that voter is down after a restart.
+    pub fn record_smallest_voter(&self, limit: Option<IndexLimit>) -> Result<(), Error> {
+        self.update(|own| own.smallest_voter = limit.map(|limit| (limit.member, limit.bytes))).map(drop)
     }
 
     /// Records this member's promise on disk: how long it will refuse to vote for another candidate after

@@ -32,6 +32,7 @@ use tokio::time::{Instant, sleep_until};
 use self::lateness::Lateness;
 use crate::{
     base::{Base, IDLE_TICK},
+    data_dir::identity_file::IdentityFile,
     handles::Handles,
     leader::{LeaderTracker, distance::TimeoutAdvice},
     lifecycle::Tasks,
@@ -48,6 +49,7 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 pub struct Monitor {
     base: Arc<Base>,
     leadership: Arc<LeaderTracker>,
+    identity: Arc<IdentityFile>,
     log: LogStore,
     health: Arc<Health>,
     peers: Arc<Peers>,
@@ -66,6 +68,7 @@ impl Monitor {
         let monitor = Arc::new(Monitor {
             base: handles.base.clone(),
             leadership: leadership.clone(),
+            identity: handles.identity.clone(),
             log: handles.log.clone(),
             health: handles.health.clone(),
             peers: handles.peers.clone(),

@@ -43,7 +43,11 @@ pub async fn probe_peers(monitor: Arc<Monitor>) -> Infallible {
     loop {
         let (targets, voters) = (monitor.targets(), monitor.leadership.voters());
         join_all(targets.iter().map(|(id, addr)| monitor.probe_and_record(*id, addr))).await;
+        let limit_before = monitor.peers.limit_of_others();
         monitor.peers.sum_up(voters.clone(), |id| monitor.targets().contains_key(id));
+        if monitor.peers.limit_of_others() != limit_before {
+            monitor.base.lifecycle.spawn_finite("index limit", monitor.clone().save_limit());
+        }
         monitor.review_quorum(&voters, &mut logged);
         monitor.review_limit(&targets, &mut logged);
         monitor.review_timeouts(&voters, &mut logged);
@@ -104,6 +108,16 @@ impl Monitor {
             has_disk_room: reply.has_disk_room,
             disk_left: reply.disk_left,
         })
+    }
+
+    async fn save_limit(self: Arc<Self>) {
+        let peers = self.peers.clone();
+        let saving = self
+            .identity
+            .record(&self.base.lifecycle, move |file| file.record_smallest_voter(peers.limit_of_others()));
+        if let Err(error) = saving.await {
+            warn!(%error, "cannot record the index limit of the smallest voter: a restart would forget it");
+        }
     }
 
     fn review_quorum(&self, voters: &VoterSets, logged: &mut Logged) {

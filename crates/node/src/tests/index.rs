@@ -52,3 +52,15 @@ async fn history_gives_way_and_only_keys_fill_the_index() {
     }
     panic!("the index has no limit");
 }
+
+#[tokio::test]
+async fn a_restarted_member_keeps_to_the_limit_of_a_voter_that_is_down() {
+    let limit_of = |config: &Config| if config.id == 1 { 1 << 20 } else { 8 << 20 };
+    let mut cluster = Cluster::start(3, |config| config.index_bytes_max = limit_of(config)).await;
+    let recorded = || cluster.nodes[2].inner.identity.identity()?.smallest_voter;
+    eventually("member 3 has probed member 1", recorded).await;
+    cluster.nodes[0].shutdown().await.expect("a graceful shutdown");
+    cluster.restart(|_| ()).await;
+    let status = cluster.nodes[2].status().await;
+    assert_eq!((status.index_limited_by, status.index_bytes_max), (1, 1 << 20));
+}

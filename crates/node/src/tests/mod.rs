@@ -109,7 +109,7 @@ impl Cluster {
         cluster
     }
 
-    /// Restarts the only member with a changed configuration.
+    /// Restarts the last member with a changed configuration.
     async fn restart(&mut self, change: impl Fn(&mut Config)) {
         let node = self.nodes.pop().expect("a member");
         node.shutdown().await.expect("a graceful shutdown");

@@ -59,6 +59,8 @@ pub struct Row {
     /// For how long this leader has heard nothing. Only examinations add to it, so a pause of this process does not count.
     unheard: Duration,
     heartbeat: Option<spare::Heartbeat>,
+    /// The peer's limit from an earlier run of this member. It counts until a probe succeeds.
+    recalled_limit: Option<u64>,
     /// The last probe that has succeeded. It outlasts an outage of the peer, and so does the peer's limit.
     pub last_probe: Option<Probe>,
     /// The probes that have failed since then.
@@ -165,6 +167,17 @@ impl Peers {
         }
     }
 
+    /// Applies the limit that another voter had when this member last ran. That voter may be down now.
+    pub fn recall(&self, limit: IndexLimit) {
+        self.table.lock().rows.entry(limit.member).or_default().recalled_limit = Some(limit.bytes);
+        self.summary.write().index_limit = limit.min(self.own_limit);
+    }
+
+    /// The cluster's limit, if another voter sets it below this member's own.
+    pub fn limit_of_others(&self) -> Option<IndexLimit> {
+        Some(self.summary().index_limit).filter(|limit| limit.bytes < self.own_limit.bytes)
+    }
+
     /// Ends a round of probes: forgets those that are no longer members, and sums up the voters. A read replica
     /// lengthens no wait, and sets no limit for the others.
     pub fn sum_up(&self, voters: VoterSets, is_member: impl Fn(&NodeId) -> bool) {
@@ -176,7 +189,8 @@ impl Peers {
         let limits = rows().filter_map(|(member, row)| match member == self.me {
             true => Some(self.own_limit),
             false => {
-                Some(IndexLimit { bytes: row.last_probe?.index_bytes_max, member }).filter(|it| it.bytes > 0)
+                let bytes = row.last_probe.map(|probe| probe.index_bytes_max).or(row.recalled_limit)?;
+                (bytes > 0).then_some(IndexLimit { bytes, member })
             }
         });
         let summary = Summary {
