@@ -144,8 +144,9 @@ fn etcd_clients_still_try_again_if_that_is_harmless() {
         assert_eq!(EtcdError::from(error.clone()).code, Code::Unavailable, "{error:?}");
     }
     for error in unknown_outcomes() {
-        let status = Status::from(EtcdError::of_renewal(error));
+        let status = Status::from(EtcdError::from(error).repeatable());
         assert_eq!(status.code(), Code::Unavailable, "{status:?}");
+        assert!(!status.metadata().contains_key("grpc-retry-pushback-ms"), "{status:?}");
     }
 }
 

@@ -186,6 +186,8 @@ impl v3electionpb::election_server::Election for Etcd {
 
     async fn resign(&self, request: Request<ResignRequest>) -> Reply<ResignResponse> {
         let (call, request) = EtcdCall::begin(request)?;
-        call.reply(self.resign(request, &call).await.map_err(EtcdError::unknown))
+        call.reply(
+            self.resign(request, &call).await.map_err(EtcdError::unknown).map_err(EtcdError::repeatable),
+        )
     }
 }

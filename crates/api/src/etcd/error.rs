@@ -2,7 +2,8 @@
 //!
 //! The code also decides whether a client's library sends the request again. clientv3 repeats every call after
 //! `DEADLINE_EXCEEDED` or `CANCELLED`. After `UNAVAILABLE`, it repeats lease grants and revocations, and jetcd 0.7
-//! repeats every write. A write whose outcome is unknown therefore has etcd's message, but the code `UNKNOWN`.
+//! repeats every write. A write whose outcome is unknown therefore has etcd's message, but the code `UNKNOWN`, unless
+//! it is [harmless to repeat](EtcdError::repeatable).
 
 use std::borrow::Cow;
 
@@ -175,6 +176,8 @@ impl From<EtcdError> for Status {
             metadata.insert("quorate-reason", error.reason().parse().expect("error reasons are ASCII"));
             if error.maybe_committed() {
                 metadata.insert("quorate-maybe-committed", AsciiMetadataValue::from_static("true"));
+            }
+            if error.maybe_committed() && code == Unknown {
                 // This overrules a retry policy in the client's gRPC service config (gRFC A6).
                 metadata.insert("grpc-retry-pushback-ms", AsciiMetadataValue::from_static("-1"));
             }
@@ -195,12 +198,12 @@ impl EtcdError {
         }
     }
 
-    /// Converts the error of a lease renewal. Repeating one is harmless, so the client need not know whether it
-    /// was applied, and must get a code after which it tries again.
-    pub fn of_renewal(error: Error) -> EtcdError {
-        match error.maybe_committed() {
-            true => counterpart(&error),
-            false => error.into(),
+    /// Gives an unknown outcome a code after which clients try again. This is for the calls that do no harm if they
+    /// are applied twice.
+    pub fn repeatable(self) -> EtcdError {
+        match self.cause.as_deref() {
+            Some(error) if error.maybe_committed() => EtcdError { code: Unavailable, ..self },
+            _ => self,
         }
     }
 

@@ -316,6 +316,6 @@ impl pb::kv_server::Kv for Etcd {
 
     async fn compact(&self, request: Request<pb::CompactionRequest>) -> Reply<pb::CompactionResponse> {
         let (call, request) = EtcdCall::begin(request)?;
-        call.reply(self.compact_to(request.revision, &call).await)
+        call.reply(self.compact_to(request.revision, &call).await.map_err(EtcdError::repeatable))
     }
 }

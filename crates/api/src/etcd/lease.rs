@@ -62,7 +62,7 @@ impl Etcd {
             Err(Error::LeaseNotFound(_)) => {
                 Ok(pb::LeaseKeepAliveResponse { header: Some(self.header()), id, ttl: 0 })
             }
-            Err(error) => Err(call.status(EtcdError::of_renewal(error))),
+            Err(error) => Err(call.status(EtcdError::from(error).repeatable())),
         }
     }
 
@@ -137,12 +137,15 @@ impl pb::lease_server::Lease for Etcd {
 
     async fn lease_grant(&self, request: Request<pb::LeaseGrantRequest>) -> Reply<pb::LeaseGrantResponse> {
         let (call, request) = EtcdCall::begin(request)?;
-        call.reply(self.grant(request, &call).await)
+        // A second lease expires unused. But with a chosen id, a repetition would fail because the first one exists.
+        let is_repeatable = request.id == 0;
+        let granted = self.grant(request, &call).await;
+        call.reply(if is_repeatable { granted.map_err(EtcdError::repeatable) } else { granted })
     }
 
     async fn lease_revoke(&self, request: Request<pb::LeaseRevokeRequest>) -> Reply<pb::LeaseRevokeResponse> {
         let (call, request) = EtcdCall::begin(request)?;
-        call.reply(self.revoke(request.id, &call).await)
+        call.reply(self.revoke(request.id, &call).await.map_err(EtcdError::repeatable))
     }
 
     async fn lease_keep_alive(

@@ -131,7 +131,7 @@ impl pb::maintenance_server::Maintenance for Etcd {
 
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Reply<pb::AlarmResponse> {
         let (call, request) = EtcdCall::begin(request)?;
-        call.reply(self.alarm(request, &call).await)
+        call.reply(self.alarm(request, &call).await.map_err(EtcdError::repeatable))
     }
 
     async fn status(&self, request: Request<pb::StatusRequest>) -> Reply<pb::StatusResponse> {
