@@ -6,10 +6,10 @@ use std::{sync::Arc, time::Duration};
 use futures::{FutureExt, future::BoxFuture};
 use pyo3::prelude::*;
 use quorate::{
-    Bytes, CallOptions, Error, Guard, LeaseId, LockProgress, Loss,
+    Bytes, CallOptions, Guard, LeaseId, Loss,
     recipes::{
         KeptLease, LockOptions,
-        acquire::{Miss, Policy, acquire},
+        acquire::{Miss, Policy, acquire, log_interruptions},
     },
     requests::RegisterRequest,
 };
@@ -165,11 +165,7 @@ impl Keeper {
         through_outages: bool,
     ) -> Result<(), CallError> {
         let policy = if through_outages { Policy::CAMPAIGN } else { Policy::default() };
-        let report = |progress: Result<&LockProgress, &Error>| {
-            if through_outages && let Err(error) = progress {
-                tracing::warn!(%error, "cannot campaign: trying again");
-            }
-        };
+        let report = log_interruptions();
         let lock = match acquire(&api, options, policy, self.signals.stop.cancelled(), report).boxed().await {
             Ok(lock) => lock,
             Err(_) if self.signals.stop.is_cancelled() => return Ok(()),

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::{
     LockGuard, LockOptions, Loss, Tenure,
-    acquire::{Miss, Policy, acquire},
+    acquire::{Miss, Policy, acquire, log_interruptions},
     backoff::Backoff,
     lock::THE_LOCK,
 };
@@ -25,7 +25,7 @@ pub(crate) async fn lead<A: Api, T, E: WorkError, W: Future<Output = Result<T, E
     let options = LockOptions { mode: LockMode::Exclusive, ..options };
     let (mut stop, mut backoff) = (pin!(stop.fuse()), Backoff::default());
     loop {
-        let guard = match lock_through_outages(api, options.clone(), &mut stop, log_failure).await {
+        let guard = match lock_through_outages(api, options.clone(), &mut stop, log_interruptions()).await {
             Err(_) if stop.is_terminated() => return Ok(None),
             guard => guard?,
         };
@@ -56,12 +56,6 @@ pub(crate) async fn lead<A: Api, T, E: WorkError, W: Future<Output = Result<T, E
             () = backoff.pause(api, &error) => {}
             () = &mut stop => return Ok(None),
         }
-    }
-}
-
-fn log_failure(progress: Result<&LockProgress, &Error>) {
-    if let Err(error) = progress {
-        tracing::warn!(%error, "cannot campaign: trying again");
     }
 }
 

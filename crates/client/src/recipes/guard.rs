@@ -14,7 +14,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
     Loss, Tenure,
-    acquire::{Policy, acquire},
+    acquire::{Policy, acquire, log_interruptions},
     candidate,
     election::{self, LeaderStream},
     keeper::KeptLease,
@@ -114,8 +114,13 @@ pub trait Recipes: Api {
         stop: impl Future<Output = ()> + Send,
         mut on_progress: impl FnMut(&LockProgress) + Send,
     ) -> impl AsyncResult<LockGuard<Self>> {
-        let report =
-            move |progress: Result<&LockProgress, &Error>| progress.into_iter().for_each(&mut on_progress);
+        let mut log = log_interruptions();
+        let report = move |progress: Result<&LockProgress, &Error>| {
+            log(progress);
+            if let Ok(progress) = progress {
+                on_progress(progress);
+            }
+        };
         async move { Ok(acquire(self, options, Policy::default(), stop, report).await?) }
     }
 

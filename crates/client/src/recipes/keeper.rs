@@ -11,7 +11,7 @@
 //! them.
 
 use std::{
-    fmt,
+    fmt, mem,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -101,6 +101,8 @@ pub(super) struct SharedLease<A: Api> {
     /// Ends the delay of [`SharedLease::follow_entry`].
     pub follow_now: Notify,
     trust: Mutex<Trust>,
+    /// Why the latest keep-alive has failed. Subscribers are woken only when failures begin or end.
+    renewal_error: watch::Sender<Option<Error>>,
     /// The time between two keep-alives.
     pub period: watch::Sender<Duration>,
     /// Cancelled when the deadline passes while the lease is held, when the lease expires or is revoked, or when the
@@ -116,8 +118,6 @@ struct Trust {
     held: bool,
     /// Whether the caller is releasing the lease. Its end is then not reported as a loss.
     is_releasing: bool,
-    /// Why the latest keep-alive has failed.
-    error: Option<Error>,
     loss: Option<Loss>,
 }
 
@@ -176,9 +176,9 @@ impl<A: Api> KeptLease<A> {
                 deadline: sent + trusted_time(ttl),
                 held: false,
                 is_releasing: false,
-                error: None,
                 loss: None,
             }),
+            renewal_error: watch::Sender::new(None),
             period: watch::Sender::new(ttl / RENEWALS_PER_TTL),
             lost: CancellationToken::new(),
             ended: CancellationToken::new(),
@@ -303,6 +303,11 @@ impl<A: Api> KeptLease<A> {
         &self.shared.api
     }
 
+    /// Subscribes to the beginning and the end of each series of failed keep-alives.
+    pub(super) fn renewal_errors(&self) -> watch::Receiver<Option<Error>> {
+        self.shared.renewal_error.subscribe()
+    }
+
     pub(super) fn share(&self) -> Arc<SharedLease<A>> {
         self.shared.clone()
     }
@@ -345,7 +350,7 @@ impl<A: Api> SharedLease<A> {
         let Trust { deadline, held, .. } = *self.trust.lock();
         let remaining = deadline.since(self.api.env().now());
         if remaining.is_zero() && held {
-            let error = self.trust.lock().error.clone();
+            let error = self.renewal_error.borrow().clone();
             self.lose(Loss::NotRenewed(error));
         }
         remaining
@@ -389,15 +394,16 @@ impl<A: Api> SharedLease<A> {
     async fn keep_alive(&self, timeout: Duration) -> Result<(), Error> {
         let sent = self.api.env().now();
         let options = CallOptions { timeout: Some(timeout), ..CallOptions::default() };
-        match self.api.keep_alive(self.id, options).await {
+        let renewed = self.api.keep_alive(self.id, options).await;
+        let error = renewed.as_ref().err().cloned();
+        self.renewal_error.send_if_modified(|last| mem::replace(last, error).is_some() != renewed.is_err());
+        match renewed {
             Ok(kept) => {
                 let mut trust = self.trust.lock();
                 trust.deadline = trust.deadline.max(sent + trusted_time(kept.ttl));
-                trust.error = None;
                 Ok(())
             }
             Err(error) => {
-                self.trust.lock().error = Some(error.clone());
                 if matches!(error, Error::LeaseNotFound(_)) {
                     self.lose(Loss::LeaseEnded);
                     self.ended.cancel();

@@ -104,6 +104,9 @@ impl Request<'_, '_> {
 /// Prints the progress of a wait. An error is not printed again while it repeats `last_reason`.
 fn print_progress(progress: Result<&LockProgress, &Error>, last_reason: &mut Option<&'static str>) {
     match progress {
+        Ok(LockProgress::Queued { position, .. }) if last_reason.is_some() => {
+            note(format_args!("the cluster responds again; waiting for the lock, {position} ahead"))
+        }
         Ok(LockProgress::Queued { position, .. }) => {
             note(format_args!("waiting for the lock, {position} ahead"))
         }

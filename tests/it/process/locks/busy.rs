@@ -20,6 +20,11 @@ async fn a_busy_lock_has_an_exit_code_of_its_own() {
         done => Ok(done.expect(75)),
     })
     .await;
+    eventually("the time is up before the first answer", SOON, async || match cluster.cli(&lock("1ms")) {
+        done if done.code == Some(3) => Err(done.stderr),
+        done => Ok(done.expect(75)),
+    })
+    .await;
     cluster.cli(&[&["elect", NAME, "value", "--wait", "0s"], &job[..]].concat()).expect(75);
     cluster.cli(&["lock", NAME, "--wait", "0s", "--busy-exit-code", "0", "--", "false"]).expect(0);
 
@@ -71,4 +76,17 @@ async fn the_wait_outlasts_an_outage() {
     job.says("trying again").await;
     cluster.launch(1, &[]);
     job.exits_with(0).await;
+}
+
+#[tokio::test]
+async fn a_waiter_says_once_that_it_has_lost_the_cluster_and_once_that_it_is_back() {
+    let mut cluster = one_member().await;
+    let client = connect(&cluster);
+    let _held = client.lock(NAME).ttl(Duration::from_secs(600)).await.expect("a free lock");
+    let waiter = Candidate::start(&cluster, &["lock", NAME, "--ttl", "3s", "--", "true"]);
+    waiter.says("1 ahead").await;
+    cluster.kill(1);
+    waiter.says("trying again").await;
+    cluster.launch(1, &[]);
+    waiter.says("the cluster responds again").await;
 }

@@ -10,7 +10,7 @@ use std::{future::Future, pin::pin, time::Duration};
 
 use futures::{FutureExt, future::Shared};
 use quorate_types::{Error, Held, LockProgress};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 pub use self::decision::{Miss, Policy};
 use self::{
@@ -22,11 +22,17 @@ use super::{
     backoff::Backoff,
     holders::dismissal,
     leaving::{LEAVING_TIME_MAX, leave, leave_queue},
+    lock::Waiter,
 };
 use crate::api::Api;
 
+/// How long a waiter whose time is up still waits for its first read of the queue. Without that read, a very short wait
+/// could not tell a busy lock from an outage. The rest of [`LEAVING_TIME_MAX`] is for leaving.
+const FIRST_LOOK_TIME_MAX: Duration = Duration::from_millis(350);
+
 /// Waits for a lock until `options.wait` has passed or `stop` resolves, and then [leaves](leave) the queue. `report`
-/// receives the progress in the queue, and each error that is followed by another attempt.
+/// receives the progress in the queue, and each error that is followed by another attempt. If a queued caller cannot
+/// renew its lease, it receives that error once, and its position again when the cluster is back.
 ///
 /// A `wait` of zero makes a single attempt, whose calls have the usual timeout.
 ///
@@ -139,23 +145,72 @@ where
             }
         };
         let (Some(lease), None | Some((End::TimeUp, _))) = (&*lease, end.peek()) else { return Ok(None) };
-        let granted = async {
+        let mut first_look = pin!(async {
             let mut waiter = arrival.into_waiter(self.api).await?;
-            loop {
-                let progress = waiter.next().await?;
-                (self.report)(Ok(&progress));
-                match progress {
-                    LockProgress::Granted(held) => return lease.hold().await.map(|()| Some(held)),
-                    LockProgress::Queued { .. } => self.record.note(Event::Queued),
-                }
+            Ok::<_, Error>((waiter.next().await?, waiter))
+        });
+        let (progress, waiter) = tokio::select! {
+            biased;
+            seen = &mut first_look => seen?,
+            () = lease.ended() => return Err(Error::LeaseNotFound(lease.id())),
+            (why, at) = end.clone() => {
+                let patience = if why == End::TimeUp { FIRST_LOOK_TIME_MAX } else { Duration::ZERO };
+                let Ok(seen) = timeout_at(at + patience, first_look).await else { return Ok(None) };
+                seen?
             }
         };
         tokio::select! {
             biased;
-            held = granted => held,
+            held = self.wait_in_queue(waiter, progress, lease) => held.map(Some),
             () = lease.ended() => Err(Error::LeaseNotFound(lease.id())),
             _ = end => Ok(None),
         }
+    }
+
+    /// Waits for the grant, and reports each position from `progress` on.
+    async fn wait_in_queue(
+        &mut self,
+        mut waiter: Waiter<A>,
+        mut progress: LockProgress,
+        lease: &KeptLease<A>,
+    ) -> Result<Held, Error> {
+        let mut renewal_errors = lease.renewal_errors();
+        loop {
+            (self.report)(Ok(&progress));
+            if let LockProgress::Granted(held) = progress {
+                return lease.hold().await.map(|()| held);
+            }
+            self.record.note(Event::Queued);
+            // The waiter outlasts an outage in silence, so only its renewals can show one.
+            let outage = async {
+                let failed = renewal_errors.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+                if let Some(error) = failed.filter(|error| !matches!(error, Error::LeaseNotFound(_))) {
+                    (self.report)(Err(&error));
+                }
+                let _ = renewal_errors.wait_for(Option::is_none).await;
+            };
+            tokio::select! {
+                biased;
+                next = waiter.next() => progress = next?,
+                () = outage => {}
+            }
+        }
+    }
+}
+
+/// Returns a `report` for [`acquire`] that logs once when a wait is interrupted, and once when it goes on.
+#[doc(hidden)]
+pub fn log_interruptions() -> impl FnMut(Result<&LockProgress, &Error>) + Send {
+    let mut last_reason = None;
+    move |progress| {
+        match progress {
+            Err(error) if last_reason != Some(error.reason()) => {
+                tracing::warn!(%error, "cannot wait for a lock or an election: trying again");
+            }
+            Ok(_) if last_reason.is_some() => tracing::info!("the cluster responds again"),
+            _ => {}
+        }
+        last_reason = progress.err().map(Error::reason);
     }
 }
 
