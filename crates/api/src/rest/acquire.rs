@@ -43,6 +43,12 @@ const RENEWALS_PER_TTL: u32 = 3;
 /// member is cut off.
 const SILENCE_MARGIN: Duration = Duration::from_secs(2);
 
+/// The cluster gets at least this long to answer, so that a very short wait can take a free lock on distant members.
+const WAIT_MIN: Duration = Duration::from_secs(1);
+
+/// The time after the wait in which a request can still finish its last call, or leave the queue.
+const LEAVING_TIME: Duration = Duration::from_millis(750);
+
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AcquireArgs {
@@ -73,17 +79,32 @@ pub async fn acquire(rpc: &Rpc, name: Bytes, args: AcquireArgs) -> Reply {
     };
     let value = input::value(args.value, args.value_base64)?.unwrap_or_default();
     let chosen = args.id.0.map(|id| lease_of(&name, &id)).transpose()?;
-    let (lease, ttl) =
-        start_lease(rpc, chosen, args.ttl_ms.0.map_or(DEFAULT_TTL_MS, |Number(ms)| ms)).await?;
+    let ttl_ms = args.ttl_ms.0.map_or(DEFAULT_TTL_MS, |Number(ms)| ms);
+    // Without a wait, the request is a single attempt, whose calls have their usual timeout.
+    let limit = if wait.is_zero() { Duration::MAX } else { wait.max(WAIT_MIN).saturating_add(LEAVING_TIME) };
+    let (lease, ttl) = within(limit, arrived, start_lease(rpc, chosen, ttl_ms)).await?;
 
     let attempt = Attempt { rpc, lease, ttl, arrived, wait, keeps_place: chosen.is_some() };
-    let reply =
-        attempt.run(v1::LockAcquireRequest { name, session_id: lease, mode: Some(mode.into()), value }).await;
+    let request = v1::LockAcquireRequest { name, session_id: lease, mode: Some(mode.into()), value };
+    let reply = within(limit, arrived, attempt.run(request)).await;
     if reply.is_err() && !attempt.keeps_place {
         // If this fails, the lease expires.
-        let _ = rpc.revoke(lease, None).await;
+        let _ = within(limit, arrived, rpc.revoke(lease, None)).await;
     }
     reply
+}
+
+/// Awaits a step of a request, but no longer than until `limit` after the request has `arrived`.
+async fn within<T>(
+    limit: Duration,
+    arrived: Instant,
+    step: impl Future<Output = Result<T, HttpError>>,
+) -> Result<T, HttpError> {
+    timeout(limit.saturating_sub(arrived.elapsed()), step).await.map_err(|_| unanswered())?
+}
+
+fn unanswered() -> Error {
+    Error::Deadline { waiting_for: THE_LOCK.into(), maybe_committed: true }
 }
 
 /// Gives up whatever the requests with an id have obtained: a place in the queue, or the lock.
@@ -185,9 +206,9 @@ impl Attempt<'_> {
     }
 
     async fn next(&self, updates: &mut Updates) -> Result<(Header, Progress), HttpError> {
-        let silent = |_| Error::Deadline { waiting_for: THE_LOCK.into(), maybe_committed: true };
-        let update =
-            timeout(self.rpc.timeout + SILENCE_MARGIN, updates.message()).await.map_err(silent)??;
+        let update = timeout(self.rpc.timeout + SILENCE_MARGIN, updates.message())
+            .await
+            .map_err(|_| unanswered())??;
         let v1::LockAcquireResponse { header, progress } = update.unwrap_or_default();
         if let Some(Progress::Granted(_)) = progress {
             // The metrics count a stream as cancelled unless it is read to its end.

@@ -212,3 +212,22 @@ async fn a_member_that_lags_does_not_renew_a_lock_that_was_deleted() {
     assert!([503, 504].contains(&status), "{status}");
     lagging.call(&format!("GET {entry}?consistency=eventual")).ok();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_ends_in_time_while_no_write_can_commit() {
+    needs::require!(tool("curl"));
+    let delays = tempfile::tempdir().unwrap();
+    let mut spec = Spec::stable_leader();
+    spec.flags.extend(["--default-timeout", "1h", "--timeout-max", "1h"].map(String::from));
+    let cluster = Cluster::start_with_sync_delays(spec, delays.path()).await;
+    let curl = Curl::to(cluster.client_addr(cluster.leader().await));
+    for id in cluster.ids() {
+        fs::write(delays.path().join(id.to_string()), HANG_MS).unwrap();
+    }
+    let answer = curl.send(ACQUIRE, json!({ "wait_ms": 500 }));
+    assert!(
+        answer.status == 504 && answer.json.to_string().contains("waiting for the lock"),
+        "{}",
+        answer.json
+    );
+}
