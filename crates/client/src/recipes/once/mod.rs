@@ -10,6 +10,7 @@
 mod job;
 mod period;
 mod record;
+mod zone;
 
 use std::{future::Future, time::Duration};
 
@@ -86,6 +87,11 @@ impl JobAttempt {
     pub fn begin(options: &LockOptions, period: Duration) -> Result<JobAttempt, Error> {
         let (name, value) = (options.name.clone(), options.value.clone());
         Ok(JobAttempt { name, value, job: Job::unnamed(period)?, command: None, began: now() })
+    }
+
+    /// Returns a warning if a period of this length follows local time, and the host's time zone cannot be loaded.
+    pub fn zone_warning(period: Duration) -> Option<String> {
+        if period > Duration::from_hours(1) { zone::warning() } else { None }
     }
 
     /// Tells the job apart from others with the same lock and period.
@@ -239,6 +245,9 @@ pub(crate) async fn run<A: Api, T, E: From<Error>, W: Future<Output = Result<T, 
         return Err(Error::Invalid(format!("once_per needs an exclusive lock, not {}", options.mode)).into());
     }
     let mut attempt = JobAttempt::begin(&options, period)?;
+    if let Some(warning) = JobAttempt::zone_warning(period) {
+        tracing::warn!("{warning}");
+    }
     if let Some(name) = job {
         attempt = attempt.named(&name)?;
     }
