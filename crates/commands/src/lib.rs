@@ -85,7 +85,9 @@ impl ClientCommand {
                 Self::Health => cluster::health(context).await,
                 Self::Locks { prefix } => lock::list::list(context, prefix).await,
                 Self::Export { prefix } => transfer::export(context, prefix).await,
-                Self::Load { file, bytes_max } => transfer::load(context, &file, bytes_max).await,
+                Self::Load { file, bytes_max, format } => {
+                    transfer::load(context, &file, bytes_max, format).await
+                }
                 Self::Members => cluster::members(context).await,
                 Self::Member(command) => member::run(context, command).await,
                 Self::TransferLeader { id } => member::change(context, MemberChange::Lead(id), false).await,

@@ -13,11 +13,19 @@ mod properties;
 
 use std::{ffi::OsString, path::PathBuf};
 
-use clap::Subcommand;
+use clap::{Subcommand, ValueEnum};
 use quorate_types::Revision;
 
 pub use self::{auth::*, global::*, import::*, kv::*, lease::*, lock::*, member::*};
 use crate::{byte_size, help};
+
+/// A format that `load` cannot always recognize.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[non_exhaustive]
+pub enum LoadFormat {
+    /// A file for `consul kv import`, whose values are base64.
+    Consul,
+}
 
 /// The commands that only call a cluster.
 #[derive(Debug, Subcommand)]
@@ -90,6 +98,9 @@ pub enum ClientCommand {
         /// Refuse a file that is larger than this after decompression, because it is checked in memory.
         #[arg(long, value_parser = byte_size::parse::<u64>, default_value = "256MiB", value_name = "SIZE")]
         bytes_max: u64,
+        /// The format of the file, if its fields do not show that.
+        #[arg(long)]
+        format: Option<LoadFormat>,
     },
     /// Check the quorum and every member, for scripts.
     #[command(after_help = help::HEALTH)]

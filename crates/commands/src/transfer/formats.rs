@@ -2,6 +2,7 @@
 //!
 //! All three call a field `value`, but only Quorate's is text, and many texts are valid base64 too. So the encoding is
 //! never guessed from a value. It follows from fields that only one format has: Consul's `flags`, and etcd's `header`.
+//! Or the user names the format.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +13,7 @@ use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Deserializer, error::Category};
 
 use super::{LeftOut, mistakes::EXPECTED};
+use crate::args::LoadFormat;
 
 /// The flags with which Consul marks the keys of locks and of semaphores.
 const CONSUL_LOCK_FLAGS: [u64; 2] = [0x2ddc_cbc0_58a5_0c18, 0xe0f6_9a2b_aa41_4de0];
@@ -26,10 +28,11 @@ pub(super) struct Contents {
 }
 
 /// Parses and checks a whole file. Several exports of one format may follow each other.
-pub(super) fn parse(text: &[u8]) -> Result<Contents, String> {
+pub(super) fn parse(text: &[u8], format: Option<LoadFormat>) -> Result<Contents, String> {
     let mut contents = Contents::default();
-    match text.trim_ascii_start().starts_with(b"[") {
-        true => contents.add_arrays(text)?,
+    let is_consul = format == Some(LoadFormat::Consul);
+    match is_consul || text.trim_ascii_start().starts_with(b"[") {
+        true => contents.add_arrays(text, is_consul)?,
         false => contents.add_objects(text)?,
     }
     if contents.pairs.is_empty() && contents.left_out.total() == 0 {
@@ -93,11 +96,13 @@ struct ConsulPair {
     key: String,
     #[serde(alias = "Flags")]
     flags: Option<Number>,
-    /// It may be `null`, but must not be missing.
-    #[serde(alias = "Value", deserialize_with = "Option::deserialize")]
+    /// Consul takes a missing value, or `null`, as an empty one.
+    #[serde(alias = "Value")]
     value: Option<String>,
     #[serde(rename = "Session")]
     session: Option<String>,
+    #[serde(flatten)]
+    others: BTreeMap<String, IgnoredAny>,
 }
 
 impl Contents {
@@ -164,16 +169,25 @@ impl Contents {
         Ok(())
     }
 
-    fn add_arrays(&mut self, text: &[u8]) -> Result<(), String> {
+    /// Unless the user has said that the file `is_consul`'s, each entry must show that with its `flags`.
+    fn add_arrays(&mut self, text: &[u8], is_consul: bool) -> Result<(), String> {
         for array in Deserializer::from_slice(text).into_iter::<Vec<ConsulPair>>() {
-            for ConsulPair { key, flags, value, session } in
+            for ConsulPair { key, flags, value, session, others } in
                 array.map_err(|error| malformed("a JSON array, but not Consul's export", &error))?
             {
-                let Some(Number(flags)) = flags else {
+                if flags.is_none() && !is_consul {
                     return Err(format!(
-                        "it is a JSON array without Consul's `flags`, so its values may be text or base64; {EXPECTED}"
+                        "it is a JSON array without Consul's `flags`, so its values may be text or base64: if it is a file \
+                         for `consul kv import`, add --format consul; otherwise {EXPECTED}"
                     ));
-                };
+                }
+                // Loading an empty value instead would erase the stored one.
+                let misnamed = others.keys().find(|field| field.to_lowercase().starts_with("val"));
+                if let (None, Some(field)) = (&value, misnamed) {
+                    let (key, field) = (printable(key.as_bytes()), printable(field.as_bytes()));
+                    return Err(format!("the key {key} has the field {field}, where Consul has `value`"));
+                }
+                let flags = flags.map_or(0, |Number(flags)| flags);
                 if CONSUL_LOCK_FLAGS.contains(&flags) || session.is_some_and(|id| !id.is_empty()) {
                     self.left_out.add(LeftOut::LOCKS);
                     continue;
@@ -210,6 +224,7 @@ fn value_of(key: &[u8], encoded: Option<String>) -> Result<Bytes, String> {
         .ok_or_else(|| format!("the value of {} is not base64", printable(key)))
 }
 
+/// Skips line breaks, which the program `base64` puts after every 76 characters.
 fn base64(encoded: &str) -> Option<Bytes> {
-    STANDARD.decode(encoded).ok().map(Bytes::from)
+    STANDARD.decode(encoded.replace(['\r', '\n'], "")).ok().map(Bytes::from)
 }

@@ -15,7 +15,7 @@ use super::{
     file,
     formats::{self, Contents},
 };
-use crate::{Context, Failure, OutputForm, note, output};
+use crate::{Context, Failure, OutputForm, args::LoadFormat, note, output};
 
 /// The number of pairs per transaction. It is lowered if the cluster finds one too large.
 const BATCH_PAIRS: usize = 128;
@@ -23,8 +23,13 @@ const BATCH_BYTES: usize = 1 << 20;
 
 type Pair = (Bytes, Bytes);
 
-pub async fn load(context: &mut Context<'_>, path: &Path, bytes_max: u64) -> Result<ExitCode, Failure> {
-    let contents = file::read(path, bytes_max).and_then(|text| formats::parse(&text));
+pub async fn load(
+    context: &mut Context<'_>,
+    path: &Path,
+    bytes_max: u64,
+    format: Option<LoadFormat>,
+) -> Result<ExitCode, Failure> {
+    let contents = file::read(path, bytes_max).and_then(|text| formats::parse(&text, format));
     let Contents { pairs, left_out, flagged } =
         contents.map_err(|why| Failure::usage(format!("{}: {why}; nothing was loaded", path.display())))?;
     let (pairs, mut loader) = (Vec::from_iter(pairs), Loader { context, batch_pairs: BATCH_PAIRS });

@@ -3,6 +3,7 @@ use std::io::{self, Read, Write};
 use flate2::{Compression, write::GzEncoder};
 
 use super::{file::decode, formats::parse};
+use crate::args::LoadFormat;
 
 /// What etcdctl 3.4 prints for a binary value, an empty one, a lock and a port.
 const ETCD: &str = r#"{"header":{"cluster_id":15931644524204798122,"member_id":4033904841437606516,"revision":6,"raft_term":2},"kvs":[{"key":"YXBwL2Jpbg==","create_revision":4,"mod_revision":4,"version":1,"value":"/wA="},{"key":"YXBwL2VtcHR5","create_revision":3,"mod_revision":3,"version":1},{"key":"YXBwL2xvY2svNzI3NGEyY2EwY2JlZDcwOQ==","create_revision":6,"mod_revision":6,"version":1,"lease":8247395806303147785},{"key":"YXBwL3BvcnQ=","create_revision":2,"mod_revision":2,"version":1,"value":"ODA4MA=="}],"count":4}"#;
@@ -24,7 +25,11 @@ const QUORATE: &str = r#"{"key":"app/bin","value_base64":"/wA="}
 {"key":"app/port","value":"8080"}"#;
 
 fn read(file: impl Read) -> Result<String, String> {
-    let contents = parse(&decode(file, 1 << 20)?)?;
+    read_as(None, file)
+}
+
+fn read_as(format: Option<LoadFormat>, file: impl Read) -> Result<String, String> {
+    let contents = parse(&decode(file, 1 << 20)?, format)?;
     let pairs =
         contents.pairs.iter().map(|(key, value)| format!("{}={} ", key.escape_ascii(), value.escape_ascii()));
     Ok(format!("{}and {} left out", pairs.collect::<String>(), contents.left_out.total()))
@@ -56,7 +61,7 @@ fn a_file_whose_values_could_be_garbled_or_lost_is_refused() {
         (r#"[{"key":"a","value":"8080"}]"#, "may be text or base64"),
         (r#"[{"key":"YQ==","version":1,"value":"8080"}]"#, "may be text or base64"),
         (r#"[{"key":"a","flags":0,"value":"blue!"}]"#, "not base64"),
-        (r#"[{"key":"a","flags":0,"value_base64":"YQ=="}]"#, "missing field `value`"),
+        (r#"[{"key":"a","flags":0,"value_base64":"YQ=="}]"#, r#"the field "value_base64""#),
         (r#"{"key":"a","flags":0,"value":"8080"}"#, r#"the field "flags""#),
         (r#"{"header":{"term":2},"kvs":[{"key":"port","value":"8080"}],"evidence":{}}"#, "`quorate get`"),
         (r#"{"header":{"term":2},"kvs":[{"key":"port","value":"8080"}]}"#, "not etcdctl's output"),
@@ -74,6 +79,17 @@ fn a_file_whose_values_could_be_garbled_or_lost_is_refused() {
         let why = read(file.as_bytes()).unwrap_err();
         assert!(why.contains(cause) && !why.contains("jq"), "{file}: {why}");
     }
+}
+
+#[test]
+fn a_file_that_was_written_by_hand_for_consul_is_loaded() {
+    let file = r#"[{"key":"folder/","flags":0},{"key":"long","flags":0,"value":"YWJj\r\nZGVm\n"}]"#;
+    let pairs = Ok("folder/= long=abcdef and 0 left out".to_owned());
+    assert_eq!(read(file.as_bytes()), pairs);
+    let without_flags = file.replace(r#","flags":0"#, "");
+    assert!(read(without_flags.as_bytes()).unwrap_err().contains("--format consul"));
+    assert_eq!(read_as(Some(LoadFormat::Consul), without_flags.as_bytes()), pairs);
+    assert!(read_as(Some(LoadFormat::Consul), QUORATE.as_bytes()).unwrap_err().contains("not Consul's"));
 }
 
 #[test]
