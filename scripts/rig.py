@@ -29,7 +29,7 @@ from typing import Any, NamedTuple
 READY_SECONDS = 600
 # These variables describe a single member or a client. Members inherit the others, such as QUORATE_HEARTBEAT.
 NOT_INHERITED = re.compile(
-    r"QUORATE_(ID|DATA_DIR|MEMBERS|JOIN|LEARNER|REPLACE|PEER_DIAL|(ADVERTISE|LISTEN|TLS|PEER_TLS)_.*|(NEW_)?PASSWORD)"
+    r"QUORATE_(ID|DATA_DIR|MEMBERS|PEERS|JOIN|LEARNER|REPLACE|PEER_DIAL|(ADVERTISE|LISTEN|TLS|PEER_TLS)_.*|(NEW_)?PASSWORD)"
 )
 
 

@@ -3,6 +3,7 @@
 use std::{
     env,
     ffi::OsString,
+    fs,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -11,10 +12,11 @@ use quorate_types::NodeId;
 
 /// The variables that describe a single member: its identity, addresses and certificates. Members inherit all
 /// other variables, such as `QUORATE_HEARTBEAT`.
-const NOT_INHERITED: [&str; 17] = [
+const NOT_INHERITED: [&str; 19] = [
     "QUORATE_ID",
     "QUORATE_DATA_DIR",
     "QUORATE_MEMBERS",
+    "QUORATE_PEERS",
     "QUORATE_JOIN",
     "QUORATE_LEARNER",
     "QUORATE_REPLACE",
@@ -22,6 +24,7 @@ const NOT_INHERITED: [&str; 17] = [
     "QUORATE_ADVERTISE_CLIENT",
     "QUORATE_LISTEN_PEER",
     "QUORATE_LISTEN_CLIENT",
+    "QUORATE_LISTEN_PROBES",
     "QUORATE_PEER_DIAL",
     "QUORATE_TLS_CERT",
     "QUORATE_TLS_KEY",
@@ -31,9 +34,26 @@ const NOT_INHERITED: [&str; 17] = [
     "QUORATE_PEER_TLS_CA",
 ];
 
+/// The variable that names a configuration file. Members inherit it, unless that file describes a single member.
+const CONFIG: &str = "QUORATE_CONFIG";
+
 /// Returns the variables that are set in this process, but that members do not inherit.
 pub fn ignored_variables() -> Vec<&'static str> {
-    NOT_INHERITED.into_iter().filter(|name| env::var_os(name).is_some()).collect()
+    let config = env::var_os(CONFIG).and_then(|file| fs::read(file).ok());
+    let is_of_one_member = config.is_some_and(|text| describes_one_member(&String::from_utf8_lossy(&text)));
+    let set = NOT_INHERITED.into_iter().filter(|name| env::var_os(name).is_some());
+    set.chain(is_of_one_member.then_some(CONFIG)).collect()
+}
+
+/// Whether a configuration file has a setting of a single member that the flags of [`Bootstrap`] do not override.
+fn describes_one_member(config: &str) -> bool {
+    let mut keys =
+        config.lines().filter_map(|line| Some(line.split_once('=')?.0.trim_start_matches('\u{feff}').trim()));
+    keys.any(|key| {
+        ["peers", "join", "learner", "replace"].contains(&key)
+            || key.starts_with("listen_")
+            || key.starts_with("advertise_")
+    })
 }
 
 /// The addresses at which others reach a member.
@@ -89,7 +109,7 @@ impl Bootstrap {
     /// Turns a command that runs `quorate` into one that runs this member, with a log in JSON.
     pub fn serve(&self, mut program: Command) -> Command {
         program.arg("serve").args(self.flags()).args(["--log-format", "json"]);
-        for name in NOT_INHERITED {
+        for name in NOT_INHERITED.into_iter().chain(ignored_variables()) {
             program.env_remove(name);
         }
         crate::credentials::withhold(&mut program);

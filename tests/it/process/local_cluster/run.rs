@@ -79,3 +79,32 @@ fn a_named_directory_is_kept_and_not_used_twice() {
     assert!(place.parent.path().join("kept/node-3/log").exists());
     assert_eq!(place.processes(), [""; 0]);
 }
+
+/// The variables that suit all members of a cluster alike. A new variable must either be listed here, or be ignored.
+const INHERITED: &str = "AUDIT_ BACKUP_ CERTIFICATE_INTERVAL CLIENT_BYTES_MAX CLOCK_DRIFT_MAX CONNECTIONS_MAX DEFAULT_TIMEOUT \
+    ELECTION_TIMEOUT_ ENGINE_CACHE_BYTES ENTRY_CACHE_BYTES FREE_BYTES_MIN GUARDS_MAX HEARTBEAT HISTORY_KEPT INDEX_BYTES_MAX \
+    INFLIGHT_ KEY_BYTES_MAX LEASE LOCAL_READS LOCK_PERMITS_MAX LOG OTLP_ RANGE_ REQUEST_BYTES_MAX SESSIONS_MAX SHUTDOWN_TIMEOUT \
+    SNAPSHOT_LOG_BYTES STALENESS_INTERVAL THREADS TIMEOUT_MAX TOKEN_TTL TXN_ VALUE_ VOTERS_MAX WATCH";
+
+#[test]
+fn no_variable_of_a_replica_breaks_the_cluster() {
+    let place = Place::new();
+    let config = place.parent.path().join("replica.toml");
+    std::fs::write(&config, "peers = [\"127.0.0.1:1\"]\n").unwrap();
+    let help = cli::run(&["serve", "--help"]).expect(0).stdout;
+    let words = help.split(|c: char| !c.is_ascii_uppercase() && c != '_');
+    let is_inherited = |name: &str| INHERITED.split_whitespace().any(|start| name.starts_with(start));
+    let others: BTreeSet<_> = words
+        .filter(|word| {
+            word.strip_prefix("QUORATE_").is_some_and(|name| !name.is_empty() && !is_inherited(name))
+        })
+        .collect();
+    assert!(others.contains("QUORATE_PEERS"), "{others:?}");
+
+    let mut command = run(&place, "quorate put a b --timeout 30s");
+    command.envs(others.iter().map(|name| (name, &config)));
+    let stderr = cli::finish(command).expect(0).stderr;
+    for name in others {
+        assert!(stderr.contains(&format!("{name} is ignored")), "{name}: {stderr}");
+    }
+}
