@@ -18,12 +18,17 @@ use super::{
     error::ClusterError,
     local::LocalCluster,
     relay::{self, Relay},
+    report,
     settings::{NODES_MAX, Settings},
     until,
 };
 
 /// The name of the file with the settings.
 pub const SETTINGS: &str = "settings";
+
+/// Keeps the cluster's keys and data out of git. It names them, because the user may keep other files in the directory.
+const GITIGNORE: &str =
+    "# Written by `quorate cluster`.\n/.gitignore\n/settings\n/certs/\n/relay/\n/node-*/\n";
 
 /// How long a command waits for another one. It exceeds the time that a failing `start` takes.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -117,6 +122,29 @@ impl ClusterDir {
         atomic_file::write(&file, settings.encode().as_bytes()).map_err(cannot("write", &file))
     }
 
+    /// Writes a `.gitignore`, unless the directory has one.
+    pub fn hide_from_git(&self) -> Result<(), ClusterError> {
+        let file = self.gitignore();
+        if !file.exists() {
+            return fs::write(&file, GITIGNORE).map_err(cannot("write", &file));
+        }
+        if !self.has_own_gitignore() {
+            report::warn(format!(
+                "{} is yours: list certs/ and node-*/ in it, to keep keys and data out of git",
+                file.display()
+            ));
+        }
+        Ok(())
+    }
+
+    fn gitignore(&self) -> PathBuf {
+        self.path.join(".gitignore")
+    }
+
+    fn has_own_gitignore(&self) -> bool {
+        fs::read_to_string(self.gitignore()).is_ok_and(|text| text == GITIGNORE)
+    }
+
     /// Deletes the files of the cluster, and the directory if it holds nothing else. Returns whether the
     /// directory is gone.
     pub fn delete(&self, settings: Settings) -> Result<bool, ClusterError> {
@@ -128,9 +156,14 @@ impl ClusterDir {
         if relay.is_dir() {
             delete_files(&relay, &["log", "pid", relay::WANTED, relay::STATE])?;
         }
+        let mut own_files = vec![self.certs(), self.settings_file()];
+        own_files.extend(self.has_own_gitignore().then(|| self.gitignore()));
         // In a directory that is also used otherwise, the CA may be the user's own.
-        if settings.tls && self.holds_only(&[self.certs(), self.settings_file()])? {
+        if settings.tls && self.holds_only(&own_files)? {
             delete_tree(&self.certs())?;
+        }
+        if self.has_own_gitignore() && !self.certs().exists() {
+            delete_tree(&self.gitignore())?;
         }
         // The settings go last, so that an interrupted `clean` can be repeated.
         let file = self.settings_file();

@@ -37,6 +37,7 @@ pub(super) async fn start(
     let _lock = dir.lock().await?.ok_or_else(|| ClusterError::NoCluster(dir.path().to_owned()))?;
     let cluster = plan(dir, given, program).await?;
     dir.save(cluster.settings)?;
+    dir.hide_from_git()?;
     if cluster.settings.tls {
         Certificates::create(&program.path()?, dir.certs())
             .map_err(ClusterError::io("cannot generate certificates"))?;

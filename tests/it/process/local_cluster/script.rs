@@ -17,11 +17,17 @@ fn script(place: &Place, arguments: &[&str]) -> Done {
 #[test]
 fn the_script_runs_a_cluster_with_tls() {
     needs::require!(tool("bash"));
+    needs::require!(tool("git"));
     let place = Place::new();
     let (base_port, dir) = (place.base_port.to_string(), place.dir.display());
     let started = script(&place, &["start", "--tls", "--base-port", &base_port]).expect(0);
     as_told(&started, &["get", "greeting"]).expect(1);
-    assert_eq!(names_in(&place.dir), ["certs", "node-1", "node-2", "node-3", "relay", "settings"]);
+    assert_eq!(
+        names_in(&place.dir),
+        [".gitignore", "certs", "node-1", "node-2", "node-3", "relay", "settings"]
+    );
+    let untracked = place.shell("git init --quiet && git status --porcelain");
+    assert_eq!(cli::finish(untracked).expect(0).stdout, "");
     assert_eq!(names_in(&place.dir.join("node-2")), ["data", "log", "pid"]);
     let settings = fs::read_to_string(place.dir.join("settings")).unwrap();
     assert_eq!(settings, format!("NODES=3\nBASE_PORT={base_port}\nLOG_STORE=wal\nTLS=yes\n"));
