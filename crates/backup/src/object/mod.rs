@@ -35,9 +35,10 @@ impl Object {
         Object { path: self.path.clone().join(name), ..self.clone() }
     }
 
-    /// Adds the ignored variables to an error, because they may be its cause.
+    /// Adds the ignored variables to an error, because they may be its cause. A store that says that an object is
+    /// missing has accepted the connection and the credentials.
     pub fn explain(&self, error: io::Error) -> io::Error {
-        if self.ignored.is_empty() {
+        if self.ignored.is_empty() || error.kind() == io::ErrorKind::NotFound {
             return error;
         }
         let ignored = self.ignored.join(" and ");
