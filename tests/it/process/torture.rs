@@ -25,7 +25,7 @@ use crate::support::{
 };
 
 /// Runs `quorate torture`. Returns the finished command, its JSON output, and the run directory.
-fn torture(arguments: &[&str]) -> (cli::Done, Value, TempDir) {
+pub(super) fn torture(arguments: &[&str]) -> (cli::Done, Value, TempDir) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let out = dir.path().join("run").to_string_lossy().into_owned();
     let done = cli::run(&[&["torture", "-o", "json", "--out", &out], arguments].concat());
@@ -33,7 +33,7 @@ fn torture(arguments: &[&str]) -> (cli::Done, Value, TempDir) {
     (done, answer, dir)
 }
 
-fn history(dir: &Path) -> History {
+pub(super) fn history(dir: &Path) -> History {
     let file = fs::File::open(dir.join("run/history.jsonl")).expect("a history");
     format::read(std::io::BufReader::new(file), Format::Jsonl).expect("a readable history")
 }

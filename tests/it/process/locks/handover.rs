@@ -1,4 +1,6 @@
 //! Clients pass a lock around while members are killed. For a long run, set `QUORATE_HANDOVERS=1000`.
+//!
+//! The clients of `quorate torture` ask again after a short wait, so they would not notice a missed wake-up. These wait.
 
 use std::{
     sync::{

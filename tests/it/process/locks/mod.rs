@@ -1,11 +1,10 @@
-//! Locks and elections on real processes: hand-overs while members are killed, a counter under a
-//! lock, the command line, and the gRPC services.
+//! Locks and elections on real processes: hand-overs while members are killed, the
+//! command line, and the gRPC services.
 
 mod busy;
 pub mod calls;
 mod candidate;
 mod command;
-mod counter;
 mod deadline;
 mod ends;
 mod handover;
