@@ -3,138 +3,48 @@
 //! The heartbeat has its default interval. The election timeouts are longer, so that a loaded machine causes no
 //! election. The simulator runs slow links with the default ones.
 
-use std::{
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Duration,
-};
+use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_client::pb::v1;
+use quorate_lab::torture::cluster::proxy::LinkFault;
 use quorate_types::{Level, Limits, NodeId};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{
-        TcpListener, TcpStream,
-        tcp::{OwnedReadHalf, OwnedWriteHalf},
-    },
-    sync::mpsc,
-    time::{Instant, sleep_until},
-};
 use tonic::Request;
 
 use crate::support::{
     SOON,
     cluster::{Cluster, Spec},
-    eventually,
+    eventually, http,
 };
 
-/// The bandwidth of a link: 1 MB/s.
-const TIME_PER_BYTE: Duration = Duration::from_micros(1);
+/// The bandwidth between two members, in each direction.
+const BYTES_PER_SECOND: u64 = 1_000_000;
 
-/// The size of the packets on a link, and how many of them one connection can queue.
-const PACKET_BYTES: usize = 4 << 10;
-const PACKETS_MAX: usize = 1024;
-
-/// One direction of a link. All connections wait in the same queue.
-#[derive(Clone)]
-struct Wire {
-    /// The time at which the queue is empty.
-    empty_at: Arc<Mutex<Instant>>,
-    bytes_total: Arc<AtomicUsize>,
-}
-
-impl Wire {
-    fn new() -> Wire {
-        Wire { empty_at: Arc::new(Mutex::new(Instant::now())), bytes_total: Arc::default() }
-    }
-
-    /// Queues a packet, and returns when it arrives.
-    fn queue(&self, bytes: usize) -> Instant {
-        self.bytes_total.fetch_add(bytes, Ordering::Relaxed);
-        let mut empty_at = self.empty_at.lock().expect("no panic");
-        *empty_at = Instant::now().max(*empty_at) + TIME_PER_BYTE * bytes as u32;
-        *empty_at
-    }
-
-    async fn carry(self, mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
-        let (queue, mut queued) = mpsc::channel(PACKETS_MAX);
-        let sending = async move {
-            let mut packet = [0; PACKET_BYTES];
-            while let Ok(bytes @ 1..) = from.read(&mut packet).await
-                && queue.send((self.queue(bytes), packet[..bytes].to_vec())).await.is_ok()
-            {}
-        };
-        let delivering = async move {
-            while let Some((arrival, packet)) = queued.recv().await {
-                sleep_until(arrival).await;
-                if to.write_all(&packet).await.is_err() {
-                    return;
-                }
-            }
-        };
-        tokio::join!(sending, delivering);
-    }
-}
-
-/// Starts a proxy for `target`, and returns its address.
-async fn proxy(target: String, there: Wire, back: Wire) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let addr = listener.local_addr().expect("an address").to_string();
-    tokio::spawn(async move {
-        while let Ok((near, _)) = listener.accept().await {
-            let Ok(far) = TcpStream::connect(&target).await else { continue };
-            let _ = (near.set_nodelay(true), far.set_nodelay(true));
-            let ((near_read, near_write), (far_read, far_write)) = (near.into_split(), far.into_split());
-            tokio::spawn(there.clone().carry(near_read, far_write));
-            tokio::spawn(back.clone().carry(far_read, near_write));
-        }
-    });
-    addr
-}
-
-/// Three members, of which member 1 leads. Everything that a member receives passes through one wire.
+/// Three members, of which member 1 leads.
 struct SlowCluster {
     cluster: Cluster,
-    /// The flags with which each member dials the others.
-    flags: Vec<Vec<String>>,
     term: u64,
-    wires: Vec<Wire>,
 }
 
 impl SlowCluster {
     async fn start(flags: &[&str]) -> SlowCluster {
-        let mut spec = Spec::stable_leader();
+        let mut spec = Spec { proxied: true, ..Spec::stable_leader() };
         spec.flags.extend(flags.iter().map(ToString::to_string));
-        let mut slow = SlowCluster {
-            cluster: Cluster::prepare(spec).await,
-            flags: Vec::new(),
-            term: 0,
-            wires: Vec::new(),
-        };
-        let wires = [1, 2, 3].map(|id| (id, Wire::new()));
-        for (from, back) in &wires {
-            let mut flags = Vec::new();
-            for (to, there) in wires.iter().filter(|(to, _)| to != from) {
-                let addr = proxy(slow.cluster.peer_addr(*to).to_owned(), there.clone(), back.clone()).await;
-                flags.push(format!("--peer-dial={to}={addr}"));
-            }
-            slow.flags.push(flags);
-            slow.wires.push(back.clone());
-            slow.launch(*from);
-        }
-        slow.cluster.wait_all_ready().await;
+        let mut slow = SlowCluster { cluster: Cluster::start(spec).await, term: 0 };
+        let network = slow.cluster.network();
+        network.inject(network.between_members(), LinkFault::Throttle(BYTES_PER_SECOND));
         slow.cluster.cli(&["transfer-leader", "1"]).expect(0);
         slow.cluster.wait_all_ready().await;
         slow.term = slow.term().await;
         slow
     }
 
-    fn launch(&mut self, id: NodeId) {
-        let flags: Vec<_> = self.flags[id as usize - 1].iter().map(String::as_str).collect();
-        self.cluster.launch(id, &flags);
+    /// The bytes that a member has sent to the others.
+    async fn sent_by(&self, id: NodeId) -> f64 {
+        let (_, page) =
+            http::request(self.cluster.client_addr(id), "GET", "/metrics").await.expect("the metrics");
+        let counters = page.lines().filter(|line| line.starts_with("etcd_network_peer_sent_bytes_total"));
+        counters.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
     }
 
     async fn term(&self) -> u64 {
@@ -201,7 +111,7 @@ async fn catch_up(flags: &[&str], is_purged: bool) {
         if (first > missed) == is_purged { Ok(()) } else { Err(format!("it begins at {first}")) }
     })
     .await;
-    slow.launch(3);
+    slow.cluster.launch(3, &[]);
     slow.cluster.wait_ready(3).await;
     assert_eq!(slow.cluster.node(3).keys("fill/").await.expect("keys").len(), 20);
     slow.assert_leader_stayed().await;
@@ -222,10 +132,10 @@ async fn a_new_leader_does_not_resend_what_its_followers_have() {
     let slow = SlowCluster::start(&[]).await;
     slow.fill(1, 30, 100_000).await;
     slow.cluster.wait_all_ready().await;
-    let carried = || slow.wires.iter().map(|wire| wire.bytes_total.load(Ordering::Relaxed)).sum::<usize>();
-    let before = carried();
+    assert!(slow.sent_by(1).await > 3e6, "control: the counters include entries");
     slow.cluster.cli(&["transfer-leader", "2"]).expect(0);
     slow.cluster.node(2).within(SOON).put("small", "v").await.expect("a write");
     slow.cluster.wait_all_ready().await;
-    assert!(carried() - before < 1_000_000, "{} bytes were sent for a small write", carried() - before);
+    let sent = slow.sent_by(2).await;
+    assert!(sent < 1e6, "{sent} bytes were sent for a small write");
 }
