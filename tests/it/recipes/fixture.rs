@@ -1,66 +1,43 @@
 //! An in-process, three-member cluster with helpers for leases and locks.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use quorate::{Config, LogStoreKind, MemberAddr, Node};
+use quorate::{Config, LogStoreKind, Node};
 use quorate_client::{
     api::LeaseApi,
-    env::Env,
     recipes::lock::{self, Waiter},
 };
 use quorate_types::{
     Acquire, CallOptions, Error, Grant, Held, KeyRange, KeyValue, LeaseId, LockMode, LockProgress,
 };
-use tempfile::TempDir;
 
-use crate::support::{SOON, embedded, idle_time, ports};
+use crate::support::{SOON, embedded, members::Members};
 
 /// A time to live that outlasts every test.
 pub const LONG: Duration = Duration::from_secs(600);
 
 /// A cluster with in-memory logs.
-pub struct Nodes {
-    nodes: Vec<Node>,
-    _dir: TempDir,
+pub struct Nodes(Members);
+
+fn quick_and_stable(config: &mut Config) {
+    config.log_store = LogStoreKind::Memory;
+    embedded::no_elections(config);
 }
 
 impl Nodes {
     /// Starts three members, and waits until they are ready. The first one leads until it stops.
     pub async fn three() -> Nodes {
-        Nodes::start(Env::real()).await
+        Nodes(Members::start(quick_and_stable).await)
     }
 
-    /// Starts three members, and puts them and the test on [`idle_time`].
+    /// Starts three members, and puts them and the test on [idle time](crate::support::idle_time).
     pub async fn on_idle_time() -> Nodes {
-        Nodes::start(idle_time::start()).await
-    }
-
-    async fn start(env: Env) -> Nodes {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let addr = |id| (id, MemberAddr { peer: ports::free_addr(), client: String::new() });
-        let members: BTreeMap<_, _> = (1..=3).map(addr).collect();
-        let mut shared = Config {
-            members,
-            log_store: LogStoreKind::Memory,
-            default_timeout: SOON,
-            shutdown_timeout: SOON,
-            ..Config::default()
-        };
-        embedded::no_elections(&mut shared);
-        let config = |id: u64| Config { id, data_dir: dir.path().join(id.to_string()), ..shared.clone() };
-        let nodes = embedded::start_nodes(&env, (1..=3).map(config)).await;
-        embedded::elect(&nodes[0]).await;
-        for node in &nodes {
-            let mut ready = node.readiness();
-            let ready = tokio::time::timeout(SOON, ready.wait_for(|ready| *ready)).await;
-            ready.expect("ready in time").expect("the member is running");
-        }
-        Nodes { nodes, _dir: dir }
+        Nodes(Members::on_idle_time(quick_and_stable).await)
     }
 
     /// Returns the member at index `which`, modulo the size of the cluster.
     pub fn node(&self, which: usize) -> &Node {
-        &self.nodes[which % self.nodes.len()]
+        self.0.node(which as u64 % 3 + 1)
     }
 
     /// Grants a lease.

@@ -10,7 +10,8 @@ use quorate::raft::{
 };
 use tonic::{Code, Response, Status};
 
-use super::{members::Members, snapshots::PeerCaller};
+use super::snapshots::PeerCaller;
+use crate::support::members::Members;
 use crate::support::{SOON, eventually};
 
 const GREATEST: u64 = u64::MAX;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate::{CallOptions, Config, Error, MemberChange, NodeId};
 
-use super::members::Members;
+use crate::support::members::Members;
 use crate::support::{SOON, embedded};
 
 /// Lets a member restart between two heartbeats.

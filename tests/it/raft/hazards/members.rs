@@ -2,17 +2,13 @@
 //! shutdowns. The members in these tests run in the test process.
 
 use std::{
-    collections::BTreeMap,
     fs,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
 use futures::stream::{self, BoxStream};
 use quorate::{
-    Config, Node,
-    config::MemberAddr,
-    node::Disks,
+    Config,
     raft::{
         envelope::Envelope,
         wire::{
@@ -23,114 +19,14 @@ use quorate::{
 };
 use quorate_client::env::Env;
 use quorate_client::pb::v1;
-use quorate_types::{Error, NodeId};
-use tempfile::TempDir;
+use quorate_types::NodeId;
 use tokio::sync::watch;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::{read_index_stream::ReadIndexes, snapshots::PeerCaller};
-use crate::support::{SOON, embedded, eventually, idle_time, ports};
-
-/// The members of one cluster, all running in this process.
-pub struct Members {
-    env: Env,
-    configs: BTreeMap<NodeId, Config>,
-    nodes: BTreeMap<NodeId, Node>,
-    _dir: TempDir,
-}
+use crate::support::{SOON, embedded, eventually, members::Members};
 
 impl Members {
-    /// Starts three members, and waits until they are ready.
-    pub async fn start(change: impl Fn(&mut Config)) -> Members {
-        Members::start_ready(3, change).await
-    }
-
-    /// Starts three members, and puts them and the test on [`idle_time`].
-    pub async fn on_idle_time(change: impl Fn(&mut Config)) -> Members {
-        Members::bootstrap(idle_time::start(), 3, change).await.elected().await
-    }
-
-    async fn start_ready(count: u64, change: impl Fn(&mut Config)) -> Members {
-        Members::bootstrap(Env::real(), count, change).await.elected().await
-    }
-
-    async fn elected(self) -> Members {
-        embedded::elect(self.node(1)).await;
-        for node in self.nodes.values() {
-            self.ready(node.id()).await;
-        }
-        self
-    }
-
-    /// Bootstraps a cluster without waiting until it has a leader.
-    async fn bootstrap(env: Env, count: u64, change: impl Fn(&mut Config)) -> Members {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let addr = |id| (id, MemberAddr { peer: ports::free_addr(), client: String::new() });
-        let addrs: BTreeMap<_, _> = (1..=count).map(addr).collect();
-        let config = |id: NodeId| {
-            let data_dir = dir.path().join(id.to_string());
-            let mut config = Config {
-                id,
-                data_dir,
-                members: addrs.clone(),
-                default_timeout: SOON,
-                shutdown_timeout: SOON,
-                ..Config::default()
-            };
-            change(&mut config);
-            (id, config)
-        };
-        let configs: BTreeMap<_, _> = addrs.keys().copied().map(config).collect();
-        let started = embedded::start_nodes(&env, configs.values().cloned()).await;
-        let nodes = started.into_iter().map(|node| (node.id(), node)).collect();
-        Members { env, configs, nodes, _dir: dir }
-    }
-
-    pub fn config(&self, id: NodeId) -> &Config {
-        &self.configs[&id]
-    }
-
-    pub fn node(&self, id: NodeId) -> &Node {
-        &self.nodes[&id]
-    }
-
-    async fn ready(&self, id: NodeId) {
-        let mut ready = self.node(id).readiness();
-        let is_ready = tokio::time::timeout(SOON, ready.wait_for(|ready| *ready)).await;
-        is_ready
-            .unwrap_or_else(|_| panic!("member {id} is not ready after {SOON:?}"))
-            .expect("the member is running");
-    }
-
-    /// Stops a member, and returns how long the shutdown took.
-    pub async fn stop(&mut self, id: NodeId) -> Duration {
-        let node = self.nodes.remove(&id).expect("the member is running");
-        let began = tokio::time::Instant::now();
-        node.shutdown().await.expect("a graceful shutdown");
-        began.elapsed()
-    }
-
-    pub async fn stop_all(&mut self) {
-        for id in self.configs.keys().copied().collect::<Vec<_>>() {
-            self.stop(id).await;
-        }
-    }
-
-    /// Restarts a member with a changed configuration, once its previous instance has released the
-    /// data directory.
-    pub async fn restart(&mut self, id: NodeId, change: impl Fn(&mut Config)) -> Result<(), Error> {
-        let mut config = self.configs[&id].clone();
-        change(&mut config);
-        let started = eventually("the directory is free", SOON, async || {
-            match Node::start_on(Arc::new(Disks), self.env.clone(), config.clone()).await {
-                Err(error) if error.to_string().contains("in use") => Err(error.to_string()),
-                started => Ok(started),
-            }
-        });
-        self.nodes.insert(id, started.await?);
-        Ok(())
-    }
-
     /// Tries to restart a member that must refuse to start, and returns the error.
     async fn start_error(&mut self, id: NodeId) -> String {
         match self.restart(id, |_| ()).await {
@@ -139,19 +35,10 @@ impl Members {
         }
     }
 
-    pub async fn put(&self, id: NodeId, key: &'static str) -> Result<(), Error> {
-        self.node(id).put(key, "v").await.map(|_| ())
-    }
-
-    pub async fn leader(&self) -> NodeId {
-        let first = self.nodes.values().next().expect("a member");
-        eventually("a leader", SOON, async || first.status().await.leader_id.ok_or("none".to_owned())).await
-    }
-
     /// Sends peer requests to member `to` as if from member 2.
     pub fn caller(&self, to: NodeId) -> PeerCaller {
         let cluster_id = self.node(to).header("").cluster_id;
-        PeerCaller::between(&self.configs[&to].members[&to].peer, Envelope { cluster_id, from: 2, to })
+        PeerCaller::between(&self.config(to).members[&to].peer, Envelope { cluster_id, from: 2, to })
     }
 }
 

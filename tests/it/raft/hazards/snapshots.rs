@@ -21,7 +21,8 @@ use quorate_store::{
 use quorate_types::{Level, LogId, Put};
 use tonic::{Code, Status, transport::Channel};
 
-use super::{fixture::bootstrap, members::Members};
+use super::fixture::bootstrap;
+use crate::support::members::Members;
 use crate::support::{SOON, embedded, eventually};
 
 /// Bytes of data per message.
