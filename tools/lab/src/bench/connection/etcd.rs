@@ -1,10 +1,8 @@
-//! The subset of etcd's v3 API needed for comparative benchmarks. The messages of the most frequent calls are
-//! hand-written with etcd's public field numbers, so that only what is needed gets decoded.
+//! The subset of etcd's v3 API needed for comparative benchmarks.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use prost::Message;
 use quorate_client::Credentials;
 use quorate_etcd_proto::{
     etcdserverpb::{self as pb, AuthenticateRequest, AuthenticateResponse},
@@ -66,15 +64,15 @@ impl EtcdClient {
     }
 
     pub async fn put(&mut self, key: Bytes, value: Bytes) -> Result<(), ErrorKind> {
-        let request = PutRequest { key, value };
-        let answer = self.client.call::<PutResponse>(&self.put, &request).await;
+        let request = pb::PutRequest { key, value, ..Default::default() };
+        let answer = self.client.call::<pb::PutResponse>(&self.put, &request).await;
         answer.map(drop).map_err(|status| error_kind(&status))
     }
 
     /// Reads a key. Returns whether it exists.
     pub async fn get(&mut self, key: Bytes) -> Result<bool, ErrorKind> {
-        let request = RangeRequest { key, serializable: self.is_serializable };
-        let answer = self.client.call::<RangeResponse>(&self.range, &request).await;
+        let request = pb::RangeRequest { key, serializable: self.is_serializable, ..Default::default() };
+        let answer = self.client.call::<pb::RangeResponse>(&self.range, &request).await;
         answer.map(|answer| !answer.kvs.is_empty()).map_err(|status| error_kind(&status))
     }
 
@@ -82,13 +80,23 @@ impl EtcdClient {
     /// exists. Returns whether they were applied.
     pub async fn put_all(&mut self, pairs: Vec<(Bytes, Bytes)>, must_exist: bool) -> Result<bool, ErrorKind> {
         let first = pairs.first().filter(|_| must_exist).map(|(key, _)| key.clone());
-        let exists = |key| Compare { result: GREATER, target: VERSION, key, version: Some(0) };
-        let put = |(key, value)| RequestOp { put: Some(PutRequest { key, value }) };
-        let request = TxnRequest {
+        let exists = |key| pb::Compare {
+            key,
+            result: pb::compare::CompareResult::Greater.into(),
+            target: pb::compare::CompareTarget::Version.into(),
+            target_union: Some(pb::compare::TargetUnion::Version(0)),
+            ..Default::default()
+        };
+        let put = |(key, value)| {
+            let put = pb::PutRequest { key, value, ..Default::default() };
+            pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }
+        };
+        let request = pb::TxnRequest {
             compare: first.map(exists).into_iter().collect(),
             success: pairs.into_iter().map(put).collect(),
+            failure: Vec::new(),
         };
-        let answer = self.client.call::<TxnResponse>(&self.txn, &request).await;
+        let answer = self.client.call::<pb::TxnResponse>(&self.txn, &request).await;
         answer.map(|answer| answer.succeeded).map_err(|status| error_kind(&status))
     }
 
@@ -126,7 +134,7 @@ impl EtcdClient {
     }
 
     pub async fn status(&mut self) -> Result<EtcdStatus, ErrorKind> {
-        let answer = self.client.call::<StatusResponse>(&self.status, &StatusRequest {}).await;
+        let answer = self.client.call::<pb::StatusResponse>(&self.status, &pb::StatusRequest {}).await;
         let answer = answer.map_err(|status| error_kind(&status))?;
         let member_id = answer.header.unwrap_or_default().member_id;
         Ok(EtcdStatus { member_id, leader_id: answer.leader })
@@ -203,107 +211,4 @@ fn error_kind(status: &Status) -> ErrorKind {
         Code::Unimplemented => "protocol",
         _ => "other",
     })
-}
-
-/// `Compare.CompareResult.GREATER`.
-const GREATER: i32 = 1;
-/// `Compare.CompareTarget.VERSION`.
-const VERSION: i32 = 0;
-
-#[derive(Clone, PartialEq, Message)]
-struct ResponseHeader {
-    #[prost(uint64, tag = "2")]
-    member_id: u64,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct KeyValue {
-    #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
-    #[prost(bytes = "bytes", tag = "5")]
-    value: Bytes,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct PutRequest {
-    #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
-    #[prost(bytes = "bytes", tag = "2")]
-    value: Bytes,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct PutResponse {}
-
-#[derive(Clone, PartialEq, Message)]
-struct RangeRequest {
-    #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
-    #[prost(bool, tag = "7")]
-    serializable: bool,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct RangeResponse {
-    #[prost(message, repeated, tag = "2")]
-    kvs: Vec<KeyValue>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Compare {
-    #[prost(int32, tag = "1")]
-    result: i32,
-    #[prost(int32, tag = "2")]
-    target: i32,
-    #[prost(bytes = "bytes", tag = "3")]
-    key: Bytes,
-    /// In etcd this field is part of a oneof, so it must be encoded even when it is 0.
-    #[prost(int64, optional, tag = "4")]
-    version: Option<i64>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct RequestOp {
-    #[prost(message, optional, tag = "2")]
-    put: Option<PutRequest>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct TxnRequest {
-    #[prost(message, repeated, tag = "1")]
-    compare: Vec<Compare>,
-    #[prost(message, repeated, tag = "2")]
-    success: Vec<RequestOp>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct TxnResponse {
-    #[prost(bool, tag = "2")]
-    succeeded: bool,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct StatusRequest {}
-
-#[derive(Clone, PartialEq, Message)]
-struct StatusResponse {
-    #[prost(message, optional, tag = "1")]
-    header: Option<ResponseHeader>,
-    #[prost(uint64, tag = "4")]
-    leader: u64,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn requests_have_the_encoding_that_etcd_expects() {
-        let request = RangeRequest { key: "k".into(), serializable: true };
-        assert_eq!(request.encode_to_vec(), [0x0a, 1, b'k', 0x38, 1]);
-        let compare = Compare { result: GREATER, target: VERSION, key: "k".into(), version: Some(0) };
-        assert_eq!(compare.encode_to_vec(), [0x08, 1, 0x1a, 1, b'k', 0x20, 0]);
-        let put = RequestOp { put: Some(PutRequest { key: "k".into(), value: "v".into() }) };
-        assert_eq!(put.encode_to_vec(), [0x12, 6, 0x0a, 1, b'k', 0x12, 1, b'v']);
-    }
 }
