@@ -73,13 +73,11 @@ impl Monitor {
         let (probe, failed_before) = (self.probe(member, addr).await, self.peers.row(member).failed_probes);
         self.peers.record(member, Observation::Probed(probe.as_ref().ok().copied()));
         match probe {
-            Ok(_) if failed_before >= FAILURES_UNTIL_LOST => {
-                info!(member, addr, "a member is reachable again")
+            _ if !is_news(failed_before, probe.is_ok()) => {}
+            Ok(_) => info!(member, addr, "a member is reachable again"),
+            Err(error) => {
+                warn!(member, addr, %error, "a member is unreachable (docs/runbook.md#member-down)")
             }
-            Err(error) if failed_before + 1 == FAILURES_UNTIL_LOST => {
-                warn!(member, addr, %error, "a member is unreachable (docs/runbook.md#member-down)");
-            }
-            _ => {}
         }
     }
 
@@ -162,4 +160,24 @@ impl Monitor {
         }
         (*given, logged.contrary_rounds) = (advice, 0);
     }
+}
+
+/// Whether a probe shows that a member has just been lost, or has just returned. Only that is logged.
+fn is_news(failed_before: u32, has_succeeded: bool) -> bool {
+    let was_lost = failed_before >= FAILURES_UNTIL_LOST;
+    let is_lost = !has_succeeded && failed_before.saturating_add(1) >= FAILURES_UNTIL_LOST;
+    was_lost != is_lost
+}
+
+#[test]
+fn an_outage_is_reported_twice_and_a_single_failure_never() {
+    let mut failed = 0;
+    let report = |probe| {
+        let failed_before = std::mem::replace(&mut failed, 0);
+        if probe == '-' {
+            failed = failed_before + 1;
+        }
+        if is_news(failed_before, probe == '+') { '!' } else { '.' }
+    };
+    assert_eq!("+-+-----++".chars().map(report).collect::<String>(), "....!...!.");
 }

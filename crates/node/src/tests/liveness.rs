@@ -31,6 +31,26 @@ async fn a_leader_campaigns_again_if_its_successor_does_not_take_over() {
     fill(&leader, 1).await;
 }
 
+/// Unlike a stopped successor, this one raises the term.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_campaigns_again_if_its_successors_vote_requests_are_lost() {
+    let (_listener, silent) = silent_peer().await;
+    let cluster = Cluster::start(3, |_| ()).await;
+    let (leader, others) = cluster.roles().await;
+    let (successor, term) = (&others[0].inner, leader.inner.leadership.term());
+    stop_silently(&others[1]).await;
+    successor.members.use_announced(leader.id(), silent.peer_addr.clone());
+    leader.inner.leadership.transfer_to(others[0].id(), tokio::time::Instant::now()).await.unwrap();
+    eventually("the successor campaigns", || (successor.leadership.term() > term).then_some(())).await;
+
+    // A member votes only for a candidate that it can reach.
+    successor.leadership.postpone_campaign(SOON);
+    successor.members.use_announced(leader.id(), leader.config().advertised().peer);
+    let is_reelected = || leader.inner.leadership.leads() && leader.inner.leadership.term() > term + 1;
+    eventually("the old leader wins an election", || is_reelected().then_some(())).await;
+    fill(&leader, 1).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_completed_its_own_demotion_hands_over() {
     let cluster = Cluster::start(3, |_| ()).await;
