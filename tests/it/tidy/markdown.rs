@@ -1,4 +1,4 @@
-//! Checks documents: each has one title, and the files, headings and paths that it refers to exist.
+//! Checks documents: each has one title, and the files, headings, paths and items that it refers to exist.
 
 use std::{fs, path::Path};
 
@@ -13,7 +13,8 @@ pub fn check(path: &Path, text: &str) -> Vec<String> {
     let title = (titles != 1).then(|| (1, format!("{titles} titles (`# …`), expected one")));
     let references = prose(text).flat_map(|(number, line)| {
         let links = link_targets(line).filter_map(|target| check_link(path, text, target));
-        links.chain(paths(line).filter_map(check_path)).map(move |problem| (number, problem))
+        let items = linked_items(line).filter_map(|(item, file)| check_item(path, item, file));
+        links.chain(items).chain(paths(line).filter_map(check_path)).map(move |problem| (number, problem))
     });
     let name = path.strip_prefix(root()).unwrap_or(path).display();
     title
@@ -53,6 +54,20 @@ fn check_link(path: &Path, text: &str, target: &str) -> Option<String> {
     (!has_anchor).then(|| format!("no heading has the anchor of `{target}`"))
 }
 
+/// The links of the form ``[`Type::item`](file.rs)`` in a line, as the item's name and the file.
+fn linked_items(line: &str) -> impl Iterator<Item = (&str, &str)> {
+    let links = line.split("[`").skip(1).filter_map(|rest| rest.split_once(')')?.0.split_once("`]("));
+    let is_item = |text: &str| text.chars().all(|c| c.is_alphanumeric() || "_:".contains(c));
+    links.filter(move |(text, file)| is_item(text) && file.ends_with(".rs"))
+}
+
+/// Checks that a source file still has each name in the path of an item.
+fn check_item(path: &Path, item: &str, file: &str) -> Option<String> {
+    let source = fs::read_to_string(path.parent()?.join(file)).ok()?;
+    let has_word = |name| source.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == name);
+    (!item.split("::").all(has_word)).then(|| format!("`{item}` is not in `{file}`"))
+}
+
 fn has_heading(text: &str, anchor: &str) -> bool {
     let mut headings = prose(text).filter_map(|(_, line)| line.strip_prefix('#'));
     headings.any(|heading| anchor_of(heading.trim_start_matches('#').trim()) == anchor)
@@ -84,6 +99,7 @@ fn broken_references_are_found() {
     let text = "# Title\n## The `Node`, again\n\
                 [a](#the-node-again) [b](api.md#errors) `src/lib.rs:3` `crates/*/src` `scripts/demo.sh --help`\n\
                 [c](#node) [d](api.md#mistakes) [e](none.md) `src/none.rs` `tests/none/NAME`\n\
+                [`Node::serve`](../src/lib.rs) [`Node::vanish`](../src/lib.rs)\n\
                 ```\n# Comment `src/none.rs`\n```\n";
     assert_eq!(
         check(&root().join("docs/page.md"), text),
@@ -93,6 +109,7 @@ fn broken_references_are_found() {
             "docs/page.md:4: the link target `none.md` does not exist",
             "docs/page.md:4: the path `src/none.rs` does not exist in the repository",
             "docs/page.md:4: the path `tests/none/NAME` does not exist in the repository",
+            "docs/page.md:5: `Node::vanish` is not in `../src/lib.rs`",
         ]
     );
 }
