@@ -163,15 +163,7 @@ readme_block() {
 new_crate() {
     cd "$(mktemp -d -p "$WORK")" && mkdir src
     printf '[package]\nname = "example"\nedition = "2024"\n\n%s\n' "$(cat)" >Cargo.toml
-    cat >src/main.rs <<END
-#[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
-$(readme_block rust)
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    status.lines().filter(|line| line.starts_with("RssAnon")).for_each(|line| println!("{line}"));
-    Ok(())
-}
-END
+    readme_block rust >src/main.rs
 }
 
 run_example() {

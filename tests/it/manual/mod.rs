@@ -6,6 +6,7 @@ mod constant;
 mod limits;
 mod metrics;
 mod quantity;
+mod readme;
 mod settings;
 mod table;
 mod tutorials;

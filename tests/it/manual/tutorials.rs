@@ -1,6 +1,7 @@
 //! Runs the `console` blocks of each tutorial in one shell, as written but on free ports.
 //!
 //! A command must print the lines that follow it, in order, and may print others. `…` stands for any text. The
+//! times in milliseconds may vary too. The
 //! command must succeed unless its last line is an error. `<!-- test: until CONDITION -->` waits for a background
 //! job, where a reader would take a moment.
 
@@ -34,7 +35,8 @@ impl Step<'_> {
         println!("$ {command}\n{output}");
         let mut lines = output.lines();
         for pattern in shown {
-            assert!(lines.any(|line| matches(pattern, line)), "`{command}` did not print `{pattern}`");
+            let wanted = with_any_time(pattern);
+            assert!(lines.any(|line| matches(&wanted, line)), "`{command}` did not print `{pattern}`");
         }
         let shows_error = shown.last().is_some_and(|line| line.starts_with("quorate: "));
         assert_eq!(code != "0", shows_error, "`{command}` exited with {code}");
@@ -51,7 +53,7 @@ fn steps(page: &str) -> Vec<Step<'_>> {
             steps.push(Step { command, shown: Vec::new() });
         } else if in_block && let Some(command) = line.strip_prefix("$ ") {
             steps.push(Step { command: command.to_owned(), shown: Vec::new() });
-        } else if in_block {
+        } else if in_block && (!line.is_empty() || steps.last().is_some_and(Step::is_incomplete)) {
             match steps.last_mut().expect("a command before the output") {
                 step if step.is_incomplete() => step.command += &format!("\n{line}"),
                 step => step.shown.push(line),
@@ -59,6 +61,15 @@ fn steps(page: &str) -> Vec<Step<'_>> {
         }
     }
     steps
+}
+
+/// Turns `12 ms` into `… ms`.
+fn with_any_time(pattern: &str) -> String {
+    let open = |part: &str| match part.strip_suffix(" ms") {
+        Some(text) => format!("{}… ms", text.trim_end_matches(|c: char| c.is_ascii_digit())),
+        None => part.to_owned(),
+    };
+    pattern.split_inclusive(" ms").map(open).collect()
 }
 
 fn matches(pattern: &str, line: &str) -> bool {
@@ -89,9 +100,10 @@ impl Drop for Descendants {
     }
 }
 
-async fn follow(tutorial: &str) {
+/// `tutorial` is the path of a page in the repository.
+pub async fn follow(tutorial: &str) {
     let base = free_base(&OFFSETS).expect("free ports");
-    let page = move_ports(&fs::read_to_string(root().join("docs/tutorials").join(tutorial)).unwrap(), base);
+    let page = move_ports(&fs::read_to_string(root().join(tutorial)).unwrap(), base);
     let steps = steps(&page);
     assert!(!steps.is_empty(), "{tutorial} has no commands");
     let script: String =
@@ -116,16 +128,16 @@ async fn follow(tutorial: &str) {
 
 #[tokio::test]
 async fn a_local_cluster() {
-    follow("local-cluster.md").await;
+    follow("docs/tutorials/local-cluster.md").await;
 }
 
 #[tokio::test]
 async fn locks_and_leader_election() {
     needs::require!(tool("curl"));
-    follow("locks-and-elections.md").await;
+    follow("docs/tutorials/locks-and-elections.md").await;
 }
 
 #[tokio::test]
 async fn a_jepsen_style_check() {
-    follow("jepsen-check.md").await;
+    follow("docs/tutorials/jepsen-check.md").await;
 }

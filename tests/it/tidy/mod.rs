@@ -44,18 +44,6 @@ fn generated_code_is_up_to_date_with_the_protobuf_files() {
     assert_eq!(recorded.trim(), format!("{:08x}", checksum.finalize()), "run `make proto`");
 }
 
-/// The README's example must also appear in the crate documentation, where it is compiled as a doctest.
-#[test]
-fn the_readme_starts_with_an_example_that_compiles() {
-    let readme = fs::read_to_string(root().join("README.md")).expect("the README");
-    let library = fs::read_to_string(root().join("src/lib.rs")).expect("the library");
-    let example = readme.split("```rust\n").nth(1).and_then(|rest| rest.split("```").next());
-    let example: Vec<&str> = example.expect("a Rust example").lines().collect();
-    for line in example {
-        assert!(library.contains(&format!("//! {line}\n")), "src/lib.rs lacks the line `{line}`");
-    }
-}
-
 #[test]
 fn documents_have_one_title_and_no_broken_links_or_paths() {
     let documents = files(&root(), "md");
