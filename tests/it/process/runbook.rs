@@ -1,7 +1,8 @@
 //! Runs every command in `docs/runbook.md` as written. Each section gets its own cluster, preloaded with the
 //! key `greeting`. Commands run in member 1's directory.
 //!
-//! Comments in the document specify additional steps, such as `<!-- test: stop the members -->`.
+//! Comments in the document specify additional steps, such as `<!-- test: stop the members -->`. The members
+//! have the setting `members`. A section that names a [`Setting`] runs a second time, with `peers`.
 
 use std::{
     fs,
@@ -13,7 +14,7 @@ use std::{
 use crate::support::{
     SOON, cli,
     cluster::{Cluster, Spec},
-    eventually, needs, ports,
+    eventually, http, needs, ports,
 };
 
 const RUNBOOK: &str = include_str!("../../../docs/runbook.md");
@@ -31,6 +32,16 @@ enum Step {
     Start,
     Kill(u64),
     EmptyOthers,
+    Empty(u64),
+    /// The following steps apply only to a cluster with this setting, or to both kinds.
+    OnlyWith(Option<Setting>),
+}
+
+/// How the members find each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Setting {
+    Members,
+    Peers,
 }
 
 impl Step {
@@ -40,6 +51,10 @@ impl Step {
             "stop the members" => Step::Stop,
             "start the members" => Step::Start,
             "move the data of the other members away" => Step::EmptyOthers,
+            "move the data of member 3 away" => Step::Empty(3),
+            "only with members" => Step::OnlyWith(Some(Setting::Members)),
+            "only with peers" => Step::OnlyWith(Some(Setting::Peers)),
+            "with both" => Step::OnlyWith(None),
             _ => match text.split_once(' ') {
                 Some(("run", command)) => Step::Run { line, commands: command.to_owned() },
                 Some(("kill", member)) => {
@@ -86,6 +101,9 @@ fn sections(document: &str) -> Vec<(&str, Vec<Step>)> {
 /// A cluster, with member 1's directory set up as the runbook expects.
 struct Operator {
     cluster: Cluster,
+    setting: Setting,
+    /// Whether the current steps are meant for the other setting.
+    is_skipping: bool,
     dir: PathBuf,
     /// Members that a command has started.
     started: Vec<Child>,
@@ -101,12 +119,18 @@ impl Drop for Operator {
 }
 
 impl Operator {
-    async fn start() -> Operator {
+    async fn start(setting: Setting) -> Operator {
         let flags = ["--log-level", "quorate=debug"].map(str::to_owned).to_vec();
-        let cluster = Cluster::start(Spec { flags, ..Spec::default() }).await;
+        let mut cluster = Cluster::prepare(Spec { flags, ..Spec::default() }).await.with_sorted_addresses();
+        start_members(&mut cluster, setting).await;
         cluster.cli(&["put", "greeting", "hello"]).expect(0);
         let dir = cluster.data_dir(1).parent().expect("a parent").to_owned();
-        let config = cli::finish(cluster.serve_command(1, &["--print-config"])).expect(0).stdout;
+        let mut serve = match setting {
+            Setting::Members => cluster.serve_command(1, &[]),
+            Setting::Peers => cluster.replica_command(1, &cli::binary()),
+        };
+        serve.arg("--print-config");
+        let config = cli::finish(serve).expect(0).stdout;
         let data_dir = cluster.data_dir(1).display().to_string();
         assert!(config.contains(&data_dir), "{config}");
         fs::write(dir.join("member1.toml"), config.replace(&data_dir, "data")).expect("a configuration");
@@ -116,11 +140,13 @@ impl Operator {
         }
         fs::create_dir(dir.join("bin")).expect("a directory");
         symlink(cli::binary(), dir.join("bin/quorate")).expect("a link");
-        Operator { cluster, dir, started: Vec::new() }
+        Operator { cluster, setting, is_skipping: false, dir, started: Vec::new() }
     }
 
     async fn take(&mut self, step: Step) {
         match step {
+            Step::OnlyWith(setting) => self.is_skipping = setting.is_some_and(|only| only != self.setting),
+            _ if self.is_skipping => {}
             Step::Run { commands, .. } if commands.starts_with("quorate serve") => {
                 self.serve(&commands).await
             }
@@ -132,30 +158,36 @@ impl Operator {
                 }
             }
             Step::EmptyOthers => {
-                for id in self.cluster.ids().into_iter().filter(|id| *id != 1) {
-                    let data = self.cluster.data_dir(id);
-                    fs::rename(&data, data.with_extension("old")).expect("a rename");
-                }
+                self.move_data_away(2);
+                self.move_data_away(3);
             }
-            Step::Start => {
-                self.cluster.launch_all(&[]);
-                self.cluster.wait_all_ready().await;
-            }
+            Step::Empty(id) => self.move_data_away(id),
+            Step::Start => start_members(&mut self.cluster, self.setting).await,
         }
+    }
+
+    fn move_data_away(&self, id: u64) {
+        let data = self.cluster.data_dir(id);
+        fs::rename(&data, data.with_extension("old")).expect("a rename");
     }
 
     /// Starts a member, with local ports instead of the addresses in the document. Waits until it is a voter.
     async fn serve(&mut self, command: &str) {
-        let mut command = command.replace("10.0.0.1:7501", self.cluster.peer_addr(1));
-        for published in ["10.0.0.4:7501", "10.0.0.4:7401"] {
-            command = command.replace(published, &ports::free_addr());
-        }
-        let log = fs::File::create(self.dir.join("joining.log")).expect("a log");
+        let (first, new) = (self.cluster.peer_addr(1).to_owned(), ports::free_addr());
+        let own = if command.contains("--join") { &new } else { &first };
+        let command = command
+            .replace("10.0.0.1:7501", &first)
+            .replace("10.0.0.1:7401", self.cluster.client_addr(1))
+            .replace("10.0.0.4:7501", &new)
+            .replace("10.0.0.4:7401", &ports::free_addr());
+        let log =
+            fs::File::create(self.dir.join(format!("started{}.log", self.started.len()))).expect("a log");
         let child = self.shell(&format!("exec {command}")).stdout(Stdio::null()).stderr(log).spawn();
         self.started.push(child.expect("a shell"));
-        eventually("the new member becomes a voter", SOON, async || {
+        eventually("the member becomes a voter", SOON, async || {
             let members = self.cluster.cli_at(1, &["members"]).stdout;
-            if members.lines().any(|line| line.starts_with("4   voter")) { Ok(()) } else { Err(members) }
+            let is_voter = members.lines().any(|line| line.contains(" voter ") && line.contains(own));
+            if is_voter { Ok(()) } else { Err(members) }
         })
         .await;
     }
@@ -175,11 +207,48 @@ impl Operator {
     }
 }
 
+/// Starts the members that are stopped, and waits until all are ready.
+async fn start_members(cluster: &mut Cluster, setting: Setting) {
+    match setting {
+        Setting::Members => cluster.launch_all(&[]),
+        Setting::Peers => {
+            let alive = cluster.alive();
+            for id in cluster.ids().into_iter().filter(|id| !alive.contains(id)) {
+                cluster.launch_replica(id, &cli::binary());
+            }
+        }
+    }
+    cluster.wait_all_ready().await;
+    for id in cluster.ids() {
+        // A replica that has joined answers reads before it votes.
+        eventually("the member is ready", SOON, async || {
+            match http::request(cluster.client_addr(id), "GET", "/readyz").await {
+                Ok((200, _)) => Ok(()),
+                answer => Err(format!("{answer:?}")),
+            }
+        })
+        .await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn every_runbook_command_works_as_written() {
-    needs::require!(tool("bash"));
     let sections = sections(RUNBOOK);
     assert!(sections.len() >= 9, "only {} sections have commands", sections.len());
+    follow(sections, Setting::Members).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_restore_and_replacement_also_work_with_peers() {
+    let mut sections = sections(RUNBOOK);
+    sections.retain(|(_, steps)| steps.iter().any(|step| matches!(step, Step::OnlyWith(_))));
+    let titles: Vec<_> = sections.iter().map(|(title, _)| *title).collect();
+    assert_eq!(titles, ["Lost quorum", "Restore", "Replace a member"]);
+    follow(sections, Setting::Peers).await;
+}
+
+async fn follow(sections: Vec<(&str, Vec<Step>)>, setting: Setting) {
+    needs::require!(tool("bash"));
     for (title, steps) in sections {
         println!("{title}");
         let uses = |tool: &&str| {
@@ -188,7 +257,7 @@ async fn every_runbook_command_works_as_written() {
         if !["jq", "openssl"].into_iter().filter(uses).all(needs::tool) {
             continue;
         }
-        let mut operator = Operator::start().await;
+        let mut operator = Operator::start(setting).await;
         for step in steps {
             operator.take(step).await;
         }

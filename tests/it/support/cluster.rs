@@ -350,12 +350,17 @@ impl Cluster {
 
     /// Like [`launch_program`](Self::launch_program), with the setting `peers` instead of `id` and `members`.
     pub fn launch_replica(&mut self, id: NodeId, program: &Path) {
+        self.spawn(id, self.replica_command(id, program));
+    }
+
+    /// The command that starts a member with the setting `peers`.
+    pub fn replica_command(&self, id: NodeId, program: &Path) -> Command {
         let peers: Vec<_> = self.ids().into_iter().map(|id| self.peer_addr(id)).collect();
         let mut command = cli::isolated(Command::new(program));
         command.args(["serve", "--peers", &peers.join(","), "--data-dir"]).arg(self.data_dir(id));
         command.args(["--advertise-peer", self.peer_addr(id), "--advertise-client", self.client_addr(id)]);
         command.args(["--log-format", "json", "--log-store", self.spec.log_store]).args(&self.spec.flags);
-        self.spawn(id, command);
+        command
     }
 
     pub fn spawn(&mut self, id: NodeId, command: Command) {
