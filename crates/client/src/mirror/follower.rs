@@ -1,7 +1,8 @@
 //! Keeps a mirror up to date: it reads all keys at one revision, watches from the next, and starts over when it must.
 //!
-//! A watch that is cut off is as silent as one without changes. So the follower also asks the cluster for its revision
-//! every second. The copy is *confirmed* once the watch has reached that revision.
+//! A watch on a partitioned member delivers no events, which looks the same as keys that do not change. So the
+//! follower also asks the cluster for its revision every second. The copy is *confirmed* once the watch has reached
+//! that revision.
 
 use std::{mem, pin::pin, sync::Arc, time::Duration};
 
@@ -81,7 +82,8 @@ impl<A: Api> Follower<A> {
         self.published.send_if_modified(|published| published.end.replace(end).is_some());
     }
 
-    /// Another cluster at the same endpoints may be there only for a while.
+    /// Whether the mirror retries after `error`. It also retries after `WrongCluster`, because another cluster may
+    /// occupy the endpoints only temporarily.
     fn can_heal(&self, error: &Error) -> bool {
         error.can_heal(self.api.fails_over()) || matches!(error, Error::WrongCluster(_))
     }
@@ -129,7 +131,9 @@ impl<A: Api> Follower<A> {
                 .last()
                 .filter(|_| page.result.more)
                 .map(|last| [&last.key[..], b"\0"].concat());
-            page.result.kvs.into_iter().for_each(|pair| snapshot.insert(pair));
+            for pair in page.result.kvs {
+                snapshot.insert(pair);
+            }
             self.check_size(&snapshot)?;
             let Some(next) = next else { break };
             rest.start = next.into();

@@ -122,12 +122,12 @@ impl Client {
             let send =
                 |to: Transport, request| async move { LeasedKvClient::new(to.channel).txn(request).await };
             let request = |write_options: Option<v1::WriteOptions>| {
-                // With a seq of its own, a late copy of the grant cannot revive a lease that has ended.
+                // The grant gets its own sequence number, so that the session recognizes a delayed duplicate of it.
+                // Otherwise the duplicate could revive a lease that has ended.
                 let mut of_grant = write_options.clone();
-                of_grant
-                    .iter_mut()
-                    .flat_map(|options| &mut options.session)
-                    .for_each(|session| session.seq += 1);
+                if let Some(session) = of_grant.as_mut().and_then(|options| options.session.as_mut()) {
+                    session.seq += 1;
+                }
                 v1::LeasedTxnRequest {
                     grant: Some(v1::LeaseGrantRequest { write_options: of_grant, ..grant.into() }),
                     txn: Some(v1::TxnRequest { txn: Some(txn.clone().into()), write_options }),

@@ -86,7 +86,8 @@ impl Client {
         self.refresh_if_old();
         let plan = self.plan(Kind::Read, Route::Any, CallOptions::default())?;
         let token = self.token_by(plan.deadline).await?;
-        // The attempt must end before the watch's start does, or its error could not be reported.
+        // Connecting gets half of the remaining time. It must fail before the caller's wait for the watch to start
+        // times out, or the caller would see a bare timeout instead of the connection error.
         let options = CallOptions { timeout: Some(plan.remaining() / 2), ..CallOptions::default() };
         let plan = self.plan(Kind::Read, Route::Any, options)?;
         let opened = match self.reach(&plan, &mut Attempts::default(), token.as_ref()).await {
@@ -275,7 +276,9 @@ impl MemberStream {
             watches.ended.get_or_insert_with(|| error.clone());
             std::mem::take(&mut watches.mailboxes)
         };
-        mailboxes.values().for_each(|mailbox| mailbox.close(Interruption::StreamEnded(error.clone())));
+        for mailbox in mailboxes.values() {
+            mailbox.close(Interruption::StreamEnded(error.clone()));
+        }
     }
 
     fn connection_error(&self, why: &str) -> Error {
