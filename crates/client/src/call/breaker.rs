@@ -120,7 +120,8 @@ impl State {
     fn trip(&mut self) {
         let expires = Instant::now() + WINDOW_LIFETIME;
         match &mut self.window {
-            // A new window would not count the calls that occupy this one.
+            // The window is already at its minimum size, so it is only extended. A new window would have all its
+            // slots free, although calls that hold the old slots are still in flight.
             Some(window) if window.size == WINDOW_MIN => window.expires = expires,
             window => {
                 *window =

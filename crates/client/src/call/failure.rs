@@ -14,7 +14,8 @@ use crate::pb::convert;
 pub(crate) enum AttemptError {
     /// The circuit breaker did not let the call through, so nothing was sent.
     HeldBack(Error),
-    /// The call was sent, and the client timed out. A timeout that the member reports is an answer.
+    /// The call was sent, and the client timed out without a response. A timeout that the member itself reports is a
+    /// response, and counts as `Other`.
     Silence(Error),
     /// The member answered with an error, or could not be reached.
     Other(Error),
@@ -29,7 +30,7 @@ impl AttemptError {
             )));
         }
         match convert::from_status(status, endpoint, kind.request()) {
-            // Every error from a member has details.
+            // A member attaches details to every error, so a timeout without details did not come from the member.
             late @ Error::Deadline { .. } if status.details().is_empty() => AttemptError::Silence(late),
             error => AttemptError::Other(error),
         }

@@ -42,7 +42,8 @@ use crate::pb::{
 /// How many closed connections a call replaces without counting that as a retry.
 const CLOSED_CONNECTIONS_MAX: u32 = 8;
 
-/// A member that takes this long to fail a call is avoided afterwards. An immediate error costs a call little.
+/// If a member takes this long to fail an attempt with a retryable error, later calls avoid it for a while. A quick
+/// failure does not count, because it costs a call little time.
 const WAIT_IN_VAIN: Duration = Duration::from_millis(200);
 
 /// The parameters shared by all attempts of a call.
@@ -143,7 +144,8 @@ impl Client {
                 }
             };
             let (endpoint, began) = (connection.address.clone(), Instant::now());
-            // Time is saved only for endpoints that are likely to work.
+            // The attempt leaves part of the remaining time for the untried endpoints, but only for those that are
+            // likely to work.
             let is_likely = |other: &&Endpoint| other.is_configured() || other.state.is_proven();
             let others = self.view().untried(plan.route, &attempts.tried).filter(is_likely).count();
             let time = retry::attempt_time(plan.kind, plan.remaining(), others);
@@ -194,7 +196,7 @@ impl Client {
         attempts: &mut Attempts,
     ) -> Result<(Arc<Connection>, Option<Token>), Error> {
         let token = if plan.is_login { Ok(None) } else { self.token_by(plan.deadline).await };
-        // A login has tried all endpoints, so its failure ends the round.
+        // A failed login has already tried every endpoint, so they all count as tried in this round.
         let token = token.inspect_err(|_| attempts.tried.extend(self.addresses(|_| true)))?;
         Ok((self.reach(plan, attempts, token.as_ref()).await?, token))
     }

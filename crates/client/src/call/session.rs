@@ -46,7 +46,7 @@ pub trait SessionOwner: LeaseApi + Sized + Send + Sync + 'static {
     /// Closes a session.
     fn end_session(&self, id: LeaseId, options: CallOptions) -> BoxFuture<'_, Result<(), Error>>;
 
-    /// Returns a function that returns this owner while it exists, and does not keep it alive.
+    /// Returns a weak handle to this owner: a function that yields the owner, or `None` once it has been dropped.
     fn upgrader(&self) -> impl Fn() -> Option<Self> + Send + 'static;
 }
 

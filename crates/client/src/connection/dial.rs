@@ -1,6 +1,6 @@
 //! Opens a connection, and finds out who responds on it before a call may use it.
 
-use std::{future::pending, sync::Arc};
+use std::sync::Arc;
 
 use futures::{
     FutureExt,
@@ -28,7 +28,7 @@ use crate::{
 type Outcome = Result<Arc<Connection>, Error>;
 type OnOpen = oneshot::Sender<Arc<Connection>>;
 
-/// An attempt to connect. Concurrent calls share it, and it continues when they are gone.
+/// An attempt to connect, shared by concurrent calls. It runs in its own task, so it continues if they are cancelled.
 #[derive(Clone, Debug)]
 pub(crate) struct Dial {
     pub began: Instant,
@@ -50,14 +50,6 @@ impl Dial {
         match self.opened.await {
             Ok(connection) => Ok(connection),
             Err(_) => self.outcome.await,
-        }
-    }
-
-    /// Resolves only if the attempt fails.
-    pub async fn failure(self) -> Error {
-        match self.outcome.await {
-            Ok(_) => pending().await,
-            Err(error) => error,
         }
     }
 
@@ -95,8 +87,8 @@ impl Client {
         addresses.sort_by_key(|resolved| known.iter().position(|known| known == resolved));
         let accepted = connect_within(limit, net.dial_any(&addresses)).await;
         let (index, io) = accepted.map_err(|why| not_connected(address, why))?;
-        // Unlike the handshakes, a response waits behind the member's other work. It gets more time, unless the name
-        // has another address to try.
+        // The identity check gets twice the connect timeout, because unlike a handshake it queues behind the member's
+        // other work. It gets no extra time if the host name has another address to try.
         let limit = if addresses.len() > 1 { limit } else { limit.saturating_mul(2) };
         self.record(address, Observation::Accepted { addresses, index });
         let connection = Arc::new(Connection::new(net, address, io).await?);

@@ -19,7 +19,8 @@ pub struct Contact {
     env: Env,
     read_revision: Mutex<ReadRevision>,
     prompt: Arc<Notify>,
-    /// A moment, and the age that the copy had at most at that moment. `None` until the cluster has confirmed a copy.
+    /// The time of the latest confirmation, and an upper bound on the copy's staleness at that time. `None` until the
+    /// cluster has confirmed a copy.
     confirmed: Mutex<Option<(Moment, Duration)>>,
 }
 
@@ -61,7 +62,8 @@ impl Contact {
 }
 
 fn revision_reader(api: &impl Api, keys: &KeyRange) -> ReadRevision {
-    // One key of the prefix is enough, and the caller may read it.
+    // Only the revision in the response matters, so any key will do. A key under the mirrored prefix is one that the
+    // caller has permission to read.
     let key = KeyRange::key([&keys.start[..], b"\0"].concat());
     let (api, range) = (api.clone(), Range { count_only: true, ..Range::new(key) });
     Box::new(move || {

@@ -1,10 +1,10 @@
 //! A call's own entry in the queue of a lock: how the call joins, confirms its grant, and cleans up.
 //!
-//! A call that fails must leave the queue, or its session would get the lock without knowing. But a retry in
-//! the same session finds the same entry, and the clean-up can arrive after that. The entry's version keeps
-//! them apart. Every call writes the entry when it joins, and again, directly on top of that version, before
-//! it reports the grant. A clean-up deletes only the versions that its own call wrote, so it never removes the
-//! grant of another call.
+//! A call that fails must delete its entry, or its session would get the lock without knowing. But a retry in the
+//! same session reuses that entry, and the failed call's deletion may arrive after the retry. The entry's version
+//! tells the two calls apart. Every call writes the entry when it joins. Before it reports the grant, it writes the
+//! entry again, with a compare-and-swap on the version that it wrote first. A clean-up deletes the entry only if its
+//! own call wrote the current version, so it never removes the grant of another call.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -107,8 +107,8 @@ impl<A: Api> OwnEntry<A> {
         }
     }
 
-    /// Takes charge of the entry of a lease that no other call uses. The transaction that created the entry has
-    /// succeeded if the queue was empty.
+    /// Wraps an entry that has already been written, under a lease that no other call uses. `answer` is the response
+    /// to the transaction that created the entry. Its `succeeded` flag says whether the queue was empty.
     pub fn written(api: &A, acquire: Acquire, answer: WriteAnswer<TxnResult>) -> Self {
         let mut entry = OwnEntry::new(api, acquire, CleanUp::Lease);
         (entry.token, entry.state) = (answer.header.revision, State::Queued);
@@ -235,7 +235,8 @@ impl<A: Api> OwnEntry<A> {
         Ok(())
     }
 
-    /// Writes the entry on top of this call's version. If it has a newer one, takes it over and returns false.
+    /// Rewrites the entry if it still has the version that this call wrote, and returns true. If the entry has a
+    /// newer version, takes the entry over again and returns false.
     async fn try_to_confirm(&mut self) -> Result<bool, Error> {
         let compares = vec![self.version_is(Operator::Equal, self.version)];
         let txn = Txn { compares, then_ops: vec![self.put()], else_ops: Vec::new() };

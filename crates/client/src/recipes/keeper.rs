@@ -54,7 +54,8 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(500);
 const RENEWALS_PER_TTL: u32 = 3;
 const RENEWALS_PER_TTL_WHILE_HELD: u32 = 5;
 
-/// A holder follows its key from its first keep-alive on, and after this time at the latest.
+/// The longest delay before a holder starts to watch its own key for deletion. The delay is one keep-alive period if
+/// that is shorter.
 const FOLLOW_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// How long a holder whose key is gone waits to learn whether its lease has ended too.
@@ -383,7 +384,8 @@ impl<A: Api> SharedLease<A> {
             let delay = (self.ttl / RENEWALS_PER_TTL_WHILE_HELD).min(FOLLOW_DELAY_MAX);
             let _ = timeout(delay, self.follow_now.notified()).await;
             entry_gone(&self.api, &guard, self.ttl).await;
-            // If the key went with its lease, this records that as the cause.
+            // If the key was deleted because its lease ended, this keep-alive fails and records `LeaseEnded` as the
+            // cause of the loss. The first recorded cause wins.
             let _ = timeout(INVESTIGATION_TIME_MAX, self.keep_alive(INVESTIGATION_TIME_MAX)).await;
             self.lose(Loss::KeyDeleted);
         };
@@ -432,7 +434,8 @@ async fn keep_until_lost<A: Api>(shared: Arc<SharedLease<A>>, sent: Moment) {
         tokio::join!(send_keep_alives(&shared, sent), check_clock(&shared), dismissed, refused)
     };
     shared.lost.run_until_cancelled(tasks).await;
-    // A dismissed holder may still be working, so its lease lasts until it is dropped or the member has stopped.
+    // When an embedded member shuts down, it tells its holders to stop, but they may still be working. The
+    // keep-alives therefore continue until the lease is dropped or the member has stopped.
     while shared.loss() == Some(Loss::ShuttingDown) && !shared.ended.is_cancelled() {
         match shared.keep_alive(shared.ttl / RENEWALS_PER_TTL).await {
             Err(error) if !error.can_heal(false) => return,
@@ -467,7 +470,7 @@ async fn check_clock<A: Api>(shared: &SharedLease<A>) {
     }
 }
 
-/// Returns whether the lease is gone. No attempt starts after `patience`.
+/// Revokes the lease, with retries, and returns whether it is gone. No retry starts once `patience` has elapsed.
 async fn revoke<A: Api>(shared: Arc<SharedLease<A>>, patience: Duration) -> bool {
     let (began, pause) = (Instant::now(), check_interval(shared.ttl));
     for _ in 0..REVOKE_ATTEMPTS {

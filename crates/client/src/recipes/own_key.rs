@@ -29,8 +29,8 @@ pub async fn entry_gone<A: Api>(api: &A, guard: &Guard, ttl: Duration) {
     follow(api, &guard.owner_key, ttl, |found| is_granted_entry(guard, found)).await;
 }
 
-/// Follows `key` for as long as `is_expected` accepts it. The function gets `None` if the key does not exist, and
-/// must not depend on the value.
+/// Watches `key`, and returns once `is_expected` rejects its state. `is_expected` receives `None` if the key does not
+/// exist. It must not depend on the value, because the reads fetch only the key.
 ///
 /// A watch on a partitioned member stays silent, so the key is also read once per `read_interval`.
 pub(super) async fn follow<A: Api>(

@@ -250,11 +250,13 @@ pub(super) enum Awaited {
     Blocker(Blocker),
 }
 
-/// Decides what an entry waits for, if `nearest` is its [`blocker`] among `ahead`, and `skipped` older entries are unknown.
+/// Decides which deletions a blocked entry waits for. `ahead` holds the entries that were read ahead of it, `nearest`
+/// is its [`blocker`] among them, and `skipped` is the number of older keys that were not read.
 ///
 /// A waiter that is not next in line wakes one deletion early, so that it is ready for the deletion that frees the lock.
 pub(super) fn awaited(mode: LockMode, nearest: Blocker, mut ahead: Vec<Entry>, skipped: u64) -> Awaited {
-    // Those who are next in line hear every change of the queue, so their number is limited.
+    // A waiter that is next in line watches the whole queue and receives every change. To bound the number of such
+    // watches, only waiters near the front wait that way.
     let is_near_front = skipped == 0 && (ahead.len() as u64) < NEWEST_ENTRIES;
     match nearest {
         Blocker::Key(key) => {

@@ -1,5 +1,5 @@
-//! Makes the updates of one key through one handle run in order. Their attempts would otherwise defeat each other, and an
-//! unlucky task could lose every round.
+//! Serializes the updates of a key that go through the same handle. Concurrent compare-and-swap attempts would
+//! otherwise conflict with each other, and an unlucky task could starve.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -67,8 +67,8 @@ impl Queue {
 }
 
 impl Turn<'_> {
-    /// Waits for the updates ahead. One that has had its turn for `patience` loses it to the next one, because its task
-    /// may have stopped polling it.
+    /// Waits until the updates ahead in the queue have finished. An update that has been first in the queue for
+    /// `patience` is skipped, because its task may have stopped polling it.
     pub async fn wait(&self, patience: Duration) {
         while let Some(check_at) = self.next_check(patience) {
             let _ = timeout_at(check_at, self.is_first.notified()).await;

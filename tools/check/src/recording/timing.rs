@@ -1,4 +1,4 @@
-//! What a file says about time, and whether another reading of its times would change the verdict.
+//! How a history file records time, and whether the verdict depends on how its timestamps are interpreted.
 
 use std::collections::{HashMap, HashSet};
 
@@ -16,8 +16,9 @@ pub(crate) enum Timing {
     Clock,
     /// The order of the rows counts, and their times agree with it.
     TimedRows,
-    /// The order of the rows counts, but their times contradict it. Contains the places of each operation's call
-    /// and completion if the rows were sorted by time, by the operation's index. Places begin at 1.
+    /// The rows should be in real-time order, but their timestamps contradict that. The map takes an operation's
+    /// index to the positions that its call and its completion would have if the rows were sorted by timestamp.
+    /// Positions begin at 1.
     DisorderedRows(HashMap<u64, (Nanos, Nanos)>),
     /// The order of the rows counts, and the user has vouched for it.
     IgnoredTimes,
@@ -44,7 +45,8 @@ impl Timing {
     }
 }
 
-/// Returns the history with `places` as its times. Initial values have no place, and stay first.
+/// Returns a copy of the history in which each operation's call and return times are its positions in `places`. The
+/// operations that set initial values are not in `places`, so they get time 0 and stay first.
 pub(super) fn reordered(history: &History, places: &HashMap<u64, (Nanos, Nanos)>) -> History {
     let mut history = history.clone();
     for operation in &mut history.operations {
@@ -54,13 +56,16 @@ pub(super) fn reordered(history: &History, places: &HashMap<u64, (Nanos, Nanos)>
     history
 }
 
-/// Times look like a coarser unit if, read as nanoseconds, the median answer takes less than [`LATENCY_MIN`] and
-/// the whole history less than [`LENGTH_MIN`]. That covers microseconds up to 20 ms and a quarter of an hour.
+/// Timestamps are read as nanoseconds, so a history that was recorded in a coarser unit looks implausibly fast. The
+/// unit is in doubt if the median latency of the successful operations is below [`LATENCY_MIN`] and together they
+/// span less than [`LENGTH_MIN`]. This detects a history in microseconds if its real median latency is below 20 ms
+/// and it ran for less than about a quarter of an hour.
 const LATENCY_MIN: Nanos = 20_000;
 const LENGTH_MIN: Nanos = 1_000_000_000;
 
-/// Whether the history may pass only because its times are read as nanoseconds. In a coarser unit, every stale read
-/// would seem to be within its bound, and to follow a clock fault closely enough to be excused.
+/// Whether the history may pass only because its timestamps are read as nanoseconds. If they are really in a coarser
+/// unit, every interval looks far shorter than it was. A stale read then seems to be within its staleness bound, or
+/// to follow a clock fault closely enough to be excused.
 pub(super) fn rests_on_doubtful_unit(history: &History, findings: &Findings) -> bool {
     let stale: HashSet<u64> = findings.staleness.iter().map(|stale| stale.operation).collect();
     let relies_on_time = |read: &Operation| {

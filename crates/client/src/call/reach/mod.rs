@@ -20,7 +20,8 @@ use crate::{
 /// A call must have waited this long without a response before its connection counts as silent.
 const SILENCE_MIN: Duration = Duration::from_millis(400);
 
-/// The least time between two connections to a balancer whose members all refuse their calls.
+/// The minimum age of a connection before it is dropped because the member behind a load balancer cannot serve. This
+/// limits the rate of reconnects when none of the balancer's members can serve.
 const CONNECTION_AGE_MIN: Duration = Duration::from_millis(100);
 
 /// An endpoint that a search may use.
@@ -79,14 +80,15 @@ impl Client {
         plan.keeps_to_endpoints && view.cluster().is_none() && view.listed().count() == 1
     }
 
-    /// Resolves if `connection` is still being checked, and fails the check.
-    pub(super) fn failed_check(&self, plan: &Plan, connection: &Connection) -> impl Future<Output = Error> {
-        let dial = plan.keeps_to_endpoints.then(|| self.view().endpoint(&connection.address).dial.clone());
-        async move {
-            match dial.flatten() {
-                Some(dial) => Box::pin(dial.failure()).await,
-                None => pending().await,
-            }
+    /// Resolves if `connection` is still being checked, and does not pass the check before the call's deadline.
+    pub(super) async fn failed_check(&self, plan: &Plan, connection: &Connection) -> Error {
+        let address = &connection.address;
+        let dial = plan.keeps_to_endpoints.then(|| self.view().endpoint(address).dial.clone());
+        let Some(dial) = dial.flatten() else { return pending().await };
+        match Box::pin(timeout_at(plan.deadline, dial.outcome)).await {
+            Ok(Ok(_)) => pending().await,
+            Ok(Err(error)) => error,
+            Err(_) => self.view().endpoint(address).timeout_error(),
         }
     }
 
@@ -143,7 +145,8 @@ impl Client {
         }
     }
 
-    /// Asks the connected members that had no leader again. Returns as soon as one of them has a leader.
+    /// Probes the connected members that last reported no leader. Returns as soon as one of them reports a leader, or
+    /// when all probes have finished.
     async fn ask_for_leader(&self, targets: &[Target], states: &[TargetState], token: Option<&Token>) {
         let mut asked = stream::FuturesUnordered::new();
         for (target, state) in targets.iter().zip(states) {
@@ -185,8 +188,9 @@ impl Client {
         reported
     }
 
-    /// Keeps `WrongCluster` only if all configured endpoints lead to other clusters. Otherwise the address has merely
-    /// changed hands, and counts as unreachable.
+    /// Converts `WrongCluster` into a connection error, unless all configured endpoints lead to other clusters. While
+    /// one of them may still lead to this client's cluster, the likely cause is that another cluster has reused
+    /// `address`.
     pub(crate) fn unless_stray(&self, address: &str, error: Error) -> Error {
         let may_be_ours = |endpoint: &Endpoint| endpoint.is_configured() && !endpoint.is_stranger();
         match error {
@@ -208,7 +212,8 @@ impl Client {
         let endpoint = view.endpoint(&connection.address);
         let now = Instant::now();
         let is_silent = now - sent >= SILENCE_MIN && endpoint.state.silence(now) >= now - sent;
-        // After an outage, TCP waits for seconds before it sends again. A keep-alive cannot afford that.
+        // After a network outage, TCP's retransmission backoff can stall the old connection for seconds. A keep-alive
+        // cannot wait that long, so it reconnects.
         if is_silent && (plan.is_urgent || endpoint.may_be_balancer()) {
             endpoint.disconnect(connection);
         }

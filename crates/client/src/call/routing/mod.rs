@@ -27,7 +27,8 @@ use crate::pb::v1;
 /// The maximum number of advertised addresses to store. Raft groups have 3 to 7 members.
 const ADVERTISED_MAX: usize = 64;
 
-/// The number of unlisted addresses at which a new address replaces the oldest of them.
+/// The maximum number of unlisted endpoints to store. An unlisted endpoint is used only by calls that name its
+/// address, such as `status`. At the limit, adding an endpoint evicts the oldest unlisted one.
 const UNLISTED_MAX: usize = 128;
 
 /// Returns the effective route of a read: the requested route, or the leader for levels that only the leader
@@ -174,7 +175,8 @@ impl ClusterView {
         let (endpoint @ Endpoint { state, .. }, count) = (&self.endpoints[index], self.endpoints.len());
         let (is_for_leader, is_avoided) = (route == Route::Leader, state.is_avoided(now));
         Some(Rank {
-            // All followers make calls wait during an election. A leader that is down must still rank after them.
+            // Calls for the leader do not treat an avoided endpoint as down. During an election every follower makes
+            // calls wait and is then avoided, but it must still rank ahead of a leader that really is down.
             down: state.down_until().is_some_and(|until| now < until) || is_avoided && !is_for_leader,
             tier: self.tier(route, endpoint)?,
             round_trip: state.round_trip().filter(|_| route == Route::Nearest).unwrap_or(Duration::MAX),

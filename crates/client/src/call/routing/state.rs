@@ -90,7 +90,7 @@ impl EndpointState {
                     self.availability = Availability::Up;
                 }
             }
-            // The lack of a leader explains why calls have waited here, and it has ended.
+            // Calls waited at this member because it had no leader. It has one now, so calls stop avoiding it.
             Observation::HasLeader(true) if self.is_leaderless(now) => {
                 (self.availability, self.avoided) = (Availability::Up, None)
             }

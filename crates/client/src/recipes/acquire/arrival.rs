@@ -74,7 +74,8 @@ pub(super) async fn arrive<A: Api>(
         }
         Err(_) => *lease = None,
     }
-    // Separate writes work with every member, and each reports its own error.
+    // The combined write was refused. Fall back to granting the lease and joining the queue in separate writes, which
+    // every member supports, and which each report their own error.
     let granted = KeptLease::grant(api, ttl, CallOptions { timeout, ..CallOptions::default() }).await?;
     Ok(Arrival { acquire: Acquire { session: lease.insert(granted).id(), ..acquire }, written: None })
 }

@@ -4,7 +4,8 @@ use quorate_types::Error;
 
 use crate::recipes::lock::THE_LOCK;
 
-/// Which errors a wait for a lock outlasts. An outage that begins while the caller is queued never ends the wait.
+/// Determines the errors after which a wait for a lock tries again. An outage that begins while the caller is queued
+/// never ends the wait.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Policy {
     /// Whether to keep trying if the cluster is down from the start. A wait with a time limit always does.
@@ -32,7 +33,7 @@ pub enum Miss {
         /// Whether the write that joins the queue had an unknown outcome.
         maybe_committed: bool,
     },
-    /// The policy does not outlast this error.
+    /// The wait failed with an error that the policy does not retry.
     Failed(Error),
 }
 
@@ -120,7 +121,8 @@ impl Record {
             (None, None) => return Step::Join,
             (None, Some(error)) => return Step::Pause(error),
             (Some(End::TimeUp), Some(error)) => Miss::KeptOut(error),
-            // An outage is as silent as a holder that keeps the lock. Only a response tells them apart.
+            // A waiter receives no events during an outage, just as when the holder keeps the lock. The lock counts
+            // as busy only if the cluster has shown that it is up, by confirming the revocation of the lease.
             (Some(End::TimeUp), None) if *is_queued && *has_left => Miss::Busy,
             (Some(End::TimeUp), None) => Miss::Unanswered,
         })

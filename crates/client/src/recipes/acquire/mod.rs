@@ -73,7 +73,8 @@ pub async fn acquire<A: Api>(
     loop {
         match wait.record.next_step() {
             Step::Join => {
-                // The box keeps the futures of programs below the compiler's limit on nesting.
+                // Boxing keeps the future of an application that awaits this function below the compiler's recursion
+                // limit for nested types.
                 if let Some(guard) = Box::pin(wait.attempt()).await {
                     return Ok(guard);
                 }
@@ -140,7 +141,8 @@ where
             tokio::select! {
                 biased;
                 arrival = &mut arrival => arrival?,
-                // The write may finish first, because a revocation could overtake it and leave its entry behind.
+                // The wait has ended, but the write in flight gets time to finish. Otherwise the revocation of the
+                // lease could overtake the write, which would then leave its entry behind.
                 (_, at) = end.clone() => leave(at, arrival).await.ok_or_else(unanswered_write)??,
             }
         };
@@ -181,7 +183,8 @@ where
                 return lease.hold().await.map(|()| held);
             }
             self.record.note(Event::Queued);
-            // The waiter outlasts an outage in silence, so only its renewals can show one.
+            // The waiter retries during an outage without reporting it, so failed keep-alives are the only sign of
+            // one.
             let outage = async {
                 let failed = renewal_errors.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
                 if let Some(error) = failed.filter(|error| !matches!(error, Error::LeaseNotFound(_))) {

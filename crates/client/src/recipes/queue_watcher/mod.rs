@@ -3,12 +3,14 @@
 //! A waiter reads the queue, and watches from right after that revision, so it misses no deletion. It reads only the
 //! entries just ahead of its own, so a handover costs the same in a queue of any length.
 //!
-//! A waiter that is next in line takes the lock with the event that frees it. The others wait for the deletion that makes
-//! them next, and read the queue again then. Among exclusive waiters one deletion therefore wakes two (no thundering
-//! herd), and no read delays the handover. A waiter learns its position only when it reads the queue.
+//! A waiter that is next in line takes the lock as soon as its watch reports the deletion that frees it, so no read
+//! delays the handover. The other waiters wait for the deletion that makes them next in line, and then read the queue
+//! again. One deletion therefore wakes only two exclusive waiters (no thundering herd). A waiter learns its position
+//! only when it reads the queue.
 //!
-//! The reads after the waiter's own write and after a deletion need no quorum. Any state that includes that change
-//! existed at some moment during the call, so a grant that is read from it is linearizable. So is a grant by an event.
+//! A read that follows the waiter's own write, or a deletion that it has seen, needs no quorum. It only has to
+//! include that change. Any state that does so was current at some moment during the call, so a grant based on it is
+//! linearizable. The same holds for a grant based on a watch event.
 
 mod wait;
 
@@ -42,8 +44,9 @@ const NEWEST_ENTRIES_IF_EXCLUSIVE: u64 = 8;
 pub enum BlockedBy {
     /// The entries that exclude this mode.
     Entries(LockMode),
-    /// Every key under `<name>/`, as in etcd. Such a waiter reports no position, so a poll reads only its blocker. It runs
-    /// on a member, where a read takes no round trip, so it always reads its grant.
+    /// Every older key under `<name>/` blocks the entry, as in etcd. Such a waiter reports no position, so a poll
+    /// reads only the blocking key. The waiter runs on a member, where a read needs no round trip from a client, so
+    /// it always rereads the queue before it takes the lock, instead of relying on a watch event.
     AnyKey,
 }
 

@@ -15,7 +15,8 @@ use crate::api::{Api, WatchStream};
 pub(super) enum Woken {
     /// Nothing blocks the entry at the revision of this header.
     Free(Header),
-    /// The lock may be free since a deletion at `changed_at`. That is 0 if a poll is due, or the watch has ended.
+    /// The waiter must read the queue again. `changed_at` is the revision of the change that woke it, or 0 if a poll
+    /// is due or the watch has ended.
     ReadQueue {
         changed_at: Revision,
     },
@@ -135,7 +136,7 @@ impl Behind {
     }
 }
 
-/// Reads a key, if there is one to read. Returns true if it exists, or if an outage hides it.
+/// Returns true if `key` exists, or if a temporary error prevents reading it. Returns false if `key` is `None`.
 async fn may_exist(api: &impl Api, key: Option<KeyRange>) -> bool {
     let Some(key) = key else { return false };
     let range = Range { count_only: true, ..Range::new(key) };

@@ -4,8 +4,9 @@
 //! others are dialled too. If the first connection leads to a member that probably cannot serve, the search keeps it
 //! as a fallback, and looks among the configured endpoints for a healthy one.
 //!
-//! During an election, no member has a leader, and those that are cut off look like all others. A call for the leader
-//! would wait at such a member long after the election has ended. It therefore asks the members until one has a leader.
+//! During an election no member knows a leader, so a partitioned member looks like any other. A call for the leader
+//! that picked the partitioned member would wait there long after the election has ended. The search therefore polls
+//! the members until one of them reports a leader.
 
 use std::time::Duration;
 
@@ -32,7 +33,7 @@ pub(super) struct Search {
     pub is_last_round: bool,
     /// When the members last said whether they have a leader.
     pub asked: Instant,
-    /// The target that the call uses if it has found no healthy one by this time.
+    /// The index of the fallback target, and the time at which the call uses it if no healthy target has been found.
     pub fallback: Option<(usize, Instant)>,
 }
 
@@ -103,16 +104,17 @@ fn find_any(search: &Search, targets: &[TargetState], now: Instant) -> Step {
             Progress::Failed => {}
         }
     }
-    // An endpoint that has refused may be back before a silent one responds. The search therefore ends early, and
-    // the call's next attempt dials that endpoint again.
+    // An endpoint that has refused the connection may come back before a pending dial completes. The search therefore
+    // ends early, so that the call's next attempt dials that endpoint again.
     let has_failure = targets.iter().any(|target| target.progress == Progress::Failed);
     let until = if has_failure { search.began + head_start + PAUSE_MAX } else { search.deadline };
     let until = until.min(search.deadline);
     if is_pending && now < until { Step::Wait(until) } else { Step::GiveUp }
 }
 
-/// How long a search looks for a healthy member once it has a fallback. The fallback may be able to serve a call that
-/// needs no leader, so such a call waits only for members that are about as near.
+/// How long a search keeps looking for a healthy member once it has a fallback: at most a quarter of the time left.
+/// The fallback may be able to serve a call that needs no leader, so such a call, like an urgent one, waits only
+/// about as long again as the fallback took to connect.
 fn time_for_healthy(search: &Search, now: Instant) -> Duration {
     let wanted = if search.is_patient { Duration::MAX } else { now - search.began + HEAD_START };
     wanted.min(search.deadline.duration_since(now) / 4)
