@@ -1,8 +1,10 @@
 //! Rounds in which a leader asks the voters whether they still follow it (docs/adr/0012-cost-of-reads.md).
 //!
-//! A round of heartbeats proves the same, but openraft sends a follower's next heartbeat only after its answer to the
-//! last one. These rounds do not wait for each other. They are numbered, and an answer counts for its own round and for
-//! all earlier ones, because the voter gave it after those had begun. No answer is a promise, so none extends a lease.
+//! A round of heartbeats would also confirm the leader, but openraft sends a follower the next heartbeat only after
+//! it has answered the previous one. The rounds of this module can overlap. They are numbered, and an answer counts
+//! for its own round and for all earlier ones, because the voter answered after those had begun. Unlike the
+//! acknowledgement of a heartbeat, an answer carries no promise to withhold votes, so it does not extend the leader's
+//! lease.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -87,7 +89,8 @@ impl Round {
         .await;
     }
 
-    /// Resolves if a voter fails or does not follow the leader. It may be down, or run a release without these rounds.
+    /// Resolves once the call to any voter has failed, or a voter has answered that it does not follow this leader. A
+    /// call fails if the voter is down, or runs a release without confirmation rounds.
     pub async fn doubted(&self) {
         let denies = |answer: &ConfirmReply| self.is_answered_by(answer) && answer.voted_term != self.term;
         self.until(|answers| {

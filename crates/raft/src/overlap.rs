@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-/// A member is distant from this round trip on. Busy processors alone can cause a shorter one.
+/// A member counts as distant if its round trip is at least this long. Shorter round trips can be caused by busy
+/// processors alone.
 pub const DISTANT: Duration = Duration::from_millis(5);
 
-/// How long after the last request the next one may leave. `None` if it must wait for an answer, because `depth`
-/// requests are in flight.
+/// Returns how long to wait after the previous request before sending the next one. `depth` is the maximum number of
+/// requests in flight. Returns `None` if it is reached, so that the next request must wait for an answer.
 ///
-/// Half of the requests may leave at once. The others are spread over the round trip, or else a burst would use up the
-/// depth, and the next request would wait for a whole round trip.
+/// The first half of the `depth` requests are sent without a pause. The rest are spread over one round trip.
+/// Otherwise a burst would reach the maximum at once, and the next request would wait for a whole round trip.
 pub fn pause(in_flight: usize, depth: usize, round_trip: Duration) -> Option<Duration> {
     match in_flight {
         _ if in_flight >= depth => None,

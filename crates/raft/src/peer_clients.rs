@@ -120,7 +120,8 @@ impl PeerClients {
         PeerClients { pacing: Pacing { heartbeat, ..self.pacing }, ..self }
     }
 
-    /// Makes the clients name this process in the calls that count toward a quorum, and its address in those of a leader.
+    /// Makes the clients identify their sender. Calls that count toward a quorum carry `process`, and the calls that
+    /// this member makes as the leader carry `own_addr`.
     pub fn with_process(self, process: u64, own_addr: &str) -> PeerClients {
         PeerClients { process, own_addr: own_addr.parse().ok(), ..self }
     }
@@ -178,7 +179,8 @@ impl PeerClients {
         known.get(&member).filter(|(in_term, _)| *in_term == term).map(|(_, entry)| *entry)
     }
 
-    /// `meant_for` is the member's own address, for which `addr` may stand in.
+    /// Returns the link to `target` at `addr`, and creates it if necessary. `meant_for` is the address that the
+    /// member advertises. It differs from `addr` if a dial override applies.
     fn link(&self, target: NodeId, addr: &str, meant_for: &str) -> Result<Arc<Link>, String> {
         let mut links = self.links.lock();
         let dialer = match links.get(&target).filter(|known| known.addr == addr) {

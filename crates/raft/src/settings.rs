@@ -23,7 +23,8 @@ pub fn settings(config: &Config) -> Result<openraft::Config, Error> {
     let wanted = openraft::Config {
         cluster_name: "quorate".to_owned(),
         heartbeat_interval: millis(config.heartbeat),
-        // A follower that has just acknowledged an entry needs no heartbeat. This delays one by a quarter at most.
+        // A follower that has just acknowledged an entry needs no heartbeat. Skipping it delays the next heartbeat by
+        // at most a quarter of the interval.
         heartbeat_min_interval: Some(millis(config.heartbeat / 4)),
         election_timeout_min: millis(config.election_timeout_min),
         election_timeout_max: millis(config.election_timeout_max),
@@ -40,7 +41,8 @@ pub fn settings(config: &Config) -> Result<openraft::Config, Error> {
         purge_batch_size: PURGE_BATCH.min(config.log_entries_kept.max(1)),
         state_machine_channel_size: Some(UNAPPLIED_COMMITS_MAX),
         install_snapshot_timeout: 60_000,
-        // This would hold back only heartbeats. `raft/health/hearing` holds back appends too (hazard H13).
+        // With this option, a leader that has lost its quorum would stop only its heartbeats. `Peers::count_silence`
+        // stops its appends too (hazard H13 in ADR 0002).
         quorum_loss_probe_interval: None,
         ..Default::default()
     };

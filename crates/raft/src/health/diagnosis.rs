@@ -26,7 +26,8 @@ impl Delays {
 
 pub struct Diagnosis {
     timeouts: Timeouts,
-    /// Grows while the member lags, and shrinks while it keeps up. At most `slow_for`.
+    /// The accumulated time for which the member has lagged. It shrinks while the member keeps up, and never exceeds
+    /// `slow_for`.
     strain: Duration,
     sickness: Option<Sickness>,
     /// The last known delay of a majority.
@@ -38,8 +39,8 @@ impl Diagnosis {
         Diagnosis { timeouts, strain: Duration::ZERO, sickness: None, last_majority: None }
     }
 
-    /// Takes in the delays that were measured `passed` after the previous ones. `majority` is the delay that a
-    /// majority of the voters stays within, if it is known.
+    /// Updates the diagnosis with new delays, and returns the member's sickness, if any. `passed` is the time since
+    /// the previous update. `majority` is the delay that a majority of the voters stays within, if it is known.
     pub fn update(
         &mut self,
         delays: Delays,
@@ -49,8 +50,9 @@ impl Diagnosis {
         let (slow_for, stuck_after) = (self.timeouts.slow_for(), self.timeouts.stuck_after());
         // One long pause of the process is not a lasting condition.
         let passed = passed.min(slow_for / 8);
-        // Without a leader, the strain still grows, so a slow member that wins the election gives way soon. It does not
-        // fall sick meanwhile, because it may be the only member that can win.
+        // Without a leader, the majority's delay is unknown. The strain then grows against the last known value, so
+        // that a slow member that wins the election hands over leadership soon. But that old value cannot make the
+        // member sick, because it may be the only member that can win.
         self.last_majority = majority.or(self.last_majority);
         let compared = if self.sickness.is_some() { majority } else { self.last_majority };
         match self.symptom(delays, compared) {
@@ -63,7 +65,7 @@ impl Diagnosis {
                 }
             }
             None => {
-                // A healthy member forgets faster, so that occasional delays never add up.
+                // The strain of a healthy member shrinks twice as fast, so that occasional delays never add up.
                 let relief = if self.sickness.is_some() { passed } else { passed * 2 };
                 self.strain = self.strain.saturating_sub(relief);
                 self.sickness = self.sickness.filter(|_| !self.strain.is_zero());

@@ -40,7 +40,7 @@ pub const SLOWER_BY: u32 = 4;
 pub struct Health {
     report_age_max: Duration,
     sickness: watch::Sender<Option<Sickness>>,
-    /// Spares each request the lock of `sickness`.
+    /// Whether `sickness` is set. Every request checks this, and the atomic avoids taking the channel's lock.
     is_sick: AtomicBool,
     gave_up: Notify,
     known: Mutex<Known>,
@@ -104,7 +104,8 @@ impl Health {
         self.gave_up.notify_waiters();
     }
 
-    /// Awaits work that needs this member's disk. Returns `None` if the member is stuck, and another one leads.
+    /// Awaits work that needs this member's disk. Stops waiting and returns `None` if a health examination finds that
+    /// this member is stuck and is not the leader.
     pub async fn unless_stuck<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -141,8 +142,11 @@ impl Health {
         (at.elapsed() <= self.report_age_max).then_some(delay)
     }
 
-    /// On a sick member, returns the leader of `term` or of a later one. Raft learns of a new leader only once it
-    /// has stored its vote, which a disk that hangs prevents.
+    /// Returns the newest leader that has sent an append, if its term is at least `term`. Returns `None` on a healthy
+    /// member.
+    ///
+    /// A sick member cannot rely on Raft for this. Raft reports a new leader only after it has stored that leader's
+    /// vote, which never happens while the disk hangs.
     pub fn leader_since(&self, term: u64) -> Option<NodeId> {
         let (heard_in, leader) = self.is_sick().then(|| self.known.lock().leader)?;
         (heard_in >= term && leader != 0).then_some(leader)

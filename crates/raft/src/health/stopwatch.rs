@@ -5,7 +5,8 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The time to move data at this rate is work, and does not count as a delay.
+/// The throughput expected of a healthy member. The time that an operation's bytes take at this rate is subtracted
+/// from its delay, so that a large write does not look like a slow disk.
 const BYTES_PER_SEC: f64 = 20e6;
 
 /// Measures how long operations wait, including those that never complete. All clones share it.
@@ -61,7 +62,8 @@ impl Stopwatch {
         self.0.lock().last
     }
 
-    /// The delay of the longest recent operation. An operation is recent for a multiple of its own delay.
+    /// The delay of the longest recent operation. An operation counts as recent for `SLOWER_BY` times its own delay
+    /// after it has ended, so a longer stall is remembered for longer.
     pub fn recent_peak(&self) -> Duration {
         let peak = self.0.lock().peak.filter(|peak| peak.is_recent(Instant::now()));
         peak.map_or(Duration::ZERO, |peak| peak.delay)
@@ -69,7 +71,8 @@ impl Stopwatch {
 }
 
 impl Laps {
-    /// An operation may wait for all data that was in progress at any time since it began.
+    /// Returns how long an operation has taken, minus the time allowed for moving data. The allowance covers all
+    /// bytes that were in progress at any time since the operation began, because it may have waited for any of them.
     fn delay_of(&self, running: &Running, now: Instant) -> Duration {
         let bytes = self.bytes_begun - running.bytes_ended_before;
         (now - running.began).saturating_sub(Duration::from_secs_f64(bytes as f64 / BYTES_PER_SEC))

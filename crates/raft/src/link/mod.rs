@@ -5,8 +5,8 @@
 //! Appends, forwarded writes, their answers and snapshots are therefore sent in pieces, and `window` limits
 //! how many are on their way.
 //!
-//! The receiver takes no part in this. Its answer to any call shows that the earlier bytes of the same
-//! connection have arrived, so `Identify` serves as the probe (docs/adr/0002-openraft.md, hazard H11).
+//! The receiver needs no code for pacing. Its answer to any call shows that the earlier bytes of the same connection
+//! have arrived, so the sender uses an `Identify` call as a probe (docs/adr/0002-openraft.md, hazard H11).
 
 mod body;
 mod window;
@@ -110,7 +110,7 @@ impl Link {
         }
     }
 
-    /// Notes that the peer has answered a paced message, which had `bytes` before it was sent.
+    /// Records that the peer has answered a paced message. `bytes` is the size of the message without gRPC's framing.
     pub fn answered(&self, bytes: usize) {
         self.window.lock().answered(bytes + FRAMING_BYTES_MAX, Instant::now());
     }

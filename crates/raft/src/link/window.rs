@@ -15,8 +15,9 @@ const BYTES_MIN: usize = 8 << 10;
 /// The largest window. HTTP/2's flow control lets a call send no more than this at once.
 const BYTES_MAX: usize = 512 << 10;
 
-/// After a pause, a window starts at the size that has last worked, but at most with a round trip's worth at this
-/// rate. Starting small is safer, and costs little on a short link.
+/// Limits the window after an idle period. The window resumes at the last size that worked, but at most at the number
+/// of bytes that this rate carries in one round trip. Starting small is safer, and costs little if the round trip is
+/// short.
 const RESUME_BYTES_PER_SEC: f64 = 8e6;
 
 /// A window is sent in this many pieces, so that the link stays busy while a probe returns.
@@ -43,7 +44,8 @@ pub struct Window {
     next_size: usize,
     /// The size with which the window starts after a pause.
     resume_size: usize,
-    /// Positions in the sequence of all bytes: how far it was sent, followed by a probe, and confirmed.
+    /// Offsets in the stream of all paced bytes: the end of the bytes sent, the end of those that a probe was sent
+    /// after, and the end of those that no longer count as in flight.
     sent: u64,
     probed: u64,
     confirmed: u64,
@@ -102,8 +104,8 @@ impl Window {
         Some(Probe { position: self.sent, epoch: self.epoch, sent_at: now, ahead, spread })
     }
 
-    /// Frees a message of at most `bytes` that the peer has answered, if nothing else is on its way. Small messages that
-    /// follow each other thus never add up to a probe.
+    /// Treats the peer's answer to a message of at most `bytes` as proof of its arrival, provided that no other bytes
+    /// and no probe are in flight. A series of small messages that are answered one by one thus needs no probes.
     pub fn answered(&mut self, bytes: usize, now: Instant) {
         if self.confirmed == self.probed && self.sent - self.probed <= bytes as u64 {
             (self.confirmed, self.probed, self.in_flight_since) = (self.sent, self.sent, now);
@@ -152,13 +154,17 @@ impl Window {
             true => 2.0,
             false => target.div_duration_f64(round_trip).min(2.0),
         };
-        // Bytes that trickled out over a long time prove little about the link.
+        // Scale the size down if the bytes were sent over much more than a round trip. They never were in the queue
+        // together, so they do not show that the link could take them in one burst.
         let density = (target.max(round_trip) * 2).div_duration_f64(probe.spread).min(1.0);
         (probe.ahead as f64 * growth * density) as usize
     }
 
-    /// The longest tolerable wait in the queue. TCP itself may spread a burst over one round trip. But on the longest
-    /// links, the answer to a heartbeat has little time to spare.
+    /// The longest tolerable wait in the network's queue, between 0.4 and 1 heartbeat interval. `base` is the round
+    /// trip without a queue.
+    ///
+    /// Within those bounds, the limit is one round trip, because TCP itself may spread a burst over that time. It
+    /// shrinks again on very long links, where the answer to a heartbeat is already close to its timeout.
     fn queue_max(&self, base: Duration) -> Duration {
         base.min((self.heartbeat * 6).saturating_sub(base)).clamp(self.heartbeat * 2 / 5, self.heartbeat)
     }

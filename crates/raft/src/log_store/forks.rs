@@ -25,7 +25,8 @@ impl Commitment {
         self.committed.map(|at| at.index)
     }
 
-    /// Returns the committed entry if `leader` must have it. A leader of an earlier term need not.
+    /// Returns this member's last committed entry, if Raft guarantees that `leader` has it. Returns `None` for a
+    /// leader of an earlier term, which may lack the entry.
     fn known_to(&self, leader: StoredVote) -> Option<LogId> {
         let is_current = self.vote.is_none_or(|own| own.term <= leader.term);
         self.committed.filter(|committed| is_current && committed.term <= leader.term)
@@ -70,8 +71,9 @@ impl LogStore {
         Some(EntryChecksum { id: Some(entry.log_id.into()), crc })
     }
 
-    /// Whether this log has other content under the same id. Members that were rolled back can elect the same leader in
-    /// the same term again, and it then reuses the ids.
+    /// Whether this log has an entry with the same log id as `other`, but a different checksum. Members whose disks
+    /// were rolled back can elect the same leader in the same term again, and that leader then reuses log ids for new
+    /// commands.
     fn differs_from(&self, other: EntryChecksum) -> bool {
         other
             .id
@@ -79,7 +81,8 @@ impl LogStore {
             .is_some_and(|own| own.id == other.id && own.crc != other.crc)
     }
 
-    /// Whether a leader lacks an entry that this member had committed `before` it asked for that leader's log.
+    /// Whether the log that `leader` describes lacks an entry that this member has committed. `before` must be taken
+    /// before the description is requested, because the description need not include later commits.
     pub fn is_missing_in(&self, leader: &LeaderLog, before: Commitment) -> bool {
         let Some(vote) = leader.vote.map(|vote| log_vote(vote.into())) else { return false };
         let is_shorter = |committed: LogId| leader.last.is_none_or(|last| last.index < committed.index);

@@ -49,7 +49,8 @@ use super::{
 /// loaded from disk to be applied.
 pub const READ_BYTES_MAX: usize = 1 << 20;
 
-/// The largest entry that waits in memory to be applied.
+/// The largest entry that is kept in memory while it waits to be applied. A larger one is replaced by a blank entry,
+/// and read again when its turn comes.
 const READ_AHEAD_ENTRY_BYTES: usize = 8 << 10;
 
 /// Adapts the log to openraft's storage traits. All clones share it. Only openraft's core writes to it.
@@ -267,7 +268,8 @@ impl LogStore {
         self.log.close()
     }
 
-    /// Returns the whole entry for one from `entries_stream`, where a blank entry may stand in for a large one.
+    /// Restores an entry that `entries_stream` has returned. That stream replaces large entries with blank ones to
+    /// save memory, so a blank entry is read from the log again. Any other entry is returned unchanged.
     pub fn load(&self, entry: Entry) -> io::Result<Entry> {
         let Entry { log_id: id, payload: EntryPayload::Blank } = entry else { return Ok(entry) };
         let stored = self.read(id.index()..id.index() + 1, 0)?.pop().filter(|stored| stored.log_id == id);
@@ -291,7 +293,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        // At startup, openraft replays the log with these calls and never waits. Probes must still be answered.
+        // At startup, openraft replays the log with these calls and never yields to the runtime. Yield here, so that
+        // the member can still answer probes.
         consume_budget().await;
         let purged = self.log.state().purged;
         let mut range = half_open(&range);

@@ -19,9 +19,11 @@ use crate::{
     wire as pb,
 };
 
-/// Before an append of this size is sent out of sequence, the follower is asked whether it needs the entries.
+/// If an append is at least this large and does not continue from the last accepted one, the leader first asks the
+/// follower whether it needs the entries.
 const ASK_FIRST_BYTES: usize = 16 << 10;
-/// A rate at which even a slow follower stores an append that it has received.
+/// The rate at which even a slow follower is expected to write entries to disk. It extends the timeout of a large
+/// append.
 const APPEND_STORE_BYTES_PER_SEC: f64 = 1e6;
 
 /// An append that awaits its reply.
@@ -104,7 +106,8 @@ impl PeerNetwork {
     /// Sends an append while no other is in flight, and opens the stream if necessary.
     async fn append(&mut self, request: pb::AppendRequest) -> Result<AppendResult, RPCError> {
         let (client, clients, target) = (self.client()?, self.network.peer_clients.clone(), self.target);
-        // Filled in as the append leaves: while it waits for a connection, the follower may restart.
+        // `acknowledged` lets a follower detect that it has lost entries. It is filled in only when the append is
+        // sent, because the follower may restart while the append waits for a connection.
         let with_acknowledged = move |request: pb::AppendRequest| pb::AppendRequest {
             acknowledged: clients.last_acknowledged(target, term_of(&request)).map(Into::into),
             ..request
@@ -158,7 +161,8 @@ impl PeerNetwork {
         self.answered(RPCTypes::AppendEntries, idle_max, outcome)
     }
 
-    /// Records what a reply says about the follower. An acknowledgement waits for the members that read locally.
+    /// Records what a reply says about the follower, and converts it for Raft. An acknowledgement is held back until
+    /// every follower with a read lease has the same entries, or its lease has ended.
     pub(super) async fn accept_reply(
         &mut self,
         sent: Sent,

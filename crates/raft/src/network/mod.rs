@@ -94,7 +94,7 @@ pub struct PeerNetwork {
     appends: RequestStream<pb::AppendRequest, pb::AppendReply>,
     /// The position after the last append that was sent in full and accepted.
     sent_upto: Option<RaftLogId>,
-    /// From the member's last reply.
+    /// Whether the member accepts pipelined appends and, below, commit notices, according to its last reply.
     takes_pipelines: bool,
     takes_notices: bool,
     /// openraft has one client for the entries of each follower, and one for its heartbeats.
@@ -229,7 +229,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let call = client.grpc.transfer_leader(client.request(request));
             let reply = self.within(RPCTypes::TransferLeader, self.answer_timeout(), call).await?;
             match codec::transfer_reply(reply.into_inner()).map_err(garbled)? {
-                // The successor waits only one `election_timeout_min` for its disk.
+                // The successor waits only one `election_timeout_min` for its log to be synced, and then refuses. Ask
+                // again, to give a slow disk more time.
                 Err(TransferLeaderError::LogNotFlushed { .. }) if began.elapsed() < SYNC_ALLOWANCE => {}
                 response => return Ok(response),
             }

@@ -20,14 +20,16 @@ use crate::{
     wire as pb,
 };
 
-/// One append may be in flight for each such part of the round trip.
+/// The pipeline's depth is the round trip divided by this duration, up to `IN_FLIGHT_MAX`. For example, a round trip
+/// of 20 ms allows 20 appends in flight.
 const ROUND_TRIP_PER_APPEND: Duration = Duration::from_millis(1);
 
-/// No further append is sent while this much awaits its reply. It keeps the largest window of `link` full.
+/// No further append is sent while this many bytes await their replies. That is enough to fill the largest flow
+/// control window of `link`.
 const BYTES_MAX: usize = 2 << 20;
 
-/// Sends `appends` to a follower, and returns its replies in order. A notice gets none. Ends after the first reply that is
-/// no success.
+/// Sends `appends` to a follower, and returns its replies in order. An append that is sent as a commit notice gets no
+/// reply. The stream ends after the first error or rejection.
 pub fn replicate<'a>(
     peer: &'a mut PeerNetwork,
     appends: impl Stream<Item = AppendEntriesRequest> + Send + Unpin + 'a,
@@ -72,8 +74,9 @@ impl<S: Stream<Item = AppendEntriesRequest> + Unpin> Pipeline<'_, S> {
                 }
             }
         };
-        // After a network error, Raft retries at once, with a single append on a new stream. That finds the cause.
-        // A conflict must not reach Raft: it would conclude that the follower has lost what it has just acknowledged.
+        // Every failure of a pipelined append is reported as a network error. Raft then retries at once, with a
+        // single append on a new stream, which reveals the real cause. A conflict is reported in the same way,
+        // because Raft would conclude from it that the follower has lost entries that it has just acknowledged.
         Some(match self.exchange(stream, first).await {
             Err(error) => Err(interrupted(error)),
             Ok(Err(conflict @ AppendError::Conflict { .. })) => Err(interrupted(conflict)),

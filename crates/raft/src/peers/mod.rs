@@ -1,7 +1,8 @@
-//! What this member knows about the others: one row for each, written by [`Peers::record`] and by `spare`.
+//! What this member knows about its peers: a table with one row per peer, written by [`Peers::record`] and by the
+//! `spare` module.
 //!
-//! The decisions that read the rows are in the member: `health::give_way` and `room::plan`. Promises and read leases
-//! keep records of their own, because safety depends on them.
+//! The code that makes decisions from the rows is in `quorate-node`: `health::give_way` and `room::plan`. Promises
+//! and read leases keep records of their own, because safety depends on them.
 
 mod pulse;
 mod quorum;
@@ -38,11 +39,11 @@ pub enum Observation {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Probe {
-    /// How long the answer took. Waits grow with this.
+    /// How long the answer took. This member's timeouts grow with the longest round trip to a voter.
     pub round_trip: Duration,
     /// The round trip without the time that either member may have waited for a processor.
     pub distance: Duration,
-    /// The peer's own limit, or 0 if its release does not report it.
+    /// The peer's limit on the memory for the index, or 0 if its release does not report it.
     pub index_bytes_max: u64,
     pub has_disk_room: bool,
     /// The peer's free bytes beyond its reserve, or `None` if its release does not report them.
@@ -51,17 +52,20 @@ pub struct Probe {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Row {
-    /// When the peer has last answered this member as its leader, and what it has reported then.
+    /// When the peer last answered an append or a heartbeat from this member. `health` and `space` come from that
+    /// answer.
     answered: Option<Instant>,
     health: Option<HealthReport>,
     /// Set while the peer's disk space is tight.
     space: Option<Reserve>,
-    /// For how long this leader has heard nothing. Only examinations add to it, so a pause of this process does not count.
+    /// How long this leader has not heard from the peer. Each health examination adds a fixed step instead of the
+    /// elapsed time, so a pause of this process does not count as the peer's silence.
     unheard: Duration,
     heartbeat: Option<spare::Heartbeat>,
-    /// The peer's limit from an earlier run of this member. It counts until a probe succeeds.
+    /// The peer's index memory limit, as remembered from before this member restarted. It applies until a probe
+    /// succeeds.
     recalled_limit: Option<u64>,
-    /// The last probe that has succeeded. It outlasts an outage of the peer, and so does the peer's limit.
+    /// The last successful probe. It is kept while the peer is down, so the peer's index memory limit still applies.
     pub last_probe: Option<Probe>,
     /// The probes that have failed since then.
     pub failed_probes: u32,
@@ -85,13 +89,14 @@ pub struct IndexLimit {
     pub member: NodeId,
 }
 
-/// What follows from the last round of probes. Before the first one, all round trips are zero.
+/// The timeouts, round trips and limit derived from the last round of probes. Before the first round, all round trips
+/// are zero.
 #[derive(Clone, Copy)]
 pub struct Summary {
     pub timeouts: Timeouts,
     /// The round trip in which a majority of the voters answers, or zero if none has answered.
     pub round_trip_to_quorum: Duration,
-    /// The same without the waits for a processor.
+    /// The round trip to a majority of the voters, without the time that members may have waited for a processor.
     pub distance_to_quorum: Duration,
     pub index_limit: IndexLimit,
 }
@@ -101,7 +106,7 @@ pub struct Peers {
     me: NodeId,
     own_limit: IndexLimit,
     table: Mutex<Table>,
-    /// Every request reads these, so they are kept apart from the table.
+    /// Every request reads the summary and the flags below, so they are kept outside the table's lock.
     summary: RwLock<Summary>,
     is_any_tight: AtomicBool,
     is_silent: AtomicBool,
@@ -178,8 +183,8 @@ impl Peers {
         Some(self.summary().index_limit).filter(|limit| limit.bytes < self.own_limit.bytes)
     }
 
-    /// Ends a round of probes: forgets those that are no longer members, and sums up the voters. A read replica
-    /// lengthens no wait, and sets no limit for the others.
+    /// Ends a round of probes: drops the rows of former members, and recomputes the summary. Only voters count, so a
+    /// read replica neither lengthens the timeouts nor lowers the cluster's index memory limit.
     pub fn sum_up(&self, voters: VoterSets, is_member: impl Fn(&NodeId) -> bool) {
         let mut table = self.table.lock();
         table.rows.retain(|id, _| is_member(id));
@@ -256,10 +261,12 @@ impl Peers {
         self.is_silent.load(Relaxed) && !Mutant::QuorumUnprobed.is_on()
     }
 
-    /// Lets the time of one examination pass. `led` are the voters if this member leads, and none otherwise.
+    /// Adds one examination interval to the time for which each voter has not been heard, and decides whether this
+    /// leader is silent. `led` holds the voters if this member is the leader, and is empty otherwise.
     ///
-    /// A leader that hears from no quorum falls silent (hazard H13 in ADR 0002). The followers that still hear it would
-    /// otherwise never elect another. It speaks again from time to time, in case they could not.
+    /// A leader that hears from no quorum falls silent: it stops sending appends, heartbeats and snapshots (hazard
+    /// H13 in ADR 0002). Otherwise the followers that still receive them would never elect another leader. It then
+    /// alternates between silence and sending, in case the followers were unable to elect one.
     pub fn count_silence(&self, led: &VoterSets) {
         let (timeouts, mut table) = (self.timeouts(), self.table.lock());
         led.iter()

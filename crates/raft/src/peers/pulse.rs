@@ -1,5 +1,5 @@
-//! Lets periodic work share the wake-up that a heartbeat causes anyway, because waking a thread costs more than most of
-//! that work.
+//! Lets periodic tasks run when a heartbeat is sent or received, instead of on timers of their own. The heartbeat
+//! wakes a thread anyway, and a separate wake-up would cost more CPU than most of these tasks do.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// Beats when this member sends or receives an append, but at most about once per heartbeat interval.
+/// A signal that fires ("beats") when this member sends or receives an append, but at most about once per heartbeat
+/// interval.
 pub struct Pulse {
     interval: Duration,
     last: Mutex<Instant>,
@@ -29,8 +30,11 @@ impl Pulse {
         }
     }
 
-    /// How long [`Pulse::next`] waits. tokio wakes up to 64 ms before a timer is due, so with the default interval, a
-    /// shorter wait would cause wake-ups even though it never ends.
+    /// The longest time that [`Pulse::next`] waits for a beat: two and a half heartbeat intervals.
+    ///
+    /// tokio's timer wheel can wake a thread up to 64 ms before a timer is due. With the default interval of 50 ms,
+    /// this timeout is long enough for the next beat to cancel the timer before that happens. A shorter timeout would
+    /// cause extra wake-ups even if every beat came on time.
     pub fn overdue_after(&self) -> Duration {
         self.interval * 5 / 2
     }

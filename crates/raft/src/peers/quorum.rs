@@ -12,7 +12,10 @@ pub fn is_quorum(voters: &VoterSets, counts: impl Fn(&NodeId) -> bool) -> bool {
     voters.iter().all(|set| set.iter().filter(|id| counts(id)).count() > set.len() / 2)
 }
 
-/// The shortest time that a majority of each voter set stays within. `None` if too few voters have a time.
+/// Returns the time of the slowest voter in the fastest quorum. For example, three voters with times of 1, 5 and 90
+/// ms yield 5 ms. During joint consensus, the result is the longer one of the two voter sets.
+///
+/// Returns `None` if the voters for which `time_of` returns a time do not form a quorum.
 pub fn longest_in_quorum<Time: Copy + Ord>(
     voters: &VoterSets,
     time_of: impl Fn(&NodeId) -> Option<Time>,

@@ -36,8 +36,8 @@ impl Peers {
         })
     }
 
-    /// Whether a quorum has ample disk space, and so can go on without the others. This member counts if `has_room`
-    /// is set.
+    /// Whether the voters with ample disk space form a quorum, so that writes can continue without the other voters.
+    /// This member counts if `has_room` is set.
     pub fn has_roomy_quorum(&self, voters: &VoterSets, has_room: bool) -> bool {
         let table = self.table.lock();
         is_quorum(voters, |id| match table.row(*id) {

@@ -1,7 +1,11 @@
-//! Spares followers the rounds of heartbeats that confirm reads, if quicker followers make a quorum without them.
+//! Sends fewer heartbeats to followers that the quorum does not need.
 //!
-//! A spare follower's heartbeat is only held back for a moment, and the rounds of that moment become one. Raft dates an
-//! acknowledgement from when its round began, so a delay can never make a lease or a read index unsafe.
+//! A leader can confirm reads with rounds of heartbeats, so many reads cause many heartbeats. A follower is *spare*
+//! if the leader and the faster followers form a quorum without it.
+//!
+//! A heartbeat to a spare follower is delayed briefly (the follower *rests*), and the rounds that begin in the
+//! meantime share one heartbeat. Raft dates an acknowledgement from the start of its round, so the delay can never
+//! make a lease or a read index unsafe.
 
 use std::time::Duration;
 
@@ -10,13 +14,14 @@ use tokio::time::Instant;
 
 use super::{Peers, is_quorum};
 
-/// The least time between two heartbeats to a spare follower. If a quicker one stalls, a read waits this much longer.
+/// The minimum time between two heartbeats to a spare follower. If a faster follower stalls, a read needs the spare
+/// follower after all, and waits up to this much longer.
 const REST: Duration = Duration::from_millis(4);
 
 /// A follower's last heartbeat.
 #[derive(Clone, Copy, Debug)]
 pub struct Heartbeat {
-    /// In the future while the heartbeat is held back.
+    /// When the heartbeat was sent. While it is held back, this is the future time at which it will be sent.
     sent: Instant,
     is_answered: bool,
     /// How long the last answer took.
@@ -24,7 +29,8 @@ pub struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// How long the next answer should take. `None` while the follower rests.
+    /// Estimates how long the follower takes to answer: as long as last time, or longer if the current heartbeat has
+    /// already waited longer. Returns `None` while the heartbeat is held back.
     fn delay(&self, now: Instant) -> Option<Duration> {
         let waited = now.checked_duration_since(self.sent)?;
         Some(if self.is_answered { self.took } else { self.took.max(waited) })

@@ -1,8 +1,9 @@
 //! The leader's side of local reads: grants, the gate, and recalls.
 //!
-//! A grant is the promise to commit nothing that its holder has not acknowledged. The gate keeps it: Raft learns
-//! of an acknowledgement only once every holder has the same entries, or its grant has ended. A commit needs the
-//! acknowledgement of another member, so nothing else has to wait.
+//! A *grant* is a read lease that the leader lends to a follower. With it, the leader promises to commit nothing that
+//! this follower has not acknowledged. The *gate* enforces the promise: it hides each acknowledgement from Raft until
+//! every follower with a grant has the same entries, or its grant has ended. Delaying acknowledgements is enough,
+//! because Raft cannot commit without one from another member.
 
 use std::{collections::BTreeMap, future::pending};
 
@@ -38,7 +39,8 @@ struct Follower {
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct ReadGrant {
     ends: Moment,
-    /// Tells a grant from its renewal, which a recall that was sent earlier does not cover.
+    /// Distinguishes a grant from its renewals, so that the answer to a recall does not end a grant that was renewed
+    /// after the recall was sent.
     renewals: u64,
 }
 
@@ -111,8 +113,8 @@ impl ReadLeases {
 
     /// Grants the rest of this leader's lease to a member that follows it in `term`.
     ///
-    /// The member must first acknowledge what the others have. Otherwise one that can still ask, but no longer
-    /// stores entries, would stall all writes forever.
+    /// The member must first acknowledge the entries that the other followers have acknowledged. Otherwise a follower
+    /// that still renews its grant, but no longer stores entries, would stall all writes forever.
     pub async fn lend(&self, member: NodeId, term: u64) -> Option<Lease> {
         self.keep_fresh();
         if !Mutant::LaggardRenewed.is_on() {
@@ -183,8 +185,10 @@ impl ReadLeases {
         self.grants_changed.notify_waiters();
     }
 
-    /// Waits until this member may help another one to become the leader, whose commits would pass no gate of
-    /// this one. The lease must be void, so that no further grant is made. `cause` says what voided it.
+    /// Waits until all grants of this member have ended. Until then it must not help to elect another leader, because
+    /// that leader would commit entries without waiting for the holders of these grants.
+    ///
+    /// Void this member's own lease first, so that it makes no further grant. `cause` says what voided it.
     pub async fn outwait_grants(&self, cause: Cause) {
         let is_skipped = match cause {
             Cause::Vote => Mutant::VoteDuringGrants.is_on(),
@@ -194,7 +198,8 @@ impl ReadLeases {
         self.report(Event::Yielded);
     }
 
-    /// Calls `blocked_until` until it returns `None`: after each change, and at the moment that it has returned.
+    /// Waits until `blocked_until` returns `None`. It is called again whenever the grants change, and when the time
+    /// that it last returned is reached.
     async fn wait(&self, mut blocked_until: impl FnMut(&mut ReadGrants, Moment) -> Option<Moment>) {
         loop {
             let (changed, now) = (self.grants_changed.notified(), self.env.now());

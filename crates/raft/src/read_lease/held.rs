@@ -42,7 +42,8 @@ pub(super) struct HeldLease {
     lease: Option<Running>,
     /// Counts the times that the lease was voided. The answer to an earlier request is void too.
     voidings: u64,
-    /// The highest position that another member may show because of a message from this one.
+    /// The highest position that another member may make visible to its clients because of a message from this
+    /// member. A read under the lease must see at least this position.
     exposed: Position,
 }
 

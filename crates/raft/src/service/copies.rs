@@ -13,7 +13,8 @@ use super::PeerContext;
 use crate::wire::{IdentifyRequest, LocateReply};
 
 impl<L> PeerContext<L> {
-    /// Fails unless `process` answers at the address of member `id`. This takes a call only if the process is new.
+    /// Fails unless `process` is the one that answers at the address of member `id`. The address is called only if
+    /// `process` differs from the one that last answered there.
     pub(super) async fn check_not_a_copy(&self, id: NodeId, process: u64) -> Result<(), Error> {
         // A lagging member must be able to elect a member that it does not know yet.
         let Some(addr) = self.address_of(id).filter(|_| !Mutant::CallerUnchecked.is_on()) else {

@@ -78,7 +78,8 @@ pub trait BootstrapHandler: Send + Sync + 'static {
     /// Durably records that this member is a founding member of a cluster.
     fn found(&self, cluster_id: ClusterId, members: BTreeMap<NodeId, Peer>) -> Result<(), Error>;
 
-    /// Notes that a cluster to which this member does not belong expects one of its members at the address `dialled`.
+    /// Reports a call from a cluster to which this member does not belong. The caller expected one of its own members
+    /// at the address `dialled`.
     fn called_by_stranger(&self, call: Call, dialled: Option<&str>);
 }
 
@@ -315,8 +316,8 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
         Ok((context, envelope))
     }
 
-    /// Like [`admit`](Self::admit), for a call with entries or a snapshot. Releases before 0.1.4 do not name their address,
-    /// and pass.
+    /// Like [`admit`](Self::admit), for a call that only a leader makes. Also checks the address that the leader
+    /// advertises. Releases before 0.1.4 do not send their address, so their calls skip that check.
     fn admit_leader<T>(&self, request: &mut Request<T>) -> Result<(&PeerContext<L>, Envelope), Status> {
         request.extensions_mut().insert(FromLeader);
         let (context, caller) = self.admit(request)?;
@@ -327,8 +328,8 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
         Ok((context, caller))
     }
 
-    /// Like [`admit`](Self::admit), for a call that a copy of the member must not make. Releases before 0.1.3 do not
-    /// name their process, and pass.
+    /// Like [`admit`](Self::admit), but also refuses a caller that is a copy of a member (see `copies`). Releases
+    /// before 0.1.3 do not identify their process, so their calls skip that check.
     fn admit_original<'a, T>(
         &'a self,
         request: &Request<T>,
@@ -377,7 +378,9 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
             .check_candidate(caller.from, &request)
             .map_err(|why| self.refusals.refuse(Some(caller), why))?;
         context.peers.record(caller.from, Observation::Campaigned);
-        // A successor campaigns in the term after its leader's. Its request frees nobody from a promise to another.
+        // A transfer releases this member only from its promise to the leader that is handing over. The successor
+        // campaigns in the term right after that leader's, so the transfer flag counts only if this member's own vote
+        // is from the preceding term.
         let term = request.vote.leader_id.term;
         request.leadership_transfer_from =
             context.log.vote().filter(|own| is_transfer && own.leader_id.term + 1 == term);
@@ -469,7 +472,8 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
         let (_, caller) = self.admit_leader(&mut request)?;
         let (me, context, refusals) = (self.me, self.context.clone(), self.refusals.clone());
         let answers = request.into_inner();
-        // If tokio could make an append yield before Raft has it, a later one might overtake it.
+        // `unconstrained` turns off tokio's cooperative yielding. If an append yielded before it reached Raft, a
+        // later append could overtake it.
         let answers =
             answers.map_ok(move |request| unconstrained(append(context.clone(), me, caller.from, request)));
         let answers = answers.try_buffered(IN_FLIGHT_MAX).try_filter_map(|reply| ready(Ok(reply)));
@@ -483,8 +487,9 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Answer<pb::VoteReply> {
         let (context, request) = self.vote_request(request).await?;
-        // Raft would let its own leader's new campaign end a promise, on which the leader's grants still rely (hazard
-        // H14 in ADR 0002). A pre-vote applies the same rules without that exception.
+        // openraft grants a vote despite this member's promise if the candidate is the leader that received the
+        // promise. But the read leases which that leader has granted still rely on it (hazard H14 in ADR 0002). A
+        // pre-vote applies the same rules without that exception, so the request must pass one first.
         if request.leadership_transfer_from.is_none() {
             let trial = context.raft.pre_vote(request.clone()).await.map_err(fatal)?;
             if !trial.vote_granted {
@@ -492,7 +497,8 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
             }
         }
         let response = context.raft.vote(request).await.map_err(fatal)?;
-        // A check before Raft's decision could miss a grant that is made in between.
+        // Hold back the vote until the read leases that this member has granted have ended. Waiting before Raft's
+        // decision would miss a lease that is granted between the wait and the vote.
         if response.vote_granted {
             context.read_leases.outwait_grants(Cause::Vote).await;
         }

@@ -239,7 +239,7 @@ impl DiskSpace {
         self.check_beside(Purpose::Follow, bytes)
     }
 
-    /// Checks whether entries with this purpose could still be written after a file of this size.
+    /// Checks whether there would still be space for entries with this purpose after writing a file of `bytes` bytes.
     pub fn check_beside(&self, purpose: Purpose, bytes: u64) -> Result<(), Shortage> {
         let [Reserve { unit, free, reserve }, inodes] = self.reserves();
         inodes.check(purpose)?;

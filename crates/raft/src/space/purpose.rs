@@ -62,7 +62,8 @@ impl Purpose {
             _ if proposal.size() > SMALL_BYTES_MAX => Purpose::Add,
             Operation::Expire(_) => Purpose::Follow,
             Operation::LeaseProgress(_) if Mutant::RenewalNeedsSpace.is_on() => Purpose::Keep,
-            // A renewal may need this entry. On a full disk, the leader proposes it for nothing else.
+            // A lease renewal may have to wait for this entry, so it is never refused. On a full disk, the leader
+            // proposes it only for renewals.
             Operation::LeaseProgress(_) => Purpose::Lead,
             // A compaction with a session or a guard may be refused when it is applied. A client could repeat
             // it indefinitely, growing the log without freeing any space.
@@ -71,7 +72,7 @@ impl Purpose {
                 let View { compact_revision, revision, .. } = view();
                 if compact_revision < *to && *to <= revision { Purpose::Reclaim } else { Purpose::Keep }
             }
-            // Whoever wants to compact must be able to log in.
+            // A client must log in before it can compact, and logging in needs a signing key.
             Operation::Auth(update) if matches!(**update, AuthUpdate::OfferSigningKey(_)) => Purpose::Reclaim,
             Operation::Put(_) | Operation::Grant(_) | Operation::Import(_) => Purpose::Add,
             Operation::Delete(delete) if stores_answer && delete.prev_kv => Purpose::Add,
