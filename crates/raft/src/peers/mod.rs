@@ -269,10 +269,9 @@ impl Peers {
     /// alternates between silence and sending, in case the followers were unable to elect one.
     pub fn count_silence(&self, led: &VoterSets) {
         let (timeouts, mut table) = (self.timeouts(), self.table.lock());
-        led.iter()
-            .flatten()
-            .filter(|id| **id != self.me)
-            .for_each(|id| _ = table.rows.entry(*id).or_default());
+        for id in led.iter().flatten().filter(|id| **id != self.me) {
+            table.rows.entry(*id).or_default();
+        }
         for (id, row) in &mut table.rows {
             let is_led = *id != self.me && led.iter().any(|set| set.contains(id));
             row.unheard = if is_led { row.unheard + timeouts.examination() } else { Duration::ZERO };
