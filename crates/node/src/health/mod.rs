@@ -38,8 +38,9 @@ use crate::{
     lifecycle::Tasks,
 };
 
-/// A timer that is late counts as starved only beyond this multiple of the CPU time that the process has used
-/// meanwhile. A leader that is merely busy would be just as busy on another machine.
+/// A timer's delay counts as CPU starvation only as far as it exceeds this multiple of the CPU time that the process
+/// has used in the meantime. A leader that is merely busy should not hand over, because its successor would be just
+/// as busy.
 const BUSY_FACTOR: u32 = 4;
 
 /// After a slow sync, an idle disk is tested again after this long.
@@ -120,7 +121,8 @@ async fn examine(monitor: Arc<Monitor>) -> Infallible {
             health.compare(monitor.base.config.id, &led, &monitor.peers);
         }
         let sickness = diagnosis.update(delays, health.majority_delay(), passed);
-        // A member that is done with a large command keeps reporting it, for the sake of those that are not.
+        // Keep reporting the time of a slow apply after it has ended. Members that are still applying the same large
+        // command compare their delay with this one, and would otherwise conclude that they are sick.
         if health.record_own(delays.longest().max(monitor.applying.recent_peak()), sickness) {
             match sickness {
                 Some(why) => warn!(%why, "this member is sick (docs/runbook.md#sick-member)"),
@@ -161,7 +163,8 @@ impl Monitor {
             && (has_pulse || self.leadership.is_only_voter())
     }
 
-    /// Without this, one slow sync would count until the next write, however late that comes.
+    /// Times another sync if the last one was slow and the disk is idle. Otherwise, one slow sync would remain the
+    /// latest measurement until the next write, which may be a long time away.
     fn probe_slow_disk(&self) {
         let (syncs, delay_min) = (self.log.syncs(), self.peers.timeouts().delay_min);
         let is_due =

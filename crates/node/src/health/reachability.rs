@@ -19,16 +19,19 @@ use crate::leader::distance::TimeoutAdvice;
 /// A single failed probe may be due to a pause of this process, or to a quick restart of the other.
 const FAILURES_UNTIL_LOST: u32 = 2;
 
-/// No decision depends on a shorter round trip, so it need not be exact.
+/// A probe with a longer round trip than this is repeated, for a more exact measurement. No decision depends on the
+/// exact value of a shorter round trip.
 const NEARBY: Duration = Duration::from_millis(2);
 
 /// A few slow probes may be due to a burst of traffic.
 const ROUNDS_UNTIL_ADVICE: u32 = 3;
 
-/// How often a probe can wait for a processor on each member: when the call arrives or returns, and if it is preempted.
+/// The number of times that a probe can wait for a CPU on each of the two members: once when the request or the reply
+/// arrives, and once if the thread is preempted. These waits are subtracted from the round trip to estimate the
+/// network distance.
 const WAITS_PER_PROBE: u32 = 2;
 
-/// What the log has said so far.
+/// The warnings that have been logged, so that each is logged only when its condition changes.
 #[derive(Default)]
 struct Logged {
     is_quorum_lost: bool,

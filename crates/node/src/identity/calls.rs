@@ -1,4 +1,5 @@
-//! The one way to ask an address who is there. A refused connection is no answer, like any other failure.
+//! Asks the process at a peer address to identify itself. Every failure, even a refused connection, counts as a
+//! missing answer, and never as proof that no member lives there.
 
 use std::{collections::BTreeMap, io, slice, sync::Arc, time::Duration};
 

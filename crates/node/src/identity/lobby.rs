@@ -34,7 +34,8 @@ impl Lobby {
 }
 
 impl BootstrapHandler for Lobby {
-    /// Names no cluster even after an enrolment, because a later one may replace it.
+    /// Reports no cluster id, even after this replica has been enrolled, because a later enrolment may replace that
+    /// one.
     fn identify(&self) -> IdentifyReply {
         let introduction = introduction(&settings(&self.founding, self.process));
         IdentifyReply { is_vacant: self.left.is_none(), left_cluster_id: self.left, ..introduction }

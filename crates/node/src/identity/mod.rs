@@ -36,7 +36,8 @@ use crate::{
     start_error::{StartCause, StartError},
 };
 
-/// What a member knows about its place, from the moment its peer port opens. It also answers those who ask.
+/// What a member knows about the cluster that it belongs to, from the moment its peer port opens. It also answers the
+/// identification and bootstrap requests of other processes.
 pub struct Belonging {
     config: Config,
     settings: Settings,

@@ -150,7 +150,8 @@ async fn join(members: &[String], request: &JoinRequest, env: &Env) -> Result<Jo
         match ask_leader_through(&clients, address, request).await {
             Ok(reply) => return Ok(reply),
             Err(Error::NoLeader) => {}
-            // The last leader that a member knows may be gone, and that says no more than that there is none.
+            // The member redirected the request to its last known leader, which is unreachable. Treat that as
+            // `NoLeader`.
             Err(Error::Connection { endpoint, .. }) if !members.contains(&endpoint) => {}
             Err(error) => refusal = error,
         }

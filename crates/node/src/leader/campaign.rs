@@ -14,17 +14,22 @@ use tokio::time::{Instant, sleep};
 use super::LeaderTracker;
 use crate::data_dir::identity_file::IdentityFile;
 
-/// A longer sync was a stall, which says nothing about the next one.
+/// The longest sync time that the pause after a vote is computed from. A longer sync was a stall, which does not
+/// predict how long the next sync will take.
 const SYNC_MAX: Duration = Duration::from_secs(1);
 
 /// A split vote is common, so the pause grows only after this many elections without a commit.
 const QUICK_ELECTIONS: u64 = 3;
-/// With each further election, the pause grows by up to one election timeout, and at most by this many.
+/// The maximum backoff, in election timeouts. Each election beyond `QUICK_ELECTIONS` adds one election timeout to the
+/// backoff, and the pause includes a random fraction of that backoff.
 const BACKOFF_MAX: u64 = 8;
 
-/// How often a heartbeat can wait for a processor, on its way from the leader's timer to the follower's Raft.
+/// The number of points at which a heartbeat can wait for a CPU, between the leader's timer and the follower's Raft
+/// task. This member's own scheduling delay, multiplied by this number, estimates how late a heartbeat from a live
+/// leader can be on an overloaded machine.
 const WAITS_PER_HEARTBEAT: u32 = 6;
-/// The longest time by which a starved machine delays the replacement of a dead leader.
+/// The maximum extra time that a member waits for a heartbeat because it is short of CPU time. It bounds how much
+/// longer an overloaded machine takes to replace a leader that really is dead.
 const STARVATION_MAX: Duration = Duration::from_secs(2);
 
 /// What keeps a member from campaigning.
@@ -35,7 +40,8 @@ pub struct Restraint(Mutex<Reasons>);
 struct Reasons {
     /// Whether the promises from before the restart have expired (hazard H2 in ADR 0002).
     is_past_vote_guard: bool,
-    /// Until when the campaign is postponed, unless this term ends sooner.
+    /// The time until which this member does not campaign, and the term in which that was decided. The postponement
+    /// ends early if the term changes.
     postponed: Option<(Instant, u64)>,
     /// A random number between 0 and 1 that keeps candidates apart, and the term for which it was drawn.
     jitter: (f64, u64),
@@ -60,8 +66,14 @@ impl LeaderTracker {
         self.update_campaigning();
     }
 
-    /// A member that hears of no healthy majority soon stops being sick, so it campaigns if nobody else wins.
-    /// Returns whether this member may campaign.
+    /// Decides whether this member may campaign now, turns Raft's elections on or off to match, and returns the
+    /// decision.
+    ///
+    /// A member does not campaign during the vote guard after a restart, while its campaign is postponed, while it is
+    /// sick, while a lack of CPU time can explain the leader's silence, or while the last election may still succeed.
+    ///
+    /// Sickness cannot leave the cluster without a leader. A member that hears of no healthy majority soon stops
+    /// counting as sick, so it campaigns if no other member wins.
     pub fn update_campaigning(&self) -> bool {
         let (mut reasons, term) = (self.restraint.0.lock(), self.log.term());
         if reasons.jitter.1 != term {
@@ -80,8 +92,9 @@ impl LeaderTracker {
         may_campaign
     }
 
-    /// Whether a lack of processor time can explain the leader's silence. Members often share a machine, and the leader
-    /// then waits as long as this member does. An election would only add work.
+    /// Whether the leader may be silent only because it is short of CPU time. Members often share a machine, so this
+    /// member assumes that the leader's scheduling delays are as long as its own. An election would then only add
+    /// load.
     fn may_be_starved(&self) -> bool {
         let allowance = (self.health.lateness() * WAITS_PER_HEARTBEAT).min(STARVATION_MAX);
         let is_explained = |age| age < self.base.config.election_timeout_max + allowance;

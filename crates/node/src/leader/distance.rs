@@ -79,13 +79,15 @@ impl fmt::Display for TimeoutAdvice {
     }
 }
 
-/// How old a follower's last answer gets on a working link. The age counts from when the heartbeat was due, and
-/// openraft sends the next one only after the answer.
+/// Returns the maximum age of a follower's last acknowledgement on a working link. The age counts from when the
+/// heartbeat was due. openraft sends a heartbeat only after the previous one is answered, so a round trip that is
+/// longer than the heartbeat interval counts twice.
 fn answer_age_max(config: &Config, round_trip: Duration) -> Duration {
     config.heartbeat + if round_trip < config.heartbeat { round_trip } else { round_trip * 2 }
 }
 
-/// From this round trip on, a quorum's answers are too old for Raft to accept a write.
+/// Returns the round-trip time at which a leader can no longer accept writes: a quorum's acknowledgements are then
+/// already too old for Raft when they arrive.
 pub fn round_trip_max(config: &Config) -> Duration {
     config.promise().saturating_sub(HEARTBEAT_REFRESH + SUBMISSION_TIME * 2)
 }
@@ -106,14 +108,15 @@ impl LeaderTracker {
             // One caller at a time asks for heartbeats.
             let _turn = self.quorum_waiters.lock().await;
             while self.raft.wait(Some(HEARTBEAT_REFRESH)).metrics(is_recent, "a quorum").await.is_err() {
-                // The heartbeat that waits for its turn gets older, so replace it.
+                // A heartbeat ages while it is queued behind the one in flight, so replace it with a fresh one.
                 if !self.leads() || self.raft.trigger().heartbeat().await.is_err() {
                     return false;
                 }
             }
             true
         };
-        // The rest of the time is left for Raft's refusal.
+        // Wait for at most half of the call's remaining time, so that Raft can still refuse the write before the
+        // deadline.
         timeout(self.timeouts().answer().min(call.left() / 2), waiting).await == Ok(true)
     }
 }

@@ -249,7 +249,8 @@ impl LeaderTracker {
     pub fn role(&self) -> MemberRole {
         let state = self.raft.server_metrics().borrow_watched().state;
         match state {
-            // Raft is waiting for the disk, and has not noticed its successor.
+            // Another member has been elected, but Raft's task is blocked on the disk and still reports this one as
+            // leader.
             ServerState::Leader if self.health.is_sick() && !self.leads() => MemberRole::Follower,
             ServerState::Leader => MemberRole::Leader,
             ServerState::Follower => MemberRole::Follower,
@@ -286,7 +287,7 @@ impl LeaderTracker {
         let mut changes = self.changes();
         while self.leader_id() == Some(id) {
             match self.health.is_sick() {
-                // Raft may not announce the change.
+                // On a sick member, Raft's task may be blocked and never announce the change, so poll as well.
                 true => changes.next(Instant::now() + self.base.config.heartbeat).await,
                 false => changes.changed().await,
             }

@@ -12,7 +12,8 @@ impl LeaderTracker {
         self.health.sickness().filter(|_| !self.leads())
     }
 
-    /// Refuses a read that would wait for this member's state, if the caller is better off with an error.
+    /// Refuses a read that would have to wait for a sick follower, if the client can move to another member or this
+    /// member is stuck. Reads of the embedding application are never refused here.
     pub fn check_is_fit_to_read(&self, call: &Call) -> Result<(), Error> {
         match self.sickness_to_avoid() {
             Some(_) if call.origin == Origin::Program => Ok(()),

@@ -39,7 +39,8 @@ impl LeaderTracker {
     /// Like [`LeaderTracker::hand_over`], for a successor that has been chosen already.
     pub async fn transfer_to(&self, successor: NodeId, deadline: Instant) -> Result<(), Error> {
         info!(successor, "handing over leadership");
-        // The transfer itself also waits for the grants, but gives up before that of a dead member has ended.
+        // Recall the followers' read leases first. The transfer also waits for them, but it would time out before the
+        // lease of a dead follower has expired.
         let _ = timeout_at(deadline, self.read_leases.recall(&self.peer_clients)).await;
         self.postpone_campaign(self.handover_timeout());
         let handed = self.raft.trigger().transfer_leader(successor).await;

@@ -11,7 +11,8 @@ use quorate_types::NodeId;
 
 use crate::leader::transfer::Candidate;
 
-/// The pause after a hand-over. Each further one doubles it, in case it is the work of leading that causes the trouble.
+/// The minimum pause between two handovers by this member. Each further handover doubles the pause, up to
+/// `PAUSE_MAX`. If the load of leading is what causes the trouble, leadership would otherwise rotate constantly.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 const PAUSE_MAX: Duration = Duration::from_mins(5);
 
@@ -40,7 +41,8 @@ pub struct Situation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     Sick(Sickness),
-    /// The leader's late heartbeats would prevent an election.
+    /// The leader is too far from a majority to accept writes. It must hand over, because its late heartbeats still
+    /// keep the followers from electing another leader.
     TooFar(Duration),
     ShortOfSpace,
 }
@@ -64,7 +66,8 @@ impl Decider {
         self.tight_since = (situation.headroom < Headroom::Ample).then(|| self.tight_since.unwrap_or(now));
         let reasons = self.reasons(situation, now);
         if !situation.leads {
-            // Trouble that outlasts a hand-over does not come from leading, so the next one needs no pause.
+            // If the problem persists after this member has handed over, leading did not cause it. Forget the pause,
+            // so that the member can hand over at once if it is elected again.
             let has_outlasted = |at| !reasons.is_empty() && now - at > situation.timeouts.slow_for() * 2;
             self.last.take_if(|(at, _)| has_outlasted(*at));
             return Step::Nothing;
@@ -107,7 +110,8 @@ impl Situation {
             let distance = candidate.health.map(|report| Duration::from_micros(report.quorum_round_trip_us));
             let can_win_alone = distance.is_some_and(|distance| distance < self.distance_max);
             match reason {
-                // A starved leader sees every follower as behind. If the successor really is, the others elect another.
+                // The successor need not have caught up, because every follower seems to lag to a leader that is
+                // short of CPU time. If the successor really lags, the voters elect another member.
                 Reason::Sick(_) => can_win_alone && self.would_commit_sooner(candidate),
                 Reason::TooFar(_) => can_win_alone,
                 // A leader with a full disk still votes for its successor.

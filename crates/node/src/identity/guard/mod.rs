@@ -209,7 +209,7 @@ impl IdentityGuard {
         self.log_and_keep(conflict);
         let mut record = self.belonging.record.lock();
         record.observe_standing(stands_aside);
-        // An append may have shown a loss since the decision.
+        // An append may have revealed lost writes since the decision was made. Raft must then stay cut off.
         self.peers.stand_aside(stands_aside || record.memory().has_lost_writes());
         if self.base.lifecycle.suspend(stands_aside) {
             self.holders.set_refusal(refusal);

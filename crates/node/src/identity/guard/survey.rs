@@ -18,7 +18,8 @@ use crate::{
 /// The longest time between two calls to an address at which all is well.
 const CALM_INTERVAL_MAX: Duration = Duration::from_secs(10);
 
-/// That time grows with the member's uptime, and is this fraction of it. Names change most often just after a start.
+/// The time between two calls to a healthy address is the member's uptime divided by this number, up to
+/// `CALM_INTERVAL_MAX`. Calls are more frequent at first, because DNS names change most often just after a start.
 const CALM_FRACTION: u32 = 4;
 
 /// A question that a member asks again and again.
@@ -51,7 +52,8 @@ impl IdentityGuard {
             let (now, questions) = (Instant::now(), self.questions(began.elapsed()));
             asked.retain(|question, at| at.is_none() || questions.contains_key(question));
             for (question, interval) in questions {
-                // Half an interval lets a question that was asked at one tick be due at the next.
+                // A question is due slightly early, by up to half a tick. Otherwise, timer jitter could make it miss
+                // the tick at which its interval ends.
                 let is_due = |at: &Option<Instant>| {
                     at.is_some_and(|at| now + interval.min(IDLE_TICK) / 2 >= at + interval)
                 };
@@ -96,7 +98,8 @@ impl IdentityGuard {
             (Question::WhoIsAt(target), interval)
         };
         let mut questions: BTreeMap<_, _> = record.targets().into_iter().map(with_interval).collect();
-        // A copy that has started during a partition learns only later that the others have another process.
+        // This process may be a copy of a member, started during a partition. While it hears from no leader, it keeps
+        // asking whether the other members find a different process at its address.
         if self.leadership.leader_contact_age().is_none_or(|age| age > self.leadership.timeouts().give_up()) {
             questions.insert(Question::WhoIsHere, IDLE_TICK);
         }
