@@ -65,8 +65,9 @@ const SLOW_WRITES_MAX: usize = 32;
 /// Maximum number of slow writes that a leader proposes at once for one origin.
 const SLOW_WRITES_PER_ORIGIN_MAX: usize = 8;
 
-/// The maximum memory for the pages of large answers that are kept from measuring them until they are sent. A
-/// member uses at most a sixteenth of its memory for them. Further pages are read twice.
+/// The maximum memory for pages of large answers. A page is read once to measure the answer, and is then kept until
+/// it is sent. A member also uses at most a sixteenth of its memory for this. A page that does not fit is read again
+/// when it is sent.
 const KEPT_PAGES_BYTES_MAX: usize = 256 << 20;
 
 /// Admission control for one member. If too many requests are in flight, new ones fail with

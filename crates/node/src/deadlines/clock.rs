@@ -8,7 +8,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_common::env::Moment;
 
-/// Of a longer time between two ticks, only this much counts. The process was paused for the rest.
+/// The maximum time that counts between two ticks. If the gap is longer, the process is assumed to have been paused
+/// for the rest of it.
 const STEP_MAX: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
@@ -19,7 +20,8 @@ struct Tick {
     at: Moment,
     reading: Moment,
     is_running: bool,
-    /// Time that was counted before an outage was noticed. The clock skips as much afterwards.
+    /// Time that the clock counted during an outage, before the outage was noticed. The clock cannot run backwards,
+    /// so it compensates by standing still for this long after it resumes.
     owed: Duration,
 }
 
@@ -57,8 +59,9 @@ impl ServiceClock {
         last.map_or(now, |tick| tick.reading)
     }
 
-    /// Decides whether the time until the next tick counts. `unserved_for` is set if it does not, and says how long
-    /// ago renewals became impossible.
+    /// Advances the clock to `now`, and decides whether it runs until the next tick. `unserved_for` is `None` while
+    /// clients can renew their leases. Otherwise the clock stops, and the value says how long ago renewals became
+    /// impossible.
     pub fn tick(&self, now: Moment, unserved_for: Option<Duration>) {
         let mut last = self.0.lock();
         let tick = last.unwrap_or(Tick { at: now, reading: now, is_running: true, owed: Duration::ZERO });

@@ -99,7 +99,8 @@ impl Progress {
     pub fn resume(&mut self, lease: LeaseId) {
         if let Some(tracked) = self.leases.get(&lease).filter(|_| self.resuming.remove(&lease)) {
             self.idle.remove(&(tracked.ttl, lease));
-            // The keep-alive may have waited for long. It needs time to notice that it can proceed.
+            // The keep-alive that requested the resumption may have waited a long time. Delay the next idle mark, so
+            // that the keep-alive can renew the lease before it is marked again.
             let idle_at = tracked.idle_at.max(self.last_reading.unwrap_or(self.started) + tracked.ttl / 2);
             self.leases.insert(lease, Tracked { idle_at, ..*tracked });
             self.unmarked.insert((idle_at, lease));

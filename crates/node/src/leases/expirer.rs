@@ -67,8 +67,9 @@ impl Leases {
         self.deadlines.clock.read(self.base.env.now())
     }
 
-    /// Waits for the next look at the leases. It shares the wake-up of a heartbeat, if those are frequent enough. Without
-    /// leases there is nothing to see until an entry is applied.
+    /// Waits until the leases should be checked again. If heartbeats are frequent enough, the check runs with the
+    /// next one, which saves a timer wake-up. While there are no leases, nothing can change until an entry is
+    /// applied.
     async fn next_check(&self, ticker: &mut Ticker) {
         if self.state.lease_count() == 0 {
             ticker.next(POLL_INTERVAL).await;
@@ -79,7 +80,9 @@ impl Leases {
         }
     }
 
-    /// If this member leads but refuses renewals, returns how long it may have failed to notice.
+    /// Returns `None` unless this member leads but cannot renew leases. The value is how long the outage may have
+    /// lasted before it was noticed: the quorum timeout if the leader is cut off, or zero if it has yet to take the
+    /// leases over.
     fn unserved_for(&self) -> Option<Duration> {
         let (term, silence_max) = (self.leadership.leading_term()?, self.leadership.timeouts().give_up());
         match self.deadlines.term() == Some(term) {
@@ -125,7 +128,8 @@ impl Leases {
         if self.members.log_format() < CLAIMS_FORMAT || Mutant::LeaseRestartsWithLeader.is_on() {
             return None;
         }
-        // A mark makes the next renewal need a log entry. That entry is never refused, so marks stop early.
+        // Renewing a lease that is marked as idle takes a log entry, and that entry is never refused for lack of
+        // space. So stop marking leases while the disks still have room for those entries.
         let has_space = self.space.check(Purpose::Keep).is_ok()
             && self.peers.check_space(Purpose::Keep, || self.leadership.voters()).is_ok();
         let may_mark = has_space || Mutant::RenewalNeedsSpace.is_on();

@@ -1,4 +1,5 @@
-//! Gathers the renewals of a fleet, so that they share their packets to the leader and its round of heartbeats.
+//! Delays the lease renewals of many clients briefly, so that they share packets to the leader and one round of
+//! heartbeats.
 
 use std::time::Duration;
 

@@ -102,7 +102,8 @@ impl Reads {
             self.base.stages.record(Stage::Round, waited.quorum);
         }
         if mechanism == Mechanism::LeaderLease {
-            // No wait at all is the evidence of a read from the member's own lease.
+            // In the evidence, a wait of zero means that the member's own read lease served the read. This read had
+            // to obtain a read index, so report at least a microsecond.
             waited.quorum = waited.quorum.max(Duration::from_micros(1));
         }
         if let Some(index) = read_index {

@@ -38,7 +38,8 @@ impl Reads {
         let ((vote, voters), me) = (current.await.ok()?, self.base.config.id);
         // As in `confirm_by_lease`, a leader that is losing its vote has no lease.
         let keeps_vote = voters.iter().all(|voters| voters.contains(&me));
-        // The commits of a sole voter pass no gate, and joint consensus may end with a sole voter.
+        // Lend the lease only outside joint consensus, and only if there are several voters. A sole voter commits
+        // without waiting for the borrowers of its lease, and joint consensus may end with a sole voter.
         let is_lendable = matches!(&voters[..], [only] if only.len() > 1 || Mutant::SoleVoterGrants.is_on());
         (vote == Vote::new_committed(confirmed.term, me) && keeps_vote).then(|| Lease {
             floor: Position { term: confirmed.term, index: confirmed.index },
@@ -80,7 +81,7 @@ pub async fn keep_lease(reads: Arc<Reads>) -> Infallible {
         match reads.leadership.leader() {
             _ if !reads.base.lifecycle.is_ready() => {}
             Leader::Me => reads.read_leases.keep_fresh(),
-            // Writes would wait for this member.
+            // A sick member does not borrow the lease, because every write would then wait for its acknowledgement.
             Leader::Other(..) if reads.health.is_sick() && !Mutant::SickMemberBorrows.is_on() => {}
             Leader::Other(id, peer) => _ = reads.borrow_from(id, &peer).await,
             Leader::Unknown => {}

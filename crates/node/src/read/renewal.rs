@@ -32,7 +32,8 @@ impl Reads {
             let _ = self.read_index.by_quorum.join("").await;
             return;
         }
-        // A lease rests on promises, which only heartbeats bring. A batch of reads may be confirmed without them.
+        // The leader runs its own round of heartbeats instead of joining a batch of reads. Its lease depends on the
+        // followers' promises not to vote, which only heartbeats obtain, and a batch may be confirmed without any.
         let (request, requested) = (self.read_leases.ask(LeaseOrigin::Quorum), self.base.env.now());
         let Ok(confirmed) = self.confirm_by_round(!is_passive).await else { return };
         self.read_index.staleness.add(requested, confirmed.index);
@@ -41,7 +42,8 @@ impl Reads {
         }
     }
 
-    /// Whether the interval has room for two heartbeats.
+    /// Whether renewals can be timed by heartbeats: `staleness_interval` spans at least two of them, and this member
+    /// is not the only voter.
     fn follows_heartbeats(&self) -> bool {
         self.base.config.staleness_interval >= self.base.config.heartbeat * 2
             && !self.leadership.is_only_voter()

@@ -29,7 +29,7 @@ use super::{
 
 /// On a disk that is nearly full, files are rewritten if they have at least this size.
 pub const REWRITE_BYTES_MIN: u64 = 16 << 20;
-/// On other disks, they must have this size.
+/// On a disk that is not nearly full, files are rewritten only if they have at least this size.
 const ROOMY_REWRITE_BYTES_MIN: u64 = 64 << 20;
 
 /// The expected size of a rewritten state, as a multiple of the size of its snapshot. Large values take more.
@@ -41,7 +41,7 @@ const COPY_MARGIN_BYTES: u64 = 8 << 20;
 /// The memory that a copy of the state needs besides its index: the caches and buffers of a second engine.
 const COPY_MEMORY_BYTES: u64 = 32 << 20;
 
-/// Further callers wait until the task has taken these requests.
+/// The capacity of the queue of defragmentation requests. When it is full, callers wait for a free slot.
 const REQUESTS_MAX: usize = 16;
 
 /// How long a request waits for the log to be purged. A leader keeps entries that it is sending to a follower.
@@ -216,8 +216,9 @@ impl Room {
             }
             let log_before = self.log.size();
             let rewritten = self.rewrite_state(size).await;
-            // Other failures, such as a purge of the log during the copy, may not recur. Nor does a copy that has
-            // competed with many writes say how the next one will do.
+            // Remember the result only if it predicts the next rewrite. A failure other than a lack of space, such as
+            // a purge of the log during the copy, may not recur. A copy that competed with many writes is not
+            // representative either.
             let was_calm = self.log.size() < log_before + COPY_MARGIN_BYTES.max(size / 4);
             if was_calm && matches!(rewritten, Ok(()) | Err(Error::NoSpace { .. })) {
                 let failed_with_free = rewritten.is_err().then_some(free);
@@ -266,8 +267,9 @@ impl Room {
         self.log.barrier().await.map_err(failed)
     }
 
-    /// Returns a check that ends a copy before it makes this member refuse writes. If the member refuses them already,
-    /// the copy is the way out, and may use what a snapshot may.
+    /// Returns a check that aborts a copy of the state before the copy uses so much disk space that this member
+    /// refuses writes. If the disk is already that full, the copy is the only way to free space, so it may use the
+    /// reserve, as a snapshot does.
     fn space_guard(&self) -> impl Fn() -> io::Result<()> + use<> {
         let (space, id) = (self.space.clone(), self.base.config.id);
         let purpose = if space.is_tight() { Purpose::Follow } else { Purpose::Add };

@@ -59,7 +59,8 @@ pub async fn compact(room: Arc<Room>, compactor: Compactor, mut ticker: Ticker) 
                 compactor.break_holds();
                 held_since = None;
             }
-            // A backup takes its snapshot slowly.
+            // Compaction is paused for a snapshot, which is throttled if a backup has requested it. Lift the
+            // throttle.
             Step::Paused if room.is_short_of_room() => room.snapshots.pacing().speed_up(),
             _ => {}
         }

@@ -40,8 +40,9 @@ impl Room {
         }
     }
 
-    /// Starts a snapshot, unless it might not fit on the disk, because a full disk would stop this member. That is logged
-    /// once, which `lacked_space` remembers. Fails if Raft has stopped.
+    /// Starts a snapshot, unless it might not fit on the disk: a full disk would stop this member. `lacked_space`
+    /// records whether the previous attempt lacked space, so that a shortage is logged only once. Fails if Raft has
+    /// stopped.
     pub(super) async fn take_snapshot(
         &self,
         last_size: u64,

@@ -19,7 +19,7 @@ use super::{
     snapshots::check_newest_snapshot,
 };
 
-/// No value is larger while the state has no slow reads.
+/// An upper bound on the size of a value, as long as the state reports no slow reads.
 const SMALL_VALUE_BYTES: u64 = 32 << 10;
 
 /// Runs until the member stops. A compaction and a rewrite take long, so the measurements go on beside them.

@@ -53,7 +53,8 @@ impl Writes {
     ) -> Result<usize, Error> {
         let command = proposal.command();
         if self.state.check(&command.caller, Need::Run(command)).is_err() {
-            // Apply has the last word. A refusal from here would reveal how many keys the ranges have.
+            // The caller seems to lack permission. Leave the decision to the state machine, because a refusal from
+            // this check would reveal how many keys the ranges have.
             return Ok(0);
         }
         let may_refuse = command.session.is_none() && self.leadership.has_applied_earlier_terms();

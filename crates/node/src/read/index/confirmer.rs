@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{leader::Leader, read::Reads};
 
-/// One more confirmation may be in flight for each such part of the round trip.
+/// Each multiple of this time in the round trip allows one more confirmation in flight, up to `IN_FLIGHT_MAX`.
 const DISTANCE_PER_CONFIRMATION: Duration = Duration::from_millis(1);
 
 const IN_FLIGHT_MAX: usize = 32;
@@ -68,7 +68,8 @@ impl Confirmer {
     /// How many confirmations may be in flight.
     fn depth(&self) -> usize {
         let (leadership, peers) = (&self.reads.leadership, &self.reads.peers);
-        // A distance leaves out the waits for a processor, but on a busy machine it leaves out too much.
+        // The distance is the round trip minus the estimated waits for a CPU. On a busy machine that estimate is too
+        // high, so a long round trip is used as measured.
         let span = |round_trip, distance| if round_trip >= overlap::DISTANT { round_trip } else { distance };
         let summary = peers.summary();
         let to_quorum = span(summary.round_trip_to_quorum, summary.distance_to_quorum);
@@ -103,7 +104,8 @@ impl Confirmer {
         answer
     }
 
-    /// Confirms leadership with a round that waits for no earlier one. Heartbeats decide every case that is not plain.
+    /// Confirms leadership by asking a quorum for their current votes. Unlike a round of heartbeats, such a round
+    /// need not wait for earlier ones to finish. If the answers leave any doubt, a round of heartbeats decides.
     async fn confirm_by_votes(&self) -> Result<LogId, Error> {
         let (reads, leadership) = (&self.reads, &self.reads.leadership);
         reads.check_not_cut_off()?;

@@ -154,8 +154,8 @@ impl Reads {
         self.confirm_by_round(true).await
     }
 
-    /// Waits until a quorum has answered a round that begins after this call. Unless it `starts_round`, that is the next
-    /// one that the leader sends anyway.
+    /// Waits until a quorum has answered a round of heartbeats that begins after this call. If `starts_round` is
+    /// true, the leader sends that round now. Otherwise, this waits for its next regular round.
     pub(super) async fn confirm_by_round(&self, starts_round: bool) -> Result<LogId, Error> {
         self.check_not_cut_off()?;
         let round = LinearizerOption::new(Some(Duration::ZERO), starts_round)
@@ -163,7 +163,8 @@ impl Reads {
         self.ask_raft(round, Error::NoQuorum).await
     }
 
-    /// Without this check, every read on a partitioned leader would wait until its deadline.
+    /// Fails if this leader has not heard from a quorum for too long. Without this check, every read on a partitioned
+    /// leader would wait until its deadline.
     fn check_not_cut_off(&self) -> Result<(), Error> {
         match self.leadership.is_cut_off_for(self.leadership.timeouts().give_up()) {
             true => Err(Error::NoQuorum),

@@ -1,5 +1,5 @@
-//! Decides how to make room, from one record of all sizes. The steps that lose nothing come first. History goes last,
-//! and only if that helps.
+//! Decides how to free disk space and index memory, from one set of measurements. Steps that lose no data come first.
+//! History is compacted early only as a last resort, and only if that would relieve the shortage.
 
 #[cfg(test)]
 mod tests;
@@ -60,7 +60,8 @@ pub struct Sizes {
     pub is_tight: bool,
     /// Whether this leader refuses writes for lack of space, here or on its followers.
     pub is_refusing: bool,
-    /// What the member that causes this refusal lacks. It can be a follower.
+    /// How many bytes of free space are missing on the member that causes writes to be refused, which can be a
+    /// follower.
     pub missing: u64,
     /// Whether the voters with ample disk space form a quorum. If this leader is not among them, it will hand over.
     pub has_roomy_quorum: bool,
@@ -70,7 +71,7 @@ pub struct Sizes {
     pub snapshot: u64,
     /// The entries that were applied since the snapshot.
     pub applied: u64,
-    /// No stored value is larger.
+    /// An upper bound on the size of a stored value.
     pub value_max: u64,
     pub is_snapshot_damaged: bool,
     pub is_writing_snapshot: bool,
@@ -83,7 +84,7 @@ pub struct Sizes {
 pub struct Reclaimed {
     pub ended: Moment,
     pub took: Duration,
-    /// The last search that has succeeded has seen the effect of this compaction.
+    /// The compact revision whose records had been removed when the last successful search for waste began.
     pub upto: Option<Revision>,
 }
 
@@ -119,7 +120,8 @@ impl Sizes {
         self.disk_left().min(self.quorum_left.unwrap_or(u64::MAX))
     }
 
-    /// With this much left, the disk is no concern. Freeing space takes new copies of the files.
+    /// Returns the amount of free space above which no step is needed. It grows with the files, because freeing space
+    /// requires writing new copies of them.
     fn disk_ample(&self) -> u64 {
         self.reserve.max((self.snapshot + self.log) * FILES_FACTOR)
     }
@@ -150,7 +152,8 @@ impl Sizes {
 /// Remembers what a plan needs from earlier ones.
 pub struct Planner {
     snapshot_log_bytes: u64,
-    /// The ages for `history_kept` and for `history_kept_min`. `None` if no history goes for that reason.
+    /// The revision samples that tell which history is older than `history_kept` (`aged`) and than `history_kept_min`
+    /// (`expendable`). Each is `None` if that kind of compaction is disabled.
     aged: Option<Records>,
     expendable: Option<Records>,
     index: Margin,
@@ -215,7 +218,9 @@ impl Planner {
         }
     }
 
-    /// An early compaction discards the older half of the history, and at the limit all that is expendable.
+    /// Returns the compaction that is due, if any. A shortage of index memory or disk space causes an early
+    /// compaction, which discards the older half of the history, or all of it if no room is left. History that is
+    /// younger than `history_kept_min` is always kept.
     fn compaction(&mut self, sizes: &Sizes, is_disk_due: bool) -> Option<Step> {
         let Sizes { now, revision, compact_revision, index_limit, .. } = *sizes;
         let [aged, expendable] = [&mut self.aged, &mut self.expendable]
@@ -242,7 +247,8 @@ impl Planner {
     }
 }
 
-/// A search for waste reads the whole state, and only a finished compaction makes the data smaller.
+/// Whether to search the files for wasted space. A search reads the whole state, so it runs only after a compaction
+/// has removed records or while the disk is nearly full, and with a pause since the last search.
 fn is_reclaim_due(sizes: &Sizes) -> bool {
     let Some(last) = sizes.reclaimed else { return false };
     let is_smaller = last.upto < Some(sizes.removed_upto);
@@ -255,7 +261,7 @@ fn is_reclaim_due(sizes: &Sizes) -> bool {
 
 /// Spaces out the early compactions for the index or for the disk, because each reads the whole state.
 struct Margin {
-    /// The next step is due when the room has shrunk by one of this many parts.
+    /// The next compaction is due when the remaining room has shrunk by `peak / parts` from its peak.
     parts: u64,
     /// The most room since the last step, or `None` before the first step.
     peak: Option<u64>,
