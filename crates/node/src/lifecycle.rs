@@ -224,7 +224,9 @@ impl Tasks {
     }
 
     pub fn start(self, lifecycle: &Lifecycle) {
-        self.0.into_iter().for_each(|start| start(lifecycle));
+        for start in self.0 {
+            start(lifecycle);
+        }
     }
 }
 

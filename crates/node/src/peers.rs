@@ -79,7 +79,9 @@ impl LeaderHandler for NodeHandler {
     }
 
     fn has_lost_writes(&self) -> Error {
-        self.node().iter().for_each(|node| node.guard.note_lost_writes());
+        if let Ok(node) = self.node() {
+            node.guard.note_lost_writes();
+        }
         Error::Stopped("it has committed entries that the leader lacks".to_owned())
     }
 
@@ -88,7 +90,9 @@ impl LeaderHandler for NodeHandler {
     }
 
     fn note_survivor(&self, from: NodeId, revision: Revision) {
-        self.node().iter().for_each(|node| node.guard.note_survivor(from, revision));
+        if let Ok(node) = self.node() {
+            node.guard.note_survivor(from, revision);
+        }
     }
 
     fn check_leader(&self, from: NodeId, address: &str) -> Result<(), Error> {

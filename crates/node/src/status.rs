@@ -215,7 +215,9 @@ impl Node {
     pub fn members_with_live_leader(&self) -> Vec<Member> {
         let mut members = self.members();
         if self.lacks_leader() {
-            members.iter_mut().for_each(|member| member.is_leader = false);
+            for member in &mut members {
+                member.is_leader = false;
+            }
         }
         members
     }

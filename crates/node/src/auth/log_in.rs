@@ -41,7 +41,9 @@ impl Node {
             Ok((self.header(&call.request_id), self.issue_token(&auth, user, expiry, options()).await?))
         };
         let result = logging_in.await;
-        line.iter_mut().for_each(|line| line.ended(&result));
+        if let Some(line) = &mut line {
+            line.ended(&result);
+        }
         result
     }
 

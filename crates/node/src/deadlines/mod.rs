@@ -106,7 +106,9 @@ impl Deadlines {
         let clock = Duration::from_millis(clock_ms) + unrecorded.min(UNRECORDED_MAX);
         let mut table = Table::inherit(term, now, clock, &leases);
         let mut backlog = self.backlog.lock();
-        backlog.take().into_iter().flatten().for_each(|(change, at)| table.apply(change, at));
+        for (change, at) in backlog.take().unwrap_or_default() {
+            table.apply(change, at);
+        }
         *self.table.lock() = Some(table);
     }
 
@@ -127,7 +129,9 @@ impl Deadlines {
         if let Some(backlog) = backlog.as_mut() {
             backlog.extend(changes.iter().map(|change| (*change, now)));
         } else if let Some(table) = self.table.lock().as_mut() {
-            changes.iter().for_each(|change| table.apply(*change, now));
+            for change in changes {
+                table.apply(*change, now);
+            }
         }
     }
 
@@ -179,7 +183,9 @@ impl Deadlines {
     /// Records that the log has resumed these leases, so that keep-alives can renew them.
     pub fn resume(&self, leases: &[LeaseId]) {
         if let Some(table) = self.table.lock().as_mut() {
-            leases.iter().for_each(|lease| table.progress.resume(*lease));
+            for lease in leases {
+                table.progress.resume(*lease);
+            }
         }
     }
 

@@ -39,7 +39,9 @@ impl Unapplied {
             return None;
         }
         let mut counts = self.0.lock();
-        changes.iter().for_each(|change| *counts.entry(*change).or_default() += 1);
+        for change in &changes {
+            *counts.entry(*change).or_default() += 1;
+        }
         Some(Tracked(self.clone(), changes))
     }
 

@@ -107,7 +107,9 @@ impl Belonging {
         let step = {
             // The founder may have enrolled this member meanwhile, and the others are then expected to start Raft.
             let mut record = refresh();
-            replies.into_iter().for_each(|(target, replies)| observe(&mut record, &target, replies));
+            for (target, replies) in replies {
+                observe(&mut record, &target, replies);
+            }
             record.forget_calls();
             record.next_step()
         };
@@ -147,7 +149,9 @@ impl Belonging {
             self.file.record_memory(memory)?;
         }
         info!(cluster_id, members = ?members.keys().collect::<Vec<_>>(), "founded the cluster");
-        members.values_mut().for_each(|peer| peer.format = format);
+        for peer in members.values_mut() {
+            peer.format = format;
+        }
         Ok(Some(Founded { cluster_id, members: Some(members) }))
     }
 

@@ -231,7 +231,9 @@ impl MembershipChanges {
             let audit = |log| AuditedCall::join(log, id, &member, member_id == 0, &call.request_id);
             let mut line = self.audit_log.as_ref().map(audit);
             let changed = self.execute_plan(plan, &call).await;
-            line.iter_mut().for_each(|line| line.ended(&changed));
+            if let Some(line) = &mut line {
+                line.ended(&changed);
+            }
             changed?;
         }
         Ok(JoinReply { cluster_id: self.base.cluster_id, member_id: id, ..JoinReply::default() })

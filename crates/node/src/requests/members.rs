@@ -42,7 +42,9 @@ impl Node {
             .outcome("the membership change", node.leadership.call_leader(call, here, there))
             .await
             .flatten();
-        line.iter_mut().for_each(|line| line.ended(&changed));
+        if let Some(line) = &mut line {
+            line.ended(&changed);
+        }
         changed
     }
 

@@ -98,7 +98,9 @@ impl Reclaimer {
             self.last.took = began.elapsed();
         } else {
             let done = self.room.defragment(&self.compactor).await;
-            callers.into_iter().for_each(|caller| _ = caller.send(done.clone()));
+            for caller in callers {
+                let _ = caller.send(done.clone());
+            }
         }
         self.last.ended = self.room.base.env.now();
         self

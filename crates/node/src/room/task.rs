@@ -57,7 +57,9 @@ pub async fn make_room(room: Arc<Room>, compactor: Compactor, mut requests: Requ
                     }
                 }
                 Step::Reclaim => {
-                    idle.take().into_iter().for_each(|it| reclaiming.set(it.run(Vec::new()).fuse()))
+                    if let Some(reclaimer) = idle.take() {
+                        reclaiming.set(reclaimer.run(Vec::new()).fuse());
+                    }
                 }
                 Step::Compact(revision, cause) => {
                     compacting.set(compact(&room, revision, cause, &log).fuse())
