@@ -1,4 +1,4 @@
-//! The node's watch API, which adds response headers to the events from the `watch` module. A member serves
+//! The node's watch API, which adds response headers to the events from the crate `quorate-watch`. A member serves
 //! watches from its applied state, so they do not require a leader.
 
 use std::{
