@@ -249,7 +249,7 @@ struct StorageFlags {
     #[arg(long, env = "QUORATE_HISTORY_KEPT", value_parser = duration, value_name = "TIME")]
     history_kept: Option<String>,
     /// History that is kept even if a full index or disk then refuses writes [default: --history-kept if
-    /// that is set, else none]
+    /// that is set, else 10s]
     #[arg(long, env = "QUORATE_HISTORY_KEPT_MIN", value_parser = duration, value_name = "TIME")]
     history_kept_min: Option<String>,
     /// Log entries to keep after a snapshot, for slow followers [default: 10000]
