@@ -101,9 +101,7 @@ impl Leases {
         }
         let (deadlines, state, now) = (self.deadlines.clone(), self.state.clone(), self.lease_now());
         let starting = blocking(move || deadlines.start(term, now, || state.lease_times()));
-        let has_started = starting.await.is_ok();
-        info!(term, "tracking lease deadlines");
-        has_started
+        starting.await.inspect(|_| info!(term, "tracking lease deadlines")).is_ok()
     }
 
     /// Records the progress of leases in the log, for as long as this member is the leader in `term`.
