@@ -240,7 +240,8 @@ large: build ## List and delete a million keys, also on etcd; needs root
 	$(CARGO) build --release --locked --example large
 	scripts/bench/run.sh large $(ARGS)
 
-soak: build ## Run at full load with periodic compaction: make soak MINUTES=30
+soak: build ## Check the heap of a small store, then run at full load: make soak MINUTES=30
+	scripts/bench/run.sh heap
 	scripts/bench/run.sh measure soak --minutes $(or $(MINUTES),30)
 
 ##@ Prepare a release
