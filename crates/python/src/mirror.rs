@@ -6,7 +6,7 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 use pyo3::{prelude::*, types::PyBytes};
 use quorate::{Bytes, Revision};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     answers::Answer, arguments::Arg, call::Call, error::CallError, fork::ProcessLocal, worker::Worker,
@@ -18,8 +18,9 @@ pub struct Mirror(ProcessLocal<Arc<Inner>>);
 
 struct Inner {
     /// Remembers which change Python has seen. Closing empties it, which frees the copy.
-    mirror: Mutex<Option<quorate::Mirror>>,
+    mirror: Arc<Mutex<Option<quorate::Mirror>>>,
     stop: CancellationToken,
+    _stop_on_drop: DropGuard,
     /// Keeps the store open for a program that holds only the mirror.
     worker: Arc<Worker>,
 }
@@ -32,8 +33,12 @@ impl Inner {
 
 impl Mirror {
     pub fn new(worker: Arc<Worker>, mirror: quorate::Mirror) -> Mirror {
-        let (mirror, stop) = (Mutex::new(Some(mirror)), worker.closing().child_token());
-        Mirror(ProcessLocal::new(Arc::new(Inner { mirror, stop, worker })))
+        let (mirror, stop) = (Arc::new(Mutex::new(Some(mirror))), worker.closing().child_token());
+        // The mirror holds a handle of its store, which would keep the data directory of a closed member locked.
+        let to_empty = mirror.clone();
+        worker.spawn(stop.clone().cancelled_owned().map(move |()| drop(to_empty.lock().take())).boxed());
+        let _stop_on_drop = stop.clone().drop_guard();
+        Mirror(ProcessLocal::new(Arc::new(Inner { mirror, stop, _stop_on_drop, worker })))
     }
 }
 

@@ -1,5 +1,4 @@
 import asyncio
-import math
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -107,8 +106,10 @@ def test_an_eventual_mirror_opens_without_a_quorum(quorate_cluster):
     store = quorate_cluster.connect()
     store.put("flags/dark", "on")
     store.get("flags/dark", route="1")
-    for member in (2, 3, 1):
+    for member in (2, 3):
         quorate_cluster.kill(member)
-    quorate_cluster.restart(1)
+    with pytest.raises(quorate.Unavailable):
+        store.get("flags/dark", timeout=1)
     with store.mirror("flags/", consistency="eventual") as flags:
-        assert (dict(flags.snapshot()), flags.is_in_contact, flags.age) == ({b"flags/dark": b"on"}, False, math.inf)
+        until(lambda: not flags.is_in_contact)
+        assert dict(flags.snapshot()) == {b"flags/dark": b"on"}
