@@ -18,7 +18,7 @@ from support import ROOT, until
 import quorate
 
 SERVERS = {
-    "uvicorn": "uvicorn --fd {} --workers 3 --timeout-worker-healthcheck 60 --no-access-log replica:app",
+    "uvicorn": "uvicorn --fd {} --workers 3 --timeout-worker-healthcheck 15 --no-access-log replica:app",
     "gunicorn": "gunicorn -b fd://{} -w 3 -k uvicorn_worker.UvicornWorker --preload --timeout 120 replica:app",
 }
 
@@ -44,6 +44,11 @@ class Server:
         locks = map(str.split, Path("/proc/locks").read_text().splitlines())
         pids = {int(lock[4]) for lock in locks if lock[5].endswith(f":{inode}")}
         return next(iter(pids & {self.process.pid, *self.workers()}), None)
+
+    def scheduler(self):
+        """Returns the token in the newest report."""
+        status, report = self.request("GET", "/report")
+        return int(report.split()[-1]) if status == 200 and report else None
 
     def settle(self, gone):
         until(lambda: len(workers := self.workers()) == 3 and not workers & gone and self.host())
@@ -120,6 +125,8 @@ def test_three_replicas_of_three_workers_outlast_reloads_and_kills(command, tmp_
             until(lambda server=server: (server.data_dir / "workers.sock").exists())
             server.settle(set())
         assert servers[0].request("PUT", "/flags/dark/on") == (200, "1 flags")
+        until(servers[0].scheduler)
+        first_scheduler = servers[0].scheduler()
         loads = [Load(server) for server in servers]
         for server, load in zip(servers, loads, strict=True):
             workers = server.workers()
@@ -129,6 +136,7 @@ def test_three_replicas_of_three_workers_outlast_reloads_and_kills(command, tmp_
                 load.advance()
                 os.kill(host := server.host(), ending)
                 server.settle({host})
+        until(lambda: servers[0].scheduler() not in (None, first_scheduler))
         for load in loads:
             load.advance()
             load.stop.set()
@@ -158,7 +166,9 @@ def visits():
 def test_gunicorn_recycles_the_workers_of_a_flask_service(tmp_path, options):
     pytest.importorskip("flask", reason="needs flask")
     (tmp_path / "shop.py").write_text(FLASK.format("visits"))
-    with serving(f"gunicorn -b fd://{{}} -w 2 --max-requests 2 {options} shop:app", tmp_path, tmp_path / "data") as shop:
+    with serving(
+        f"gunicorn -b fd://{{}} -w 2 --max-requests 2 {options} shop:app", tmp_path, tmp_path / "data"
+    ) as shop:
         assert [shop.request("POST", "/visits")[1] for _ in range(10)] == [f"{n} visits" for n in range(1, 11)]
 
 
@@ -173,8 +183,14 @@ def test_flask_reloads_its_code_in_debug_mode(tmp_path, addresses):
                 return shop.request("POST", "/visits")[1].endswith(version)
             return False
 
+        def reloads():
+            # The reloader misses a change that it sees in its first look at the file.
+            (tmp_path / "shop.py").write_text(FLASK.format("new"))
+            time.sleep(2)
+            return answers("new")
+
         until(lambda: answers("old"))
-        until(lambda: (tmp_path / "shop.py").write_text(FLASK.format("new")) and time.sleep(2) is None and answers("new"))
+        until(reloads)
 
 
 @pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGTERM])
