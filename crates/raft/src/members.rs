@@ -67,6 +67,11 @@ impl Members {
         self.changing.try_lock().ok()
     }
 
+    /// Like [`begin_change`](Self::begin_change), but waits for the change in progress to end.
+    pub async fn queue_change(&self) -> MutexGuard<'_, ()> {
+        self.changing.lock().await
+    }
+
     /// Records the membership of an entry. Returns the highest id that was ever assigned.
     pub fn update(&self, membership: &Membership) -> NodeId {
         self.known.write().update(membership, 0)

@@ -43,7 +43,7 @@ use quorate_raft::{
 use quorate_store::state::StateReader;
 use quorate_telemetry::info;
 use quorate_types::{Error, MemberChange, NewMember, NodeId, input::Address};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::plan::{Current, Plan, check_syntax};
 use crate::{
@@ -135,7 +135,20 @@ impl MembershipChanges {
     ) -> Result<ChangedMembers, Error> {
         self.leadership.check_is_leader()?;
         self.reads.require_root(call).await?;
-        let _changing = self.members.begin_change().ok_or_else(in_progress)?;
+        // The cluster also makes short changes by itself, which the caller cannot foresee.
+        let patience = call.deadline.saturating_duration_since(Instant::now()) / 4;
+        let _changing = timeout(patience, self.members.queue_change()).await.map_err(|_| in_progress())?;
+        self.make_change(change, force, call).await
+    }
+
+    /// Checks and performs a change. The caller holds the guard that keeps other changes out.
+    async fn make_change(
+        &self,
+        change: &MemberChange,
+        force: bool,
+        call: &Call,
+    ) -> Result<ChangedMembers, Error> {
+        self.leadership.check_is_leader()?;
         let plan = self.current(|current| current.plan(change))?;
         if let MemberChange::Lead(to) = change {
             return self.hand_over_to(*to, call).await;

@@ -87,7 +87,9 @@ impl MembershipChanges {
         };
         let mut refused = Ok(());
         for id in membership.non_write_voter_ids().filter(is_promotable) {
-            match self.change_members_here(&MemberChange::Promote(id), false, &call).await {
+            // This does not wait for another change, which could make the promotion wrong.
+            let _changing = self.members.begin_change().ok_or_else(in_progress)?;
+            match self.make_change(&MemberChange::Promote(id), false, &call).await {
                 Ok(_) => {
                     info!(id, "a new member has caught up and is now a voter");
                     return Ok(());

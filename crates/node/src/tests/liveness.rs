@@ -52,6 +52,21 @@ async fn a_leader_campaigns_again_if_its_successors_vote_requests_are_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_membership_change_waits_for_a_short_one_and_is_refused_behind_a_long_one() {
+    let cluster = Cluster::start(3, |_| ()).await;
+    let (leader, others) = cluster.roles().await;
+    let demote = |time| leader.change_members(MemberChange::Demote(others[0].id()), false, within(time));
+    let in_progress = leader.inner.members.queue_change().await;
+    let refused = demote(Duration::from_secs(2)).await;
+    assert!(matches!(refused, Err(Error::ChangeRefused(_))), "{refused:?}");
+
+    let mut demotion = std::pin::pin!(demote(SOON));
+    tokio::time::timeout(Duration::from_millis(200), &mut demotion).await.expect_err("the demotion waits");
+    drop(in_progress);
+    demotion.await.expect("a demotion");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_completed_its_own_demotion_hands_over() {
     let cluster = Cluster::start(3, |_| ()).await;
     let (leader, others) = cluster.roles().await;
