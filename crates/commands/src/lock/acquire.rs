@@ -6,7 +6,7 @@ use quorate_client::{
     Client,
     recipes::{
         LockGuard, LockOptions,
-        acquire::{Miss, Policy, acquire},
+        acquire::{Miss, Policy, acquire, interruption},
     },
 };
 use quorate_types::{Error, LockProgress};
@@ -110,8 +110,10 @@ fn print_progress(progress: Result<&LockProgress, &Error>, last_reason: &mut Opt
         Ok(LockProgress::Queued { position, .. }) => {
             note(format_args!("waiting for the lock, {position} ahead"))
         }
-        Err(error) if *last_reason != Some(error.reason()) => note(format_args!("{error}; trying again")),
+        Err(error) if *last_reason != Some(interruption(error)) => {
+            note(format_args!("{error}; trying again"))
+        }
         Ok(LockProgress::Granted(_)) | Err(_) => {}
     }
-    *last_reason = progress.err().map(Error::reason);
+    *last_reason = progress.err().map(interruption);
 }
