@@ -31,9 +31,12 @@ pub(super) struct Contents {
 pub(super) fn parse(text: &[u8], format: Option<LoadFormat>) -> Result<Contents, String> {
     let mut contents = Contents::default();
     let is_consul = format == Some(LoadFormat::Consul);
-    match is_consul || text.trim_ascii_start().starts_with(b"[") {
-        true => contents.add_arrays(text, is_consul)?,
-        false => contents.add_objects(text)?,
+    match text.trim_ascii_start().first() {
+        Some(b'[') => contents.add_arrays(text, is_consul)?,
+        Some(_) if is_consul => {
+            return Err("it is not a JSON array, which --format consul requires".to_owned());
+        }
+        _ => contents.add_objects(text)?,
     }
     if contents.pairs.is_empty() && contents.left_out.total() == 0 {
         return Err("it has no keys".to_owned());

@@ -89,7 +89,7 @@ fn a_file_that_was_written_by_hand_for_consul_is_loaded() {
     let without_flags = file.replace(r#","flags":0"#, "");
     assert!(read(without_flags.as_bytes()).unwrap_err().contains("--format consul"));
     assert_eq!(read_as(Some(LoadFormat::Consul), without_flags.as_bytes()), pairs);
-    assert!(read_as(Some(LoadFormat::Consul), QUORATE.as_bytes()).unwrap_err().contains("not Consul's"));
+    assert!(read_as(Some(LoadFormat::Consul), QUORATE.as_bytes()).unwrap_err().contains("not a JSON array"));
 }
 
 #[test]
