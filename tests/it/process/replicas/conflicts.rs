@@ -313,8 +313,12 @@ async fn replicas_become_ready_although_a_rolled_back_founder_has_a_longer_log()
         is_reported.then_some(()).ok_or_else(String::new)
     })
     .await;
-    for machine in machines.iter().filter(|machine| !machine.log().contains("Keep this data directory")) {
-        machine.wait_until_ready().await;
+    for machine in &machines {
+        eventually("the replica is ready, or has given up too", SOON, async || {
+            let has_given_up = machine.log().contains("Keep this data directory");
+            (has_given_up || machine.is_ready().await).then_some(()).ok_or_else(|| machine.peer.clone())
+        })
+        .await;
     }
 }
 
