@@ -637,7 +637,7 @@ impl Config {
     }
 
     /// Returns how long a leader may serve reads from its lease after sending a message that a
-    /// quorum acknowledged. `promise` is the shortest [`Config::promise`] among the members of that quorum.
+    /// quorum acknowledged. `promise` is the shortest [`Config::promise`] that the leader has recorded, including its own.
     ///
     /// ```
     /// # use quorate_config as quorate;

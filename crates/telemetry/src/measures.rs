@@ -41,7 +41,7 @@ impl Measures {
 }
 
 impl PendingProposal<'_> {
-    /// Takes the outcome. A refusal because of the write's content or of a limit is not a failure.
+    /// Records whether the write has failed. A refusal because of the write's content or of a limit is not a failure.
     pub fn end<T>(mut self, outcome: &Result<T, Error>) {
         use Error::{Deadline, NoLeader, NoQuorum, NotLeader, UnknownOutcome};
         self.has_failed = matches!(

@@ -82,7 +82,7 @@ impl Node {
         Ok(WriteAnswer { header, result, write: WriteEvidence { log_index, log_term, deduplicated } })
     }
 
-    /// Tells the audit log whether a command can change anything. A forbidden command is proposed all the same, because
+    /// Tells the audit log whether a command can change anything. A forbidden command is still proposed, because
     /// it may be a retry that must get its stored answer.
     async fn foresee_effect(&self, line: &mut Line, command: &Command, call: &Call) -> Result<(), Error> {
         let may_change = || {

@@ -233,7 +233,7 @@ async fn without_a_leader_a_call_retries_once_per_heartbeat() {
     let read = survivor.range_with(get("k"), level, within(SOON)).await.expect_err("there is no leader");
     let by_read = captured.count("waiting for a leader");
     // By now the old connection is closed. A write that was sent on it would not be retried.
-    // The program's write goes on until its deadline.
+    // An embedded write continues until its deadline.
     let written = survivor.put_with(put("k"), within(search)).await.expect_err("there is no leader");
     let by_write = captured.count("waiting for a leader") - by_read;
     drop(capturing);

@@ -1,7 +1,7 @@
 //! Gets a command into the log, and waits until it is applied.
 //!
 //! The leader runs the `checks` and proposes the command to Raft. A follower sends it to the leader (`forward`).
-//! `times` is the one command that this part proposes by itself.
+//! The task in `times` also proposes a command every few seconds, which records the time.
 
 mod checks;
 mod forward;
@@ -110,6 +110,7 @@ impl Writes {
         self.propose_encoded(&Proposal::new(command)?, call).await
     }
 
+    /// Proposes a command at the leader. Tries again only while the command is certainly in no log.
     pub async fn propose_encoded(&self, proposal: &Proposal, call: &Call) -> Result<Applied, Error> {
         self.check_size(proposal)?;
         let mut search = self.leadership.search_leader(call);
@@ -142,15 +143,15 @@ impl Writes {
         let (is_expensive, mut tombstone_bytes) = (self.state.is_expensive(op), 0);
         if is_expensive || self.state.may_read_slowly(op) {
             // The rare steps are boxed, so that they do not inflate the future of every write.
-            let turn = Box::pin(self.admission.slow_write(call)).await.map_err(Attempt::Final)?;
-            held = Some(Arc::new((turn, held)));
+            let permit = Box::pin(self.admission.slow_write(call)).await.map_err(Attempt::Final)?;
+            held = Some(Arc::new((permit, held)));
             if is_expensive {
                 tombstone_bytes = self.check_work(&proposal, held.clone()).await.map_err(Attempt::Final)?;
                 call.check_time("the write to be checked").map_err(Attempt::Final)?;
             }
         } else if matches!(op, Operation::Compact(_)) {
-            let turn = Box::pin(self.admission.compaction(call)).await.map_err(Attempt::Final)?;
-            held = Some(Arc::new((turn, held)));
+            let permit = Box::pin(self.admission.compaction(call)).await.map_err(Attempt::Final)?;
+            held = Some(Arc::new((permit, held)));
         }
         if let Some(tracked) = self.deadlines.unapplied.track(op) {
             Box::pin(self.await_expiries(&tracked, call)).await.map_err(Attempt::Final)?;

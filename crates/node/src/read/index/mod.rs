@@ -83,7 +83,7 @@ impl Reads {
         self.read_index.by_quorum.join(request_id).await
     }
 
-    /// When a quorum has last confirmed a leader for this member, whether or not it has applied that position.
+    /// Returns when a quorum last confirmed a leader for this member. The member may not have applied that read index yet.
     pub fn last_confirmed(&self) -> Option<Moment> {
         self.read_index.staleness.newest()
     }

@@ -202,6 +202,7 @@ impl OpenFrame {
 }
 
 impl Writer {
+    /// Writes the operations, and syncs them together. This is a group commit, which is unrelated to Raft's commit.
     fn commit(&mut self, ops: &[LogOp], index: &RwLock<Index>) -> io::Result<()> {
         for op in ops {
             match op {
@@ -277,6 +278,7 @@ impl Writer {
         Ok(())
     }
 
+    /// Writes the closed frames, and waits until they are on disk.
     fn sync(&mut self) -> io::Result<()> {
         if self.group < self.next_frame {
             self.write()?;
