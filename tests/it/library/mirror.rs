@@ -95,7 +95,25 @@ async fn sync_returns_every_acknowledged_write_without_waiting_for_a_regular_rep
     timeout(Duration::from_secs(25), both).await.expect("far less than a second for each round")
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mirror_opens_although_the_log_ends_with_a_write_that_no_quorum_has() -> Result<(), Error> {
+    let mut cluster = start(3).await?;
+    let id = cluster.leader().await?.id();
+    cluster.node(id).put("flags/old", "").await?;
+    cluster.isolate(id);
+    cluster.node(id).put("flags/lost", "").timeout(Duration::from_millis(200)).await.expect_err("no quorum");
+    cluster.stop(id).await?;
+    cluster.leader().await?.put("flags/new", "").await?;
+    cluster.restart(id).await?;
+
+    let mirror = cluster.node(id).mirror("flags/").at(Level::Eventual).await?;
+    assert_eq!(keys(&mirror), ["flags/old"]);
+    cluster.heal(id);
+    until("the mirror catches up", || keys(&mirror) == ["flags/new", "flags/old"]).await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_mirror_opens_from_the_disk_without_a_quorum_and_catches_up_later() -> Result<(), Error> {
     let mut cluster = start(3).await?;
     cluster.node(1).put("flags/old", "").await?;

@@ -143,7 +143,8 @@ fn promised(level: Level, op: &Op, all: &Floor) -> Option<Revision> {
     }
 }
 
-/// Checks that a member never serves an older revision than before.
+/// Checks that a member never serves an older revision than before. A `session` read is exempt: after a restart, it
+/// gets only the revision that it asks for.
 fn monotonic(history: &History) -> Vec<String> {
     let mut by_member: BTreeMap<u64, Vec<(Duration, Revision)>> = BTreeMap::new();
     for op in &history.ops {
@@ -154,6 +155,7 @@ fn monotonic(history: &History) -> Vec<String> {
     let floors: BTreeMap<u64, Floor> =
         by_member.into_iter().map(|(id, shown)| (id, Floor::of(shown.into_iter()))).collect();
     let went_back = |op: &Op| match &op.outcome {
+        _ if matches!(op.call, Call::Read { level: Level::Session { .. }, .. }) => None,
         Outcome::Read(read) => {
             let floor = floors[&read.member].before(op.began);
             (read.revision < floor).then(|| {

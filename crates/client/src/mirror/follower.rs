@@ -49,6 +49,9 @@ impl<A: Api> Follower<A> {
             keys,
             bytes_max,
         };
+        // A restarted member may need a quorum for `eventual` reads, because they must not go back in time. A new mirror
+        // has seen nothing yet, and a `session` read says so.
+        let level = if level == Level::Eventual { Level::Session { min_revision: 0 } } else { level };
         follower.reload(&follower.api, level).await?;
         Ok(follower)
     }

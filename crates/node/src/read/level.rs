@@ -53,16 +53,20 @@ impl Reads {
                 Box::pin(self.prove_staleness(max_age, call)).await?;
                 (level, Mechanism::StalenessBound, None)
             }
-            Level::LeaderLocal | Level::Session { .. } | Level::Eventual => {
+            Level::Session { min_revision } => {
+                // The caller says what it has seen, so it does not matter what this member served before a restart.
+                if self.awaits_first_catch_up() {
+                    Box::pin(self.require_first_catch_up(call)).await?;
+                }
+                self.applied.wait_for_revision(min_revision, call).await?;
+                (level, Mechanism::Local, None)
+            }
+            Level::LeaderLocal | Level::Eventual => {
                 if !self.is_recovered() {
                     Box::pin(self.await_recovery(call)).await?;
                 }
-                match level {
-                    Level::LeaderLocal => self.leadership.check_is_leader()?,
-                    Level::Session { min_revision } => {
-                        self.applied.wait_for_revision(min_revision, call).await?;
-                    }
-                    _ => {}
+                if level == Level::LeaderLocal {
+                    self.leadership.check_is_leader()?;
                 }
                 (level, Mechanism::Local, None)
             }
