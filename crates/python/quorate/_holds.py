@@ -150,7 +150,9 @@ class BaseLeadership(BaseLock):
             # A campaign that waits through outages fails only if waiting cannot help.
             if not _is_temporary(error) or (through_outages and not self._lease):
                 raise
-            log.warning("campaigning again for %s: %s", self._what, error)
+            # The next campaign of a closed store raises `Closed`.
+            if not self._store.is_closed():
+                log.warning("campaigning again for %s: %s", self._what, error)
 
 
 def _is_temporary(error: BaseException) -> bool:

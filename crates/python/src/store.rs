@@ -245,6 +245,10 @@ impl Store {
         self.local.get().map_or_else(|_| Call::new(async { Ok(()) }), |(worker, _)| worker.close())
     }
 
+    fn is_closed(&self) -> bool {
+        self.local.get().is_ok_and(|(worker, _)| worker.closing().is_cancelled())
+    }
+
     fn status(&self) -> PyResult<Call> {
         Ok(match self.member()? {
             (worker, OwnMember::Here(node, _)) => worker.read(async move { Ok(node.status().await) }.boxed()),

@@ -166,12 +166,21 @@ def test_the_metadata_needs_no_build(python, tmp_path):
 
 def test_a_clean_shutdown_warns_of_nothing(python, tmp_path):
     source = """
-        import quorate
+        import contextlib, threading, quorate
+
+        def campaign():
+            with contextlib.suppress(quorate.Closed):
+                node.lead("scheduler", lambda leadership: (elected.set(), leadership.sleep(600)))
+
         for shared in (False, True):
             with quorate.Node.start("data", shared=shared, default_timeout="30s") as node:
                 node.ready()
                 kept = node.mirror("flags/"), node.register("services/web", "up"), node.watch("key")
                 node.put("flags/dark", "on")
                 kept[0].changed()
+                elected, scheduler = threading.Event(), threading.Thread(target=campaign)
+                scheduler.start()
+                elected.wait()
+            scheduler.join()
     """
     assert python(source, os.environ, cwd=tmp_path).communicate() == ("", "")
