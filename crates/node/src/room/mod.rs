@@ -88,9 +88,12 @@ impl Room {
         own.and_then(|()| if self.leadership.leads() { on_followers() } else { Ok(()) }).err()
     }
 
-    /// Whether compacted records should be removed at full speed.
-    fn is_short_of_room(&self) -> bool {
-        self.is_index_half_full() || !self.space.has_room.load(Relaxed)
+    /// Whether compacted records should be removed at full speed. A leader also hurries for the sake of its followers,
+    /// because it proposes no early compaction until it has finished the previous one.
+    pub(crate) fn is_short_of_room(&self) -> bool {
+        self.is_index_half_full()
+            || !self.space.has_room.load(Relaxed)
+            || self.leadership.leads() && !self.peers.has_roomy_quorum(&self.leadership.voters(), true)
     }
 
     fn is_index_half_full(&self) -> bool {

@@ -189,9 +189,12 @@ impl Room {
         let is_tight = self.space.is_tight();
         let (factor, state_min) =
             if is_tight { (2, REWRITE_BYTES_MIN) } else { (4, ROOMY_REWRITE_BYTES_MIN) };
+        let is_filling = !is_tight && !self.space.has_room.load(Relaxed);
         // The log of a busy member regularly grows beyond `snapshot_log_bytes`.
         let log_min = if is_tight {
             state_min
+        } else if is_filling {
+            REWRITE_BYTES_MIN.max(self.base.config.snapshot_log_bytes)
         } else {
             state_min.max(self.base.config.snapshot_log_bytes.saturating_mul(2))
         };
@@ -204,7 +207,10 @@ impl Room {
         let fits = |bytes| self.space.check_snapshot(bytes).is_ok();
         let is_replaced = self.snapshot_and_purged().1 >= applied.map(|at| at.index)
             && self.snapshot_bytes() <= with_margin(size);
-        if is_sparse(log_files, log_min) && !is_replaced && fits(with_margin(size)) {
+        // A regular snapshot is skipped if its estimated size does not fit, and the estimate includes compacted history.
+        // A filling disk must not wait for more waste either, because then not even the measured size would fit.
+        let is_urgent = is_filling && log_files >= log_min.max(size + size / 2);
+        if (is_sparse(log_files, log_min) || is_urgent) && !is_replaced && fits(with_margin(size)) {
             self.replace_log(applied, size).await?;
         }
         // As in `space_guard`, the reserve is available only on a tight disk.

@@ -370,6 +370,20 @@ async fn the_older_history_gives_way_before_the_disk_is_full() {
 }
 
 #[tokio::test]
+async fn a_filling_disk_gets_a_snapshot_that_fits_only_because_of_a_compaction() {
+    let cluster = Cluster::start(1, |config| {
+        config.history_kept = Duration::ZERO;
+        (config.snapshot_log_bytes, config.free_bytes_min) = (24 << 20, 8 << 20);
+    })
+    .await;
+    let node = &cluster.nodes[0];
+    set_measured(&cluster, mib(26));
+    put_values(node, 26, 1 << 20).await;
+    node.inner.writes.propose_compaction(node.inner.state.view().revision).await.expect("a compaction");
+    eventually("a snapshot", || node.inner.snapshots.newest().expect("a directory")).await;
+}
+
+#[tokio::test]
 async fn the_history_gives_way_before_the_followers_of_a_large_leader_are_full() {
     let cluster = Cluster::start(3, |config| {
         no_elections(config);
@@ -383,5 +397,6 @@ async fn the_history_gives_way_before_the_followers_of_a_large_leader_are_full()
     }
     let compacted = || Some(leader.inner.state.view().compact_revision).filter(|revision| *revision > 1);
     assert_eq!(eventually("a compaction", compacted).await, 11);
+    assert!(leader.inner.room.is_short_of_room(), "the leader removes the history at full speed");
     write(&leader).await.expect("the followers still have room");
 }
