@@ -7,10 +7,11 @@
 mod ages;
 mod flush;
 mod plan;
-pub mod reclaim;
+mod reclaim;
 mod removal;
 mod snapshots;
 mod task;
+pub mod waste;
 
 use std::sync::{
     Arc,

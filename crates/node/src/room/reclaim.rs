@@ -1,7 +1,7 @@
 //! Returns the space of deleted and compacted data to the file system.
 //!
 //! Such data stays in the log, in the newest snapshot, and as holes in the state's files that only the engine can
-//! reuse. A member reclaims it when its files are mostly waste, earlier if its disk is nearly full, and on request.
+//! reuse. A member reclaims it when its files are mostly `waste`, earlier if its disk is nearly full, and on request.
 
 use std::{
     cmp::Ordering,
@@ -25,12 +25,8 @@ use super::{
     Room,
     plan::Reclaimed,
     snapshots::{SNAPSHOT_POLL_INTERVAL, with_margin},
+    waste::{Disk, Files},
 };
-
-/// On a disk that is nearly full, files are rewritten if they have at least this size.
-pub const REWRITE_BYTES_MIN: u64 = 16 << 20;
-/// On a disk that is not nearly full, files are rewritten only if they have at least this size.
-const ROOMY_REWRITE_BYTES_MIN: u64 = 64 << 20;
 
 /// The expected size of a rewritten state, as a multiple of the size of its snapshot. Large values take more.
 const REWRITTEN_SIZE_FACTOR: u64 = 2;
@@ -185,40 +181,43 @@ impl Room {
         Ok(())
     }
 
-    async fn reclaim_if_sparse(&self, last: &mut Option<Rewritten>) -> Result<(), Error> {
-        let is_tight = self.space.is_tight();
-        let (factor, state_min) =
-            if is_tight { (2, REWRITE_BYTES_MIN) } else { (4, ROOMY_REWRITE_BYTES_MIN) };
-        let is_filling = !is_tight && !self.space.has_room.load(Relaxed);
-        // The log of a busy member regularly grows beyond `snapshot_log_bytes`.
-        let log_min = if is_tight {
-            state_min
-        } else if is_filling {
-            REWRITE_BYTES_MIN.max(self.base.config.snapshot_log_bytes)
+    fn files(&self) -> Files {
+        let disk = if self.space.is_tight() {
+            Disk::Tight
+        } else if self.space.has_room.load(Relaxed) {
+            Disk::Roomy
         } else {
-            state_min.max(self.base.config.snapshot_log_bytes.saturating_mul(2))
+            Disk::Filling
         };
-        let (log_files, state_files) = (self.snapshot_bytes() + self.log.size(), self.state.size());
-        if log_files < log_min && state_files < state_min {
+        Files {
+            disk,
+            snapshot: self.snapshot_bytes(),
+            log: self.log.size(),
+            state: self.state.size(),
+            usual_log: self.base.config.snapshot_log_bytes,
+        }
+    }
+
+    async fn reclaim_if_sparse(&self, last: &mut Option<Rewritten>) -> Result<(), Error> {
+        let files = self.files();
+        let (log_upto, state_upto) = (files.replace_log_upto(), files.rewrite_state_upto());
+        if log_upto.is_none() && state_upto.is_none() {
             return Ok(());
         }
         let Measured { applied, size } = self.measure_data().await?;
-        let is_sparse = |files: u64, files_min| files >= files_min && size <= files / factor;
+        let is_worthwhile = |data_max: Option<u64>| data_max.is_some_and(|max| size <= max);
         let fits = |bytes| self.space.check_snapshot(bytes).is_ok();
         let is_replaced = self.snapshot_and_purged().1 >= applied.map(|at| at.index)
             && self.snapshot_bytes() <= with_margin(size);
-        // A regular snapshot is skipped if its estimated size does not fit, and the estimate includes compacted history.
-        // A filling disk must not wait for more waste either, because then not even the measured size would fit.
-        let is_urgent = is_filling && log_files >= log_min.max(size + size / 2);
-        if (is_sparse(log_files, log_min) || is_urgent) && !is_replaced && fits(with_margin(size)) {
+        if is_worthwhile(log_upto) && !is_replaced && fits(with_margin(size)) {
             self.replace_log(applied, size).await?;
         }
         // As in `space_guard`, the reserve is available only on a tight disk.
         self.space.measure().map_err(failed)?;
         let reserve = if self.space.is_tight() { 0 } else { self.base.config.free_bytes_min };
         let free = self.space.free_bytes().saturating_sub(reserve);
-        let may_help = last.is_none_or(|last| last.is_outdated(size, state_files, free));
-        if is_sparse(state_files, state_min) && may_help && fits(size * REWRITTEN_SIZE_FACTOR) {
+        let may_help = last.is_none_or(|last| last.is_outdated(size, files.state, free));
+        if is_worthwhile(state_upto) && may_help && fits(size * REWRITTEN_SIZE_FACTOR) {
             if !self.has_memory_for_copy() {
                 return Ok(());
             }

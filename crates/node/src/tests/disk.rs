@@ -10,7 +10,7 @@ use quorate_store::state::{EtcdOp, EtcdPut, EtcdTxn, Operation};
 use quorate_types::{Compare, CompareTarget, Delete, Grant, MemberChange, NewMember, Operator, Txn};
 
 use super::*;
-use crate::room::reclaim::REWRITE_BYTES_MIN;
+use crate::room::waste::REWRITE_BYTES_MIN;
 
 /// A disk with `mib` MiB free. The default reserve is 128 MiB.
 fn mib(mib: u64) -> FreeSpace {
