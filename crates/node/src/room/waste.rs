@@ -7,6 +7,8 @@
 pub const REWRITE_BYTES_MIN: u64 = 16 << 20;
 /// On a disk with room, files are replaced only if they have at least this size.
 const ROOMY_REWRITE_BYTES_MIN: u64 = 64 << 20;
+/// A snapshot that is mostly waste is replaced if it has at least this size, however small the log is.
+const SNAPSHOT_BYTES_MIN: u64 = 8 << 20;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Disk {
@@ -38,7 +40,10 @@ impl Files {
             Disk::Filling => (REWRITE_BYTES_MIN.max(self.usual_log), both / 3 * 2),
             Disk::Tight => (REWRITE_BYTES_MIN, both / 2),
         };
-        (both >= both_min).then_some(data_max)
+        let for_both = (both >= both_min).then_some(data_max);
+        // Only writes cause a regular snapshot, so an idle member would keep the deleted data in this one for ever.
+        let for_snapshot = (self.snapshot >= SNAPSHOT_BYTES_MIN).then_some(self.snapshot / 4);
+        for_both.max(for_snapshot)
     }
 
     /// The most data for which the state should be copied into new files.

@@ -251,18 +251,36 @@ async fn a_log_of_deleted_data_is_purged_when_only_a_small_snapshot_fits() {
 async fn a_snapshot_of_deleted_data_is_replaced_when_space_is_low() {
     let cluster = Cluster::start(1, |_| ()).await;
     let node = &cluster.nodes[0];
+    // So much stays that the snapshot is not worth replacing on a disk with room.
+    for number in 0..8 {
+        node.put(format!("kept/{number}"), vec![0; 1 << 20]).await.expect("a write");
+    }
     put_values(node, 20, 1 << 20).await;
     node.inner.room.open_snapshot(0).await.expect("a snapshot");
     let size = || node.inner.snapshots.newest().ok().flatten().map(|file| file.size());
-    assert!(size() > Some(20 << 20), "control: the snapshot has all versions");
+    assert!(size() > Some(28 << 20), "control: the snapshot has all versions");
     delete(node).await.expect("deletes succeed");
     KvApi::compact(node, node.inner.state.view().revision, within(SOON)).await.expect("compaction succeeds");
     // Space runs low only after the compaction, because a snapshot taken during it keeps some of the versions.
-    let is_small = |size: &u64| *size < 2 << 20;
+    let is_small = |size: &u64| *size < 10 << 20;
     eventually("the compaction ends", || node.inner.state.snapshot_size().ok().filter(is_small)).await;
-    assert!(size() > Some(20 << 20), "control: with enough space, the snapshot stays");
+    assert!(size() > Some(28 << 20), "control: with enough space, the snapshot stays");
     set_measured(&cluster, mib(100));
     eventually("a small snapshot", || size().filter(is_small)).await;
+}
+
+/// The files are far smaller than the log of a busy member, and no further write will cause a snapshot.
+#[tokio::test]
+async fn a_snapshot_that_is_mostly_deleted_data_is_replaced_on_a_large_disk_too() {
+    let cluster = Cluster::start(1, |_| ()).await;
+    let node = &cluster.nodes[0];
+    put_values(node, 10, 1 << 20).await;
+    node.inner.room.open_snapshot(0).await.expect("a snapshot");
+    let size = || node.inner.snapshots.newest().ok().flatten().map(|file| file.size());
+    assert!(size() > Some(10 << 20), "control: the snapshot has all versions");
+    delete(node).await.expect("a delete");
+    KvApi::compact(node, node.inner.state.view().revision, within(SOON)).await.expect("a compaction");
+    eventually("a small snapshot", || size().filter(|size| *size < 8 << 20)).await;
 }
 
 #[tokio::test]
