@@ -6,7 +6,7 @@ use quorate_client::{
     Client,
     recipes::{
         LockGuard, LockOptions,
-        acquire::{Miss, Policy, acquire, interruption},
+        acquire::{Interruptions, Miss, Policy, acquire},
     },
 };
 use quorate_types::{Error, LockProgress};
@@ -80,14 +80,14 @@ impl Request<'_, '_> {
     /// the service becomes unhealthy.
     async fn queue(&mut self, wait: Option<Duration>) -> Result<Option<LockGuard<Client>>, NotAcquired> {
         let options = LockOptions { wait, ..self.options.clone() };
-        let (mut signal, mut last_reason) = (None, None);
+        let (mut signal, mut interruptions) = (None, Interruptions::default());
         let stop = async {
             tokio::select! {
                 name = self.signals.next() => signal = Some(name),
                 () = unhealthy(self.health.as_deref_mut()) => {}
             }
         };
-        let report = |progress: Result<&LockProgress, &Error>| print_progress(progress, &mut last_reason);
+        let report = |progress: Result<&LockProgress, &Error>| print_progress(progress, &mut interruptions);
         let miss = match acquire(self.client, options, self.policy, stop, report).await {
             Ok(guard) => return Ok(Some(guard)),
             Err(miss) => miss,
@@ -101,19 +101,16 @@ impl Request<'_, '_> {
     }
 }
 
-/// Prints the progress of a wait. An error is not printed again while it repeats `last_reason`.
-fn print_progress(progress: Result<&LockProgress, &Error>, last_reason: &mut Option<&'static str>) {
-    match progress {
-        Ok(LockProgress::Queued { position, .. }) if last_reason.is_some() => {
+/// Prints the progress of a wait, and each interruption once.
+fn print_progress(progress: Result<&LockProgress, &Error>, interruptions: &mut Interruptions) {
+    match (progress, interruptions.is_change(progress)) {
+        (Ok(LockProgress::Queued { position, .. }), true) => {
             note(format_args!("the cluster responds again; waiting for the lock, {position} ahead"))
         }
-        Ok(LockProgress::Queued { position, .. }) => {
+        (Ok(LockProgress::Queued { position, .. }), false) => {
             note(format_args!("waiting for the lock, {position} ahead"))
         }
-        Err(error) if *last_reason != Some(interruption(error)) => {
-            note(format_args!("{error}; trying again"))
-        }
-        Ok(LockProgress::Granted(_)) | Err(_) => {}
+        (Err(error), true) => note(format_args!("{error}; trying again")),
+        (Ok(LockProgress::Granted(_)), _) | (Err(_), false) => {}
     }
-    *last_reason = progress.err().map(interruption);
 }

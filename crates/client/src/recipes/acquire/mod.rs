@@ -5,6 +5,7 @@
 
 mod arrival;
 pub(super) mod decision;
+mod interruptions;
 
 use std::{future::Future, pin::pin, time::Duration};
 
@@ -12,10 +13,13 @@ use futures::{FutureExt, future::Shared};
 use quorate_types::{Error, Held, LockProgress};
 use tokio::time::{Instant, sleep, timeout_at};
 
-pub use self::decision::{Miss, Policy};
 use self::{
     arrival::arrive,
     decision::{End, Event, Record, Step},
+};
+pub use self::{
+    decision::{Miss, Policy},
+    interruptions::{Interruptions, log_interruptions},
 };
 use super::{
     KeptLease, LockGuard, LockOptions, Recipes,
@@ -201,34 +205,6 @@ where
     }
 }
 
-/// Returns a `report` for [`acquire`] that logs once when a wait is interrupted, and once when it goes on.
-#[doc(hidden)]
-pub fn log_interruptions() -> impl FnMut(Result<&LockProgress, &Error>) + Send {
-    let mut last_reason = None;
-    move |progress| {
-        match progress {
-            Err(error) if last_reason != Some(interruption(error)) => {
-                tracing::warn!(%error, "cannot wait for a lock or an election: trying again");
-            }
-            Ok(_) if last_reason.is_some() => tracing::info!("the cluster responds again"),
-            _ => {}
-        }
-        last_reason = progress.err().map(interruption);
-    }
-}
-
-/// Names what has interrupted a wait. The errors of an outage vary from call to call, so they share one name.
-#[doc(hidden)]
-pub fn interruption(error: &Error) -> &'static str {
-    if error.is_outage(true) { "outage" } else { error.reason() }
-}
-
 fn unanswered_write() -> Error {
     Error::Deadline { waiting_for: "an entry in the lock's queue".into(), maybe_committed: true }
-}
-
-#[test]
-fn the_errors_of_an_outage_are_one_interruption_and_a_lost_lease_is_another() {
-    assert_eq!(interruption(&Error::NoQuorum), interruption(&Error::deadline("a session")));
-    assert_ne!(interruption(&Error::NoQuorum), interruption(&Error::LeaseNotFound(1)));
 }
