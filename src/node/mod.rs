@@ -112,8 +112,8 @@ impl Node {
 
     /// Subscribes to this member's readiness. The value becomes true once the member has recovered and a
     /// quorum has confirmed its position, and false when the member fails, shuts down, or stands aside because of a
-    /// [conflict](Node::conflict). It stays true if
-    /// the quorum is lost later, so use [`Node::readyz`] for a health check. To wait once, use [`Node::ready`].
+    /// [conflict](Node::conflict). It stays true if the quorum is lost later, so use [`Node::readyz`] for a
+    /// health check. To wait once, use [`Node::ready`].
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
@@ -156,8 +156,8 @@ impl Node {
         self.inner.conflict()
     }
 
-    /// Resolves with the reason if this member fails, or if its runtime ends. From then on it serves nothing and takes no part in
-    /// the cluster. The application should shut it down and restart it once the cause is fixed.
+    /// Resolves with the reason if this member fails, or if its runtime ends. From then on it serves nothing
+    /// and takes no part in the cluster. The application should shut it down and restart it once the cause is fixed.
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
