@@ -26,7 +26,7 @@ pub async fn refuse_first_release_peers(config: &Config, dir: &DataDir, env: &En
         None => Ok(()),
         Some(reply) => Err(Error::Invalid(format!(
             "member {} runs the first release, which cannot work with this version: stop all members, then \
-             start them with this version (docs/upgrade.md)",
+             start them with this version (docs/upgrade-from-0.1.0.md)",
             reply.member_id
         ))),
     }

@@ -307,7 +307,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
         if request.metadata().contains_key("grpc-timeout") && context.members.log_format() == 1 {
             let why = format!(
                 "member {} runs the first release, which cannot work with later ones: stop it and upgrade it \
-                 (docs/upgrade.md)",
+                 (docs/upgrade-from-0.1.0.md)",
                 envelope.from
             );
             return Err(self.refusals.refuse(Some(envelope), Error::Invalid(why)));
