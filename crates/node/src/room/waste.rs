@@ -5,7 +5,7 @@
 
 /// On a disk that is short of space, files are replaced if they have at least this size.
 pub const REWRITE_BYTES_MIN: u64 = 16 << 20;
-/// On a disk with room, files are replaced only if they have at least this size.
+/// On a disk with room, the log and the state are replaced only if they have at least this size.
 const ROOMY_REWRITE_BYTES_MIN: u64 = 64 << 20;
 /// A snapshot that is mostly waste is replaced if it has at least this size, however small the log is.
 const SNAPSHOT_BYTES_MIN: u64 = 8 << 20;
@@ -31,7 +31,7 @@ pub struct Files {
 }
 
 impl Files {
-    /// The most data for which a new snapshot should replace the old one and the log.
+    /// A new snapshot should replace the old one and the log if the live data is no larger than this.
     pub fn replace_log_upto(&self) -> Option<u64> {
         let both = self.snapshot + self.log;
         let (both_min, data_max) = match self.disk {
@@ -46,7 +46,7 @@ impl Files {
         for_both.max(for_snapshot)
     }
 
-    /// The most data for which the state should be copied into new files.
+    /// The state should be copied into new files if the live data is no larger than this.
     pub fn rewrite_state_upto(&self) -> Option<u64> {
         let (state_min, data_max) = match self.disk {
             Disk::Roomy | Disk::Filling => (ROOMY_REWRITE_BYTES_MIN, self.state / 4),
