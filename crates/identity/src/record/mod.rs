@@ -162,6 +162,13 @@ impl Record {
         }
     }
 
+    /// Notes that the member has been ready since its start.
+    pub fn observe_ready(&mut self) {
+        if let Directory::Member(data) = &mut self.directory {
+            data.has_been_ready = true;
+        }
+    }
+
     /// Notes whether the member stands aside, as the last step has told it to.
     pub fn observe_standing(&mut self, stands_aside: bool) {
         self.stands_aside = stands_aside;

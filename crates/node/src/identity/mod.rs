@@ -33,6 +33,7 @@ use tokio::sync::Notify;
 pub use self::founding::Founded;
 use crate::{
     data_dir::{identity::Identity, identity_file::IdentityFile, settings::is_founder},
+    lifecycle::Lifecycle,
     start_error::{StartCause, StartError},
 };
 
@@ -42,6 +43,7 @@ pub struct Belonging {
     config: Config,
     settings: Settings,
     file: Arc<IdentityFile>,
+    lifecycle: Lifecycle,
     record: Mutex<Record>,
     /// Signalled when a call from another process has changed the record or the identity.
     news: Notify,
@@ -50,7 +52,11 @@ pub struct Belonging {
 impl Belonging {
     /// # Errors
     /// Fails if an earlier run has found that this member has lost its data.
-    pub fn open(config: &Config, file: Arc<IdentityFile>) -> Result<Belonging, StartError> {
+    pub fn open(
+        config: &Config,
+        file: Arc<IdentityFile>,
+        lifecycle: Lifecycle,
+    ) -> Result<Belonging, StartError> {
         let (identity, settings) = (file.identity(), settings(config, random().max(1)));
         let enrolled_in = identity.as_ref().map(|own| own.cluster_id);
         let mut memory = identity.as_ref().map(Identity::memory).unwrap_or_default();
@@ -60,8 +66,14 @@ impl Belonging {
             origin.address = settings.own.clone();
         }
         let record = Record::new(settings.clone(), Directory::Vacant { enrolled_in, left: None }, memory);
-        let belonging =
-            Belonging { config: config.clone(), settings, file, record: record.into(), news: Notify::new() };
+        let belonging = Belonging {
+            config: config.clone(),
+            settings,
+            file,
+            lifecycle,
+            record: record.into(),
+            news: Notify::new(),
+        };
         if (is_founder(config) || identity.is_some())
             && let Some(call) = former_cluster::recorded(&belonging.file)?
         {
@@ -131,7 +143,11 @@ fn introduction(settings: &Settings) -> IdentifyReply {
 impl BootstrapHandler for Belonging {
     fn identify(&self) -> IdentifyReply {
         let (cluster_id, initialized) = self.file.cluster();
-        let record = self.record.lock();
+        let mut record = self.record.lock();
+        // The guard refreshes the record only once a second. Meanwhile, a copy of this member could start beside it.
+        if self.lifecycle.has_been_ready() {
+            record.observe_ready();
+        }
         let origin = record.memory().origin.clone().unwrap_or_default();
         IdentifyReply {
             cluster_id,

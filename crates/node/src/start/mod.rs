@@ -130,7 +130,7 @@ impl Opened {
     async fn start_as(&self, config: Config, lifecycle: &Lifecycle) -> Result<Node, StartError> {
         let audit_log = open_audit_log(&config)?;
         let identity = Arc::new(IdentityFile::open(&config, self.dir.clone())?);
-        let belonging = Arc::new(Belonging::open(&config, identity.clone())?);
+        let belonging = Arc::new(Belonging::open(&config, identity.clone(), lifecycle.clone())?);
         let context = Arc::new(OnceLock::new());
         let port = PeerPort { config: &config, env: &self.env, tls: self.tls.clone(), lifecycle };
         let peer_connections = port.open(belonging.clone(), identity.cluster_id(), context.clone()).await?;

@@ -29,6 +29,7 @@ use tracing_subscriber::filter::LevelFilter;
 mod auth;
 mod backup;
 mod disk;
+mod identity;
 mod index;
 mod liveness;
 mod log_format;
