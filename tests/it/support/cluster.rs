@@ -107,7 +107,7 @@ impl Cluster {
         Cluster::start(Spec::default()).await
     }
 
-    /// Starts all members and waits until each answers linearizable reads.
+    /// Starts all members and waits until each is ready.
     pub async fn start(spec: Spec) -> Cluster {
         let mut cluster = Cluster::prepare(spec).await;
         cluster.launch_all(&[]);
@@ -378,11 +378,13 @@ impl Cluster {
         }
     }
 
-    /// Waits until a member answers a linearizable read. Panics at once if its process exits.
+    /// Waits until a member answers a linearizable read, and reports that it is ready. Panics at once if its process exits.
     pub async fn wait_ready(&self, id: NodeId) {
         let node = self.node(id).within(Duration::from_secs(2));
         let probe = || async {
-            node.get("ready-probe", Level::Linearizable).await.map(drop).map_err(|error| error.to_string())
+            node.get("ready-probe", Level::Linearizable).await.map_err(|error| error.to_string())?;
+            let status = node.status().await.map_err(|error| error.to_string())?;
+            status.ready.then_some(()).ok_or_else(|| "it reports that it is not ready".to_owned())
         };
         // A test may run the process itself, from `serve_command`.
         let watched = self.members[&id].process.as_ref().map(|process| (id, process));
@@ -391,7 +393,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until every running member answers a linearizable read.
+    /// Waits until every running member is ready.
     pub async fn wait_all_ready(&self) {
         for id in self.alive() {
             self.wait_ready(id).await;
