@@ -28,7 +28,7 @@ use self::{
     failure::AttemptError,
     login::{LOGINS_MAX, Token, request_with},
     retry::{Kind, Retry},
-    routing::{Endpoint, Observation},
+    routing::{ClusterView, Endpoint, Observation},
 };
 use super::{
     Client,
@@ -296,8 +296,10 @@ impl Client {
     ) -> Result<(String, Option<Arc<Connection>>), Error> {
         let (now, mut view, tried) = (Instant::now(), self.view(), &mut attempts.tried);
         let first = plan.first_endpoint.as_ref().filter(|_| attempts.failure.is_none());
+        // The member list may have arrived since the last attempt.
+        tried.extend(plan.left_out(&view));
         if first.is_none() && view.untried(plan.route, tried).next().is_none() {
-            tried.retain(|address| plan.keeps_to_endpoints && view.endpoint(address).is_advertised());
+            *tried = plan.left_out(&view);
         }
         let found = match first {
             Some(address) => Some(&*view.endpoint(address)),
@@ -340,9 +342,7 @@ impl Client {
         waited: Duration,
     ) -> Result<(), Error> {
         let decision = failure.retry(plan.kind);
-        if plan.keeps_to_endpoints {
-            attempts.tried.extend(self.addresses(Endpoint::is_advertised));
-        }
+        attempts.tried.extend(plan.left_out(&self.view()));
         let others = self.view().untried(plan.route, &attempts.tried).count();
         attempts.last_round |= decision == Retry::EachMemberOnce;
         let pause = match decision {
@@ -401,6 +401,12 @@ impl Attempts {
 }
 
 impl Plan {
+    /// The addresses that count as tried in every round, because the call keeps to its configured endpoints.
+    fn left_out(&self, view: &ClusterView) -> BTreeSet<String> {
+        let left_out = view.listed().filter(|it| self.keeps_to_endpoints && it.is_advertised());
+        left_out.map(|it| it.address.clone()).collect()
+    }
+
     /// Exempts a keep-alive from the circuit breaker. Otherwise the client's own load could make its
     /// leases expire.
     pub fn urgent(self) -> Plan {

@@ -38,6 +38,8 @@ enum Condition {
     Frozen,
     /// The member responds to clients, but hears no other member, so it never has a leader.
     CutOff,
+    /// The member knows that it has no quorum, and refuses calls at once.
+    WithoutQuorum,
     /// The address belongs to a member of another cluster.
     Stranger,
 }
@@ -86,6 +88,9 @@ impl FakeMember {
     /// Holds a call until the member has a leader. Like a real member, it gives up just before the call's timeout.
     pub async fn wait_for_leader(&self, grpc_timeout: &str) -> Result<(), Error> {
         self.log("send to");
+        if self.condition() == Condition::WithoutQuorum {
+            return Err(Error::NoQuorum);
+        }
         let micros = grpc_timeout.trim_end_matches('u').parse().unwrap_or(0);
         let has_leader = async {
             while self.leader().is_none() {
@@ -110,7 +115,7 @@ impl FakeMember {
             Condition::Frozen => {
                 tokio::spawn(async move { tokio::io::copy(&mut far, &mut tokio::io::sink()).await });
             }
-            Condition::Healthy | Condition::CutOff | Condition::Stranger => {
+            Condition::Healthy | Condition::CutOff | Condition::WithoutQuorum | Condition::Stranger => {
                 let (mut relayed, served) = tokio::io::duplex(1 << 16);
                 let relay = async move { tokio::io::copy_bidirectional(&mut far, &mut relayed).await };
                 tokio::spawn(disconnect.run_until_cancelled_owned(relay));
@@ -254,6 +259,7 @@ fn condition(name: &str) -> ScriptResult<Condition> {
         "unreachable" => Condition::Unreachable,
         "frozen" => Condition::Frozen,
         "cut_off" => Condition::CutOff,
+        "without_quorum" => Condition::WithoutQuorum,
         "stranger" => Condition::Stranger,
         other => return Err(format!("unknown condition {other}").into()),
     })
