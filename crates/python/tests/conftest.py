@@ -34,6 +34,9 @@ def cluster():
 def client(cluster):
     with cluster.connect(timeout=30) as client:
         client.delete(quorate.Prefix(""))
+        # Until a member has applied the deletion, another client's watch there would report it.
+        for member in client.members():
+            client.get("any", route=member.id)
         yield client
 
 
