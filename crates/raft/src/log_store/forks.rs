@@ -91,8 +91,14 @@ impl LogStore {
             leader.milestones.iter().any(is_later_term)
                 || leader.committed.is_some_and(|at| self.contradicts(own, at.into()))
         };
+        // Even an outdated leader has every entry of its own term, because it has created them.
+        let lacks_own_entry = |last: pb::LogId| {
+            before.index().is_some_and(|committed| last.index < committed)
+                && self.id_at(last.index + 1).is_some_and(|next| next.term == vote.term)
+        };
         before.has_other_leader_than(vote)
             || before.known_to(vote).is_some_and(is_shorter)
+            || leader.last.is_some_and(lacks_own_entry)
             || before.committed.is_some_and(has_forked)
             || leader.compared.is_some_and(|entry| self.differs_from(entry))
     }
@@ -117,11 +123,76 @@ impl LogStore {
         if other.index > committed.index {
             return other.term < committed.term;
         }
-        // A purged entry can no longer be compared.
-        let stored =
-            || self.read(other.index..other.index + 1, 0).ok()?.pop().map(|entry| log_id(entry.log_id));
         other.term > committed.term
             || other.index == committed.index
-            || stored().is_some_and(|own| own != other)
+            || self.id_at(other.index).is_some_and(|own| own != other)
+    }
+
+    /// Returns `None` for a purged entry, which can no longer be compared.
+    fn id_at(&self, index: u64) -> Option<LogId> {
+        self.read(index..index + 1, 0).ok()?.pop().map(|entry| log_id(entry.log_id))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_store::{
+        log::Disk,
+        state::{Command, Operation},
+    };
+    use quorate_types::Put;
+
+    use super::*;
+    use crate::{
+        codec::to_record,
+        types::{Entry, Proposal, RaftLogId},
+    };
+
+    /// The log of a member that follows member 1 in `term`. It has committed `puts`, each a term and a key.
+    fn committed(term: u64, puts: &[(u64, &'static str)]) -> LogStore {
+        let record = |(index, &(term, key)): (u64, &(u64, &'static str))| {
+            let command = Command::from(Operation::Put(Put { key: key.into(), ..Put::default() }));
+            let payload = EntryPayload::Normal(Proposal::new(command).unwrap());
+            to_record(&Entry { log_id: RaftLogId::new_term_index(term, index), payload })
+        };
+        let (log, _queue) = Disk::default().open();
+        log.save_vote(StoredVote { term, node_id: 1, committed: true }, Box::new(drop)).unwrap();
+        log.append((0..).zip(puts).map(record).collect(), Box::new(drop)).unwrap();
+        log.save_committed(log.state().last.unwrap()).unwrap();
+        LogStore::new(log, 0)
+    }
+
+    /// Compares two logs, as `own` does when it starts.
+    fn finds_loss(own: &LogStore, leader: &LogStore) -> bool {
+        let before = own.commitment();
+        let described = leader.describe_for(leader.vote().unwrap(), Vec::new(), before.index());
+        own.is_missing_in(&described.unwrap(), before)
+    }
+
+    #[test]
+    fn an_outdated_leader_may_lack_the_entries_of_later_terms() {
+        let own = committed(3, &[(1, "a"), (2, "b"), (3, "c"), (3, "d")]);
+        assert!(!finds_loss(&own, &committed(2, &[(1, "a"), (2, "b")])));
+    }
+
+    /// The leader of term 3 has committed `b`, which had not reached the leader of term 2.
+    #[test]
+    fn an_outdated_leader_may_lack_an_older_entry_that_was_committed_later() {
+        let own = committed(3, &[(1, "a"), (1, "b"), (3, "c")]);
+        assert!(!finds_loss(&own, &committed(2, &[(1, "a")])));
+    }
+
+    #[test]
+    fn no_leader_may_lack_an_entry_of_its_own_term() {
+        let rolled_back = committed(2, &[(1, "a"), (2, "b")]);
+        assert!(finds_loss(&committed(2, &[(1, "a"), (2, "b"), (2, "c")]), &rolled_back));
+        assert!(finds_loss(&committed(3, &[(1, "a"), (2, "b"), (2, "c")]), &rolled_back));
+        assert!(finds_loss(&committed(3, &[(1, "a"), (2, "b"), (2, "c"), (3, "d")]), &rolled_back));
+    }
+
+    #[test]
+    fn a_shorter_log_is_compared_at_its_last_entry() {
+        let own = committed(3, &[(1, "a"), (2, "b"), (3, "c")]);
+        assert!(finds_loss(&own, &committed(2, &[(1, "a"), (2, "other")])));
     }
 }
