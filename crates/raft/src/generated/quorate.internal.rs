@@ -816,7 +816,7 @@ pub struct IdentifyRequest {
     /// Asks for `leader_log`. The probes, which are far more frequent, do without it.
     #[prost(bool, tag = "2")]
     pub wants_log: bool,
-    /// Asks for the checksum of the entry at this index in `leader_log`.
+    /// Asks for the checksum of the entry at this index in `leader_log`. A shorter log gives that of its last entry.
     #[prost(uint64, optional, tag = "3")]
     pub compared_index: ::core::option::Option<u64>,
 }
@@ -889,9 +889,9 @@ pub struct LeaderLog {
     /// An early committed entry of each recent term. These outlast the purging of the log.
     #[prost(message, repeated, tag = "4")]
     pub milestones: ::prost::alloc::vec::Vec<LogId>,
-    /// Set if it was asked for, and the log has that entry.
-    #[prost(message, optional, tag = "5")]
-    pub compared: ::core::option::Option<EntryChecksum>,
+    /// The checksum that was asked for. If that entry has no command, those of earlier entries follow, back to a command.
+    #[prost(message, repeated, tag = "5")]
+    pub compared: ::prost::alloc::vec::Vec<EntryChecksum>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EntryChecksum {

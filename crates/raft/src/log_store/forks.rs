@@ -13,6 +13,9 @@ use crate::{
     wire::{self as pb, EntryChecksum, LeaderLog},
 };
 
+/// The most checksums that a leader sends. An idle cluster can have any number of entries without a command.
+const CHECKSUMS_MAX: usize = 64;
+
 /// What a member has voted for and committed at one moment.
 #[derive(Clone, Copy)]
 pub struct Commitment {
@@ -58,8 +61,22 @@ impl LogStore {
             committed: state.committed.map(Into::into),
             last: state.last.map(Into::into),
             milestones: milestones.into_iter().map(Into::into).collect(),
-            compared: compared_index.and_then(|index| self.checksum(index)),
+            compared: compared_index.map(|index| self.checksums_upto(index)).unwrap_or_default(),
         })
+    }
+
+    /// Returns the checksum at `index`, or at the end of a shorter log. Entries without a command look alike, so earlier
+    /// checksums follow, back to that of a command.
+    fn checksums_upto(&self, index: u64) -> Vec<EntryChecksum> {
+        let newest = self.last().map_or(0, |last| last.index.min(index));
+        let mut checksums = Vec::new();
+        for checksum in (0..=newest).rev().take(CHECKSUMS_MAX).map_while(|index| self.checksum(index)) {
+            checksums.push(checksum);
+            if checksum.crc != 0 {
+                break;
+            }
+        }
+        checksums
     }
 
     fn checksum(&self, index: u64) -> Option<EntryChecksum> {
@@ -100,7 +117,7 @@ impl LogStore {
             || before.known_to(vote).is_some_and(is_shorter)
             || leader.last.is_some_and(lacks_own_entry)
             || before.committed.is_some_and(has_forked)
-            || leader.compared.is_some_and(|entry| self.differs_from(entry))
+            || leader.compared.iter().any(|entry| self.differs_from(*entry))
     }
 
     /// Whether an append shows that its sender lacks an entry that this member has committed.
@@ -149,10 +166,14 @@ mod tests {
     };
 
     /// The log of a member that follows member 1 in `term`. It has committed `puts`, each a term and a key.
+    /// An empty key stands for an entry without a command.
     fn committed(term: u64, puts: &[(u64, &'static str)]) -> LogStore {
         let record = |(index, &(term, key)): (u64, &(u64, &'static str))| {
             let command = Command::from(Operation::Put(Put { key: key.into(), ..Put::default() }));
-            let payload = EntryPayload::Normal(Proposal::new(command).unwrap());
+            let payload = match key {
+                "" => EntryPayload::Blank,
+                _ => EntryPayload::Normal(Proposal::new(command).unwrap()),
+            };
             to_record(&Entry { log_id: RaftLogId::new_term_index(term, index), payload })
         };
         let (log, _queue) = Disk::default().open();
@@ -194,5 +215,13 @@ mod tests {
     fn a_shorter_log_is_compared_at_its_last_entry() {
         let own = committed(3, &[(1, "a"), (2, "b"), (3, "c")]);
         assert!(finds_loss(&own, &committed(2, &[(1, "a"), (2, "other")])));
+    }
+
+    #[test]
+    fn entries_without_a_command_do_not_hide_an_earlier_difference() {
+        let own = committed(2, &[(1, "a"), (2, "b"), (2, ""), (2, "")]);
+        assert!(!finds_loss(&own, &committed(2, &[(1, "a"), (2, "b"), (2, ""), (2, ""), (2, "c")])));
+        assert!(finds_loss(&own, &committed(2, &[(1, "a"), (2, "other"), (2, ""), (2, ""), (2, "c")])));
+        assert!(finds_loss(&own, &committed(2, &[(1, "a"), (2, ""), (2, ""), (2, ""), (2, "c")])));
     }
 }
