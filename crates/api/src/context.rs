@@ -9,7 +9,7 @@ use quorate_audit::AuditedCall;
 use quorate_common::{
     env::random,
     pb::{
-        convert,
+        convert::{self, error::REQUEST_TO_ARRIVE},
         metadata::{REQUEST_ID, REQUEST_ID_BYTES_MAX, is_printable_id},
         v1,
     },
@@ -146,7 +146,7 @@ impl RpcContext {
     pub(super) fn options(&self) -> Result<CallOptions, Error> {
         let left = self.deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
-            return Err(Error::deadline("the request to arrive"));
+            return Err(Error::deadline(REQUEST_TO_ARRIVE));
         }
         Ok(self.options_for(left))
     }

@@ -7,7 +7,7 @@ use quorate_types::Error;
 use tonic::{Code, Status};
 
 use super::retry::{self, Kind, Retry};
-use crate::pb::convert;
+use crate::pb::convert::{self, error::REQUEST_TO_ARRIVE};
 
 /// A failed attempt, with the error that the caller would see.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +64,8 @@ impl AttemptError {
             _ if self.error().maybe_committed() => 5,
             AttemptError::Other(Error::Connection { .. }) => 0,
             AttemptError::HeldBack(_) | AttemptError::Silence(_) => 1,
+            // The last retry of a read can have so little time that its error says nothing about the member.
+            AttemptError::Other(Error::Deadline { waiting_for, .. }) if waiting_for == REQUEST_TO_ARRIVE => 1,
             AttemptError::Other(
                 Error::NotReady(_) | Error::ShuttingDown | Error::Stopped(_) | Error::WrongRoute { .. },
             ) => 2,
@@ -122,9 +124,10 @@ mod tests {
         let lost = Error::Connection { endpoint: "a:1".into(), why: "gone".into(), maybe_committed: false };
         let wrong_route =
             Error::WrongRoute { asked: "leader".into(), member: 2, role: "follower".into(), leader: None };
+        let too_late = AttemptError::Other(Error::deadline(REQUEST_TO_ARRIVE));
         let ascending = [
             vec![AttemptError::Other(lost)],
-            vec![AttemptError::HeldBack(overloaded()), AttemptError::Silence(deadline(false))],
+            vec![AttemptError::HeldBack(overloaded()), AttemptError::Silence(deadline(false)), too_late],
             vec![AttemptError::Other(Error::ShuttingDown), AttemptError::Other(wrong_route)],
             vec![AttemptError::Other(deadline(false))],
             vec![AttemptError::Other(Error::NoQuorum), AttemptError::Other(overloaded())],
