@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
+use quorate::Store;
 use quorate_client::recipes::{KeptLease, election, lock};
 use quorate_types::{CallOptions, Error, Held, LockMode, LockProgress};
 use tokio::task::JoinHandle;
@@ -12,6 +13,11 @@ use super::{
     fixture::{LONG, Nodes, acquire_of},
 };
 use crate::support::{SOON, eventually};
+
+const MOMENT: Duration = Duration::from_millis(50);
+
+/// Long enough for a waiter to distrust its watch, and too short for its regular poll.
+const FREEZE: Duration = Duration::from_millis(1200);
 
 /// Requests a lock through a faulty store while another client holds it. Returns a task that waits for the
 /// grant.
@@ -58,13 +64,65 @@ async fn a_waiter_survives_members_that_are_shutting_down() {
 
 #[tokio::test]
 async fn the_next_waiter_gets_the_lock_without_a_read() {
-    let nodes = Nodes::three().await;
+    let nodes = Nodes::on_idle_time().await;
     let holder = nodes.contend(0, "next", LockMode::Exclusive).await.held();
     let store = Faulty::new(nodes.node(1));
     let waiter = wait_in_queue(&nodes, &store, "next").await;
     store.set_shutting_down(true);
+    // A long wait is not a freeze.
+    tokio::time::sleep(FREEZE).await;
     nodes.release(&holder).await.expect("the lock is held");
     granted(waiter).await;
+}
+
+/// A waiter does not run for `freeze`. Meanwhile its turn comes, and its lease is revoked. Its watch delivers this
+/// many `revisions`.
+async fn assert_revoked_waiter_is_refused(freeze: Duration, revisions: usize) {
+    let nodes = Nodes::on_idle_time().await;
+    let holder = nodes.contend(0, "frozen", LockMode::Exclusive).await.held();
+    let store = Faulty::new(nodes.node(1));
+    store.stall_watches_after(revisions);
+
+    let mut locking = store.lock("frozen").ttl(LONG).into_future().boxed();
+    while !store.take_calls().contains(&"watch") {
+        tokio::time::timeout(MOMENT, &mut locking).await.expect_err("the lock is held");
+    }
+
+    nodes.release(&holder).await.expect("the lock is held");
+    let lease = nodes.pairs("frozen").await[0].lease;
+    nodes.revoke(lease).await;
+    tokio::time::sleep(freeze).await;
+
+    assert_eq!(locking.await.err(), Some(Error::LeaseNotFound(lease)));
+}
+
+#[tokio::test]
+async fn a_waiter_takes_no_grant_whose_revocation_has_arrived_too() {
+    assert_revoked_waiter_is_refused(MOMENT, 2).await;
+}
+
+#[tokio::test]
+async fn a_frozen_waiter_takes_no_grant_whose_revocation_is_still_on_its_way() {
+    assert_revoked_waiter_is_refused(FREEZE, 1).await;
+}
+
+#[tokio::test]
+async fn a_mirror_that_is_ahead_of_a_late_answer_does_not_reload() -> Result<(), Error> {
+    let nodes = Nodes::on_idle_time().await;
+    nodes.node(0).put("flags/a", "").await?;
+    let store = Faulty::new(nodes.node(1));
+    let mirror = store.mirror("flags/").await?;
+    store.delay_reads(MOMENT * 5);
+
+    let overtake = async {
+        tokio::time::sleep(MOMENT).await;
+        nodes.node(0).put("flags/b", "").await
+    };
+    tokio::try_join!(mirror.sync(), overtake)?;
+
+    assert_eq!(mirror.sync().await?.len(), 2);
+    assert_eq!(store.keys_read(), 1);
+    Ok(())
 }
 
 #[tokio::test]

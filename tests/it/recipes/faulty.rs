@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::{StreamExt, stream};
 use quorate::Node;
 use quorate_client::{
     api::{Api, KvApi, LeaseApi, WatchApi, WatchStream},
@@ -32,6 +33,9 @@ struct Faults {
     watches_full: AtomicBool,
     lagging: AtomicBool,
     compacting: AtomicBool,
+    /// How many revisions a new watch delivers before it stalls.
+    revisions_per_watch: Mutex<Option<usize>>,
+    read_delay: Mutex<Duration>,
     refused: AtomicUsize,
     /// The number of writes until one loses its answer, that one included. 0 if none does.
     writes_until_loss: AtomicUsize,
@@ -54,6 +58,16 @@ impl Faulty {
     /// Delays the responses to lease grants. The lease starts before the delay.
     pub fn delay_grants(&self, by: Duration) {
         *self.faults.grant_delay.lock().expect("no panic") = by;
+    }
+
+    /// Delays the responses to reads. The data is read before the delay.
+    pub fn delay_reads(&self, by: Duration) {
+        *self.faults.read_delay.lock().expect("no panic") = by;
+    }
+
+    /// Makes new watches stall after this many revisions, as if the later ones were still on their way.
+    pub fn stall_watches_after(&self, revisions: usize) {
+        *self.faults.revisions_per_watch.lock().expect("no panic") = Some(revisions);
     }
 
     /// Makes reads fail as on a member that is shutting down.
@@ -134,6 +148,11 @@ impl KvApi for Faulty {
             answer.result.kvs.clear();
         }
         self.faults.keys_read.fetch_add(answer.result.kvs.len(), Ordering::SeqCst);
+
+        let delay = *self.faults.read_delay.lock().expect("no panic");
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
         Ok(answer)
     }
 
@@ -200,7 +219,13 @@ impl WatchApi for Faulty {
             let full = Error::Overloaded { what, limit: 1, retry_after: RETRY_AFTER };
             return Err(full);
         }
-        node.watch_with(watch).await
+
+        let updates = node.watch_with(watch).await?;
+        Ok(match *self.faults.revisions_per_watch.lock().expect("no panic") {
+            // The first update is `Created`.
+            Some(revisions) => updates.take(1 + revisions).chain(stream::pending()).boxed(),
+            None => updates,
+        })
     }
 }
 
@@ -218,3 +243,5 @@ impl Api for Faulty {
         true
     }
 }
+
+impl quorate::Store for Faulty {}

@@ -10,7 +10,8 @@
 //!
 //! A read that follows the waiter's own write, or a deletion that it has seen, needs no quorum. It only has to
 //! include that change. Any state that does so was current at some moment during the call, so a grant based on it is
-//! linearizable. The same holds for a grant based on a watch event.
+//! linearizable. The same holds for a grant based on a watch event. A waiter that was frozen still reads the queue
+//! first, because it would otherwise start to work with a lock that it lost long ago.
 
 mod wait;
 
@@ -173,7 +174,14 @@ impl<A: Api> QueueWatcher<A> {
         let deletions = |keys| self.watch(Watch { no_put: true, ..changes(keys) });
         let (keys, name, deletions_left) = match awaited {
             Awaited::AnyOf(obstacles) => {
-                return Wait::Next(Next { own_key, obstacles, changes: self.watch(changes(queue)), poll_at });
+                let changes = self.watch(changes(queue));
+                return Wait::Next(Next {
+                    own_key,
+                    obstacles,
+                    changes,
+                    poll_at,
+                    awake: self.api.env().now(),
+                });
             }
             Awaited::Blocker(Blocker::Key(key)) => (KeyRange::key(key), None, 1),
             Awaited::Blocker(Blocker::Count(count)) => (queue, Some(self.entry.name.clone()), count),

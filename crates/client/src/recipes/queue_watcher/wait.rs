@@ -1,22 +1,29 @@
 //! The time between two reads of a lock's queue, in which a waiter follows its watches.
 
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use quorate_types::{
     CallOptions, Error, Header, KeyRange, Level, LockKey, Range, Revision, WatchEvent, WatchUpdate,
     mutant::Mutant,
 };
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Duration, Instant, sleep_until, timeout_at};
 
 use super::POLL_INTERVAL;
-use crate::api::{Api, WatchStream};
+use crate::{
+    api::{Api, WatchStream},
+    env::{Env, Moment},
+};
+
+/// A waiter that has not run for this long was frozen. The events that it then finds are of unknown age, and later ones
+/// may still be on their way. A waiter that runs looks at the clock twice in this time.
+const FROZEN_AFTER: Duration = Duration::from_secs(1);
 
 /// Why a wait ended.
 pub(super) enum Woken {
     /// Nothing blocks the entry at the revision of this header.
     Free(Header),
     /// The waiter must read the queue again. `changed_at` is the revision of the change that woke it, or 0 if a poll
-    /// is due or the watch has ended.
+    /// is due, the waiter was frozen, or the watch has ended.
     ReadQueue {
         changed_at: Revision,
     },
@@ -33,7 +40,7 @@ impl Wait {
     /// Resolves when the wait ends. Cancel-safe.
     pub async fn woken(&mut self, api: &impl Api) -> Woken {
         match self {
-            Wait::Next(next) => next.woken().await,
+            Wait::Next(next) => next.woken(api.env()).await,
             Wait::Behind(behind) => behind.woken(api).await,
         }
     }
@@ -49,34 +56,55 @@ pub(super) struct Next {
     pub obstacles: Vec<Bytes>,
     pub changes: WatchStream,
     pub poll_at: Instant,
+    /// When the waiter last looked at its watch.
+    pub awake: Moment,
 }
 
 impl Next {
-    async fn woken(&mut self) -> Woken {
+    async fn woken(&mut self, env: &Env) -> Woken {
         loop {
-            let update = tokio::select! {
-                biased;
-                update = self.changes.next() => update,
-                () = sleep_until(self.poll_at) => return Woken::ReadQueue { changed_at: 0 },
-            };
-            let (header, events) = match events_of(update) {
-                Ok(Some(changes)) => changes,
-                Ok(None) => continue,
-                Err(woken) => return woken,
-            };
-            let own = events.iter().find(|event| event.kv.key == self.own_key);
-            match own.filter(|_| !Mutant::LockToDeadSession.is_on()) {
-                Some(own) if own.deleted => return Woken::OwnEntryDeleted,
-                // The key may have moved to another lease, which takes it out of the queue.
-                Some(_) => return Woken::ReadQueue { changed_at: header.revision },
-                None if events
-                    .iter()
-                    .any(|event| event.deleted && self.obstacles.contains(&event.kv.key)) =>
-                {
-                    return Woken::Free(header);
-                }
+            let look_at = self.poll_at.min(Instant::now() + FROZEN_AFTER / 2);
+            let update = timeout_at(look_at, self.changes.next()).await;
+
+            let now = env.now();
+            if now.since(self.awake) > FROZEN_AFTER || Instant::now() >= self.poll_at {
+                return Woken::ReadQueue { changed_at: 0 };
+            }
+            self.awake = now;
+
+            match update.ok().and_then(|update| self.judge(update)) {
+                Some(free @ Woken::Free(_)) => return self.later_objection().unwrap_or(free),
+                Some(woken) => return woken,
                 None => {}
             }
+        }
+    }
+
+    /// Looks among the updates that have already arrived for one that speaks against a grant.
+    fn later_objection(&mut self) -> Option<Woken> {
+        loop {
+            let update = self.changes.next().now_or_never()?;
+            match self.judge(update) {
+                None | Some(Woken::Free(_)) => {}
+                objection => return objection,
+            }
+        }
+    }
+
+    /// Returns `None` if the wait continues after this update.
+    fn judge(&self, update: Option<Result<WatchUpdate, Error>>) -> Option<Woken> {
+        let (header, events) = match events_of(update) {
+            Ok(changes) => changes?,
+            Err(woken) => return Some(woken),
+        };
+
+        let own = events.iter().find(|event| event.kv.key == self.own_key);
+        let is_free = events.iter().any(|event| event.deleted && self.obstacles.contains(&event.kv.key));
+        match own.filter(|_| !Mutant::LockToDeadSession.is_on()) {
+            Some(own) if own.deleted => Some(Woken::OwnEntryDeleted),
+            // The key may have moved to another lease, which takes it out of the queue.
+            Some(_) => Some(Woken::ReadQueue { changed_at: header.revision }),
+            None => is_free.then_some(Woken::Free(header)),
         }
     }
 }
