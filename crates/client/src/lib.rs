@@ -18,7 +18,7 @@
 //! ([`ClientBuilder::sessions`]), a write whose outcome is unknown is not retried: its error reports
 //! [`Error::maybe_committed`].
 //!
-//! A client binds to the first cluster that answers. It checks each new connection before it sends a request, and
+//! A client binds to the first cluster that serves. It checks each new connection before it sends a request, and
 //! fails with [`Error::WrongCluster`] if all its endpoints lead to another cluster. One reachable endpoint is enough,
 //! also if it is a load balancer or a tunnel.
 //!
@@ -308,7 +308,7 @@ impl ClientBuilder {
             net,
             has_listed: AtomicBool::new(false),
             budget: Budget::new(self.retry_budget.unwrap_or(DEFAULT_RETRY_BUDGET)),
-            tokens: Tokens::new(self.credentials.take())?,
+            tokens: Tokens::new(self.credentials.clone())?,
             sessions: Sessions::default(),
             update_turns: requests::Turns::default(),
             watch_stream: AsyncMutex::default(),

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use quorate_types::{CallOptions, Consistency, Error, KeyRange, Range, Revision};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::{
     api::Api,
@@ -19,6 +19,9 @@ pub struct Contact {
     env: Env,
     read_revision: Mutex<ReadRevision>,
     prompt: Arc<Notify>,
+    /// The revision of the published copy, which also advances while the keys stay the same. It is `None` while the copy
+    /// is from a history that the store no longer has.
+    pub reached: watch::Sender<Option<Revision>>,
     /// The time of the latest confirmation, and an upper bound on the copy's staleness at that time. `None` until the
     /// cluster has confirmed a copy.
     confirmed: Mutex<Option<(Moment, Duration)>>,
@@ -30,6 +33,7 @@ impl Contact {
             env: api.env().clone(),
             read_revision: Mutex::new(revision_reader(api, keys)),
             prompt: Arc::default(),
+            reached: watch::Sender::new(None),
             confirmed: Mutex::default(),
         }
     }
@@ -39,10 +43,31 @@ impl Contact {
         *self.read_revision.lock() = revision_reader(api, keys);
     }
 
-    /// Returns the cluster's revision, and the moment before it was asked for.
+    /// Returns the cluster's revision, and the moment before it was asked for. Makes the follower reload if the store
+    /// has gone back.
     pub async fn ask(&self) -> Result<(Revision, Moment), Error> {
-        let (asked, read) = (self.env.now(), self.read_revision.lock()());
-        Ok((read.await?, asked))
+        // The copy may overtake the answer, so only its revision before the question counts. A linearizable read includes
+        // that revision, even on a member that lags.
+        let known = *self.reached.borrow();
+        let asked = self.env.now();
+        let read = self.read_revision.lock()();
+        let revision = read.await?;
+
+        if known.is_some_and(|known| revision < known) {
+            *self.confirmed.lock() = None;
+            self.reached.send_replace(None);
+        }
+        Ok((revision, asked))
+    }
+
+    /// Records that the watch has brought the copy to `revision`. That does not repair a copy from a lost history.
+    pub fn advance(&self, revision: Revision) {
+        self.reached.send_modify(|reached| *reached = reached.and(Some(revision)));
+    }
+
+    /// Whether the copy has every write up to `revision`.
+    pub fn has_reached(&self, revision: Revision) -> bool {
+        *self.reached.borrow() >= Some(revision)
     }
 
     /// Notifying this makes the mirror's watch report its progress.

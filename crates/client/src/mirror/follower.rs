@@ -2,7 +2,7 @@
 //!
 //! A watch on a partitioned member delivers no events, which looks the same as keys that do not change. So the
 //! follower also asks the cluster for its revision every second. The copy is *confirmed* once the watch has reached
-//! that revision.
+//! that revision. If the cluster is behind the copy, its disks were rolled back, and the follower starts over.
 
 use std::{mem, pin::pin, sync::Arc, time::Duration};
 
@@ -30,8 +30,6 @@ pub struct Follower<A> {
     keys: KeyRange,
     bytes_max: usize,
     published: watch::Sender<Published>,
-    /// The revision of the published copy. It also advances while the keys stay the same.
-    reached: watch::Sender<Revision>,
     contact: Arc<Contact>,
     /// Whether the log has reported an interruption that is not over yet.
     is_interrupted: bool,
@@ -42,7 +40,6 @@ impl<A: Api> Follower<A> {
     pub async fn load(api: A, keys: KeyRange, bytes_max: usize, level: Level) -> Result<Follower<A>, Error> {
         let follower = Follower {
             published: watch::Sender::new(Published { snapshot: Snapshot::empty(), end: None }),
-            reached: watch::Sender::new(0),
             contact: Arc::new(Contact::new(&api, &keys)),
             is_interrupted: false,
             api,
@@ -56,8 +53,8 @@ impl<A: Api> Follower<A> {
         Ok(follower)
     }
 
-    pub fn subscribe(&self) -> (watch::Receiver<Published>, watch::Receiver<Revision>) {
-        (self.published.subscribe(), self.reached.subscribe())
+    pub fn subscribe(&self) -> watch::Receiver<Published> {
+        self.published.subscribe()
     }
 
     pub fn contact(&self) -> Arc<Contact> {
@@ -68,7 +65,7 @@ impl<A: Api> Follower<A> {
     pub async fn run(mut self) {
         let mut backoff = Backoff::default();
         let end = loop {
-            let interrupted = self.follow().await;
+            let Err(interrupted) = self.follow().await else { continue };
             if !self.is_interrupted && self.can_heal(&interrupted) {
                 tracing::warn!(prefix = %self.prefix(), error = %interrupted, "a mirror is interrupted: trying again");
                 (self.is_interrupted, backoff) = (true, Backoff::default());
@@ -142,35 +139,38 @@ impl<A: Api> Follower<A> {
             rest.start = next.into();
         }
         self.publish(snapshot);
+        self.contact.reached.send_replace(Some(self.revision()));
         if let Some(age) = if level.is_linearizable() { Some(Duration::ZERO) } else { staleness } {
             self.contact.confirm(began, age);
         }
         Ok(())
     }
 
-    /// Applies the changes of a watch. Returns why that has ended.
-    async fn follow(&mut self) -> Error {
+    /// Applies the changes of a watch. Returns `Ok` once the store has gone back, and the next call then reloads first.
+    async fn follow(&mut self) -> Result<(), Error> {
+        let mut reached = self.contact.reached.subscribe();
+        if reached.borrow().is_none() {
+            let from = self.revision();
+            self.reload(&self.api, Level::Linearizable).await?;
+            tracing::warn!(prefix = %self.prefix(), from, to = self.revision(), "a mirror has reloaded, because its store has gone back");
+        }
+
         let (start_revision, progress_interval) = (self.revision() + 1, Some(CONFIRM_INTERVAL));
         let watch = Watch { start_revision, progress_interval, ..Watch::new(self.keys.clone()) };
-        let mut updates = match self.api.watch_prompted(watch, self.contact.prompt()).await {
-            Ok(updates) => updates,
-            Err(error) => return error,
-        };
+        let mut updates = self.api.watch_prompted(watch, self.contact.prompt()).await?;
         let contact = self.contact();
         let mut revisions =
             pin!(stream::repeat(()).then(|()| sleep(CONFIRM_INTERVAL)).then(|()| contact.ask()));
         // The oldest revision of the cluster that the copy has not reached, and when it was asked for.
         let mut awaited: Option<(Revision, Moment)> = None;
         loop {
-            let handled = tokio::select! {
+            tokio::select! {
                 biased;
-                Some(revision) = revisions.next() => revision.map(|revision| _ = awaited.get_or_insert(revision)),
-                update = updates.next() => update.unwrap_or(Err(Error::ShuttingDown)).and_then(|it| self.apply(it)),
-            };
-            if let Err(error) = handled {
-                return error;
+                _ = reached.wait_for(Option::is_none) => return Ok(()),
+                Some(revision) = revisions.next() => awaited = awaited.or(Some(revision?)),
+                update = updates.next() => self.apply(update.ok_or(Error::ShuttingDown)??)?,
             }
-            if let Some((_, asked)) = awaited.take_if(|(revision, _)| *revision <= self.revision()) {
+            if let Some((_, asked)) = awaited.take_if(|(revision, _)| contact.has_reached(*revision)) {
                 self.contact.confirm(asked, Duration::ZERO);
                 if mem::take(&mut self.is_interrupted) {
                     tracing::info!(prefix = %self.prefix(), "a mirror follows the changes again");
@@ -198,7 +198,7 @@ impl<A: Api> Follower<A> {
 
     fn publish(&self, snapshot: Snapshot) {
         self.published.send_modify(|published| published.snapshot = snapshot);
-        self.reached.send_replace(self.revision());
+        self.contact.advance(self.revision());
     }
 
     /// Records that the keys are unchanged up to `revision`. That does not wake the callers of `changed`.
@@ -207,7 +207,7 @@ impl<A: Api> Follower<A> {
             published.snapshot.revision = published.snapshot.revision.max(revision);
             false
         });
-        self.reached.send_replace(self.revision());
+        self.contact.advance(self.revision());
     }
 
     fn revision(&self) -> Revision {

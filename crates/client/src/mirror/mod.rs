@@ -42,7 +42,6 @@ const CONTACT_AGE_MAX: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct Mirror {
     published: watch::Receiver<Published>,
-    reached: watch::Receiver<Revision>,
     contact: Arc<Contact>,
     /// The default timeout of the handle that has opened the mirror.
     timeout: Duration,
@@ -57,10 +56,8 @@ impl Mirror {
         level: Level,
     ) -> Result<Mirror, Error> {
         let follower = Follower::load(api.clone(), keys, bytes_max, level).await?;
-        let (published, reached) = follower.subscribe();
         Ok(Mirror {
-            published,
-            reached,
+            published: follower.subscribe(),
             contact: follower.contact(),
             timeout: api.effective_timeout(None),
             _following: Arc::new(AbortOnDropHandle::new(tokio::spawn(follower.run()))),
@@ -100,12 +97,13 @@ impl Mirror {
 
     /// Waits until the copy is at `revision`. If no key of the prefix has changed, only a progress report shows that.
     async fn reach(&self, revision: Revision) -> Result<(), Error> {
-        let (mut reached, mut pause) = (self.reached.clone(), PROMPT_PAUSE_MIN);
-        while *reached.borrow() < revision {
+        let mut reached = self.contact.reached.subscribe();
+        let mut pause = PROMPT_PAUSE_MIN;
+        while !self.contact.has_reached(revision) {
+            self.published.has_changed().map_err(|_| self.end())?;
+
             self.contact.prompt().notify_one();
-            if let Ok(Err(_)) = timeout(pause, reached.wait_for(|reached| *reached >= revision)).await {
-                return Err(self.end());
-            }
+            let _ = timeout(pause, reached.wait_for(|reached| *reached >= Some(revision))).await;
             pause = (pause * 2).min(PROMPT_PAUSE_MAX);
         }
         Ok(())

@@ -3,8 +3,8 @@
 use std::future::Future;
 
 use quorate_types::{
-    CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Header, KeyValue, Put, Range, RangeAnswer,
-    Revision, Route, Txn, TxnResult, WriteAnswer,
+    CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Header, KeyValue, Level, Put, Range,
+    RangeAnswer, Revision, Route, Txn, TxnResult, WriteAnswer,
 };
 use tonic::{Request, Response, Status};
 
@@ -33,6 +33,8 @@ impl KvApi for Client {
             let mut plan = self.plan(Kind::Read, route_of_read(consistency), options)?;
             // Scripts test a member with a single read, and give it as the only endpoint.
             plan.keeps_to_endpoints = plan.route == Route::Any && self.view().cluster().is_none();
+            let is_current = consistency.level == Level::Linearizable && range.revision == 0;
+            let seen = self.view().revision();
             let in_flight = self.kv_call_started();
             let request =
                 v1::RangeRequest { query: Some(range.into()), consistency: Some(consistency.into()) };
@@ -40,6 +42,9 @@ impl KvApi for Client {
             let answered = self.call(&plan, || request.clone(), send).await?;
             let answer = answer::range(answered.message, consistency.level)?;
             self.learn_from_read(&answered.endpoint, &answer.header, answer.evidence.leader_id)?;
+            if is_current && answer.header.revision < seen {
+                self.view().roll_back(answer.header.revision);
+            }
             Ok(answer)
         })
     }

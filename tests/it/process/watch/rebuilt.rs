@@ -1,9 +1,9 @@
-//! Cursors that outlive their cluster.
+//! Cursors that outlive their cluster, or its history.
 
 use std::fs;
 
 use futures::TryStreamExt;
-use quorate::{Error, KeyRange};
+use quorate::{Error, KeyRange, WatchUpdate};
 use quorate_client::pb::{
     metadata::CLUSTER_ID,
     v1::{self, watch_client::WatchClient},
@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use crate::support::{
     SOON,
     cluster::{Cluster, Spec},
+    eventually,
     load::connect,
 };
 
@@ -52,5 +53,41 @@ async fn every_watcher_of_a_rebuilt_cluster_gets_an_error() -> Result<(), Error>
     }
     let own = cluster.cli(&[&watch[..], &["--cluster-id", &current.cluster_id.to_string()]].concat());
     assert_eq!(own.expect(0).stdout, "put\tk\tnew\n");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirrors_and_new_watches_follow_a_store_that_has_gone_back() -> Result<(), Error> {
+    let mut cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
+    let snapshot = tempfile::tempdir().expect("a directory");
+    cluster.stop(1);
+    cluster.copy_data(1, snapshot.path());
+    cluster.launch(1, &[]);
+    cluster.wait_ready(1).await;
+
+    let client = connect(&cluster);
+    for _ in 0..10 {
+        client.put("flags/payments", "on").await?;
+    }
+    let synced = client.mirror("flags/").await?;
+    let unattended = client.mirror("flags/").await?;
+
+    cluster.kill(1);
+    fs::remove_dir_all(cluster.data_dir(1)).expect("its data");
+    fs::rename(snapshot.path(), cluster.data_dir(1)).expect("the snapshot");
+    cluster.launch(1, &[]);
+    cluster.wait_ready(1).await;
+    cluster.cli(&["put", "flags/payments", "off"]).expect(0);
+
+    assert_eq!(synced.sync().await?.value("flags/payments"), Some(&"off".into()));
+    eventually("the other mirror reloads by itself", SOON, async || {
+        let is_off = unattended.snapshot().value("flags/payments") == Some(&"off".into());
+        is_off.then_some(()).ok_or(format!("{unattended:?}"))
+    })
+    .await;
+
+    let revision = client.get("k").await?.header.revision;
+    let created = client.watch(KeyRange::key("k")).await?.try_next().await?;
+    assert!(matches!(&created, Some(WatchUpdate::Created(at)) if at.revision == revision), "{created:?}");
     Ok(())
 }

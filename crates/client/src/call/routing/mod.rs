@@ -94,6 +94,11 @@ impl ClusterView {
         self.revision = self.revision.max(revision);
     }
 
+    /// Forgets the revisions that the store has lost, because new watches would skip their numbers.
+    pub fn roll_back(&mut self, revision: u64) {
+        self.revision = revision;
+    }
+
     /// The cluster that this client belongs to, once a member has responded.
     pub fn cluster(&self) -> Option<u64> {
         self.cluster
