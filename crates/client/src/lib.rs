@@ -279,7 +279,7 @@ impl ClientBuilder {
     /// # Errors
     /// `Invalid` if there is no endpoint, one is not an address, its scheme contradicts the TLS setting, or
     /// the TLS files or the credentials cannot be used; `TooLarge` for more than 64 endpoints.
-    pub fn build(mut self) -> Result<Client, Error> {
+    pub fn build(self) -> Result<Client, Error> {
         let mut unique = Vec::new();
         for endpoint in self.endpoints.iter().flat_map(|list| input::Address::split_list(list)) {
             let endpoint = connection::plain_address(endpoint, self.tls.is_some())?;

@@ -242,8 +242,15 @@ impl Node {
     }
 
     /// Returns the members for a client. A new member may know none yet, and a client that takes its endpoints
-    /// from the answer would be left without any.
+    /// from the answer would be left without any. A member that stands aside refuses too, because the answer would bind
+    /// the client to a cluster that does not serve.
     pub fn known_members(&self) -> Result<Vec<Member>, Error> {
+        self.inner.guard.check_serves()?;
+        self.members_once_known()
+    }
+
+    /// Like [`Node::known_members`], for a caller that has no other member to turn to.
+    pub fn members_once_known(&self) -> Result<Vec<Member>, Error> {
         let members = self.members_with_live_leader();
         if members.is_empty() {
             return Err(Error::NotReady("it does not know the members of its cluster yet".to_owned()));

@@ -9,6 +9,7 @@ use quorate_common::pb::{
     v1,
 };
 use quorate_node::{Node, ScheduledBackups, Status};
+use quorate_store::state::Caller;
 use quorate_transport::Connections;
 use quorate_types::{Header, Limits, MemberChange};
 use tonic::{Request, Response, metadata::BinaryMetadataValue};
@@ -120,7 +121,12 @@ impl v1::cluster_server::Cluster for Handlers {
     async fn members(&self, request: Request<v1::MembersRequest>) -> Reply<v1::MembersResponse> {
         let (call, _) = RpcContext::split(request)?;
         let header = Some(self.node.header(call.id()).into());
-        call.respond(self.node.known_members().map(|members| v1::MembersResponse { header, members }))
+        // The workers that share an embedded member see it as its own program does, also while it stands aside.
+        let members = match call.caller() {
+            Caller::Trusted => self.node.members_once_known(),
+            _ => self.node.known_members(),
+        };
+        call.respond(members.map(|members| v1::MembersResponse { header, members }))
     }
 
     async fn change_members(

@@ -124,6 +124,10 @@ impl Client {
                 self.record(address, Observation::HasLeader(has_leader || !has_choice));
             }
             Err(error @ Error::Connection { .. }) => return Err(error),
+            // The member is new, or stands aside. Calls prefer the others, but `status` needs the connection.
+            Err(error @ Error::NotReady(_)) if !is_advertised => {
+                self.record(address, Observation::Failed(error));
+            }
             Err(_) if !needs_proof => {}
             Err(error) if error.refusal().is_none() => return Err(not_connected(address, error)),
             Err(_) => {

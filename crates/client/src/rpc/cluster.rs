@@ -21,7 +21,7 @@ use crate::{
     connection::{Connection, not_connected, pipeline::Transport, services},
     pb::{
         convert::{self, RequestKind},
-        metadata::REJOINS,
+        metadata::{CLUSTER_ID, REJOINS},
         v1::{self, maintenance_client::MaintenanceClient},
     },
 };
@@ -107,7 +107,8 @@ impl Client {
         })
     }
 
-    /// Reads the status of the member at `endpoint`. Makes one attempt and never fails over.
+    /// Reads the status of the member at `endpoint`. Makes one attempt and never fails over. A member that stands
+    /// aside reports its conflict whatever its cluster is, and does not bind the client to that cluster.
     ///
     /// ```no_run
     /// # async fn example(client: quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -131,9 +132,16 @@ impl Client {
         boxed(async move {
             let endpoint = &self.plain_address(endpoint)?;
             let plan = self.plan(Kind::Read, Route::Any, options)?;
-            let send =
-                |to: Transport, request| async move { services::cluster(to.channel).status(request).await };
+            let send = |to: Transport, mut request: tonic::Request<v1::StatusRequest>| async move {
+                // The cluster is compared below, once it is known whether the member serves.
+                request.metadata_mut().remove(CLUSTER_ID);
+                services::cluster(to.channel).status(request).await
+            };
             let status = self.call_member(&plan, endpoint, v1::StatusRequest {}, &send).await?;
+            if status.conflict.as_ref().is_some_and(|conflict| !conflict.is_serving) {
+                return Ok(status);
+            }
+
             let header = status.header.clone().unwrap_or_default().into();
             let leader = Some(status.leader_id).filter(|id| *id != 0);
             self.learn_from_read(endpoint, &header, leader)?;

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use quorate_client::pb::v1;
 use serde_json::json;
 
-use super::{newest, reach, require_one_cluster};
+use super::{newest, reach, require_one_cluster, why_aside};
 use crate::{Context, Failure, OutputForm, output, success_if};
 
 pub async fn health(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
@@ -14,13 +14,19 @@ pub async fn health(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
     context.client.ready().timeout(timeout).await?;
     let members = context.client.members(context.options()).await?.members;
     let statuses = join_all(members.iter().map(|member| reach::status(context, member, timeout / 2)));
-    let (statuses, clusters) = tokio::join!(statuses, require_one_cluster(context));
-    clusters?;
+    let (statuses, endpoints) = tokio::join!(statuses, require_one_cluster(context));
+    let endpoints = endpoints?;
+
     let refusals = newest(statuses.iter().flatten()).into_iter().flat_map(|status| &status.write_refusals);
     let mut problems: Vec<_> = refusals.map(|why| format!("writes are refused: {why}")).collect();
     for (member, status) in members.iter().zip(statuses) {
         problems.extend(problem(status).map(|problem| format!("member {} {problem}", member.id)));
     }
+    for (endpoint, status) in endpoints {
+        let why = status.as_ref().ok().and_then(why_aside);
+        problems.extend(why.map(|why| format!("{endpoint} stands aside: {why}")));
+    }
+
     let (is_healthy, count) = (problems.is_empty(), members.len());
     output::unless_closed(match context.global.output {
         OutputForm::Json => {

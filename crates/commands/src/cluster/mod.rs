@@ -100,8 +100,23 @@ pub(super) async fn status(context: &mut Context<'_>, stages: bool) -> Result<Ex
         print_index(context.out, &answers)?;
         print_failed_backups(context.out, &answers)?;
     }
+
+    let clusters: BTreeSet<_> =
+        successes(&answers).filter_map(|it| Some(it.header.as_ref()?.cluster_id)).collect();
     require_one(answers)?;
+    if clusters.len() > 1 {
+        return Err(Failure::new(
+            3,
+            Error::WrongCluster("the endpoints belong to different clusters".into()),
+        ));
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the description of the conflict for which a member does not serve.
+fn why_aside(status: &v1::StatusResponse) -> Option<&str> {
+    let conflict = status.conflict.as_ref().filter(|conflict| !conflict.is_serving)?;
+    Some(&conflict.description)
 }
 
 fn print_outage(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
@@ -219,8 +234,8 @@ fn milliseconds(micros: u64) -> String {
 /// Returns each member's lag in log entries, as reported by the leader of the newest term.
 fn lag_by_member(answers: &Answers<v1::StatusResponse>) -> BTreeMap<u64, u64> {
     let term = |status: &&v1::StatusResponse| status.header.as_ref().map_or(0, |header| header.term);
-    let leader =
-        successes(answers).filter(|status| status.role() == v1::MemberRole::RoleLeader).max_by_key(term);
+    let serving = successes(answers).filter(|status| why_aside(status).is_none());
+    let leader = serving.filter(|status| status.role() == v1::MemberRole::RoleLeader).max_by_key(term);
     let Some(leader) = leader else { return BTreeMap::new() };
     let peers = leader.lag.iter().map(|lag| (lag.id, lag.entries));
     peers.chain([(leader.id, 0)]).collect()
@@ -322,14 +337,15 @@ fn kind(member: &v1::Member) -> String {
     }
 }
 
-/// Fails if the endpoints belong to different clusters, because the member list would describe only one of
-/// those clusters. An endpoint that does not answer within [`CLUSTER_TIMEOUT`] is ignored.
-async fn require_one_cluster(context: &Context<'_>) -> Result<(), Failure> {
+/// Returns each endpoint's status. Fails if they serve different clusters, because the member list would describe only
+/// one of those. An endpoint that does not answer within [`CLUSTER_TIMEOUT`] is ignored.
+async fn require_one_cluster(context: &Context<'_>) -> Result<Answers<v1::StatusResponse>, Failure> {
     let query = async |endpoint: &str, options: CallOptions| {
         let timeout = options.timeout.map_or(CLUSTER_TIMEOUT, |timeout| timeout.min(CLUSTER_TIMEOUT));
         context.client.status(endpoint, CallOptions { timeout: Some(timeout), ..options }).await
     };
-    foreign_cluster(&query_all(context, query).await).map_or(Ok(()), |error| Err(error.into()))
+    let answers = query_all(context, query).await;
+    foreign_cluster(&answers).map_or(Ok(answers), |error| Err(error.into()))
 }
 
 /// Returns the error of the first endpoint that belongs to another cluster.

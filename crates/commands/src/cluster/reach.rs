@@ -6,7 +6,7 @@ use futures::future::join_all;
 use quorate_client::pb::v1;
 use quorate_types::{CallOptions, NodeId};
 
-use super::CLUSTER_TIMEOUT;
+use super::{CLUSTER_TIMEOUT, why_aside};
 use crate::Context;
 
 /// Returns the members without a vote that have acknowledged nothing to the leader, and do not say that they
@@ -36,7 +36,10 @@ pub(super) async fn status(
     addresses.insert(member.client_addr.clone());
     let options = CallOptions { timeout: Some(timeout), ..context.options() };
     let answers = addresses.iter().map(|address| context.client.status(address, options.clone()));
-    join_all(answers).await.into_iter().flatten().find(|status| status.id == member.id)
+    let with_id = join_all(answers).await.into_iter().flatten().filter(|status| status.id == member.id);
+
+    // A process that stands aside may have the same id in another cluster.
+    with_id.min_by_key(|status| why_aside(status).is_some())
 }
 
 pub(super) fn advice(member: &v1::Member) -> String {

@@ -86,6 +86,9 @@ impl Node {
     /// Catches up with the leader, so that a refusal can be decided again. If that is impossible, the caller is
     /// told to try elsewhere, unless it has no credentials at all.
     pub async fn reconsider(&self, refusal: Error, deadline: Instant) -> Result<(), Error> {
+        // The users of a cluster that stands aside say nothing about the cluster that the caller wants.
+        self.inner.guard.check_serves()?;
+
         let call = Call { deadline, ..self.begin(CallOptions::default()) };
         let caught_up = match self.lacks_leader() {
             true => Err(Error::NoLeader),

@@ -1,6 +1,7 @@
 //! Replicas that have only their own addresses and the list of all peers, as real processes.
 
 mod balancer;
+mod clients;
 mod conflicts;
 mod example;
 mod returns;
