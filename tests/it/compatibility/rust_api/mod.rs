@@ -3,6 +3,7 @@
 //!
 //! Most of the modules are checked by the compiler alone.
 
+mod conflicts_and_probes;
 mod jobs_and_owners;
 mod lab;
 mod losses_and_scopes;
