@@ -26,6 +26,28 @@ async fn an_empty_list_in_a_file_starts_no_cluster() {
 }
 
 #[tokio::test]
+async fn a_member_with_data_starts_with_an_empty_list_and_warns() {
+    let mut machine = Machine::new();
+    let file = machine.dir.path().join("quorate.toml").display().to_string();
+    let own = format!("advertise_peer = '{}'\nadvertise_client = '{}'", machine.peer, machine.client);
+    let serve = |settings: &str| {
+        fs::write(&file, format!("{settings}\n{own}")).expect("a file");
+        let mut command = cli::command();
+        command.args(["serve", "--config", &file]);
+        command
+    };
+    machine.spawn(serve(""));
+    machine.wait_until_ready().await;
+    machine.cli(&["put", "greeting", "hello"]).expect(0);
+    machine.stop().await;
+
+    machine.spawn(serve("peers = []"));
+    machine.wait_for_log(&["peers is empty, and is ignored"]).await;
+    machine.wait_until_ready().await;
+    super::serve::assert_has_greeting(&machine, &[]);
+}
+
+#[tokio::test]
 async fn a_program_with_an_empty_list_is_told_so() {
     let machine = Machine::new();
     let config = Config::replica(machine.disk(), &machine.peer, Vec::<String>::new());
