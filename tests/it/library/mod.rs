@@ -4,6 +4,7 @@ mod cluster;
 mod conflicts;
 mod exactly_once;
 mod faults;
+mod lease_ids;
 mod lifecycle;
 mod local_reads;
 mod mirror;

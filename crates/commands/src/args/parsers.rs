@@ -24,7 +24,7 @@ pub fn lease_id(text: &str) -> Result<u64, ParseIntError> {
     if let Some(digits) = text.strip_prefix("0x").or(is_hex.then_some(text)) {
         return u64::from_str_radix(digits, 16);
     }
-    if text.len() == 14 && text.starts_with("10000") {
+    if text.len() == 14 && text.starts_with("1000") {
         note(format_args!("the lease id {text} is read as decimal: if it is hexadecimal, write 0x{text}"));
     }
     // Scripts that read JSON numbers as doubles add a `.0`. From 2^53, they may also have rounded the id.

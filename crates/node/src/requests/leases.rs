@@ -134,7 +134,9 @@ impl Node {
         cooperate().await;
         // An older format refuses some of etcd's ids, and generates ids that JavaScript rounds. Neither affects the
         // embedding program. It skips this read, which could fail in an outage that its write would outlast.
-        if self.origin != Origin::Program {
+        if self.origin == Origin::Program {
+            self.await_first_log_format(&mut options).await?;
+        } else {
             self.confirm_log_format(SKIPPING_FORMAT, &mut options).await?;
         }
         self.write(self.grant_operation(requester, grant)?, options, result_of!(Grant)).await
@@ -150,8 +152,13 @@ impl Node {
         let log_format = self.inner.members.log_format();
         requester.check_id(grant.id, log_format)?;
         let limits = &self.inner.base.config.limits;
+        let applied_index = self.inner.state.view().applied.map_or(0, |at| at.index);
         // A member of the first release ignores the lowest id, and would generate another id than the others.
-        let generated_id_min = if log_format == 1 { 0 } else { requester.generated_id_min() };
+        let generated_id_min = if log_format == 1 {
+            0
+        } else {
+            requester.generated_id_min(self.inner.base.cluster_id, applied_index)
+        };
         let auth = self.auth();
         let user = self.caller.name().and_then(|name| auth.user(name));
         let others = user.map(|user| self.inner.state.held_by_others(user.id)).unwrap_or_default();

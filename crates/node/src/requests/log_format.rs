@@ -24,4 +24,17 @@ impl Node {
         }
         Ok(is_reached())
     }
+
+    /// Waits until this member has applied its cluster's first membership. Until then it assumes format 1, in which all
+    /// clusters generate the same lease ids. The wait is deducted from the timeout in `options`.
+    pub(crate) async fn await_first_log_format(&self, options: &mut CallOptions) -> Result<(), Error> {
+        if self.inner.members.log_format() == 1 {
+            let call = self.begin(options.clone());
+            // The membership is entry 0, and commits together with the first leader's entry.
+            self.inner.applied.wait_for(1, &call).await?;
+            let waited = self.inner.base.env.now().since(call.began);
+            options.timeout = options.timeout.map(|timeout| timeout.saturating_sub(waited));
+        }
+        Ok(())
+    }
 }

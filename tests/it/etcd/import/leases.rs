@@ -28,7 +28,11 @@ async fn leases_keep_any_id_and_end_with_those_of_the_source() {
     let stores = Stores::start().await;
     let Stores { source, target, .. } = &stores;
     // The target would generate these ids next, for example for the session of the import.
-    let ids: Vec<LeaseId> = ((1 << 52) + 20..(1 << 52) + 30).chain([(1 << 62) + 40, u64::MAX - 5]).collect();
+    let generated = Grant { id: 0, ttl: TTL, session: false };
+    let last = target.grant(generated, CallOptions::default()).await.expect("a lease").result.id;
+    target.revoke(last, CallOptions::default()).await.expect("a revocation");
+    let last_for_etcd = last - (1 << 52) + (1 << 62);
+    let ids: Vec<LeaseId> = (last + 20..last + 30).chain([last_for_etcd + 40, u64::MAX - 5]).collect();
     for id in ids.iter().rev() {
         grant(&stores, *id).await;
     }
