@@ -23,6 +23,7 @@ mod recover;
 mod reset_root;
 mod restore;
 mod serve;
+mod set_aside;
 mod usage_error;
 
 use std::{
@@ -150,7 +151,10 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
         let late = |_| Error::deadline("the SRV records of the endpoints");
         global.endpoints = timeout(global.timeout, discover(&global.endpoints)).await.map_err(late)??;
     }
-    if matches!(cli.command, Command::Serve(_) | Command::Restore(_) | Command::Recover { .. }) {
+    if matches!(
+        cli.command,
+        Command::Serve(_) | Command::Restore(_) | Command::Recover { .. } | Command::SetAside { .. }
+    ) {
         quorate_backup::private::restrict_new_files();
     }
     match cli.command {
@@ -167,6 +171,7 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
         Command::Backup(command) => backup::run(&mut Context::new(global, out, false)?, command).await,
         Command::Restore(args) => restore::run(*args, global.output, out).await,
         Command::Recover { data_dir, yes } => recover::run(data_dir, yes, global.output, out).await,
+        Command::SetAside { data_dir } => set_aside::run(data_dir, global.output, out).await,
         Command::ResetRoot { data_dir } => reset_root::run(&data_dir, global.output, out).await,
         Command::Cert(command) => cert::run(command, out),
         Command::Completion { shell } => {

@@ -29,9 +29,9 @@ pub(super) fn adopt(command: &Command) -> Result<(), Failure> {
             .config
             .load()
             .map_or(Ok(()), |config| act_as_owner(&nearest_existing(&config.data_dir), IDENTITY)),
-        Command::Recover { data_dir, .. } | Command::ResetRoot { data_dir } => {
-            act_as_owner(data_dir, IDENTITY)
-        }
+        Command::Recover { data_dir, .. }
+        | Command::SetAside { data_dir }
+        | Command::ResetRoot { data_dir } => act_as_owner(data_dir, IDENTITY),
         Command::Cluster(args) => act_as_owner(&args.dir, super::cluster::SETTINGS),
         _ => Ok(()),
     }

@@ -40,7 +40,7 @@ pub(super) async fn run(
     note_deleted_locks(&restored);
     note(format_args!(
         "now start the member: quorate serve --id {id} --data-dir {shown} --member {id}={},{}\n\
-         If it has the setting `peers`, start it as usual instead, and the other replicas with empty data directories",
+         If it has the setting `peers`, start it as usual instead, and the other replicas after `quorate set-aside`",
         own.peer, own.client
     ));
     Ok(ExitCode::SUCCESS)

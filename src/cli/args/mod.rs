@@ -77,6 +77,13 @@ pub enum Command {
         #[arg(long)]
         yes: bool,
     },
+    /// Move the data of a stopped member into a subdirectory. The member then starts without data.
+    #[command(after_help = help::SET_ASIDE)]
+    SetAside {
+        /// Data directory of the member, which must not be running.
+        #[arg(long, value_name = "DIR")]
+        data_dir: PathBuf,
+    },
     /// Give the user root a new password, if the old one is lost. Needs access to a member's files.
     #[command(after_help = help::RESET_ROOT)]
     ResetRoot {

@@ -22,7 +22,7 @@ fn accepts(command: &str, option: &str) -> bool {
         "serve" => matches!(option, "tls_cert" | "tls_key"),
         "restore" => matches!(option, "output" | "tls_cert" | "tls_key"),
         "cert" | "completion" | "manual" | "guard-locked" | "run-health-check" => false,
-        "check" | "recover" | "reset-root" | "run-locked" => option == "output",
+        "check" | "recover" | "reset-root" | "run-locked" | "set-aside" => option == "output",
         "cluster" => option == "output" || for_login,
         "playground" => option == "output",
         "console" => matches!(option, "endpoints" | "output" | "timeout") || for_tls || for_login,

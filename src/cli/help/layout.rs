@@ -9,7 +9,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Locks and elections", &["lock", "locks", "elect", "observe"]),
     ("Operate", &["member", "members", "transfer-leader", "compact", "upgrade"]),
     ("Monitor", &["status", "health", "console", "hash"]),
-    ("Back up and migrate", &["backup", "restore", "recover", "export", "load", "import"]),
+    ("Back up and migrate", &["backup", "restore", "recover", "set-aside", "export", "load", "import"]),
     ("Secure", &["user", "role", "auth", "cert", "reset-root"]),
     ("Test", &["check", "torture", "bench"]),
     ("Shell", &["completion", "manual"]),

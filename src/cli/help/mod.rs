@@ -136,11 +136,19 @@ and answer no after noting its last log entry. Recover the member whose last ent
 highest term, breaking ties by the highest index. Writes that it lacks are lost. The new cluster has \
 only this member, with its old id and addresses; others can join it. It gets a new cluster id, and \
 revisions far above the old ones, which are compacted. The other old members must never run again. The \
-old data is kept in DIR/before-recovery.
+old data is kept in DIR/before-recovery, or in DIR/before-recovery-2 and so on.
 
 Examples:
   quorate recover --data-dir data
   quorate recover --data-dir data --yes -o json";
+
+pub(super) const SET_ASIDE: &str = "\
+Moves the data to DIR/set-aside, or to DIR/set-aside-2 and so on, and prints that path. Nothing is \
+copied, overwritten or deleted, and DIR may be a mount point. For `serve` and `restore`, DIR then counts \
+as empty. To undo it before the member starts again, move the contents of the subdirectory back.
+
+Examples:
+  quorate set-aside --data-dir data";
 
 pub(super) const RESET_ROOT: &str = "\
 Run this on the machine of any member, as a user who may write to its data directory. The member must be \

@@ -86,6 +86,7 @@ async fn root_leaves_only_files_of_the_members_user() {
     machine.cluster.kill(1);
     machine.run_as_root(&["recover"]).expect(2);
     machine.run_as_root(&["recover", "--yes"]).expect(0);
+    machine.run_as_root(&["set-aside"]).expect(0);
 
     fs::rename(&machine.data, machine.dir.path().join("old")).unwrap();
     chown(machine.dir.path(), Some(USER), Some(USER)).unwrap();

@@ -168,7 +168,7 @@ impl Operator {
 
     fn move_data_away(&self, id: u64) {
         let data = self.cluster.data_dir(id);
-        fs::rename(&data, data.with_extension("old")).expect("a rename");
+        cli::run(&["set-aside", "--data-dir", &data.to_string_lossy()]).expect(0);
     }
 
     /// Starts a member, with local ports instead of the addresses in the document. Waits until it is a voter.

@@ -21,7 +21,7 @@ use quorate_telemetry::warn;
 use quorate_types::{CallOptions, Error, ROOT, Secret};
 use tokio::time::{sleep, timeout};
 
-use crate::{Inner, Node, base::IDLE_TICK, data_dir::identity::has_identity, login::hash_password};
+use crate::{Inner, Node, base::IDLE_TICK, data_dir::contents::has_identity, login::hash_password};
 
 /// The file with the hash.
 const REQUEST: &str = "reset-root-request";

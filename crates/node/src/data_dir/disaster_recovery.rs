@@ -18,9 +18,11 @@ use quorate_store::state::snapshot::backup;
 use quorate_types::{ClusterId, Error, LogId, NodeId, input::Address};
 
 use super::{
+    contents::{DATA, IDENTITY, Occasion, RECOVERED, RECOVERY, remove_dir},
     crash_recovery::{RecoveredState, recover},
-    identity::{DataDir, Identity, RECOVERY, remove_dir},
+    identity::{DataDir, Identity},
     restore_backup::{RestorePoint, RestoredCluster, restore_after},
+    set_aside::move_entry,
     stores::{Disks, Stores},
 };
 
@@ -51,7 +53,6 @@ impl Survivor {
         let dir = DataDir::open(&config, Arc::new(Disks))?;
         // An earlier recovery may have been interrupted.
         dir.roll_back_replace()?;
-        dir.refuse_former_data()?;
         let identity = dir.stored_identity()?;
         let identity = identity
             .ok_or_else(|| Error::Invalid(format!("{} contains no member data", data_dir.display())))?;
@@ -76,7 +77,7 @@ impl Survivor {
     }
 
     /// Founds a new cluster that consists of this member alone, with the same id and addresses. The old data
-    /// is kept in the `before-recovery` directory. Returns the new cluster and the member's addresses. This
+    /// is set aside, in a subdirectory. Returns the new cluster and the member's addresses. This
     /// call blocks.
     ///
     /// # Errors
@@ -88,11 +89,11 @@ impl Survivor {
             .map_err(|error| Error::Invalid(dir.explain(format!("cannot copy the data: {error}"))));
         let founded = own.and_then(|own| {
             let members = [(config.id, own.clone())].into();
-            let new = Config { data_dir: work.join("new"), members, ..config };
+            let new = Config { data_dir: dir.join(RECOVERED), members, ..config };
             let backup = Location::parse(&work.join(BACKUP).to_string_lossy())?;
             let predecessors = identity.memory().origin.unwrap_or_default().predecessors;
             let restored = restore_after(predecessors, &new, &backup, RestorePoint::Newest)?;
-            dir.replace(&new.data_dir)?;
+            dir.replace()?;
             Ok((restored, own))
         });
         dir.roll_back_replace()?;
@@ -100,6 +101,47 @@ impl Survivor {
         let _ = remove_dir(&work);
         founded
     }
+}
+
+impl DataDir {
+    /// Sets the member's data aside, and puts the recovered data in its place. The identity comes last, so a member cannot
+    /// start with incomplete data.
+    fn replace(&self) -> Result<(), Error> {
+        self.set_aside(Occasion::Recovery)?;
+
+        let new = self.join(RECOVERED);
+        let moved = DATA.iter().chain(&[IDENTITY]).try_for_each(|name| move_entry(name, &new, self.path()));
+        moved.map_err(|error| {
+            Error::Invalid(
+                self.explain(format!("cannot replace the data in {}: {error}", self.path().display())),
+            )
+        })
+    }
+
+    /// Undoes [`DataDir::replace`] if it was interrupted.
+    pub(super) fn roll_back_replace(&self) -> Result<(), Error> {
+        self.resume_setting_aside()?;
+        if !self.is_recovering() {
+            return Ok(());
+        }
+        move_back(self.path()).map_err(|error| {
+            Error::Invalid(format!("cannot move the old data back into {}: {error}", self.path().display()))
+        })
+    }
+}
+
+/// Returns the data that the last recovery has set aside to `dir`, and the recovered data to where it was built.
+fn move_back(dir: &Path) -> io::Result<()> {
+    let Some(former) = Occasion::Recovery.names_in(dir)?.pop() else { return Ok(()) };
+    let former = dir.join(former);
+    for name in DATA.iter().chain(&[IDENTITY]).filter(|name| former.join(name).exists()) {
+        move_entry(name, dir, &dir.join(RECOVERED))?;
+        move_entry(name, &former, dir)?;
+    }
+
+    // The subdirectory stays if an operator has put something else into it.
+    let _ = fs::remove_dir(former);
+    Ok(())
 }
 
 /// Applies the whole log to a copy of the state and writes the result as a backup. Returns the member's
@@ -127,7 +169,10 @@ fn save(
     let (_, encoded) =
         machine.membership().ok_or_else(|| io::Error::other("it contains no cluster membership"))?;
     let (membership, _) = decode_membership(encoded).map_err(io::Error::other)?;
-    let own = membership.get_node(&identity.node_id).cloned().unwrap_or_default();
+    let Some(own) = membership.get_node(&identity.node_id) else {
+        // The log of a removed member may end with its removal. It can start at any address.
+        return Ok(Config::standalone("").advertised());
+    };
     // Earlier releases stored addresses as they were typed. The member announces its own when it starts.
     let client = Address::parse(&own.client_addr).map(|address| address.to_string()).unwrap_or_default();
     Ok(MemberAddr { peer: Address::tidy(&own.peer_addr), client })

@@ -17,7 +17,7 @@ use std::{
 
 use quorate_common::env::Env;
 use quorate_config::{Config, blame_data_dir};
-use quorate_identity::{IdentityRefusal, Memory};
+use quorate_identity::Memory;
 use quorate_store::{
     FileLock,
     atomic_file::{self, ignore_not_found},
@@ -27,8 +27,11 @@ use quorate_types::{ClusterId, Error, LogId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    permissions,
-    placeholders::is_placeholder,
+    contents::{
+        DATA, IDENTITY, JOIN_KEY, LOCK, RECOVERED, RESTORING, has_identity, older_data, refuse_foreign,
+        remove_dir,
+    },
+    permissions::{self, unusable},
     settings::is_founder,
     stores::{FreeSpace, Stores},
 };
@@ -43,37 +46,6 @@ const DIVERGED_FORMAT: u32 = 3;
 const UPGRADED_FORMAT: u32 = 2;
 /// The format of a data directory until its cluster has reached [`FENCED_FORMAT`](quorate_raft::format::FENCED_FORMAT).
 const FIRST_FORMAT: u32 = 1;
-/// The file that makes a directory a member's.
-pub const IDENTITY: &str = "identity.toml";
-const LOCK: &str = "LOCK";
-/// The socket through which the workers of a Python program reach the member that they share.
-pub const WORKERS_SOCKET: &str = "workers.sock";
-/// The subdirectories that hold a member's data.
-pub(super) const DATA: [&str; 3] = ["log", "state", "snapshots"];
-/// The file that holds the join key, which identifies a joining member until it has an id.
-const JOIN_KEY: &str = "join.key";
-/// The file that exists while a backup is being restored.
-const RESTORING: &str = "restoring";
-/// The files that an unused directory may contain: leftovers from an interrupted startup or recovery.
-const HARMLESS: [&str; 11] = [
-    LOCK,
-    WORKERS_SOCKET,
-    RESTORING,
-    JOIN_KEY,
-    "join.tmp",
-    "identity.tmp",
-    IdentityRefusal::FORMER_CLUSTER,
-    "former-cluster.tmp",
-    SET_ASIDE,
-    REMOVED,
-    RECOVERY,
-];
-/// The subdirectory for the data that a member had before a disaster recovery.
-const SET_ASIDE: &str = "before-recovery";
-/// The subdirectory for the data that a replica had when it last left its cluster.
-pub(super) const REMOVED: &str = "before-removal";
-/// The subdirectory for the temporary files of a disaster recovery.
-pub const RECOVERY: &str = "recovery";
 /// The operating system's messages for a full disk and an exhausted quota. Errors are matched by text because
 /// they have already been converted to strings.
 pub const NO_SPACE: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
@@ -211,7 +183,8 @@ impl Drop for DataDir {
 }
 
 impl DataDir {
-    /// Creates the directory if it does not exist, locks it, and makes it private to its owner.
+    /// Creates the directory if it does not exist, locks it, and makes it private to its owner. If a crash has
+    /// left its data half set aside, this completes the move.
     pub fn open(config: &Config, stores: Arc<dyn Stores>) -> Result<DataDir, StartError> {
         let path = config.data_dir.clone();
         super::settings::warn_about_unspecified_address(config);
@@ -245,7 +218,10 @@ impl DataDir {
         })?;
         permissions::make_private(&path);
         LOCKED.lock().push(canonical.clone());
-        Ok(DataDir { path, stores, canonical, _lock: lock })
+
+        let dir = DataDir { path, stores, canonical, _lock: lock };
+        dir.resume_setting_aside()?;
+        Ok(dir)
     }
 
     pub fn join(&self, name: &str) -> PathBuf {
@@ -295,47 +271,9 @@ impl DataDir {
         toml::from_str(&text).map(Some).map_err(damaged)
     }
 
-    /// Replaces the member's data with the data in the directory `new`. The old data is moved to the
-    /// subdirectory [`SET_ASIDE`]. The identity file is absent during the swap, so a member cannot start with
-    /// incomplete data.
-    pub fn replace(&self, new: &Path) -> Result<(), Error> {
-        let former = self.join(SET_ASIDE);
-        let moved = fs::create_dir_all(&former)
-            .and_then(|()| move_all([IDENTITY].into_iter().chain(DATA), &self.path, &former))
-            .and_then(|()| move_all(DATA.into_iter().chain([IDENTITY]), new, &self.path));
-        moved.map_err(|error| {
-            Error::Invalid(
-                self.explain(format!("cannot replace the data in {}: {error}", self.path.display())),
-            )
-        })
-    }
-
-    /// Undoes [`DataDir::replace`] if it was interrupted.
-    pub fn roll_back_replace(&self) -> Result<(), Error> {
-        let former = self.join(SET_ASIDE);
-        if !self.is_recovering() {
-            return Ok(());
-        }
-        let moved = move_all(DATA.into_iter().chain([IDENTITY]), &former, &self.path);
-        moved.and_then(|()| remove_dir(&former)).map_err(|error| {
-            Error::Invalid(format!("cannot move the old data back from {}: {error}", former.display()))
-        })
-    }
-
     /// Whether a disaster recovery started replacing the data but did not finish.
-    fn is_recovering(&self) -> bool {
-        self.join(RECOVERY).exists() && !self.join(IDENTITY).exists()
-    }
-
-    /// Fails if the directory still contains data from before an earlier recovery.
-    pub fn refuse_former_data(&self) -> Result<(), Error> {
-        match self.join(SET_ASIDE) {
-            former if former.join(IDENTITY).exists() => Err(Error::Invalid(format!(
-                "{} contains data from before an earlier recovery: move or delete it",
-                former.display()
-            ))),
-            _ => Ok(()),
-        }
+    pub(super) fn is_recovering(&self) -> bool {
+        has_identity(&self.join(RECOVERED)) && !has_identity(&self.path)
     }
 
     fn remove_data(&self) -> io::Result<()> {
@@ -386,8 +324,8 @@ impl DataDir {
     fn refuse_data(&self) -> Result<(), Error> {
         if self.is_restoring() {
             return Err(Error::Invalid(format!(
-                "the restore into data directory {} was interrupted: run `quorate restore` again, or empty the \
-                 directory",
+                "the restore into data directory {} was interrupted: run `quorate restore` again, or \
+                 `quorate set-aside`",
                 self.path.display()
             )));
         }
@@ -401,7 +339,7 @@ impl DataDir {
             None => Ok(()),
             Some(name) => Err(Error::Invalid(format!(
                 "data directory {} contains {name}/ but no {IDENTITY}: restore the file, or replace this member. A \
-                 replica with `peers` needs only an empty directory (docs/runbook.md, \"Wiped voter\")",
+                 replica with `peers` needs only `quorate set-aside` (docs/runbook.md, \"Wiped voter\")",
                 self.path.display()
             ))),
         }
@@ -449,10 +387,9 @@ impl DataDir {
     pub fn explain(&self, why: String) -> String {
         match NO_SPACE.iter().any(|text| why.contains(text)) {
             true => {
-                let old =
-                    [SET_ASIDE, REMOVED].into_iter().filter(|name| self.join(name).join("log").exists());
+                let old = older_data(&self.path);
                 let old: String =
-                    old.map(|name| format!(". {} has older data", self.join(name).display())).collect();
+                    old.iter().map(|dir| format!(". {} has older data", dir.display())).collect();
                 format!("disk full under {}: free up space and restart ({why}){old}", self.path.display())
             }
             false if why.contains(DENIED) => {
@@ -466,62 +403,4 @@ impl DataDir {
     pub fn free_space(&self) -> io::Result<FreeSpace> {
         self.stores.free_space(&self.path)
     }
-}
-
-/// Whether a directory belongs to a member.
-pub fn has_identity(path: &Path) -> bool {
-    path.join(IDENTITY).exists()
-}
-
-/// Says why the data directory cannot be used, and what to do about it.
-fn unusable(dir: &Path, error: &io::Error) -> String {
-    use io::ErrorKind::{AlreadyExists, NotADirectory, PermissionDenied, ReadOnlyFilesystem};
-    match error.kind() {
-        AlreadyExists | NotADirectory => "a file is in the way: set data_dir to a directory".to_owned(),
-        PermissionDenied => format!("permission denied: {}, or set data_dir", permissions::remedy(dir)),
-        ReadOnlyFilesystem => "the file system is read-only: mount it writable, or set data_dir".to_owned(),
-        _ => error.to_string(),
-    }
-}
-
-/// Moves the named files and directories, skipping missing ones and overwriting existing targets.
-pub(super) fn move_all(
-    mut names: impl Iterator<Item = &'static str>,
-    from: &Path,
-    to: &Path,
-) -> io::Result<()> {
-    names.try_for_each(|name| {
-        if !from.join(name).exists() {
-            return Ok(());
-        }
-        remove_dir(&to.join(name))?;
-        fs::rename(from.join(name), to.join(name))
-    })
-}
-
-/// Removes a directory and its contents, if it exists.
-pub fn remove_dir(path: &Path) -> io::Result<()> {
-    ignore_not_found(fs::remove_dir_all(path))
-}
-
-/// Fails if the directory contains files but no member data, because it may belong to another program.
-fn refuse_foreign(path: &Path) -> Result<(), Error> {
-    if DATA.iter().chain(&[IDENTITY]).any(|name| path.join(name).exists()) {
-        return Ok(());
-    }
-    let fail = |error: io::Error| {
-        Error::Invalid(format!("cannot read data directory {}: {}", path.display(), unusable(path, &error)))
-    };
-    for entry in fs::read_dir(path).map_err(fail)? {
-        let entry = entry.map_err(fail)?;
-        let name = entry.file_name();
-        if !HARMLESS.iter().any(|known| name == **known) && !is_placeholder(&entry) {
-            return Err(Error::Invalid(format!(
-                "data directory {} is not empty and not a quorate data directory: it holds {}",
-                path.display(),
-                name.display()
-            )));
-        }
-    }
-    Ok(())
 }

@@ -4,13 +4,15 @@
 //! | the directory is | module |
 //! |---|---|
 //! | this member's, after a stop or a crash | `crash_recovery` |
-//! | that of a replica which was removed | `removed` |
+//! | to be emptied, without deleting its data | `set_aside` |
+//! | that of a replica whose data was set aside | `rejoining` |
 //! | made from a backup (`quorate restore`) | `restore_backup` |
 //! | all that is left of a cluster (`quorate recover`) | `disaster_recovery` |
 //!
 //! `identity` and `identity_file` record whose data it is, `permissions` keeps other users out, `settings` admits a
-//! configuration, and `stores` opens the log and the state.
+//! configuration, `contents` names the files, and `stores` opens the log and the state.
 
+pub mod contents;
 pub mod crash_recovery;
 pub mod disaster_recovery;
 pub mod identity;
@@ -18,8 +20,9 @@ pub mod identity_file;
 mod permissions;
 mod placeholders;
 pub mod presence;
-mod removed;
+mod rejoining;
 pub mod restore_backup;
+pub mod set_aside;
 pub mod settings;
 pub mod stores;
 pub mod upkeep;

@@ -1,6 +1,6 @@
 //! Who may use a data directory, and what to do if this user may not.
 
-use std::{fs, os::unix::fs::MetadataExt, path::Path};
+use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
 
 use quorate_backup::private;
 use quorate_telemetry::warn;
@@ -28,4 +28,15 @@ pub fn make_private(dir: &Path) {
 pub fn remedy(dir: &Path) -> String {
     let (user, dir) = (geteuid().as_raw(), dir.display());
     format!("run this as the member's user; if that is this one, run `chown -R {user} {dir}` as root")
+}
+
+/// Says why the data directory cannot be used, and what to do about it.
+pub fn unusable(dir: &Path, error: &io::Error) -> String {
+    use io::ErrorKind::{AlreadyExists, NotADirectory, PermissionDenied, ReadOnlyFilesystem};
+    match error.kind() {
+        AlreadyExists | NotADirectory => "a file is in the way: set data_dir to a directory".to_owned(),
+        PermissionDenied => format!("permission denied: {}, or set data_dir", remedy(dir)),
+        ReadOnlyFilesystem => "the file system is read-only: mount it writable, or set data_dir".to_owned(),
+        _ => error.to_string(),
+    }
 }

@@ -123,7 +123,8 @@ pub(super) fn restore_after(
     dir.undo_restore().map_err(|error| Error::Invalid(format!("cannot empty {shown}: {error}")))?;
     if dir.stored_identity()?.is_some() {
         return Err(Error::Invalid(format!(
-            "data directory {shown} is not empty: it belongs to a member. Move it aside, or choose another"
+            "data directory {shown} is not empty: it belongs to a member. Run `quorate set-aside --data-dir {shown}`, \
+             or choose another"
         )));
     }
     predecessors.insert(backup.summary.cluster_id);

@@ -7,7 +7,7 @@ use quorate_raft::types::Peer;
 use quorate_telemetry::warn;
 use quorate_types::{Error, NodeId, input::Address};
 
-use super::identity::has_identity;
+use super::contents::has_identity;
 
 /// Validates the configuration, and returns it with each address as `host:port`.
 ///

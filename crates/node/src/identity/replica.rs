@@ -28,7 +28,10 @@ use super::{
     waiting::Waiting,
 };
 use crate::{
-    data_dir::identity::{DataDir, Identity},
+    data_dir::{
+        contents::Occasion,
+        identity::{DataDir, Identity},
+    },
     lifecycle::Lifecycle,
     peer_port::PeerPort,
     start_error::StartError,
@@ -78,7 +81,6 @@ pub async fn find_place<Handler: LeaderHandler>(
             Ok(*founding)
         }
         Entrance::Member(own) => {
-            dir.make_room_to_rejoin(own.cluster_id, config.free_bytes_min)?;
             dir.enrol(&own)?;
             // If the first replica loses its disk before anybody has voted, it enrols the founding members again.
             let is_as_listed = |founding: &Config| {
@@ -117,6 +119,11 @@ async fn wait_in_lobby(
             (Step::Bootstrap(_), _) => return Ok(Entrance::Founder(Box::new(as_founder(config)))),
             (Step::Resume, Some(own)) => return Ok(Entrance::Member(Box::new(own))),
             (Step::Join(members), _) => {
+                if let Some(why) = dir.lack_of_room(config.free_bytes_min) {
+                    waiting.report(why);
+                    sleep(RETRY_INTERVAL_MAX).await;
+                    continue;
+                }
                 let request = JoinRequest { process, ..request_for_id(config, dir.join_key(env)?) };
                 match join(&members, &request, env).await {
                     Ok(JoinReply { cluster_id, member_id, .. }) => {
@@ -188,7 +195,7 @@ fn is_restored(dir: &DataDir) -> bool {
 }
 
 fn set_aside(dir: &DataDir, own: &Identity) -> Result<(), Error> {
-    let moved_to = dir.set_aside_removed()?;
+    let moved_to = dir.set_aside(Occasion::Removal)?;
     warn!(id = own.node_id, moved_to = %moved_to.display(), "this replica has left its cluster, and starts without data. If it has served clients since its removal, as old copies of a \
          majority can, only the data that was moved has those writes (docs/runbook.md#lost-writes)");
     Ok(())

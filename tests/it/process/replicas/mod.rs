@@ -6,6 +6,7 @@ mod conflicts;
 mod example;
 mod returns;
 mod serve;
+mod set_aside;
 mod settings;
 mod shrink;
 

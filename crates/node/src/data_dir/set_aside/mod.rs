@@ -1,0 +1,142 @@
+//! Sets a member's data aside: moves it into a new subdirectory, which is then a data directory of its own. The data
+//! directory itself stays, because it may be a mount point. Nothing is copied, overwritten or deleted.
+//!
+//! The subdirectory's name ends with `.partial` until it has everything. After a crash, the next process that opens the
+//! data directory completes the move.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use quorate_config::Config;
+use quorate_store::atomic_file::sync_dir;
+use quorate_telemetry::warn;
+use quorate_types::Error;
+
+use super::{
+    contents::{DATA, IDENTITY, LOCK, MARKS, Occasion, has_member_files},
+    identity::DataDir,
+    permissions::unusable,
+    stores::Disks,
+};
+
+/// Sets the data of a stopped member aside, so that the directory counts as empty. Returns the new subdirectory, or
+/// `None` if there was nothing to move. The data may be damaged. This call blocks.
+///
+/// # Errors
+/// [`Error::Invalid`] if the directory is missing, in use or another program's, or cannot be written.
+pub fn set_aside(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
+    let shown = data_dir.display();
+    let unreadable = |error| Error::Invalid(format!("cannot read {shown}: {}", unusable(data_dir, &error)));
+
+    // A mistyped path must not be created, and must not lose a folder named `log`.
+    let is_ours = has_member_files(data_dir) || data_dir.join(LOCK).exists();
+    if !is_ours && !entries_to_move(data_dir, Occasion::Command).map_err(unreadable)?.is_empty() {
+        return Err(Error::Invalid(format!("{shown} is not a quorate data directory")));
+    }
+
+    let config = Config { data_dir: data_dir.into(), ..Config::default() };
+    let dir = DataDir::open(&config, Arc::new(Disks))?;
+    if entries_to_move(data_dir, Occasion::Command).map_err(unreadable)?.is_empty() {
+        return Ok(None);
+    }
+    dir.set_aside(Occasion::Command).map(Some)
+}
+
+impl DataDir {
+    /// Moves the member's data into a new subdirectory, and returns its path.
+    pub fn set_aside(&self, occasion: Occasion) -> Result<PathBuf, Error> {
+        let moved = begin(self.path(), occasion).and_then(|()| complete(self.path(), occasion));
+        moved.map_err(|error| self.cannot_move(occasion, &error))
+    }
+
+    /// Completes a move that was interrupted.
+    pub(super) fn resume_setting_aside(&self) -> Result<(), Error> {
+        for occasion in Occasion::ALL {
+            // Only an empty directory can be removed. Its move has not begun, and an earlier release may have run since.
+            let partial = self.join(&occasion.partial_name());
+            if !partial.exists() || fs::remove_dir(&partial).is_ok() {
+                continue;
+            }
+
+            let path = complete(self.path(), occasion).map_err(|error| self.cannot_move(occasion, &error))?;
+            warn!(path = %path.display(), "finished setting data aside after an interruption");
+        }
+        Ok(())
+    }
+
+    fn cannot_move(&self, occasion: Occasion, error: &io::Error) -> Error {
+        let partial = self.join(&occasion.partial_name());
+        Error::Invalid(self.explain(format!("cannot move the data to {}: {error}", partial.display())))
+    }
+}
+
+fn begin(dir: &Path, occasion: Occasion) -> io::Result<()> {
+    let partial = dir.join(occasion.partial_name());
+
+    // Releases up to 0.1.4 moved a removed member's data straight to the final name, and its identity last.
+    let earlier = dir.join(occasion.first_name());
+    let has_no_twin = |name: &&str| !(earlier.join(name).exists() && dir.join(name).exists());
+    if occasion == Occasion::Removal && earlier.is_dir() && DATA.iter().chain(&[IDENTITY]).all(has_no_twin) {
+        fs::rename(earlier, partial)?;
+    } else {
+        fs::create_dir(partial)?;
+    }
+    sync_dir(dir)
+}
+
+fn complete(dir: &Path, occasion: Occasion) -> io::Result<PathBuf> {
+    let partial = dir.join(occasion.partial_name());
+    for name in entries_to_move(dir, occasion)? {
+        move_entry(&name, dir, &partial)?;
+    }
+
+    let target = dir.join(occasion.next_name(dir)?);
+    fs::rename(partial, &target)?;
+    sync_dir(dir)?;
+    Ok(target)
+}
+
+/// Lists what is left to move. The identity comes first, because no release starts on data that lacks it.
+fn entries_to_move(dir: &Path, occasion: Occasion) -> io::Result<Vec<String>> {
+    let mut names = vec![IDENTITY.to_owned()];
+    names.extend(DATA.map(String::from));
+
+    // A recovery still needs its own files.
+    if occasion != Occasion::Recovery {
+        names.extend(MARKS.map(String::from));
+    }
+
+    // The operator wants a directory without a past. A removal would keep the replica from bootstrapping a cluster, and
+    // an interrupted recovery needs its subdirectory.
+    if occasion == Occasion::Command {
+        names.extend(Occasion::Removal.names_in(dir)?);
+        names.extend(Occasion::Recovery.names_in(dir)?);
+    }
+
+    names.retain(|name| dir.join(name).exists());
+    Ok(names)
+}
+
+/// Moves a file or folder durably, if it exists. Fails instead of overwriting.
+pub(super) fn move_entry(name: &str, from: &Path, to: &Path) -> io::Result<()> {
+    let source = from.join(name);
+    if !source.try_exists()? {
+        return Ok(());
+    }
+
+    let target = to.join(name);
+    if target.try_exists()? {
+        let why = format!("both {} and {} exist: move one elsewhere", source.display(), target.display());
+        return Err(io::Error::new(io::ErrorKind::AlreadyExists, why));
+    }
+
+    fs::rename(source, target)?;
+    sync_dir(to)?;
+    sync_dir(from)
+}
+
+#[cfg(test)]
+mod tests;
