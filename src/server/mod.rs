@@ -16,6 +16,7 @@ use std::{future::Future, io, net::SocketAddr, pin::pin, sync::Arc};
 
 use quorate_api::ProbePages;
 use quorate_config::Config;
+use quorate_node::PeerAccess;
 use quorate_transport::Acceptor;
 use quorate_types::Error;
 use tokio::net::TcpListener;
@@ -130,8 +131,10 @@ async fn run_member(
     let tls = acceptor(&config)?;
     let mut shutdown = pin!(shutdown);
     let bound = listen::bind(&config.clone().with_plain_addresses()).await?;
+    // A server is meant to be reached, also at the default addresses.
+    let starting = Node::start_cancellable(PeerAccess::Open, config.with_absolute_paths());
     let node = tokio::select! {
-        node = Node::start(config) => node.map_err(ServerError::Start)?,
+        node = starting => node.map_err(|failed| ServerError::Start(failed.into()))?,
         () = &mut shutdown => return Ok(()),
     };
     on_start(&node);

@@ -312,8 +312,10 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Returns the configuration of a single-member cluster that listens on 127.0.0.1 only, for
-    /// development.
+    /// Returns the configuration of a single-member cluster on 127.0.0.1.
+    ///
+    /// With `Node::start`, the member is private to its Unix user: its peer port, 7501, stays closed until that user adds
+    /// a second member. `Node::serve` opens the client port, 7401, to every user of the machine.
     ///
     /// ```
     /// # use quorate_config as quorate;

@@ -9,6 +9,9 @@ use quorate_common::env::{Env, Listener, Net, Tcp};
 use quorate_config::Config;
 use quorate_telemetry::warn;
 
+/// The listen address for a port that the system chooses.
+pub const ANY_PORT: &str = "127.0.0.1:0";
+
 fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
@@ -19,17 +22,21 @@ pub fn peer_listener(config: &Config) -> String {
     if config.listen_peer.is_empty() { config.advertised().peer } else { config.listen_peer.clone() }
 }
 
-/// Opens the peer port. A standalone member needs none, so it takes any if the default one is in use.
-pub async fn listen_for_peers(config: &Config, env: &Env) -> io::Result<Listener> {
-    let is_default = config.listen_peer.is_empty()
+/// Whether the member has the addresses of `Config::standalone`, which nobody has chosen.
+pub fn has_default_addresses(config: &Config) -> bool {
+    config.listen_peer.is_empty()
         && config.advertise_peer.is_empty()
-        && config.members == Config::standalone("").members;
+        && config.members == Config::standalone("").members
+}
+
+/// Opens the peer port. A standalone member can do without, so it takes any if the default one is in use.
+pub async fn listen_for_peers(config: &Config, env: &Env) -> io::Result<Listener> {
     match env.net().listen(peer_listener(config)).await {
-        Err(error) if is_default && error.kind() == io::ErrorKind::AddrInUse => {
+        Err(error) if has_default_addresses(config) && error.kind() == io::ErrorKind::AddrInUse => {
             warn!(
                 "the default peer port is in use, so no other member can reach this one: set advertise_peer to change that"
             );
-            env.net().listen("127.0.0.1:0".to_owned()).await
+            env.net().listen(ANY_PORT.to_owned()).await
         }
         listening => listening,
     }

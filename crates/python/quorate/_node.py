@@ -72,7 +72,7 @@ def _share_in_child(parent: Store) -> Store:
 
 
 def _standalone(member: int, peer: str | None) -> dict[str, Any]:
-    """Describes a cluster of one. Without an address for peers, none will call, so any free port will do."""
+    """Describes a cluster of one. Without an address for peers, the member keeps its peer port closed."""
     if peer:
         return {"id": member, "members": {member: {"peer": peer}}}
     return _standalone(member, "127.0.0.1:7501") | {"listen_peer": "127.0.0.1:0"}

@@ -8,6 +8,7 @@ mod lease_ids;
 mod lifecycle;
 mod local_reads;
 mod mirror;
+mod private;
 mod programs;
 mod server;
 mod service;

@@ -20,7 +20,10 @@ use quorate_types::{Error, NodeId};
 use tokio::time::{sleep, timeout};
 
 use super::{calls::at, waiting::Waiting};
-use crate::data_dir::identity::{DataDir, Identity};
+use crate::{
+    data_dir::identity::{DataDir, Identity},
+    peer_port::private::net_for_joining,
+};
 
 /// The timeout for one request, during which the leader commits a log entry.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
@@ -79,7 +82,7 @@ pub async fn join_if_needed(config: Config, dir: &DataDir, env: &Env) -> Result<
 /// Asks the configured members in turn until the leader assigns an id.
 async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, Error> {
     let request = request_for_id(config, key);
-    let peers = PeerClients::anonymous(env.net(), BTreeMap::new());
+    let peers = PeerClients::anonymous(net_for_joining(config, env), BTreeMap::new());
     let mut waiting = Waiting::new("waiting to join the cluster");
     loop {
         // The DNS records may not exist yet, so each round looks them up again.

@@ -35,7 +35,7 @@ use quorate_telemetry::{
 };
 use quorate_transport::{Acceptor, Connections};
 use quorate_types::{ClusterId, Error, NodeId, mutant::Mutant};
-use tokio::time::Instant;
+use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use self::first_release::refuse_first_release_peers;
@@ -53,7 +53,10 @@ use crate::{
     identity::{Belonging, Founded, join, replica},
     lifecycle::Lifecycle,
     listeners,
-    peer_port::PeerPort,
+    peer_port::{
+        PeerPort,
+        private::{self, PeerAccess},
+    },
     peers::{self, NodeHandler},
     start_error::{StartCause, StartError},
 };
@@ -74,12 +77,23 @@ impl Node {
         config: Config,
         abandoned: CancellationToken,
     ) -> BoxFuture<'static, Result<Node, StartError>> {
+        Node::start_with(PeerAccess::Open, stores, env, config, abandoned)
+    }
+
+    /// Like [`Node::start_on`], for a member that may be private.
+    pub fn start_with(
+        access: PeerAccess,
+        stores: Arc<dyn Stores>,
+        env: Env,
+        config: Config,
+        abandoned: CancellationToken,
+    ) -> BoxFuture<'static, Result<Node, StartError>> {
         // Without the box, every crate that starts a member would compile Raft and the peer service again.
         Box::pin(async move {
             let config = admit(config)?;
             let (env, tls) = tls::secure(env, &config).map_err(blame_setting)?;
             let dir = Arc::new(DataDir::open(&config, stores.clone())?);
-            let opened = Opened { stores, env, tls, dir, abandoned };
+            let opened = Opened { access, stores, env, tls, dir, abandoned };
             match opened.start(&config).await {
                 // The member has just learned this. A replica sets its data aside, and joins again.
                 Err(failed) if failed.cause() == StartCause::Removed && !config.peers.is_empty() => {
@@ -93,6 +107,7 @@ impl Node {
 
 /// A member that has locked its data directory.
 struct Opened {
+    access: PeerAccess,
     stores: Arc<dyn Stores>,
     env: Env,
     tls: Option<Arc<Acceptor>>,
@@ -133,7 +148,14 @@ impl Opened {
         let belonging = Arc::new(Belonging::open(&config, identity.clone(), lifecycle.clone())?);
         let context = Arc::new(OnceLock::new());
         let port = PeerPort { config: &config, env: &self.env, tls: self.tls.clone(), lifecycle };
-        let peer_connections = port.open(belonging.clone(), identity.cluster_id(), context.clone()).await?;
+        let has_peers = (self.access == PeerAccess::Private).then(Arc::<Notify>::default);
+        let peer_connections = match has_peers.clone() {
+            Some(has_peers) => {
+                let incoming = private::incoming(&config, &self.env, has_peers);
+                port.serve(incoming, belonging.clone(), identity.cluster_id(), context.clone())
+            }
+            None => port.open(belonging.clone(), identity.cluster_id(), context.clone()).await?,
+        };
         if !is_simulated() {
             lifecycle.spawn_finite("listen addresses", listeners::warn_if_unreachable(config.clone()));
         }
@@ -147,6 +169,7 @@ impl Opened {
             audit_log,
             peer_tls: self.tls.clone(),
             peer_connections,
+            has_peers,
             lifecycle: lifecycle.clone(),
         };
         starting.start_raft(&context, &self.abandoned).await
@@ -164,6 +187,8 @@ struct Starting {
     audit_log: Option<Arc<AuditLog>>,
     peer_tls: Option<Arc<Acceptor>>,
     peer_connections: Arc<Connections>,
+    /// Opens the peer port of a private member. `None` if the port is open.
+    has_peers: Option<Arc<Notify>>,
     lifecycle: Lifecycle,
 }
 
@@ -174,11 +199,8 @@ impl Starting {
         abandoned: &CancellationToken,
     ) -> Result<Node, StartError> {
         let is_restored = self.check_restored_members()?;
-        let Founded { cluster_id, members: first_members } = tokio::select! {
-            founded = self.belonging.await_cluster(&self.env, is_restored) => founded?,
-            reason = self.lifecycle.failure() => return Err(Error::Stopped(reason).into()),
-            () = abandoned.cancelled() => return Err(Error::ShuttingDown.into()),
-        };
+        let Founded { cluster_id, members: first_members } =
+            self.await_cluster(is_restored, abandoned).await?;
         refuse_first_release_peers(&self.config, &self.dir, &self.env).await?;
         let recovered = self.recover().await.map_err(|error| StartCause::Recovery.of(error))?;
         let has_voted = recovered.log.state().vote.is_some();
@@ -193,6 +215,9 @@ impl Starting {
         // The promise must be on disk before Raft starts and sends it to a leader.
         let promise = self.identity.record_promise()?;
         let raft = self.run_raft(has_voted, handles.network(), handles.log.clone(), applier).await?;
+        if let Some(has_peers) = self.has_peers.clone() {
+            self.lifecycle.spawn_finite("first peer", private::watch_for_peers(raft.clone(), has_peers));
+        }
         let vote_guard = self.vote_guard(has_voted, promise, &raft).await?;
         let (inner, tasks) = parts::assemble(self, &handles, &raft, vote_guard);
         if let Err(refusal) = inner.guard.check_at_start().await {
@@ -207,6 +232,46 @@ impl Starting {
         tasks.start(&inner.base.lifecycle);
         info!(id = inner.base.config.id, cluster_id, "member started");
         Ok(Node::trusted(inner))
+    }
+
+    /// Waits until the member's cluster exists.
+    async fn await_cluster(
+        &self,
+        is_restored: bool,
+        abandoned: &CancellationToken,
+    ) -> Result<Founded, StartError> {
+        let founding = Lifecycle::default();
+        self.listen_for_former_cluster(&founding).await;
+
+        let founded = tokio::select! {
+            founded = self.belonging.await_cluster(&self.env, is_restored) => founded,
+            reason = self.lifecycle.failure() => Err(Error::Stopped(reason).into()),
+            () = abandoned.cancelled() => Err(Error::ShuttingDown.into()),
+        };
+
+        founding.stop();
+        founding.stopped().await;
+        founded
+    }
+
+    /// Opens the port of a private member while it founds a cluster. It may have had peers and lost its data, which only
+    /// their calls can show. These connections never lead to Raft or to the data.
+    async fn listen_for_former_cluster(&self, founding: &Lifecycle) {
+        let address = listeners::peer_listener(&self.config);
+        let (_, has_started) = self.identity.cluster();
+        if self.has_peers.is_none() || has_started || address == listeners::ANY_PORT {
+            return;
+        }
+
+        if let Ok(listener) = self.env.net().listen(address).await {
+            let port = PeerPort { config: &self.config, env: &self.env, tls: None, lifecycle: founding };
+            port.serve::<NodeHandler>(
+                listener.incoming,
+                self.belonging.clone(),
+                self.identity.cluster_id(),
+                Arc::default(),
+            );
+        }
     }
 
     fn base(&self, cluster_id: ClusterId) -> Arc<Base> {

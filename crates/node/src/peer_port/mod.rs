@@ -1,9 +1,11 @@
 //! Opens the port on which the other members call this one.
 
+pub mod private;
+
 use std::sync::{Arc, OnceLock};
 
 use futures::FutureExt;
-use quorate_common::env::Env;
+use quorate_common::env::{Env, Incoming};
 use quorate_config::{Config, explain_listening};
 use quorate_raft::service::{self, BootstrapHandler, LeaderHandler, PeerContext, PeerService, Refusals};
 use quorate_transport::{Acceptor, Connections};
@@ -31,16 +33,28 @@ impl PeerPort<'_> {
         cluster_id: Arc<OnceLock<ClusterId>>,
         context: Arc<OnceLock<PeerContext<Handler>>>,
     ) -> Result<Arc<Connections>, StartError> {
-        let PeerPort { config, env, tls, lifecycle } = self;
+        let PeerPort { config, env, .. } = self;
         let listening = listeners::listen_for_peers(config, env).await.map_err(|error| {
             let (addr, why) = (listeners::peer_listener(config), explain_listening(error, "listen_peer"));
             StartCause::Address.of(Error::Invalid(format!("cannot listen for peers on {addr}: {why}")))
         })?;
+        Ok(self.serve(listening.incoming, bootstrap, cluster_id, context))
+    }
+
+    /// Like [`PeerPort::open`], for connections that the caller accepts.
+    pub fn serve<Handler: LeaderHandler>(
+        self,
+        incoming: Incoming,
+        bootstrap: Arc<impl BootstrapHandler>,
+        cluster_id: Arc<OnceLock<ClusterId>>,
+        context: Arc<OnceLock<PeerContext<Handler>>>,
+    ) -> Arc<Connections> {
+        let PeerPort { config, env, tls, lifecycle } = self;
         let (me, env, refusals, stop) = (config.id, env.clone(), Refusals::default(), lifecycle.stopping());
         let service = PeerService { me, cluster_id, env, bootstrap, context, refusals, tls, stop };
         let connections = Connections::new(&service::LIMITS);
-        let serving = service.serve(connections.clone(), listening.incoming);
+        let serving = service.serve(connections.clone(), incoming);
         lifecycle.spawn_last("peer listener", serving.map(|()| Some("it stopped".to_owned())));
-        Ok(connections)
+        connections
     }
 }
