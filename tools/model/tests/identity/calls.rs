@@ -77,6 +77,14 @@ impl World {
                 let answers =
                     hosts.map(|at| (address(at), self.answer(host, at, rules).ok_or_else(String::new)));
                 record.observe(target.address(), answers.collect());
+
+                for at in self.hosts_behind(target.address()) {
+                    let is_other = self.store(at).map(|it| it.id) != self.store(host).map(|it| it.id);
+                    let leads = self.reaches(host, at) && self.quorum(at).is_some();
+                    if is_other && leads && self.lacks_writes_of(at, host) {
+                        record.observe_lost_writes();
+                    }
+                }
             }
         }
         if let Some(own) = self.store(host).filter(|_| is_starting || self.leader_of(host).is_none()) {

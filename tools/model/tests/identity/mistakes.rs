@@ -43,6 +43,14 @@ pub enum Mistake {
         old: Host,
         new: Host,
     },
+    /// A machine is stopped, and its name leads to a staging machine until it starts again.
+    Misdirect {
+        name: Host,
+        to: Host,
+    },
+    /// A backup is restored on a spare machine, which lists only itself.
+    Drill(Host),
+    /// A partition. A machine that starts behind it has a late network.
     Cut(Cut),
 }
 
@@ -64,6 +72,7 @@ impl World {
         }
         if !self.has_staging() {
             mistakes.extend(spare.iter().map(|host| Mistake::EditList(*host, self.hosts().collect())));
+            mistakes.extend(spare.first().map(|host| Mistake::Drill(*host)));
         }
         if self.cut.is_none() {
             // Each partition appears once, as the side without the last machine.
@@ -88,6 +97,10 @@ impl World {
         }
         if self.leader_of(host).is_some() && self.store(host).is_some_and(|own| own.members.len() > 1) {
             mistakes.push(Mistake::Remove(host));
+        }
+        if !machine.is_staging {
+            let staging = self.hosts().filter(|to| self.machines[*to].is_staging);
+            mistakes.extend(staging.map(|to| Mistake::Misdirect { name: host, to }));
         }
         if !machine.shares_name && !self.has_staging() {
             let lists = [self.hosts().collect(), BTreeSet::from([host])];
@@ -128,14 +141,14 @@ impl World {
             Mistake::Crash(host) => self.machines[host].process = None,
             Mistake::LoseDisk(host) => _ = self.mount(host, Disk::default()),
             Mistake::Unmount(host) => self.machines[host].shelf = Some(self.mount(host, Disk::default())),
-            Mistake::Snapshot(host) => self.machines[host].shelf = Some(self.machines[host].disk.clone()),
+            Mistake::Snapshot(host) => self.machines[host].shelf = Some(self.copy_of(host)),
             Mistake::Swap(a, b) => self.swap(a, b),
             Mistake::Clone { from, to } => {
-                self.mount(to, self.machines[from].disk.clone());
+                self.mount(to, self.copy_of(from));
                 self.machines[to].list = self.machines[from].list.iter().copied().chain([to]).collect();
             }
             Mistake::Stage { from, to } => {
-                self.mount(to, self.machines[from].disk.clone());
+                self.mount(to, self.copy_of(from));
                 let is_spare =
                     |it: &Host| self.machines[*it].list.is_empty() || self.machines[*it].is_staging;
                 (self.machines[to].list, self.machines[to].is_staging) =
@@ -157,8 +170,24 @@ impl World {
                 self.machines[new].list = self.store_mut(new).members.values().copied().collect();
                 self.machines[new].process = Some(Process::default());
             }
+            Mistake::Misdirect { name, to } => {
+                self.machines[name].process = None;
+                self.machines[name].misdirected_to = Some(to);
+            }
+            Mistake::Drill(host) => {
+                self.make(Mistake::Restore(host), rules);
+                self.edit_list(host, [host].into());
+            }
             Mistake::Cut(cut) => self.cut = Some(cut),
         }
+    }
+
+    fn copy_of(&self, host: Host) -> Disk {
+        let mut disk = self.machines[host].disk.clone();
+        if let Some(store) = &mut disk.store {
+            store.past.is_copied = true;
+        }
+        disk
     }
 
     /// Stops a machine, and gives it another disk. Returns the one that it had.
@@ -183,7 +212,7 @@ impl World {
     pub fn edit_list(&mut self, host: Host, list: BTreeSet<Host>) {
         let machine = &mut self.machines[host];
         (machine.list, machine.shares_name, machine.process) = (list, false, None);
-        machine.disk.store.iter_mut().for_each(|store| store.successor_at = None);
+        machine.disk.store.iter_mut().for_each(|store| store.past.successor_at = None);
     }
 
     pub fn recover(&mut self, host: Host) {

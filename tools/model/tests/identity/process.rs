@@ -6,7 +6,7 @@ use quorate_identity::{MoveStep, Step};
 use crate::{
     properties::DATA_KEPT,
     rules::{Rule, Rules},
-    world::{Disk, Host, Process, Store, World},
+    world::{Disk, Host, Past, Process, Store, World},
 };
 
 impl World {
@@ -17,6 +17,7 @@ impl World {
             disk.left = Some((removed.cluster, removed.writes));
         }
         self.check_kept(stored);
+        self.machines[host].misdirected_to = None;
         self.machines[host].process = Some(Process::default());
         self.process_mut(host).is_serving = self.record(host, rules).is_serving();
     }
@@ -63,12 +64,13 @@ impl World {
 
     fn bootstrap(&mut self, host: Host) {
         let own = self.own_address(host);
+        let founders = self.machines[host].list.clone();
         if let Some(prepared) = &mut self.machines[host].disk.store {
             (prepared.is_prepared, prepared.members) = (false, [(1, host)].into());
             prepared.memory.origin.iter_mut().for_each(|origin| origin.address = own.clone());
+            prepared.past.made_for = founders;
             return;
         }
-        let founders = self.machines[host].list.clone();
         let first = self.new_cluster((1..).zip(founders).collect(), 0);
         for (id, founder) in first.members.clone() {
             self.machines[founder].disk.store = Some(Store { id, ..first.clone() });
@@ -91,9 +93,17 @@ impl World {
             store.highest_id += 1;
             store.members.insert(store.highest_id, host);
         });
-        let Store { cluster, members, highest_id, writes, .. } = self.store_mut(leader).clone();
-        let store = Store { cluster, id: highest_id, members, highest_id, writes, ..Store::default() };
+        let Store { cluster, members, highest_id, writes, past, .. } = self.store_mut(leader).clone();
+        let past = Past { is_copied: past.is_copied, made_for: past.made_for, ..Past::default() };
+        let store = Store { cluster, id: highest_id, members, highest_id, writes, past, ..Store::default() };
         self.machines[host].disk.store = Some(store);
+
+        // A replica that is short of space deletes its former data.
+        if let Some((left, writes)) = &mut self.machines[host].disk.left
+            && *left == cluster
+        {
+            *writes = 0;
+        }
     }
 
     fn serve(&mut self, host: Host, rules: Rules) {

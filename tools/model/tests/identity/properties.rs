@@ -1,10 +1,10 @@
 //! What must hold. Some properties are about a state, and others about the step that a process is about to take.
 
-use quorate_identity::Step;
+use quorate_identity::{IdentityRefusal, Step};
 
 use crate::{
     rules::Rules,
-    world::{Host, World},
+    world::{Host, Store, World},
 };
 
 pub const ONE_SERVES: &str =
@@ -14,7 +14,8 @@ pub const STAGING_APART: &str = "no member moves to the staging environment";
 pub const ADVICE_WORKS: &str =
     "following the messages restores service, whichever cluster the operator keeps";
 pub const DATA_KEPT: &str = "no step discards the only copy of a write";
-pub const MAJORITY_SERVES: &str = "a wrong volume never stops a healthy majority";
+pub const MAJORITY_SERVES: &str = "no process outside a healthy quorum stops a member of that quorum";
+pub const REFUSAL_LASTS: &str = "a supervisor's retries never turn a refusal into a win";
 pub const INCUMBENT_SERVES: &str = "a cluster that has never served does not stop one that does";
 pub const RECOVERY_LASTS: &str = "a member that has met the successor of its cluster does not serve";
 pub const FOUNDED_BY_INTENT: &str = "no cluster is founded beside one that the founder knows of";
@@ -66,51 +67,87 @@ impl World {
     /// Notes the property that the process on `host` breaks by taking `step`, if any.
     pub fn judge_step(&mut self, host: Host, step: &Step) {
         self.look_for_successor(host);
-        let (machine, own) = (&self.machines[host], self.store(host));
-        let listed: Vec<_> = self.peers(host).iter().flat_map(|name| self.hosts_behind(name)).collect();
-        let answering =
-            || listed.iter().filter(|at| self.reaches(host, **at)).filter_map(|at| self.store(*at));
-        let has_successor = own.is_some_and(|own| own.successor_at.is_some());
-        let broken = match (step, own) {
-            (Step::Bootstrap(None), _) if machine.disk.left.is_some() || answering().next().is_some() => {
-                FOUNDED_BY_INTENT
-            }
-            (Step::Join(_), _)
-                if !listed.iter().any(|at| *at != host && self.machines[*at].list.contains(&host)) =>
-            {
-                JOINED_BY_INTENT
-            }
-            (Step::Serve(_), _) if has_successor => RECOVERY_LASTS,
-            (Step::StandAside(_), Some(own)) if !has_successor => {
-                let allies = answering().filter(|other| other.cluster == own.cluster).count();
-                let is_incumbent =
-                    machine.process.as_ref().is_some_and(|it| it.has_been_ready && !it.stands_aside);
-                // Clients write to every cluster that serves, so one with a single write has never served.
-                let is_untried = |at: &Host| {
-                    self.store(*at).is_some_and(|it| it.cluster == own.cluster || it.writes.count_ones() == 1)
-                };
-                let is_uncontested = listed.iter().all(is_untried) && self.clusters == listed.len() as u64;
-                match allies * 2 > listed.len() && !machine.shares_name {
-                    true => MAJORITY_SERVES,
-                    false if is_incumbent && is_uncontested && !self.has_rolled_back => INCUMBENT_SERVES,
-                    false => return,
-                }
-            }
-            _ => return,
-        };
-        self.breaks(broken);
+        if let Some(property) = self.broken_by(host, step) {
+            self.breaks(property);
+        }
+        self.extend_past(host, step);
     }
 
-    /// Updates [`Store::successor_at`](crate::world::Store::successor_at) with the machines that answer now.
+    fn broken_by(&self, host: Host, step: &Step) -> Option<&'static str> {
+        let disk = &self.machines[host].disk;
+        let past = disk.store.as_ref().map(|store| store.past.clone()).unwrap_or_default();
+        let was_refused = past.refused_on == Some(host);
+        let lists_host = |at: &Host| *at != host && self.machines[*at].list.contains(&host);
+
+        match step {
+            Step::Bootstrap(None) if disk.left.is_some() || !self.answering(host).is_empty() => {
+                Some(FOUNDED_BY_INTENT)
+            }
+            Step::Bootstrap(Some(_)) if was_refused && self.has_healthy_predecessor(host) => {
+                Some(REFUSAL_LASTS)
+            }
+            Step::Join(_) if !self.listed(host).iter().any(lists_host) => Some(JOINED_BY_INTENT),
+            Step::Serve(_) if was_refused => Some(REFUSAL_LASTS),
+            Step::Serve(_) if past.successor_at.is_some() => Some(RECOVERY_LASTS),
+            Step::StandAside(_) if past.successor_at.is_some() => None,
+            Step::StandAside(_) if self.is_only_one_that_has_served(host) => Some(INCUMBENT_SERVES),
+            Step::StandAside(_) | Step::Stop(_) if self.must_go_on(host) => Some(MAJORITY_SERVES),
+            _ => None,
+        }
+    }
+
+    fn extend_past(&mut self, host: Host, step: &Step) {
+        let meets_predecessor = self.answering(host).iter().all(|(at, _)| self.descends_from(host, *at));
+        let Some(own) = &mut self.machines[host].disk.store else { return };
+        let has_moved = own.members.get(&own.id) != Some(&host);
+        let past = &mut own.past;
+
+        match step {
+            Step::Bootstrap(_) => past.refused_on = None,
+            Step::Serve(_) => past.has_given_way = false,
+            Step::StandAside(_) => past.has_given_way = true,
+            Step::Stop(IdentityRefusal::StillAnswers(_)) if meets_predecessor => past.refused_on = Some(host),
+            Step::Stop(IdentityRefusal::Copy { .. }) if has_moved => past.refused_on = Some(host),
+            Step::Stop(IdentityRefusal::LostWrites(_)) if own.members.len() == 1 => {
+                past.refused_on = Some(host)
+            }
+            _ => {}
+        }
+    }
+
+    /// Clients write to every cluster that serves, so one with a single write has never served.
+    fn is_only_one_that_has_served(&self, host: Host) -> bool {
+        let Some(own) = self.store(host) else { return false };
+        let listed = self.listed(host);
+        let is_untried = |at: &Host| {
+            self.store(*at).is_some_and(|it| it.cluster == own.cluster || it.writes.count_ones() == 1)
+        };
+        let is_uncontested = listed.iter().all(is_untried) && self.clusters == listed.len() as u64;
+
+        let process = self.machines[host].process.as_ref();
+        let is_incumbent = process.is_some_and(|it| it.has_been_ready && !it.stands_aside);
+        is_incumbent && is_uncontested && !self.has_rolled_back
+    }
+
+    fn has_healthy_predecessor(&self, host: Host) -> bool {
+        self.listed(host)
+            .into_iter()
+            .any(|at| self.descends_from(host, at) && self.healthy_quorum(at).is_some())
+    }
+
+    /// Updates [`Past::successor_at`](crate::world::Past::successor_at) with the machines that answer now.
     fn look_for_successor(&mut self, host: Host) {
         let Some(own) = self.store(host) else { return };
-        let (peers, list) = (self.peers(host), &self.machines[host].list);
-        let succeeds = |at: &Host| {
-            let origin = self.store(*at).and_then(|other| other.memory.origin.as_ref());
-            origin.is_some_and(|it| it.predecessors.contains(&own.cluster) && peers.contains(&it.address))
+        let answering = self.answering(host);
+        let succeeds = |(at, other): &&(Host, &Store)| {
+            let on_its_list = || answering.iter().filter(|(at, _)| other.past.made_for.contains(at));
+            let is_on_its_list = |cluster| on_its_list().any(|(_, store)| store.cluster == cluster);
+            self.descends_from(*at, host) && is_on_its_list(own.cluster) && is_on_its_list(other.cluster)
         };
-        let seen = list.iter().copied().filter(|at| self.reaches(host, *at)).find(succeeds);
-        let remembered = own.successor_at.filter(|at| list.contains(at) && !self.reaches(host, *at));
-        self.store_mut(host).successor_at = seen.or(remembered);
+
+        let seen = answering.iter().find(succeeds).map(|(at, _)| *at);
+        let list = &self.machines[host].list;
+        let remembered = own.past.successor_at.filter(|at| list.contains(at) && !self.reaches(host, *at));
+        self.store_mut(host).past.successor_at = seen.or(remembered);
     }
 }

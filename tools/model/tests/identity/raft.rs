@@ -42,6 +42,12 @@ impl World {
         (voters.len() * 2 > own.members.len()).then_some(voters)
     }
 
+    /// Whether the member on `leader` lacks a write that another member of its cluster, on `host`, has committed.
+    pub fn lacks_writes_of(&self, leader: Host, host: Host) -> bool {
+        let both = self.store(leader).zip(self.store(host));
+        both.is_some_and(|(leader, own)| leader.cluster == own.cluster && own.writes & !leader.writes != 0)
+    }
+
     /// Returns a leader that the member on `host` follows, or is.
     pub fn leader_of(&self, host: Host) -> Option<Host> {
         self.hosts().find(|leader| {
@@ -76,6 +82,7 @@ impl World {
             }
             let own = self.store_mut(host);
             (own.members, own.highest_id, own.writes) = (from.members.clone(), from.highest_id, from.writes);
+            own.past.is_copied = from.past.is_copied;
             self.process_mut(host).followed.clear();
             self.written.insert(host);
         }

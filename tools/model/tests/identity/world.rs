@@ -49,6 +49,8 @@ pub struct Machine {
     pub shares_name: bool,
     /// Whether it belongs to a staging environment, which was made from copies of the others' volumes.
     pub is_staging: bool,
+    /// The machine to which this one's name leads while it is down.
+    pub misdirected_to: Option<Host>,
     pub disk: Disk,
     /// A volume that is not mounted, or a snapshot of one.
     pub shelf: Option<Disk>,
@@ -75,8 +77,22 @@ pub struct Store {
     pub is_prepared: bool,
     pub is_removed: bool,
     pub memory: Memory,
-    /// The machine at which this member has last seen a successor of its cluster. Only the properties read it.
+    pub past: Past,
+}
+
+/// What has really happened to a member's data. Only the properties read this.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Past {
+    /// Whether the data comes from a snapshot or a copy of a volume, and has not followed the real cluster since.
+    pub is_copied: bool,
+    /// The list with which the cluster first ran, if it was recovered or restored.
+    pub made_for: BTreeSet<Host>,
+    /// The machine at which this member has last seen a successor of its cluster.
     pub successor_at: Option<Host>,
+    /// Whether the member has rightly given way to another cluster, and has not served since.
+    pub has_given_way: bool,
+    /// The machine on which this data was refused, because the cluster or the member that it came from was running.
+    pub refused_on: Option<Host>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -125,7 +141,13 @@ impl World {
     }
 
     pub fn hosts_behind(&self, name: &str) -> Vec<Host> {
-        self.hosts().filter(|host| self.own_address(*host) == name || address(*host) == name).collect()
+        let named = self.hosts().filter(|host| self.own_address(*host) == name || address(*host) == name);
+        named.map(|host| self.resolve(host)).collect()
+    }
+
+    /// Returns the machine that a call to the name of `host` reaches.
+    pub fn resolve(&self, host: Host) -> Host {
+        self.machines[host].misdirected_to.unwrap_or(host)
     }
 
     pub fn new_write(&mut self) -> Writes {

@@ -1,0 +1,65 @@
+//! Which members nothing may stop. This is judged by what has really happened, and not by what a member can know.
+
+use crate::world::{Host, Store, World};
+
+impl World {
+    /// Whether the member on `host` belongs to a healthy quorum, and has no rival that it may lose to. The other exception,
+    /// a successor, is left to the caller.
+    pub fn must_go_on(&self, host: Host) -> bool {
+        let Some(quorum) = self.healthy_quorum(host) else { return false };
+        let listed = self.listed(host);
+        let on_list = quorum.iter().filter(|at| listed.contains(at)).count();
+        let has_list_majority = on_list * 2 > listed.len() && !self.machines[host].shares_name;
+
+        let has_given_way = self.store(host).is_some_and(|own| own.past.has_given_way);
+        has_list_majority || !(has_given_way || self.has_rival(host))
+    }
+
+    /// Returns the running members beside `host`, if they are a quorum of its cluster and have all its writes.
+    pub fn healthy_quorum(&self, host: Host) -> Option<Vec<Host>> {
+        let cluster = self.store(host)?.cluster;
+        let real = |at: Host| self.store(at).filter(|it| it.cluster == cluster && !it.past.is_copied);
+        let all_writes = self.hosts().filter_map(real).fold(0, |all, store| all | store.writes);
+
+        let running = || self.hosts().filter(|at| self.reaches(host, *at));
+        let newest = running().filter_map(real).find(|store| store.writes == all_writes)?;
+        let is_member = |at: &Host| real(*at).is_some_and(|store| newest.members.get(&store.id) == Some(at));
+        let quorum: Vec<_> = running().filter(is_member).collect();
+
+        (quorum.contains(&host) && quorum.len() * 2 > newest.members.len()).then_some(quorum)
+    }
+
+    /// Whether another cluster, or another history of the same cluster, competes for the list of `host`.
+    fn has_rival(&self, host: Host) -> bool {
+        let Some(own) = self.store(host) else { return false };
+        let answering = self.answering(host);
+        let has_served = self.machines[host].process.as_ref().is_some_and(|it| it.has_been_ready);
+
+        let mut others = answering.iter().filter(|(_, it)| it.cluster != own.cluster || it.past.is_copied);
+        others.any(|(at, other)| {
+            let claims_host = self.peers(*at).contains(&self.own_address(host))
+                || other.members.values().any(|member| *member == host);
+            let size = answering.iter().filter(|(_, it)| it.cluster == other.cluster).count();
+            let owns_list = !has_served && size * 2 > self.listed(host).len();
+            claims_host || owns_list || self.descends_from(host, *at)
+        })
+    }
+
+    /// Whether the data on `host` was recovered or restored from the cluster that `other` has.
+    pub fn descends_from(&self, host: Host, other: Host) -> bool {
+        let origin = self.machines[host].disk.store.as_ref().and_then(|own| own.memory.origin.as_ref());
+        origin
+            .zip(self.store(other))
+            .is_some_and(|(origin, other)| origin.predecessors.contains(&other.cluster))
+    }
+
+    pub fn listed(&self, host: Host) -> Vec<Host> {
+        self.peers(host).iter().flat_map(|name| self.hosts_behind(name)).collect()
+    }
+
+    /// Returns the members that answer on the list of `host`, including itself.
+    pub fn answering(&self, host: Host) -> Vec<(Host, &Store)> {
+        let reached = self.listed(host).into_iter().filter(|at| self.reaches(host, *at));
+        reached.filter_map(|at| Some((at, self.store(at)?))).collect()
+    }
+}
