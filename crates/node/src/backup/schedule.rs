@@ -124,7 +124,8 @@ impl Node {
         }
         let saved = self.back_up(files).await?;
         // While the members' data differs, an older backup may be the only right one.
-        let keep = if self.diverged_members() > 0 { usize::MAX } else { self.inner.base.config.backup_keep };
+        let is_in_doubt = self.diverged_members() > 0 || self.conflict().is_some();
+        let keep = if is_in_doubt { usize::MAX } else { self.inner.base.config.backup_keep };
         self.unless_stopped(files.add(saved, slot, keep)).await?;
         Ok(Attempt::Made)
     }
