@@ -13,13 +13,13 @@ use crate::{
 /// A disagreement about which data is the cluster's. Only an operator can end it, and no member deletes data because of
 /// it. Its text names the clusters, and says how to keep either.
 ///
-/// If several clusters answer on one list of `peers`, the first of these rules that applies picks the one that serves:
+/// If several clusters claim one list of `peers`, the first of these rules that applies picks the one that serves:
 ///
-/// 1. One was recovered or restored from the other, at an address of the list. The newer one serves.
+/// 1. One was recovered or restored from the other, for this list. The newer one serves.
 /// 2. One answers at a majority of the list.
 /// 3. Only one is serving already.
 ///
-/// If none applies, neither serves. The verdict stays until an address gives another answer, or the list changes.
+/// If none applies, neither serves. A cluster that does not list this member causes a warning, and no conflict.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conflict {
     cause: ConflictCause,
@@ -101,7 +101,7 @@ impl Conflict {
     pub(crate) fn own_loss(revision: Revision) -> Conflict {
         let text = format!(
             "this member has committed writes, up to revision {revision}, that the rest of its cluster has lost, for \
-             example because their disks were restored from snapshots. Keep this data directory: it may hold the only \
+             example because its disk or theirs was restored from a snapshot. Keep this data directory: it may hold the only \
              copy. {LOSS_ADVICE}"
         );
         Conflict { cause: ConflictCause::LostWrites, is_serving: false, clusters: Vec::new(), text }
@@ -115,11 +115,21 @@ impl Conflict {
         );
         Conflict { cause: ConflictCause::LostWrites, is_serving: true, clusters: Vec::new(), text }
     }
+
+    /// Describes a leader with another history to a member that does not give way to it.
+    pub(crate) fn ignored_leader(id: NodeId, address: &str) -> Conflict {
+        let text = format!(
+            "member {id} leads at {address} without writes that this cluster has committed, for example because its \
+             disk was restored from a snapshot. This member takes no entries from it. Stop it, run `quorate set-aside` \
+             on it, and replace it (docs/runbook.md#lost-writes)"
+        );
+        Conflict { cause: ConflictCause::LostWrites, is_serving: true, clusters: Vec::new(), text }
+    }
 }
 
-const LOSS_ADVICE: &str = "To get those writes back, and lose the others' newer ones, stop all members, run `quorate \
-                           recover` on that directory, and move the others' directories aside. To go on without them, \
-                           move that directory aside, and replace its member (docs/runbook.md#lost-writes)";
+const LOSS_ADVICE: &str = "If the other members have the right data, run `quorate set-aside` on that directory, and \
+                           replace its member. If that directory has it, stop all members, run `quorate recover` on \
+                           it, and `quorate set-aside` on the others (docs/runbook.md#lost-writes)";
 
 pub(crate) fn describe(sides: &[Side]) -> String {
     let describe = |side: &Side| {
@@ -129,14 +139,14 @@ pub(crate) fn describe(sides: &[Side]) -> String {
 }
 
 /// How to keep one cluster, for replicas with `peers`.
-pub(crate) const KEEP_ONE: &str = "Choose the cluster to keep. Stop the replicas of the others, move their data \
-                                   directories aside, and start them again, so that they join it. Their writes are \
-                                   then only in those directories";
+pub(crate) const KEEP_ONE: &str = "Choose the cluster to keep. Stop the replicas of the others, run `quorate \
+                                   set-aside` on each, and start them again, so that they join it. Their writes are \
+                                   then only in the data that was set aside";
 
 fn advice(sides: &[Side], settings: &Settings) -> String {
     let own = &settings.own;
     if !settings.is_replica() {
-        "To keep the newer cluster, stop this member, move its data directory aside, and add it to that cluster with \
+        "To keep the newer cluster, stop this member, run `quorate set-aside` here, and add it to that cluster with \
          `join`. To keep the older one, stop the newer one, and restart this member without its addresses in `members` \
          and `join`"
             .to_owned()

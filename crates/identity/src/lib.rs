@@ -10,17 +10,22 @@
 //! to a new address. Nothing here has a clock, a lock or a socket. `node/identity` makes the calls and takes the steps,
 //! and the model in `tools/model` runs the same functions against an operator who makes mistakes.
 //!
-//! # Rules
+//! # Promises
 //!
-//! 1. **Only an answer is evidence.** A refused connection is silence, because a firewall can refuse. A call that
-//!    arrives counts only if the caller has dialled the address that this member advertises.
-//! 2. **The list says where members may be.** With `peers`, a member is admitted at an address, or followed to it, only
-//!    if another member lists that address.
-//! 3. **The list is checked for as long as a replica runs.**
-//! 4. **If two clusters answer on one list, at most one serves.** [`Conflict`] has the order of precedence.
-//! 5. **A conflict destroys nothing.** No step deletes data, and no message advises that.
-//! 6. **A cluster is founded only by intent.** A directory that has belonged to a cluster never founds another. Nor does
-//!    a replica at whose own name another process answers.
+//! 1. **One serves.** Replicas that share a list and reach each other end with at most one serving cluster.
+//! 2. **A healthy majority goes on.** No process outside a quorum that has all its cluster's writes stops a member of that
+//!    quorum. The exceptions are a successor, and a rival while the quorum lacks a majority of the list.
+//! 3. **Nothing is deleted.** Only an operator deletes data that was set aside.
+//!
+//! # Words
+//!
+//! - The *list* is the setting `peers`. A cluster *claims* an address that its list or its voters have.
+//! - A *rival* is another cluster that claims this member. A *stranger* is one that does not. Each is a *side* of the list.
+//! - A *successor* was recovered or restored from another cluster, for a list that has that cluster's members.
+//! - A member that *stands aside* keeps running, but refuses requests and takes no part in Raft.
+//! - A *copy* is a second process with the data of one member, the *original*.
+//! - A *fork* is a second history of one cluster. A *survivor* has stopped, because it has writes that its cluster lacks.
+//! - A *milestone* is an early entry of a term. It lets members compare logs that have been purged.
 #![allow(missing_docs, reason = "most items are public only for the other crates of a member")]
 
 mod conflict;
@@ -37,8 +42,9 @@ pub use self::{
     },
     record::{
         Record,
-        answer::{Answer, Call, Found, Target},
-        directory::{Data, Directory, Memory, Origin, Settings},
+        answer::{Answer, Call, Found, Leader, Target},
+        directory::{Data, Directory, Settings},
+        memory::{Memory, Origin, Refused, RefusedCause},
     },
     refusal::IdentityRefusal,
     wait::Wait,

@@ -2,9 +2,11 @@
 
 use std::{collections::BTreeSet, path::Path, slice};
 
-use quorate_types::{ClusterId, NodeId};
+use quorate_types::{ClusterId, Error, NodeId};
 
-use crate::{Call, Conflict, Settings, conflict::describe, decision::sides::Side};
+use crate::{
+    Call, Conflict, Refused, RefusedCause, Settings, conflict::describe, decision::sides::Side, listed,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IdentityRefusal {
@@ -26,6 +28,10 @@ pub enum IdentityRefusal {
     Copy { id: NodeId, address: String },
     /// This member has committed writes that its cluster has lost.
     LostWrites(Conflict),
+    /// This member was removed from its cluster.
+    Removed,
+    /// An earlier run with this data was refused.
+    Earlier(Refused),
     /// The member does not answer at the address that it has announced.
     UnreachableMove { id: NodeId, new: String },
     /// No member has the announced address in its `peers`.
@@ -42,7 +48,10 @@ impl IdentityRefusal {
 
     /// Says what is wrong and what to do, to a member with these settings and this data directory.
     pub fn explain(&self, settings: &Settings, dir: &Path) -> String {
-        let (me, marker, dir) = (settings.id, dir.join(IdentityRefusal::FORMER_CLUSTER), dir.display());
+        let me = settings.id;
+        let marker = dir.join(IdentityRefusal::FORMER_CLUSTER);
+        let dir = dir.display();
+
         // `peers` cannot be combined with `join` or `replace`.
         let rejoin = |id: &NodeId| match settings.is_replica() {
             true => "start it with that cluster's members in `peers`".to_owned(),
@@ -51,7 +60,8 @@ impl IdentityRefusal {
         match self {
             IdentityRefusal::ClusterExists { member, cluster_id, is_prepared: true } => format!(
                 "data directory {dir} would found a new cluster, but member {member} has the data of cluster \
-                 {cluster_id}. To replace that cluster, stop that member and move its data aside. Otherwise member \
+                 {cluster_id}. To replace that cluster, stop that member, and run `quorate set-aside` \
+                 on it. Otherwise member \
                  {me} has lost its data and must not come back under its old id (docs/runbook.md, \"Wiped voter\")"
             ),
             IdentityRefusal::ClusterExists { member, cluster_id, is_prepared: false } => format!(
@@ -65,7 +75,7 @@ impl IdentityRefusal {
             IdentityRefusal::LostData(Call { cluster_id, caller, called, .. }) => format!(
                 "data directory {dir} does not belong to cluster {cluster_id}, but member {caller} of that cluster \
                  called this address as its member {called}: member {called} has lost its data and must not come back \
-                 under its old id. To replace it, move this data directory aside, and {} (docs/runbook.md, \"Wiped \
+                 under its old id. To replace it, run `quorate set-aside` here, and {} (docs/runbook.md, \"Wiped \
                  voter\"). If the data here is the right one, stop that cluster or remove member {called} from it, \
                  and delete {}",
                 rejoin(called),
@@ -73,29 +83,35 @@ impl IdentityRefusal {
             ),
             IdentityRefusal::StillCalls(Call { cluster_id, caller, called, .. }) => format!(
                 "data directory {dir} would found a new cluster, but cluster {cluster_id} is still running: its \
-                 leader, member {caller}, calls this address as its member {called}. To repair one member, move this \
-                 data directory aside, and {} (docs/runbook.md, \"Wiped voter\"). To replace that cluster, stop its \
-                 members first, and move their data directories aside",
+                 leader, member {caller}, calls this address as its member {called}. To repair one member, run \
+                 `quorate set-aside` here, and {} (docs/runbook.md, \"Wiped voter\"). To replace that cluster, stop its \
+                 members first, and run `quorate set-aside` on each",
                 rejoin(called)
             ),
             IdentityRefusal::StillAnswers(side) => format!(
                 "data directory {dir} would found a new cluster, but another one is still running: {}. To join that \
-                 cluster, move this data directory aside. To replace it, stop its replicas first, and move their data \
-                 directories aside (docs/replicas.md#a-majority-has-lost-its-disks)",
+                 cluster, run `quorate set-aside` here. To replace it, stop its replicas first, and run \
+                 `quorate set-aside` on each (docs/replicas.md#a-majority-has-lost-its-disks)",
                 describe(slice::from_ref(side))
             ),
             IdentityRefusal::OtherSettings { cluster_id, members, why } => format!(
                 "data directory {dir} belongs to cluster {cluster_id}, with members {members:?}, but {why}. To join \
-                 the other cluster, move the data directory aside. To keep this data, correct the setting \
+                 the other cluster, run `quorate set-aside` here. To keep this data, correct the setting \
                  (docs/runbook.md, \"Data of another cluster\")"
             ),
             IdentityRefusal::Replaced { cluster_id, by } => format!(
                 "data directory {dir} belongs to cluster {cluster_id}, but most of its voters now belong to cluster \
-                 {by}. To join that cluster, move the data directory aside (docs/runbook.md, \"Data of another \
+                 {by}. To join that cluster, run `quorate set-aside` here (docs/runbook.md, \"Data of another \
                  cluster\")"
             ),
             IdentityRefusal::Copy { id, address } => IdentityRefusal::explain_copy(*id, address),
             IdentityRefusal::LostWrites(conflict) => format!("data directory {dir}: {conflict}"),
+            IdentityRefusal::Removed => Error::Removed(me).to_string(),
+            IdentityRefusal::Earlier(refused) => format!(
+                "data directory {dir} was refused at an earlier start, because {}. Keep this data directory, or run \
+                 `quorate set-aside` here, so that the machine can join as a new member",
+                refused.reason()
+            ),
             IdentityRefusal::UnreachableMove { id, new } => format!("member {id} is unreachable at {new}"),
             IdentityRefusal::UnlistedMove { id, new } => format!(
                 "member {id} announces the address {new}, which no other member has in its `peers`. If it has moved \
@@ -124,6 +140,33 @@ impl IdentityRefusal {
         format!(
             "member {id} is still running at {address}: never start a copy of its data directory or its machine. If both \
              have served, each may have writes that the other lacks (docs/runbook.md#copy-of-a-member)"
+        )
+    }
+}
+
+impl Refused {
+    fn reason(&self) -> String {
+        match self.cause {
+            RefusedCause::OldClusterRuns => {
+                "the cluster that it was recovered or restored from was still running".to_owned()
+            }
+            RefusedCause::Copy => {
+                format!(
+                    "it is a copy of member {}, which was running at {}",
+                    self.member_id,
+                    listed(&self.found_at)
+                )
+            }
+            RefusedCause::LostWrites => "its cluster has gone on without some of its writes".to_owned(),
+        }
+    }
+
+    /// Says how to lift the refusal of the data directory `dir`.
+    pub fn remedy(dir: &Path) -> String {
+        format!(
+            "A restart does not lift this refusal. If the other side has stopped for good, and this data should serve, \
+             delete {} (docs/runbook.md#refused-start)",
+            dir.join(Refused::FILE).display()
         )
     }
 }

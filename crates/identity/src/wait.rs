@@ -5,6 +5,7 @@ use std::fmt;
 use quorate_types::ClusterId;
 
 use crate::{
+    Refused,
     conflict::{KEEP_ONE, describe},
     decision::sides::Side,
     listed,
@@ -28,6 +29,8 @@ pub enum Wait {
     Unlisted(Vec<String>),
     /// Several clusters answer, and none of them serves.
     SeveralClusters(Vec<Side>),
+    /// This replica's data was restored from a cluster that was running at these addresses, and may still be.
+    OldCluster(Vec<String>),
     /// The cluster has no leader, and the voters at these addresses are missing.
     NoLeader(Vec<String>),
     /// Some founding members do not answer, for these causes. If all do, the founder has not acted yet.
@@ -39,7 +42,11 @@ impl Wait {
     pub fn needs_operator(&self) -> bool {
         matches!(
             self,
-            Wait::SharedName(_) | Wait::HasLeft(_) | Wait::OtherHasLeft(..) | Wait::SeveralClusters(_)
+            Wait::SharedName(_)
+                | Wait::HasLeft(_)
+                | Wait::OtherHasLeft(..)
+                | Wait::SeveralClusters(_)
+                | Wait::OldCluster(_)
         )
     }
 }
@@ -64,12 +71,12 @@ impl fmt::Display for Wait {
             Wait::HasLeft(cluster_id) => write!(
                 f,
                 "this replica was removed from cluster {cluster_id}, and no member answers on its list. To join again, \
-                 start the members, and list them in `peers`. To bootstrap a new cluster, move the data directory aside"
+                 start the members, and list them in `peers`. To bootstrap a new cluster, run `quorate set-aside` here"
             ),
             Wait::OtherHasLeft(address, cluster_id) => write!(
                 f,
                 "{address} was removed from cluster {cluster_id}, which may still run elsewhere. To join it, list its \
-                 members in `peers`. To bootstrap a new cluster, move the data directory of {address} aside"
+                 members in `peers`. To bootstrap a new cluster, run `quorate set-aside` on {address}"
             ),
             Wait::Unlisted(members) => write!(
                 f,
@@ -81,6 +88,15 @@ impl fmt::Display for Wait {
                 "several clusters answer where there should be one: {}. {KEEP_ONE} \
                  (docs/runbook.md#several-clusters)",
                 describe(sides)
+            ),
+            Wait::OldCluster(addresses) => write!(
+                f,
+                "this replica's data was recovered or restored from a cluster that an earlier start found running at \
+                 {}. To join that cluster, run `quorate set-aside` here. To replace it, run `quorate set-aside` on \
+                 those replicas, and start them. If they are gone for good, delete the file `{}` in the data \
+                 directory, and restart (docs/runbook.md#refused-start)",
+                listed(addresses),
+                Refused::FILE
             ),
             Wait::NoLeader(absent) if absent.is_empty() => {
                 f.write_str("the cluster has no leader, although all its voters answer: see their logs")

@@ -312,7 +312,7 @@ impl Node {
 
     /// Whether this member was removed, and should be started again so that it joins anew.
     pub fn should_rejoin(&self) -> bool {
-        self.is_removed() && self.inner.changes.was_removed_while_down()
+        self.is_removed() && self.inner.guard.was_removed_while_down()
     }
 
     /// The conflict that this member is a part of, if there is one.

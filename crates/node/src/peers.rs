@@ -78,11 +78,14 @@ impl LeaderHandler for NodeHandler {
         Error::Stopped("it has lost entries that it had acknowledged".to_owned())
     }
 
-    fn has_lost_writes(&self) -> Error {
+    fn note_contradiction(&self, from: NodeId, address: &str, term: u64) {
         if let Ok(node) = self.node() {
-            node.guard.note_lost_writes();
+            node.guard.note_contradiction(from, address, term);
         }
-        Error::Stopped("it has committed entries that the leader lacks".to_owned())
+    }
+
+    async fn compare_log(&self, from: NodeId, address: &str) -> Result<(), Error> {
+        self.node()?.guard.compare_log(from, address).await
     }
 
     fn milestones(&self) -> Vec<LogId> {

@@ -160,6 +160,11 @@ impl PeerClients {
         self.traffic.with_caller(sender)
     }
 
+    /// Whether `address` is the peer address that this member advertises.
+    pub fn advertises(&self, address: &str) -> bool {
+        self.own_addr.as_ref().is_some_and(|own| own == address)
+    }
+
     /// Becomes true when a peer reports that this member was removed from the cluster.
     pub fn removal(&self) -> watch::Receiver<bool> {
         self.removed.subscribe()

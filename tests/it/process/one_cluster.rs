@@ -162,6 +162,8 @@ async fn a_founder_is_not_restored_into_its_running_cluster() {
     assert_refused(&cluster, &cluster.data_dir(1), 1, "is still running");
     cluster.kill(2);
     cluster.kill(3);
+    assert_refused(&cluster, &cluster.data_dir(1), 1, "refused at an earlier start");
+    fs::remove_file(cluster.data_dir(1).join("refused")).expect("the marker");
     cluster.launch(1, &[]);
     cluster.wait_ready(1).await;
 }

@@ -20,7 +20,7 @@ use crate::world::{SimDisk, copy_files, ms};
 const STAGING: &str = "staging";
 
 /// Messages with one of these tell the operator to move the replica's data aside.
-const ADVICE: [&str; 2] = ["move this data directory aside", "the Raft log has lost entries"];
+const ADVICE: [&str; 2] = ["run `quorate set-aside` here", "the Raft log has lost entries"];
 
 /// How often the operator reads the messages once the faults have ended.
 const READING_INTERVAL: Duration = Duration::from_secs(2);

@@ -4,8 +4,11 @@ use std::collections::BTreeSet;
 
 use quorate_types::{ClusterId, mutant::Mutant};
 
-use super::{Step, sides::winner};
-use crate::{Answer, Directory, IdentityRefusal, Record, Wait};
+use super::{
+    Step,
+    sides::{Side, winner},
+};
+use crate::{Answer, Directory, IdentityRefusal, Record, Refused, Wait};
 
 impl Record {
     /// A replica without data joins the cluster that serves on its list. Only if there is none does it found one.
@@ -14,13 +17,18 @@ impl Record {
         enrolled_in: Option<ClusterId>,
         left: Option<ClusterId>,
     ) -> Step {
-        let sides = self.sides_of_peers();
+        let mut sides = self.sides_of_peers();
         if sides.iter().any(|side| Some(side.cluster_id) == enrolled_in) {
             return Step::Resume;
         }
         let is_minority = !sides.iter().any(|side| side.has_majority()) && self.silent().is_empty();
         if sides.is_empty() || (Mutant::LossHidden.is_on() && is_minority) {
             return self.step_without_cluster(left);
+        }
+
+        // A stranger on the list does not keep this replica from the cluster that expects it.
+        if sides.iter().any(Side::claims_this_member) {
+            sides.retain(|side| side.claims_this_member() || side.has_majority());
         }
         let Some((side, _)) = winner(&sides) else { return Step::Wait(Wait::SeveralClusters(sides)) };
         let members: Vec<_> = side.addresses.iter().cloned().collect();
@@ -64,14 +72,33 @@ impl Record {
     /// A restored replica founds its cluster alone. That cluster would displace its predecessor, so it is not founded
     /// while another cluster is in working order.
     pub(super) fn step_of_restored_replica(&self, cluster_id: ClusterId) -> Step {
-        let has_leader = |address: &String| self.answers_at(address).any(|answer| answer.leads);
+        let has_leader = |address: &String| self.answers_at(address).any(|answer| answer.leader.is_some());
         let mut sides = self.sides_of_peers().into_iter();
         let running = sides.find(|side| side.has_majority() || side.addresses.iter().any(has_leader));
-        match (running, self.shared_name()) {
-            (Some(side), _) => Step::Stop(IdentityRefusal::StillAnswers(side)),
-            (None, Some(wait)) => Step::Wait(wait),
-            (None, None) => self.bootstrap_unless_called(Some(cluster_id)),
+        if let Some(side) = running {
+            return Step::Stop(IdentityRefusal::StillAnswers(side));
         }
+
+        if let Some(wait) = self.shared_name() {
+            return Step::Wait(wait);
+        }
+        self.bootstrap_unless_called(Some(cluster_id))
+    }
+
+    /// Restored data that has found its old cluster running needs evidence that the cluster is gone. Silence is none.
+    fn step_after_refusal(&self, refused: &Refused) -> Option<Step> {
+        if refused.found_at.is_empty() {
+            return Some(Step::Stop(IdentityRefusal::Earlier(refused.clone())));
+        }
+
+        let is_old = |answer: &Answer| answer.cluster().is_some_and(|id| self.memory.descends_from(id));
+        let may_be_old = |address: &&String| self.answers_at(address).all(is_old);
+        // A cluster that is founded without an address in its list displaces no member there.
+        let listed =
+            refused.found_at.iter().filter(|at| self.settings.lists(at) && **at != self.settings.own);
+        let pending: Vec<_> = listed.filter(may_be_old).cloned().collect();
+
+        (!pending.is_empty()).then_some(Step::Wait(Wait::OldCluster(pending)))
     }
 
     /// The member with the lowest id founds the cluster, once all founding members have answered and none has data
@@ -112,7 +139,12 @@ impl Record {
             // Restored data expects calls from the remains of its former cluster.
             _ => self.calls.from_leader.map(IdentityRefusal::StillCalls),
         };
-        refusal.map_or(Step::Bootstrap(cluster_id), Step::Stop)
+        if let Some(refusal) = refusal {
+            return Step::Stop(refusal);
+        }
+
+        let after_refusal = self.refused.as_ref().and_then(|refused| self.step_after_refusal(refused));
+        after_refusal.unwrap_or(Step::Bootstrap(cluster_id))
     }
 
     /// Returns a reason to wait if another process answers at this replica's own name.

@@ -4,65 +4,40 @@ use std::collections::BTreeSet;
 
 use quorate_types::mutant::Mutant;
 
-use super::{Step, sides::Side};
+use super::Step;
 use crate::{Conflict, Data, IdentityRefusal, Record};
 
 impl Record {
     pub(super) fn step_with_data(&self, data: &Data) -> Step {
-        let refusal = self
-            .lost_writes(data)
-            .or_else(|| self.original(data))
-            .or_else(|| self.twin(data))
-            .or_else(|| self.contradicted_setting(data))
-            .or_else(|| self.former_cluster(data))
-            .or_else(|| self.replacing_cluster(data));
-        if let Some(refusal) = refusal {
+        if let Some(refusal) = self.reason_to_stop(data) {
             return Step::Stop(refusal);
         }
-        match self.rivalry(data) {
-            Some(conflict) if conflict.is_serving() => Step::Serve(Some(conflict)),
-            Some(conflict) => Step::StandAside(conflict),
-            None => Step::Serve(
-                self.survivors
-                    .first_key_value()
-                    .map(|(id, revision)| Conflict::reported_loss(*id, *revision)),
-            ),
+
+        let sides = self.rivals_and_own(data);
+        if sides.len() <= 1 {
+            return Step::Serve(self.other_history(data));
         }
+
+        let conflict = Conflict::between(&sides, data.cluster_id, &self.settings);
+        if conflict.is_serving() { Step::Serve(Some(conflict)) } else { Step::StandAside(conflict) }
     }
 
-    fn lost_writes(&self, data: &Data) -> Option<IdentityRefusal> {
-        self.memory.has_lost_writes.then(|| IdentityRefusal::LostWrites(Conflict::own_loss(data.revision)))
+    /// Lost writes come before a removal, because a removed replica joins again without an operator, who would then
+    /// never learn of the loss.
+    fn reason_to_stop(&self, data: &Data) -> Option<IdentityRefusal> {
+        self.lost_writes(data)
+            .or_else(|| self.is_removed.then_some(IdentityRefusal::Removed))
+            .or_else(|| self.copy(data))
+            .or_else(|| self.contradicted_setting(data))
+            .or_else(|| self.former_cluster(data))
+            .or_else(|| self.replacing_cluster(data))
+            .or_else(|| self.earlier_refusal())
     }
 
-    /// Looks for another process with this member's data (docs/adr/0034-copies.md).
-    ///
-    /// A starting process gives way to any other. A running one stops only if no member finds it at its address, because
-    /// the members can disagree while DNS changes.
-    fn original(&self, data: &Data) -> Option<IdentityRefusal> {
-        let (id, process) = (self.settings.id, self.settings.process);
-        let at_own_address = data.members.get(&id).filter(|address| {
-            let mut answers = self.answers_at(address);
-            answers.any(|it| (it.cluster_id, it.member_id) == (data.cluster_id, id) && it.process != process)
-        });
-        let by_members = self.found.iter().find(|found| found.process != process).map(|found| &found.address);
-        let address = match data.is_starting {
-            true => at_own_address.or(by_members),
-            false => by_members.filter(|_| self.found.iter().all(|found| found.process != process)),
-        };
-        address.map(|address| IdentityRefusal::Copy { id, address: address.clone() })
-    }
-
-    /// Looks for a process with this member's data that serves elsewhere on the list. A sole voter needs nobody's consent
-    /// to move, so the address in its data does not show which of the two is the copy.
-    fn twin(&self, data: &Data) -> Option<IdentityRefusal> {
-        let id = self.settings.id;
-        let is_sole_voter = matches!(&data.voters[..], [voters] if voters.iter().eq([&id]));
-        let (address, _) = self.answers_of_others().filter(|_| is_sole_voter).find(|(_, it)| {
-            (it.cluster_id, it.member_id) == (data.cluster_id, id)
-                && it.process != self.settings.process
-                && it.is_serving
-        })?;
-        Some(IdentityRefusal::Copy { id, address: address.clone() })
+    /// The refusal of a copy does not apply at the original's address, because a member is the process at its address.
+    fn earlier_refusal(&self) -> Option<IdentityRefusal> {
+        let refused = self.refused.as_ref().filter(|it| !it.found_at.contains(&self.settings.own))?;
+        Some(IdentityRefusal::Earlier(refused.clone()))
     }
 
     /// Looks for an entry of `members` or `join` which shows that the data is left over from another cluster.
@@ -103,33 +78,14 @@ impl Record {
 
     /// Looks for a cluster that has taken the place of most voters. It is an intruder if this member has been ready.
     fn replacing_cluster(&self, data: &Data) -> Option<IdentityRefusal> {
-        if self.settings.is_replica() || data.has_been_ready {
+        // A sole voter that has moved may find any cluster at its former address.
+        if self.settings.is_replica() || data.has_been_ready || data.is_sole_voter(self.settings.id) {
             return None;
         }
-        let mut sides = self.sides(&self.voter_addresses()).into_iter();
+        let mut sides = self.sides_of_voters().into_iter();
         let other = sides.find(|side| side.has_majority() && side.cluster_id != data.cluster_id)?;
         // The settings need not list those addresses, so an operator could not lift a remembered verdict.
         let answers_now = other.addresses.iter().all(|address| self.answers_at(address).next().is_some());
         answers_now.then_some(IdentityRefusal::Replaced { cluster_id: data.cluster_id, by: other.cluster_id })
-    }
-
-    /// Weighs this member's cluster against the others on its list.
-    ///
-    /// `members` and `join` become outdated, so a stranger at one of their addresses means nothing. Without `peers`, only
-    /// a cluster that was recovered or restored from this one is a rival, and only at a voter's address.
-    fn rivalry(&self, data: &Data) -> Option<Conflict> {
-        if self.memory.rivals.is_empty() {
-            return None;
-        }
-        let is_own = |side: &Side| side.cluster_id == data.cluster_id;
-        let sides = if self.settings.is_replica() {
-            self.sides_of_peers()
-        } else {
-            let mut sides = self.sides(&self.voter_addresses());
-            let own = sides.iter().find(|side| is_own(side))?.clone();
-            sides.retain(|side| is_own(side) || side.succeeds(&own));
-            sides
-        };
-        (sides.len() > 1).then(|| Conflict::between(&sides, data.cluster_id, &self.settings))
     }
 }

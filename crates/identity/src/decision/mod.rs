@@ -1,6 +1,8 @@
 //! The next step of a member, as a pure function of its [`Record`].
 
+mod copies;
 mod entry;
+mod histories;
 mod member;
 pub mod moves;
 pub mod sides;

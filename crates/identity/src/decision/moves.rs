@@ -54,7 +54,7 @@ impl Record {
         let stays = |id: NodeId| {
             id == self.settings.id || change.witnesses.iter().any(|it| it.id == id && it.stays(data))
         };
-        if change.is_before_leader && is_quorum(data, stays) { MoveStep::Commit } else { MoveStep::Follow }
+        if change.is_before_leader && data.is_quorum(stays) { MoveStep::Commit } else { MoveStep::Follow }
     }
 
     /// Fails if a replica must not take entries from the leader `id`, which says that it runs at `address`. Copies of a
@@ -92,7 +92,7 @@ impl Record {
             voter == id
                 || change.witnesses.iter().any(|it| it.id == voter && self.is_out_of_reach(data, change, it))
         };
-        if self.is_confirmed(change) || !is_quorum(data, may_be_with_original) {
+        if self.is_confirmed(change) || !data.is_quorum(may_be_with_original) {
             return Ok(());
         }
         Err(IdentityRefusal::UnconfirmedMove { id, old: change.old.clone(), new })
@@ -146,8 +146,4 @@ impl Witness {
 /// Returns the process that has answered, if it is the member `id` of this cluster.
 fn process_of(data: &Data, id: NodeId, answer: &Option<Answer>) -> Option<u64> {
     answer.as_ref().filter(|it| (it.cluster_id, it.member_id) == (data.cluster_id, id)).map(|it| it.process)
-}
-
-fn is_quorum(data: &Data, counts: impl Fn(NodeId) -> bool) -> bool {
-    data.voters.iter().all(|voters| voters.iter().filter(|id| counts(**id)).count() * 2 > voters.len())
 }

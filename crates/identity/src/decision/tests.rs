@@ -1,7 +1,7 @@
 //! Single decisions. `tools/model` explores how they combine. Addresses have one letter each.
 
 use super::*;
-use crate::{Answer, Call, Data, Memory, Origin, Settings};
+use crate::{Answer, Call, Data, Leader, Memory, Origin, Settings};
 
 fn letters(text: &str) -> Vec<String> {
     text.matches(char::is_alphabetic).map(String::from).collect()
@@ -26,6 +26,14 @@ fn hear(record: &mut Record, address: &str, text: &str) {
     );
 }
 
+fn member_of(cluster_id: ClusterId) -> Answer {
+    Answer { cluster_id, has_data: true, peers: letters("abc"), ..Answer::default() }
+}
+
+fn hear_answer(record: &mut Record, address: &str, answer: Answer) {
+    record.observe(address, [(address.into(), Ok(answer))].into());
+}
+
 /// Describes the step of the replica `own`, which has no data.
 fn step(own: &str, enrolled_in: Option<ClusterId>, answers: [&str; 2]) -> String {
     let mut record = replica(own, Directory::Vacant { enrolled_in, left: None }, Memory::default());
@@ -47,9 +55,9 @@ fn member(has_been_ready: bool, memory: Memory) -> Record {
 
 /// Takes the next step as a member does, and returns whether it serves.
 fn serves(record: &mut Record) -> bool {
-    let serves = matches!(record.next_step(), Step::Serve(_));
-    record.observe_standing(!serves);
-    serves
+    let step = record.next_step();
+    record.observe_step(&step);
+    matches!(step, Step::Serve(_))
 }
 
 #[test]
@@ -87,8 +95,31 @@ fn a_replica_joins_once_a_member_lists_it() {
 }
 
 #[test]
-fn only_another_answer_lifts_a_verdict() {
+fn a_member_that_was_serving_serves_again_once_its_rival_is_gone() {
     let mut record = member(true, Memory::default());
+    hear(&mut record, "b", "abc8!");
+    assert!(!serves(&mut record));
+    assert!(!serves(&mut record));
+    hear(&mut record, "b", "-");
+    assert!(serves(&mut record));
+}
+
+#[test]
+fn a_stranger_stops_only_a_newcomer_on_whose_list_it_has_the_majority() {
+    for (has_been_ready, at_c, expected) in [(false, "-", true), (true, "bc8!", true), (false, "bc8!", false)]
+    {
+        let mut record = member(has_been_ready, Memory::default());
+        hear(&mut record, "b", "bc8!");
+        hear(&mut record, "c", at_c);
+        assert_eq!(serves(&mut record), expected, "{has_been_ready}, {at_c}");
+        assert!(record.memory().rivals.is_empty());
+    }
+    assert_eq!(step("a", None, ["b8!", "abc7!"]), "Join([c])");
+}
+
+#[test]
+fn only_another_answer_lifts_a_verdict() {
+    let mut record = member(false, Memory::default());
     hear(&mut record, "b", "abc8!");
     assert!(!serves(&mut record));
     hear(&mut record, "b", "-");
@@ -104,18 +135,67 @@ fn a_member_that_has_prevailed_still_does_after_a_restart() {
     let mut record = member(true, Memory::default());
     hear(&mut record, "b", "abc8");
     assert!(serves(&mut record));
-    assert!(serves(&mut member(false, record.memory().clone())));
+
+    // The loser remembers the verdict, and says so.
+    let mut restarted = member(false, record.memory().clone());
+    hear_answer(&mut restarted, "b", Answer { gives_way_to: [7].into(), ..member_of(8) });
+    assert!(serves(&mut restarted));
 }
 
 #[test]
 fn a_rehearsed_recovery_does_not_outrank_the_cluster_that_it_came_from() {
-    for (recovered_at, expected) in [("staging", true), ("c", false)] {
+    // Release 0.1.4 has recorded no list.
+    for (address, list, expected) in
+        [("s", "s", true), ("c", "c", true), ("c", "abc", false), ("c", "", true), ("a", "", false)]
+    {
         let mut record = member(true, Memory::default());
         hear(&mut record, "b", "abc7!");
-        let origin = Some(Origin { predecessors: [7].into(), address: recovered_at.into() });
-        let answer = Answer { cluster_id: 8, has_data: true, origin, ..Answer::default() };
-        record.observe("c", [("c".into(), Ok(answer))].into());
-        assert_eq!(serves(&mut record), expected, "recovered at {recovered_at}");
+        let origin = Origin {
+            predecessors: [7].into(),
+            address: address.into(),
+            list: letters(list).into_iter().collect(),
+        };
+        hear_answer(&mut record, "c", Answer { origin: Some(origin), ..member_of(8) });
+        assert_eq!(serves(&mut record), expected, "recovered at {address} for {list:?}");
+    }
+}
+
+#[test]
+fn of_two_histories_the_one_with_more_voters_goes_on() {
+    let with_ids = |addresses: &str| {
+        letters(addresses).into_iter().map(|it| (u64::from(it.as_bytes()[0] - b'a') + 1, it))
+    };
+
+    // The leader at `b` lacks commits of `a`.
+    for (own_voters, highest_id, its_voters, followers, expected) in [
+        ("abc", 3, "b", "b", true),
+        ("abc", 3, "abc", "b", true),
+        ("abc", 3, "abc", "bc", false),
+        ("ab", 2, "b", "b", false),
+        ("a", 1, "abc", "bc", false),
+        ("a", 3, "abc", "bc", true),
+        ("abcde", 5, "abc", "bc", true),
+        ("abc", 3, "bd", "bd", true),
+        ("ad", 1, "abc", "bc", false),
+    ] {
+        let voters = vec![with_ids(own_voters).map(|(id, _)| id).collect()];
+        let data = Data {
+            cluster_id: 7,
+            members: with_ids(own_voters).collect(),
+            voters,
+            highest_id,
+            ..Data::default()
+        };
+        let mut record = replica("a", Directory::Member(data), Memory::default());
+        let leader = Some(Leader { term: 9, followers: with_ids(followers).collect(), lacks_commits: true });
+        hear_answer(
+            &mut record,
+            "b",
+            Answer { member_id: 2, leader, voters: letters(its_voters), ..member_of(7) },
+        );
+
+        assert_eq!(serves(&mut record), expected, "{own_voters} against {followers} of {its_voters}");
+        assert!(record.has_other_history("b"));
     }
 }
 
@@ -140,4 +220,14 @@ fn a_call_counts_only_at_the_advertised_address() {
     assert_eq!(record.next_step(), Step::Bootstrap(None));
     record.observe_call(call, Some("a"));
     assert_eq!(record.next_step(), Step::Stop(IdentityRefusal::LostData(call)));
+}
+
+#[test]
+fn a_sole_member_may_move_although_another_cluster_has_its_former_address() {
+    let settings =
+        Settings { id: 1, own: "z".into(), members: [(1, "z".into())].into(), ..Settings::default() };
+    let directory = member(false, Memory::default()).directory;
+    let mut record = Record::new(settings, directory, Memory::default());
+    hear(&mut record, "a", "8!");
+    assert!(serves(&mut record));
 }

@@ -1,8 +1,10 @@
 //! What a member hears from other processes.
 
+use std::collections::BTreeSet;
+
 use quorate_types::{ClusterId, NodeId, Revision};
 
-use super::directory::Origin;
+use super::memory::Origin;
 
 /// An address to ask.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,14 +55,34 @@ pub struct Answer {
     /// The newest log format that it can read, or 0 for the first release.
     pub log_format: u32,
     pub is_serving: bool,
-    pub leads: bool,
+    /// The clusters for which it stands aside, even while they are silent.
+    pub gives_way_to: BTreeSet<ClusterId>,
+    /// Whether it has started at another address than its data had for it.
+    pub has_moved: bool,
+    /// Set if it is the leader of its cluster.
+    pub leader: Option<Leader>,
     pub revision: Revision,
     pub origin: Option<Origin>,
     /// The peer addresses of its cluster's voters. Releases before 0.1.4 name none.
     pub voters: Vec<String>,
 }
 
+/// What a leader says about its term, and how its log compares with that of the member that has asked.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Leader {
+    pub term: u64,
+    /// The ids and the addresses of the voters that follow it now, including its own.
+    pub followers: Vec<(NodeId, String)>,
+    /// Whether its log lacks an entry that the asking member has committed.
+    pub lacks_commits: bool,
+}
+
 impl Answer {
+    /// Whether the process expects a member of its own cluster at `address`.
+    pub(crate) fn claims(&self, address: &String) -> bool {
+        self.peers.contains(address) || self.voters.contains(address)
+    }
+
     /// Returns the cluster whose data the process has.
     pub(crate) fn cluster(&self) -> Option<ClusterId> {
         self.has_data.then_some(self.cluster_id)

@@ -1,12 +1,8 @@
 //! What a member knows without asking anybody: its settings, and the contents of its data directory.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Not,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_types::{ClusterId, LogId, NodeId, Revision};
-use serde::{Deserialize, Serialize};
 
 /// The settings that say who a member is, and where the others are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -77,76 +73,26 @@ pub struct Data {
     pub known_addresses: BTreeSet<String>,
     /// Whether the member has yet to pass the first decision since its start.
     pub is_starting: bool,
+    /// Whether this process has started at another address than its data had for it.
+    pub has_moved: bool,
     /// Whether the member has been ready since its start.
     pub has_been_ready: bool,
     /// Whether the member is in contact with a leader, or as the leader with a quorum.
     pub has_leader: bool,
 }
 
-/// The clusters from whose data a cluster was recovered or restored.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Origin {
-    pub predecessors: BTreeSet<ClusterId>,
-    /// The peer address at which the new cluster first ran.
-    pub address: String,
-}
-
-/// The part of the record that is kept on disk, so that a restart changes no verdict.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Memory {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub origin: Option<Origin>,
-    /// The configured addresses at which the cluster has had a member since they entered the settings. Any other
-    /// configured address is new, and confirms that a member has moved there.
-    pub settled: BTreeSet<String>,
-    /// The term and the index of the first entry that this member has seen in each recent term. A member that returns after a long time compares
-    /// them with its own log, to find out whether the cluster has lost writes.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub milestones: Vec<(u64, u64)>,
-    /// Whether this member was serving while another cluster answered.
-    #[serde(skip_serializing_if = "Not::not")]
-    pub(crate) has_prevailed: bool,
-    /// Whether this member has committed writes that its cluster has lost.
-    #[serde(skip_serializing_if = "Not::not")]
-    pub(crate) has_lost_writes: bool,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) rivals: Vec<Rival>,
-}
-
-/// The last answer at an address, if it came from a member of another cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct Rival {
-    /// The address on the list.
-    pub address: String,
-    /// Which of the hosts behind that address has answered.
-    pub host: String,
-    pub cluster_id: ClusterId,
-    pub is_serving: bool,
-    pub revision: Revision,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub origin: Option<Origin>,
-    /// Whether this process has heard the answer, and not an earlier one.
-    #[serde(skip)]
-    pub is_first_hand: bool,
-}
-
-impl Memory {
-    pub fn new(origin: Option<Origin>, settled: BTreeSet<String>) -> Memory {
-        Memory { origin, settled, ..Memory::default() }
+impl Data {
+    /// Whether the voters for which `counts` is true are a quorum.
+    pub(crate) fn is_quorum(&self, counts: impl Fn(NodeId) -> bool) -> bool {
+        self.voters.iter().all(|voters| voters.iter().filter(|id| counts(**id)).count() * 2 > voters.len())
     }
 
-    pub fn has_lost_writes(&self) -> bool {
-        self.has_lost_writes
+    pub(crate) fn is_sole_voter(&self, id: NodeId) -> bool {
+        matches!(&self.voters[..], [voters] if voters.iter().eq([&id]))
     }
 
-    /// Whether the two would lead to the same verdicts. A rival's revision appears only in messages, and is not worth a
-    /// write to the disk.
-    pub fn is_like(&self, other: &Memory) -> bool {
-        let essence = |memory: &Memory| {
-            let bare = |rival: &Rival| Rival { revision: 0, is_first_hand: false, ..rival.clone() };
-            Memory { rivals: memory.rivals.iter().map(bare).collect(), ..memory.clone() }
-        };
-        essence(self) == essence(other)
+    /// Whether the id has belonged to a member that was removed. Ids are never assigned twice.
+    pub(crate) fn has_removed(&self, id: NodeId) -> bool {
+        id <= self.highest_id && !self.members.contains_key(&id)
     }
 }

@@ -2,7 +2,9 @@
 
 pub mod answer;
 pub mod directory;
+pub mod memory;
 mod targets;
+mod verdicts;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +12,8 @@ use quorate_types::{ClusterId, NodeId, Revision, mutant::Mutant};
 
 use self::{
     answer::{Answer, Call, Found},
-    directory::{Data, Directory, Memory, Rival, Settings},
+    directory::{Data, Directory, Settings},
+    memory::{Memory, Refused},
 };
 
 /// How many terms have a milestone. Beyond that, the oldest is dropped.
@@ -25,12 +28,15 @@ pub struct Record {
     pub(crate) settings: Settings,
     pub(crate) directory: Directory,
     pub(crate) memory: Memory,
+    pub(crate) refused: Option<Refused>,
     pub(crate) answers: BTreeMap<String, Answers>,
     /// The processes that the other members have last found at this member's address.
     pub(crate) found: Vec<Found>,
     pub(crate) calls: Calls,
-    /// The members that have reported writes which this cluster has lost, each with its revision.
-    pub(crate) survivors: BTreeMap<NodeId, Revision>,
+    /// The leaders whose entries have contradicted committed ones, by address, each with its id and its term.
+    pub(crate) contradictions: BTreeMap<String, (NodeId, u64)>,
+    /// Whether this member has applied its removal, or a peer has reported it.
+    pub(crate) is_removed: bool,
     /// Whether the last step was to stand aside.
     stands_aside: bool,
 }
@@ -49,70 +55,98 @@ impl Record {
     pub fn new(settings: Settings, directory: Directory, mut memory: Memory) -> Record {
         // Taking an address off the list is how an operator lifts a verdict about a cluster that is gone.
         memory.rivals.retain(|rival| settings.lists(&rival.address));
-        memory.rivals.iter_mut().for_each(|rival| rival.is_first_hand = false);
         memory.settled.retain(|address| settings.lists(address));
-        let (answers, found, calls, survivors) = Default::default();
-        Record { settings, directory, memory, answers, found, calls, survivors, stands_aside: false }
+
+        Record {
+            settings,
+            directory,
+            memory,
+            refused: None,
+            answers: BTreeMap::new(),
+            found: Vec::new(),
+            calls: Calls::default(),
+            contradictions: BTreeMap::new(),
+            is_removed: false,
+            stands_aside: false,
+        }
     }
 
     /// Notes what the data directory holds now.
     pub fn set_directory(&mut self, directory: Directory) {
         self.directory = directory;
         let Directory::Member(data) = &self.directory else { return };
+
         let settled = data.members.values().filter(|address| self.settings.lists(address));
         self.memory.settled.extend(settled.cloned());
+
         let milestones = &mut self.memory.milestones;
-        let first_of_term =
-            data.applied.filter(|at| milestones.last().is_none_or(|(term, _)| *term < at.term));
-        milestones.extend(first_of_term.map(|at| (at.term, at.index)));
-        milestones.drain(..milestones.len().saturating_sub(MILESTONES_MAX));
-        self.survivors.retain(|id, _| data.members.contains_key(id));
+        if let Some(applied) = data.applied
+            && milestones.last().is_none_or(|(term, _)| *term < applied.term)
+        {
+            milestones.push((applied.term, applied.index));
+            milestones.drain(..milestones.len().saturating_sub(MILESTONES_MAX));
+        }
+
+        // No later answer would correct what is known about an address that is no longer asked.
         let is_asked = |address: &String| {
-            self.settings.lists(address) || data.members.values().any(|current| current == address)
+            self.settings.lists(address)
+                || data.members.values().any(|current| current == address)
+                || self.contradictions.contains_key(address)
         };
         self.answers.retain(|address, _| is_asked(address));
         self.memory.rivals.retain(|rival| is_asked(&rival.address));
+        self.memory.survivors.retain(|(id, _)| data.members.contains_key(id));
     }
 
     /// Notes the outcome of asking `address`, for each host behind it.
-    pub fn observe(&mut self, address: &str, answers: Answers) {
-        if let Some(own) = self.data().map(|data| data.cluster_id) {
-            self.update_rivals(own, address, &answers);
-            // Only the member that was recovered or restored knows the origin at first.
-            let of_own_cluster = answers.values().flatten().filter(|answer| answer.cluster() == Some(own));
-            if self.memory.origin.is_none() {
-                self.memory.origin = of_own_cluster.filter_map(|answer| answer.origin.clone()).next();
-            }
+    pub fn observe(&mut self, address: &str, mut answers: Answers) {
+        let own = self.data().map(|data| data.cluster_id);
+        if own.is_some() {
+            self.keep_answers_behind_balancer(address, &mut answers);
+            self.update_rivals(address, &answers);
         }
+
+        let members: Vec<_> =
+            answers.values().flatten().filter(|it| it.has_data && it.cluster() == own).collect();
+        for answer in &members {
+            self.learn_from_member(answer);
+        }
+
+        // A contradiction ends with the term of the leader that has caused it.
+        let leads_in = |term| members.iter().any(|it| it.leader.as_ref().is_some_and(|it| it.term == term));
+        self.contradictions.retain(|at, (_, term)| at != address || leads_in(*term));
+
         self.answers.insert(address.to_owned(), answers);
     }
 
-    /// Keeps each answer of another cluster until another answer replaces it. Silence replaces nothing.
-    fn update_rivals(&mut self, own: ClusterId, address: &str, answers: &Answers) {
-        let (process, has_answered) = (self.settings.process, answers.values().any(Result::is_ok));
-        self.memory.rivals.retain(|rival| match answers.get(&rival.host) {
-            _ if rival.address != address => true,
-            // A balancer that leads to this process now has led to the other one a moment ago.
-            Some(Ok(answer)) => answer.process == process && rival.is_first_hand,
-            Some(Err(_)) => true,
-            // The name no longer stands for that host, unless the lookup itself has failed.
-            None => !has_answered,
-        });
-        for (host, answer) in answers {
-            let Ok(answer) = answer else { continue };
-            if answer.cluster().is_some_and(|cluster| cluster != own) && self.belongs_at(address, answer) {
-                self.memory.rivals.push(Rival {
-                    address: address.to_owned(),
-                    host: host.clone(),
-                    cluster_id: answer.cluster_id,
-                    is_serving: answer.is_serving,
-                    revision: answer.revision,
-                    origin: answer.origin.clone(),
-                    is_first_hand: true,
-                });
+    /// A balancer that leads to this process now may have led to another cluster a moment ago. That answer still counts.
+    fn keep_answers_behind_balancer(&self, address: &str, answers: &mut Answers) {
+        for (host, earlier) in self.answers.get(address).into_iter().flatten() {
+            if let (Ok(earlier), Some(Ok(answer))) = (earlier, answers.get_mut(host))
+                && answer.process == self.settings.process
+                && self.is_foreign(address, earlier)
+            {
+                answer.clone_from(earlier);
             }
         }
-        self.memory.rivals.sort_by(|a, b| (&a.address, &a.host).cmp(&(&b.address, &b.host)));
+    }
+
+    fn learn_from_member(&mut self, answer: &Answer) {
+        // Only the member that was recovered or restored knows the origin at first.
+        if self.memory.origin.is_none() {
+            self.memory.origin.clone_from(&answer.origin);
+        }
+
+        // A survivor that serves among the same voters has been repaired.
+        if answer.is_serving && self.voter_addresses().into_iter().eq(&answer.voters) {
+            self.memory.survivors.retain(|(id, _)| *id != answer.member_id);
+        }
+    }
+
+    /// Whether an answer shows that another cluster has a member at `address`.
+    pub(crate) fn is_foreign(&self, address: &str, answer: &Answer) -> bool {
+        let own = self.data().map(|data| data.cluster_id);
+        answer.has_data && answer.cluster() != own && self.belongs_at(address, answer)
     }
 
     /// Whether an answer says something about the list. An outdated name server can lead this replica's own name to a
@@ -150,15 +184,21 @@ impl Record {
         self.calls = Calls::default();
     }
 
-    /// Notes that the leader's log lacks entries that this member has committed.
-    pub fn observe_lost_writes(&mut self) {
-        self.memory.has_lost_writes = true;
+    /// Notes that the member `id`, which leads in `term` at `address`, has sent entries that contradict committed ones.
+    pub fn observe_contradiction(&mut self, id: NodeId, address: &str, term: u64) {
+        self.contradictions.insert(address.to_owned(), (id, term));
+    }
+
+    /// Notes that this member was removed from its cluster.
+    pub fn observe_removal(&mut self) {
+        self.is_removed = true;
     }
 
     /// Notes that the member `id` has stopped, because it has writes up to `revision` that this cluster has lost.
     pub fn observe_survivor(&mut self, id: NodeId, revision: Revision) {
         if self.data().is_some_and(|data| data.members.contains_key(&id)) {
-            self.survivors.insert(id, revision);
+            self.memory.survivors.retain(|(known, _)| *known != id);
+            self.memory.survivors.push((id, revision));
         }
     }
 
@@ -169,17 +209,18 @@ impl Record {
         }
     }
 
-    /// Notes whether the member stands aside, as the last step has told it to.
+    /// Notes whether the member stands aside.
     pub fn observe_standing(&mut self, stands_aside: bool) {
         self.stands_aside = stands_aside;
-        self.memory.has_prevailed = self.is_serving() && !self.memory.rivals.is_empty();
     }
 
-    /// Whether this member counts as serving when it is weighed against another cluster. A member that has prevailed
-    /// goes on counting while it restarts.
+    /// Whether this member counts as serving when it is weighed against another cluster.
     pub fn is_serving(&self) -> bool {
-        let has_been_ready = self.data().is_some_and(|data| data.has_been_ready);
-        !self.stands_aside && (has_been_ready || self.memory.has_prevailed)
+        !self.stands_aside && self.data().is_some_and(|data| data.has_been_ready)
+    }
+
+    pub fn has_moved(&self) -> bool {
+        self.data().is_some_and(|data| data.has_moved)
     }
 
     pub fn is_starting(&self) -> bool {
@@ -219,9 +260,22 @@ impl Record {
         addresses.flat_map(|address| self.answers_at(address)).map(|answer| answer.log_format).min()
     }
 
-    /// Whether another cluster has answered at any address.
-    pub fn has_rivals(&self) -> bool {
-        !self.memory.rivals.is_empty()
+    /// Returns the addresses at which another cluster answers that is no rival, each with that cluster.
+    pub fn strangers(&self) -> BTreeSet<(String, ClusterId)> {
+        let Some(data) = self.data() else { return BTreeSet::new() };
+        let is_rival = |id: ClusterId| self.rivals_and_own(data).iter().any(|side| side.cluster_id == id);
+
+        let foreign = self.all_answers().filter(|(address, answer)| self.is_foreign(address, answer));
+        let strangers = foreign.filter(|(_, answer)| !is_rival(answer.cluster_id));
+        strangers.map(|(address, answer)| (address.clone(), answer.cluster_id)).collect()
+    }
+
+    /// Whether there is another cluster or another history, so that any answer may change the verdict.
+    pub fn is_contested(&self) -> bool {
+        let differs = |(address, answer): (&String, &Answer)| {
+            self.is_foreign(address, answer) || self.has_other_history(address)
+        };
+        !self.memory.survivors.is_empty() || self.all_answers().any(differs)
     }
 
     pub(crate) fn data(&self) -> Option<&Data> {
@@ -237,7 +291,11 @@ impl Record {
 
     /// Returns the answers at all addresses but this member's own.
     pub(crate) fn answers_of_others(&self) -> impl Iterator<Item = (&String, &Answer)> {
-        let others = self.answers.iter().filter(|(address, _)| **address != self.settings.own);
-        others.flat_map(|(address, answers)| answers.values().flatten().map(move |answer| (address, answer)))
+        self.all_answers().filter(|(address, _)| **address != self.settings.own)
+    }
+
+    pub(crate) fn all_answers(&self) -> impl Iterator<Item = (&String, &Answer)> {
+        let addresses = self.answers.iter();
+        addresses.flat_map(|(address, hosts)| hosts.values().flatten().map(move |answer| (address, answer)))
     }
 }

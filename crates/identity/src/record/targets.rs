@@ -51,6 +51,12 @@ impl Record {
         if data.is_starting {
             targets.extend(self.unexplained_entries(data).map(Entry::target));
         }
+
+        // Such a leader may have joined after this member's data ends. Its answer says which of the two must give way.
+        for (address, (id, _)) in &self.contradictions {
+            targets.push(Target::InPlaceOf(*id, address.clone()));
+        }
+
         for (id, address) in &data.members {
             let is_voter = data.voters.iter().any(|voters| voters.contains(id));
             let is_own = *address == settings.own;

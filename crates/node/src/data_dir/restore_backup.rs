@@ -243,8 +243,8 @@ fn write(
     })?;
     SnapshotStore::open(dir.join("snapshots"))?.write(&restored.machine.pin(), at)?;
     let mut identity = Identity::new(config, random().max(1));
-    // The first start adds the address.
-    let origin = Origin { predecessors, address: String::new() };
+    // The first start adds the address and the list.
+    let origin = Origin { predecessors, ..Origin::default() };
     identity.memory = Some(Memory::new(Some(origin), identity.addresses.clone()));
     let owner = Owner { cluster_id: identity.cluster_id, node_id: identity.node_id };
     let log = Disks.log(config, &dir.join("log"), owner)?;

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, io, slice, sync::Arc, time::Duration};
 use futures::future::{BoxFuture, join_all, ready};
 use quorate_common::env::{BoxIo, Env, Listener, Net};
 use quorate_config::{Config, discover};
-use quorate_identity::{Answer, Found, Origin, Record, Target};
+use quorate_identity::{Answer, Found, Leader, Origin, Record, Target};
 use quorate_raft::{
     peer_clients::{PeerClient, PeerClients, is_no_peer_port},
     timeouts::Timeouts,
@@ -149,14 +149,27 @@ impl Calls {
 
 /// Adds the replies of a target to a record.
 pub fn observe(record: &mut Record, target: &Target, replies: Replies) {
-    let convert =
-        |(host, reply): (_, Result<_, Error>)| (host, reply.map(answer).map_err(|error| error.to_string()));
-    record.observe(target.address(), replies.into_iter().map(convert).collect());
+    record.observe(target.address(), answers(replies, answer));
 }
 
+/// Converts replies to the form in which a record keeps them.
+pub fn answers(
+    replies: Replies,
+    convert: impl Fn(IdentifyReply) -> Answer,
+) -> BTreeMap<String, Result<Answer, String>> {
+    let replies = replies.into_iter();
+    replies.map(|(host, reply)| (host, reply.map(&convert).map_err(|error| error.to_string()))).collect()
+}
+
+/// Converts a reply, without comparing logs.
 pub fn answer(reply: IdentifyReply) -> Answer {
-    let origin =
-        Origin { predecessors: reply.predecessors.into_iter().collect(), address: reply.origin_addr };
+    let leader = leader(&reply);
+    let origin = Origin {
+        predecessors: reply.predecessors.into_iter().collect(),
+        address: reply.origin_addr,
+        list: reply.origin_list.into_iter().collect(),
+    };
+
     Answer {
         process: reply.process,
         member_id: reply.member_id,
@@ -169,11 +182,25 @@ pub fn answer(reply: IdentifyReply) -> Answer {
         log_format: reply.format,
         // An older release never stands aside.
         is_serving: reply.is_serving.unwrap_or(reply.initialized),
-        leads: reply.leader_log.is_some(),
+        gives_way_to: reply.gives_way_to.into_iter().collect(),
+        has_moved: reply.has_moved,
+        leader,
         revision: reply.revision,
         origin: Some(origin).filter(|origin| !origin.predecessors.is_empty()),
         voters: reply.voter_addrs,
     }
+}
+
+fn leader(reply: &IdentifyReply) -> Option<Leader> {
+    let log = reply.leader_log.as_ref()?;
+
+    // Release 0.1.4 does not name its followers, so all its voters count, under an id that no member has had.
+    let mut followers: Vec<_> = log.followers.clone().into_iter().collect();
+    if followers.is_empty() {
+        followers.extend(reply.voter_addrs.iter().map(|address| (NodeId::MAX, address.clone())));
+    }
+
+    Some(Leader { term: log.vote?.term, followers, lacks_commits: false })
 }
 
 /// Rewrites the error of a call to a peer so that it names the address, and the usual mistakes in one.

@@ -72,7 +72,7 @@ impl Belonging {
                     self.file.record_initialized()?;
                     continue;
                 }
-                Step::Stop(refusal) => return Err(self.refuse(&refusal)),
+                Step::Stop(refusal) => return Err(self.error(&refusal)),
                 Step::Wait(wait) => waiting.report_wait(&wait),
                 Step::Resume | Step::Join(_) | Step::Serve(_) | Step::StandAside(_) => continue,
             }
@@ -113,11 +113,10 @@ impl Belonging {
             record.forget_calls();
             record.next_step()
         };
-        if !matches!(step, Step::Bootstrap(_)) {
-            return step;
+        if matches!(step, Step::Bootstrap(_)) {
+            sleep(self.config.heartbeat * LISTEN_HEARTBEATS).await;
         }
-        sleep(self.config.heartbeat * LISTEN_HEARTBEATS).await;
-        self.record.lock().next_step()
+        self.take_step()
     }
 
     /// Enrols the founding members in the new cluster. Returns `None` if one of them has failed to answer.
@@ -144,7 +143,7 @@ impl Belonging {
         }
         self.adopt(cluster_id)?;
         if is_restored {
-            // A later start could not tell at which address the cluster has first run.
+            // A later start could not tell with which list the cluster has first run.
             let memory = self.record.lock().memory().clone();
             self.file.record_memory(memory)?;
         }

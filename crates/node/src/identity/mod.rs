@@ -12,11 +12,11 @@
 //! All of them reach other processes through `calls`.
 
 pub mod calls;
-mod former_cluster;
 mod founding;
 pub mod guard;
 pub mod join;
 mod lobby;
+mod markers;
 pub mod replica;
 mod waiting;
 
@@ -25,7 +25,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use parking_lot::Mutex;
 use quorate_common::env::random;
 use quorate_config::Config;
-use quorate_identity::{Call, Directory, IdentityRefusal, Record, Settings};
+use quorate_identity::{Call, Directory, IdentityRefusal, Record, Refused, RefusedCause, Settings, Step};
 use quorate_raft::{format::LOG_FORMAT, service::BootstrapHandler, types::Peer, wire::IdentifyReply};
 use quorate_types::{ClusterId, Error, NodeId};
 use tokio::sync::Notify;
@@ -64,8 +64,12 @@ impl Belonging {
             && let Some(origin) = &mut memory.origin
         {
             origin.address = settings.own.clone();
+            origin.list = settings.addresses().chain([&settings.own]).cloned().collect();
         }
-        let record = Record::new(settings.clone(), Directory::Vacant { enrolled_in, left: None }, memory);
+
+        let mut record = Record::new(settings.clone(), Directory::Vacant { enrolled_in, left: None }, memory);
+        record.recall(markers::refused(&file)?);
+
         let belonging = Belonging {
             config: config.clone(),
             settings,
@@ -75,7 +79,7 @@ impl Belonging {
             news: Notify::new(),
         };
         if (is_founder(config) || identity.is_some())
-            && let Some(call) = former_cluster::recorded(&belonging.file)?
+            && let Some(call) = markers::former_cluster(&belonging.file)?
         {
             return Err(belonging.error(&IdentityRefusal::LostData(call)));
         }
@@ -87,16 +91,32 @@ impl Belonging {
         self.settings.process
     }
 
-    /// Returns the error with which this member stops. Some refusals must outlast a restart, and are recorded.
-    fn refuse(&self, refusal: &IdentityRefusal) -> StartError {
-        if let IdentityRefusal::LostData(call) = refusal {
-            former_cluster::record(&self.file, *call);
+    /// Decides the next step, and notes that the member takes it. A refusal that must outlast a restart is on disk when
+    /// this returns.
+    fn take_step(&self) -> Step {
+        let mut record = self.record.lock();
+        let refused_before = record.refused().cloned();
+        let step = record.next_step();
+        record.observe_step(&step);
+        let refused = record.refused().cloned();
+        drop(record);
+
+        if refused != refused_before {
+            markers::record_refused(&self.file, refused.as_ref());
         }
-        self.error(refusal)
+        if let Step::Stop(IdentityRefusal::LostData(call)) = step {
+            markers::record_former_cluster(&self.file, call);
+        }
+        step
     }
 
     fn error(&self, refusal: &IdentityRefusal) -> StartError {
-        let text = refusal.explain(&self.settings, self.file.dir().path());
+        let dir = self.file.dir().path();
+        let mut text = refusal.explain(&self.settings, dir);
+        if self.record.lock().refused().is_some() {
+            text = format!("{text}. {}", Refused::remedy(dir));
+        }
+
         match refusal {
             IdentityRefusal::ClusterExists { .. }
             | IdentityRefusal::LostData(_)
@@ -105,6 +125,12 @@ impl Belonging {
             IdentityRefusal::OtherSettings { .. }
             | IdentityRefusal::Replaced { .. }
             | IdentityRefusal::LostWrites(_) => StartCause::OtherCluster.of(Error::Invalid(text)),
+            IdentityRefusal::Earlier(refused) => match refused.cause {
+                RefusedCause::OldClusterRuns => StartCause::LostData.of(Error::Invalid(text)),
+                RefusedCause::Copy => StartCause::Copy.of(Error::Invalid(text)),
+                RefusedCause::LostWrites => StartCause::OtherCluster.of(Error::Invalid(text)),
+            },
+            IdentityRefusal::Removed => Error::Removed(self.settings.id).into(),
             IdentityRefusal::MixedFounders(_) => Error::WrongCluster(text).into(),
             IdentityRefusal::Copy { .. } => StartCause::Copy.of(Error::Invalid(text)),
             IdentityRefusal::UnreachableMove { .. }
@@ -158,6 +184,9 @@ impl BootstrapHandler for Belonging {
             revision: record.revision(),
             predecessors: origin.predecessors.into_iter().collect(),
             origin_addr: origin.address,
+            origin_list: origin.list.into_iter().collect(),
+            gives_way_to: record.memory().winners().into_iter().collect(),
+            has_moved: record.has_moved(),
             voter_addrs: record.voter_addresses().into_iter().cloned().collect(),
             ..introduction(&self.settings)
         }

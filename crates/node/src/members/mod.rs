@@ -50,7 +50,6 @@ use crate::{
     applied::ApplyProgress,
     base::Base,
     call::Call,
-    data_dir::identity_file::IdentityFile,
     handles::Handles,
     identity::{
         calls::{Calls, Via},
@@ -83,7 +82,6 @@ pub struct MembershipChanges {
     peers: Arc<Peers>,
     space: Arc<DiskSpace>,
     peer_clients: Arc<PeerClients>,
-    identity: Arc<IdentityFile>,
     guard: Arc<IdentityGuard>,
     calls: Arc<Calls>,
     /// The random number of this process.
@@ -113,7 +111,6 @@ impl MembershipChanges {
             peers: handles.peers.clone(),
             space: handles.space.clone(),
             peer_clients: handles.peer_clients.clone(),
-            identity: handles.identity.clone(),
             guard: guard.clone(),
             calls,
             process: handles.process,
@@ -121,7 +118,7 @@ impl MembershipChanges {
         });
         tasks.add("members", upkeep::complete_changes(changes.clone(), handles.ticker()));
         tasks.add("announcement", upkeep::announce(changes.clone(), handles.ticker()));
-        tasks.add_finite("removal", upkeep::stop_when_removed(changes.clone(), handles.ticker()));
+        tasks.add_finite("removal", upkeep::report_removal(changes.clone(), handles.ticker()));
         changes
     }
 

@@ -166,6 +166,10 @@ async fn announce_until_accepted(changes: &MembershipChanges) {
                 hints.lock().insert(configured.peer.clone());
             }
         }
+        // A peer that has moved refuses a call to its old address, even if `peer_dial` leads that call to it.
+        let dialled = changes.base.config.peer_dial.iter().filter(|(id, _)| **id != member_id);
+        hints.lock().extend(dialled.map(|(_, address)| address.clone()));
+
         // Also try the join addresses: this member may know no peers yet, or all of them may have been
         // replaced.
         match discover(&changes.base.config.join).await {
@@ -177,12 +181,6 @@ async fn announce_until_accepted(changes: &MembershipChanges) {
 }
 
 impl MembershipChanges {
-    /// Whether this is a replica that has learned of its removal before it was ever ready. Had its peers been running when
-    /// it started, it would have joined again at once.
-    pub fn was_removed_while_down(&self) -> bool {
-        !self.base.config.peers.is_empty() && !self.base.lifecycle.has_been_ready()
-    }
-
     /// Announces this member to the leader, by way of all known peers and the addresses in `hints`.
     ///
     /// The replies list more addresses, which are added to `hints` for the next attempt. A voter that joined or
@@ -224,9 +222,9 @@ impl MembershipChanges {
     }
 }
 
-/// Permanently stops this member once it has been removed from the cluster. The member learns of its
+/// Tells the identity guard once this member has been removed from the cluster. The member learns of its
 /// removal from a peer or by applying the change itself.
-pub async fn stop_when_removed(changes: Arc<MembershipChanges>, mut ticker: Ticker) {
+pub async fn report_removal(changes: Arc<MembershipChanges>, mut ticker: Ticker) {
     let mut removal = changes.peer_clients.removal();
     while !*removal.borrow_and_update()
         && changes.members.status(changes.base.config.id) != MemberStatus::Removed
@@ -237,12 +235,5 @@ pub async fn stop_when_removed(changes: Arc<MembershipChanges>, mut ticker: Tick
             () = ticker.next(COMPLETION_INTERVAL) => {}
         }
     }
-    if let Err(error) = changes.identity.record_removed() {
-        warn!(%error, "cannot record that this member was removed");
-    }
-    let removed = Error::Removed(changes.base.config.id);
-    changes.base.lifecycle.fail(&match changes.was_removed_while_down() {
-        true => format!("{removed}, while it was down. Restart this replica, and it joins again"),
-        false => removed.to_string(),
-    });
+    changes.guard.note_removal();
 }

@@ -877,6 +877,15 @@ pub struct IdentifyReply {
     /// The bytes that the member can still write before it refuses writes.
     #[prost(uint64, optional, tag = "19")]
     pub disk_left: ::core::option::Option<u64>,
+    /// The peer addresses in the settings with which the cluster first ran after a recovery or a restore.
+    #[prost(string, repeated, tag = "20")]
+    pub origin_list: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The clusters for which the member stands aside, even while they are silent.
+    #[prost(uint64, repeated, tag = "21")]
+    pub gives_way_to: ::prost::alloc::vec::Vec<u64>,
+    /// Whether the process has started at another address than its data had for it.
+    #[prost(bool, tag = "22")]
+    pub has_moved: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeaderLog {
@@ -892,6 +901,12 @@ pub struct LeaderLog {
     /// The checksum that was asked for. If that entry has no command, those of earlier entries follow, back to a command.
     #[prost(message, repeated, tag = "5")]
     pub compared: ::prost::alloc::vec::Vec<EntryChecksum>,
+    /// The peer addresses of the voters that follow the leader now, including its own, by id. Empty before 0.1.5.
+    #[prost(btree_map = "uint64, string", tag = "6")]
+    pub followers: ::prost::alloc::collections::BTreeMap<
+        u64,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EntryChecksum {

@@ -1,7 +1,7 @@
 //! Notices that a leader lacks entries which this member has committed.
 //!
-//! Raft rules that out, unless the disks of a majority have gone back in time. This member may then have the only copy
-//! of those entries, so it must stop before Raft overwrites them.
+//! Raft rules that out, unless a disk has gone back in time or was copied. This member may then have the only copy
+//! of those entries, so Raft must not overwrite them. `quorate-identity` decides which side stops.
 
 use quorate_store::log::Vote as StoredVote;
 use quorate_types::LogId;
@@ -62,6 +62,7 @@ impl LogStore {
             last: state.last.map(Into::into),
             milestones: milestones.into_iter().map(Into::into).collect(),
             compared: compared_index.map(|index| self.checksums_upto(index)).unwrap_or_default(),
+            ..LeaderLog::default()
         })
     }
 

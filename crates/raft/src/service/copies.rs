@@ -43,10 +43,18 @@ impl<L> PeerContext<L> {
         }
     }
 
+    /// Whether this member, whose id is `me`, advertises `address`, or is about to move away from it.
+    pub(super) fn has_address(&self, me: NodeId, address: &str) -> bool {
+        self.peer_clients.advertises(address)
+            || self.logged_address_of(me).is_none_or(|logged| logged == address)
+    }
+
     fn address_of(&self, id: NodeId) -> Option<String> {
-        self.members.peer_addr(id).or_else(|| {
-            let logged = self.raft.server_metrics().borrow_watched().membership_config.clone();
-            Some(logged.membership().get_node(&id)?.peer_addr.clone())
-        })
+        self.members.peer_addr(id).or_else(|| self.logged_address_of(id))
+    }
+
+    fn logged_address_of(&self, id: NodeId) -> Option<String> {
+        let logged = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        Some(logged.membership().get_node(&id)?.peer_addr.clone())
     }
 }

@@ -6,6 +6,7 @@
 
 mod copies;
 mod counted;
+mod forks;
 mod non_members;
 mod refusals;
 mod snapshot;
@@ -35,6 +36,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Response, Status, Streaming};
 use tower::ServiceExt;
 
+pub use self::forks::other_history;
 pub use self::refusals::Refusals;
 use self::{counted::Counted, validate::Validator};
 use super::{
@@ -100,8 +102,11 @@ pub trait LeaderHandler: ReadIndexHandler {
     /// the answer for the leader.
     fn has_forgotten(&self, acknowledged: RaftLogId) -> Error;
 
-    /// Stops this member, because the leader lacks entries that it has committed. Returns the answer for the leader.
-    fn has_lost_writes(&self) -> Error;
+    /// Notes that the leader `from` of `term`, which advertises `address`, lacks entries that this member has committed.
+    fn note_contradiction(&self, from: NodeId, address: &str, term: u64);
+
+    /// Asks the leader `from` about its log, and fails if it lacks entries that this member has committed.
+    fn compare_log(&self, from: NodeId, address: &str) -> impl Future<Output = Result<(), Error>> + Send;
 
     /// Returns an early committed entry of each recent term.
     fn milestones(&self) -> Vec<LogId>;
@@ -216,18 +221,6 @@ impl<L> PeerContext<L> {
     }
 }
 
-impl<L: LeaderHandler> PeerContext<L> {
-    /// Describes this member's log, if it is the leader. A former leader may have lost the end of its log in a crash.
-    fn leader_log(&self, compared_index: Option<u64>) -> Option<pb::LeaderLog> {
-        let vote = {
-            let metrics = self.raft.server_metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.state.is_leader().then_some(metrics.vote)?
-        };
-        self.log.describe_for(vote, self.leader.milestones(), compared_index)
-    }
-}
-
 /// Marks a call that only a leader makes.
 #[derive(Clone)]
 struct FromLeader;
@@ -302,7 +295,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
     /// Checks that a call comes from a member of this cluster. Returns the context and the
     /// envelope.
     fn admit<T>(&self, request: &Request<T>) -> Result<(&PeerContext<L>, Envelope), Status> {
-        let (context, envelope) = self.admit_caller(self.addressed(request)?)?;
+        let (context, envelope) = self.admit_caller(request, self.addressed(request)?)?;
         // Only the first release sets this header, and it would misread the answers.
         if request.metadata().contains_key("grpc-timeout") && context.members.log_format() == 1 {
             let why = format!(
@@ -345,7 +338,11 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
         }
     }
 
-    fn admit_caller(&self, envelope: Envelope) -> Result<(&PeerContext<L>, Envelope), Status> {
+    fn admit_caller<T>(
+        &self,
+        request: &Request<T>,
+        envelope: Envelope,
+    ) -> Result<(&PeerContext<L>, Envelope), Status> {
         let own = self.cluster_id.get();
         let own = own.ok_or_else(|| refuse(Error::NotReady("it has not joined a cluster yet".to_owned())))?;
         if *own != envelope.cluster_id {
@@ -356,9 +353,24 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
             return Err(self.refusals.refuse(Some(envelope), error));
         }
         let context = running(&self.context)?;
-        let admitted = context.check_not_removed(envelope.from);
-        admitted.map_err(|error| self.refusals.refuse(Some(envelope), error))?;
+        if let Err(removed) = context.check_not_removed(envelope.from) {
+            self.check_called_here(request, envelope)?;
+            return Err(self.refusals.refuse(Some(envelope), removed));
+        }
         Ok((context, envelope))
+    }
+
+    /// Fails if a member has dialled an address that is not this one's. A wrong name can lead to a staging clone, which
+    /// has the same ids. What that says about the members must not stop the caller.
+    fn check_called_here<T>(&self, request: &Request<T>, caller: Envelope) -> Result<(), Status> {
+        let context = running(&self.context)?;
+        let dialled = envelope::dialled(request.metadata()).filter(|_| caller.to != 0);
+        let Some(dialled) = dialled.filter(|dialled| !context.has_address(self.me, dialled)) else {
+            return Ok(());
+        };
+
+        let why = format!("the call is for {dialled}, which is not the address of this member {}", self.me);
+        Err(self.refusals.refuse(Some(caller), Error::WrongCluster(why)))
     }
 
     /// Decodes a request for a vote or a pre-vote.
@@ -408,6 +420,7 @@ async fn append<L: LeaderHandler>(
     context: Arc<OnceLock<PeerContext<L>>>,
     me: NodeId,
     from: NodeId,
+    address: Option<Arc<str>>,
     request: pb::AppendRequest,
 ) -> Result<Option<pb::AppendReply>, Status> {
     let context = running(&context)?;
@@ -415,13 +428,11 @@ async fn append<L: LeaderHandler>(
     let acknowledged = request.acknowledged.map(RaftLogId::from);
     let pb::AppendRequest { majority_delay_us, is_notice, .. } = request;
     let append = context.validator(from).append(request).map_err(Status::invalid_argument)?;
+    context.check_same_history(from, address.as_deref(), &append).map_err(refuse)?;
     context.peers.pulse.beat();
     context.health.record_append(append.vote.leader_id.term, from, majority_delay_us);
     if let Some(acknowledged) = acknowledged.filter(|entry| context.log.has_forgotten(*entry, &append.vote)) {
         return Err(refuse(context.leader.has_forgotten(acknowledged)));
-    }
-    if context.log.is_contradicted_by(&append) {
-        return Err(refuse(context.leader.has_lost_writes()));
     }
     let (purpose, bytes) = Purpose::of_append(&append);
     let _writing = context.space.accept(purpose, bytes).map_err(|shortage| refuse(shortage.on(me)))?;
@@ -471,11 +482,13 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     async fn append(&self, mut request: Request<Streaming<pb::AppendRequest>>) -> Answer<Self::AppendStream> {
         let (_, caller) = self.admit_leader(&mut request)?;
         let (me, context, refusals) = (self.me, self.context.clone(), self.refusals.clone());
+        let address = envelope::advertised(request.metadata()).map(Arc::<str>::from);
         let answers = request.into_inner();
         // `unconstrained` turns off tokio's cooperative yielding. If an append yielded before it reached Raft, a
         // later append could overtake it.
-        let answers =
-            answers.map_ok(move |request| unconstrained(append(context.clone(), me, caller.from, request)));
+        let answers = answers.map_ok(move |request| {
+            unconstrained(append(context.clone(), me, caller.from, address.clone(), request))
+        });
         let answers = answers.try_buffered(IN_FLIGHT_MAX).try_filter_map(|reply| ready(Ok(reply)));
         let answers = answers.inspect_err(move |status| {
             if status.code() == Code::InvalidArgument {
@@ -516,7 +529,8 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     ) -> Answer<pb::SnapshotReply> {
         let (context, caller) = self.admit_leader(&mut request)?;
         let validator = context.validator(caller.from);
-        snapshot::receive(context, self.me, validator, request.into_inner()).await.map(Response::new)
+        let address = envelope::advertised(request.metadata()).map(str::to_owned);
+        snapshot::receive(context, self.me, validator, address, request.into_inner()).await.map(Response::new)
     }
 
     async fn transfer_leader(&self, request: Request<pb::TransferRequest>) -> Answer<pb::TransferReply> {
@@ -619,7 +633,8 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     async fn join(&self, request: Request<pb::JoinRequest>) -> Answer<pb::JoinReply> {
         if request.get_ref().member_id != 0 {
             // The caller may know only the address of this member, not its id.
-            self.admit_caller(self.envelope(&request)?)?;
+            let (_, caller) = self.admit_caller(&request, self.envelope(&request)?)?;
+            self.check_called_here(&request, caller)?;
         }
         let context = running(&self.context)?;
         if context.peers.stands_aside() {
@@ -651,7 +666,8 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
         // A starting member asks the peers of its last applied membership, which may have left long ago. So this call
         // must not make a new member at such an address believe that it has lost its data.
         let caller = Envelope::open(request.metadata()).map_err(Status::invalid_argument)?;
-        let (context, _) = self.admit_caller(caller)?;
+        let (context, _) = self.admit_caller(&request, caller)?;
+        self.check_called_here(&request, caller)?;
         context.locate(request.get_ref().member_id).await.map(Response::new).map_err(refuse)
     }
 
@@ -663,12 +679,16 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
         }
         let mut reply = self.bootstrap.identify();
         if let Some(context) = self.context.get() {
+            let is_member = self.cluster_id.get() == Some(&caller.cluster_id);
+            if is_member {
+                self.check_called_here(&request, caller)?;
+            }
+
             reply.lateness_us = context.health.lateness().as_micros() as u64;
             reply.has_disk_room = context.space.has_room.load(Relaxed);
             reply.disk_left = Some(context.space.bytes_left());
             let pb::IdentifyRequest { wants_log, compared_index, lost_revision } = *request.get_ref();
             reply.leader_log = wants_log.then(|| context.leader_log(compared_index)).flatten();
-            let is_member = self.cluster_id.get() == Some(&caller.cluster_id);
             if let Some(revision) = lost_revision.filter(|_| is_member) {
                 context.leader.note_survivor(caller.from, revision);
             }

@@ -15,7 +15,7 @@ use crate::support::{SOON, cli, eventually, http};
 const ASIDE: &str = "keeps its data, but does not serve";
 
 /// Leaves the data of a cluster of one on a machine. Its key `owner` has the machine's address.
-async fn run_alone(machine: &mut Machine) {
+pub(super) async fn run_alone(machine: &mut Machine) {
     let own = machine.peer.clone();
     serve(machine, &own, &[]);
     machine.wait_until_ready().await;
@@ -24,7 +24,7 @@ async fn run_alone(machine: &mut Machine) {
 }
 
 /// Waits until a member reports a conflict, and returns that part of its status.
-async fn conflict(machine: &Machine, is_serving: bool) -> Value {
+pub(super) async fn conflict(machine: &Machine, is_serving: bool) -> Value {
     eventually("the member reports a conflict", SOON, async || {
         let status = machine.cli(&["status", "-o", "json"]);
         let conflict = serde_json::from_str(&status.stdout).map(|all: Value| all[0]["conflict"].clone());
@@ -42,7 +42,7 @@ async fn page(machine: &Machine, path: &str) -> (u16, String) {
     http::request(&machine.client, "GET", path).await.expect("an answer")
 }
 
-fn recover(machine: &Machine) {
+pub(super) fn recover(machine: &Machine) {
     cli::run(&["recover", "--yes", "--data-dir", &machine.data().to_string_lossy()]).expect(0);
 }
 
@@ -268,6 +268,9 @@ async fn a_survivor_keeps_the_writes_that_disk_snapshots_have_lost() {
         assert!(log.lines().last().unwrap().contains("Keep this data directory"), "{log}");
     }
     assert_eq!(conflict(&machines[1], true).await["cause"], "lost_writes");
+    machines[1].stop().await;
+    serve(&mut machines[1], &peers, &[]);
+    assert_eq!(conflict(&machines[1], true).await["cause"], "lost_writes", "the alert outlasts a restart");
 
     for machine in &mut machines[1..] {
         machine.stop().await;
@@ -308,18 +311,20 @@ async fn replicas_become_ready_although_a_rolled_back_founder_has_a_longer_log()
         (0..8).for_each(|_| drop(machines[0].cli(&["put", "owner", "the founder"]).expect(0)));
     }
     machines[1..].iter_mut().for_each(|machine| serve(machine, &peers, &[]));
-    eventually("one history is given up", SOON, async || {
-        let is_reported = machines.iter().any(|machine| machine.log().contains("Keep this data directory"));
-        is_reported.then_some(()).ok_or_else(String::new)
-    })
-    .await;
-    for machine in &machines {
-        eventually("the replica is ready, or has given up too", SOON, async || {
-            let has_given_up = machine.log().contains("Keep this data directory");
-            (has_given_up || machine.is_ready().await).then_some(()).ok_or_else(|| machine.peer.clone())
-        })
-        .await;
+
+    assert_eq!(machines[0].exit_code().await, Some(3));
+    assert!(machines[0].log().contains("Keep this data directory"));
+    for good in &machines[1..] {
+        good.wait_until_ready().await;
+        assert_eq!(good.cli(&["get", "owner"]).expect(0).stdout.trim(), machines[0].peer);
+        good.cli(&["put", "later", "kept"]).expect(0);
     }
+
+    // The founder could lead alone, so it must stay refused while the others are silent.
+    machines.iter_mut().for_each(Machine::kill);
+    serve(&mut machines[0], &peers, &[]);
+    assert_eq!(machines[0].exit_code().await, Some(3));
+    assert!(machines[0].log().contains("refused at an earlier start"));
 }
 
 #[tokio::test]

@@ -170,7 +170,11 @@ impl LeaderHandler for UnusedNode {
         panic!("entry {acknowledged} was wrongly reported as lost")
     }
 
-    fn has_lost_writes(&self) -> Error {
+    async fn compare_log(&self, _: NodeId, _: &str) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn note_contradiction(&self, _: NodeId, _: &str, _: u64) {
         panic!("the leader was wrongly said to lack committed entries")
     }
 

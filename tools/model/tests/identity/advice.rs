@@ -26,7 +26,7 @@ impl World {
             let (before, mut steps) = (self.clone(), BTreeMap::new());
             for host in self.replicas() {
                 if self.machines[host].process.is_none() {
-                    self.start(host, rules);
+                    self.start(host);
                 }
                 steps.insert(host, self.round(host, rules));
             }
@@ -68,10 +68,20 @@ impl World {
             return true;
         }
         let refused = steps.iter().find(|(_, step)| {
-            let is_outdated =
-                matches!(step, Step::Stop(IdentityRefusal::StillAnswers(_) | IdentityRefusal::LostWrites(_)));
+            let is_outdated = matches!(
+                step,
+                Step::Stop(
+                    IdentityRefusal::StillAnswers(_)
+                        | IdentityRefusal::LostWrites(_)
+                        | IdentityRefusal::Earlier(_)
+                )
+            );
             is_outdated
-                || matches!(step, Step::Stop(IdentityRefusal::Copy { .. }) | Step::Wait(Wait::HasLeft(_)))
+                || matches!(
+                    step,
+                    Step::Stop(IdentityRefusal::Copy { .. })
+                        | Step::Wait(Wait::HasLeft(_) | Wait::OldCluster(_))
+                )
         });
         if let Some((host, _)) = refused {
             self.mount(*host, Disk::default());

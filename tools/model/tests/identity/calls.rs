@@ -1,6 +1,8 @@
 //! Fills the real [`Record`] of a process with what its disk says, and with the answers of the others.
 
-use quorate_identity::{Answer, Data, Directory, Found, Memory, Move, Record, Settings, Target, Witness};
+use quorate_identity::{
+    Answer, Data, Directory, Found, Leader, Memory, Move, Record, Settings, Target, Witness,
+};
 
 use crate::{
     rules::{Rule, Rules},
@@ -9,6 +11,9 @@ use crate::{
 
 /// Silent addresses that keep any cluster from having a majority of the list.
 const PADDING: [&str; 5] = ["v", "w", "x", "y", "z"];
+
+/// The model has no terms, so all leaders report the same one.
+const TERM: u64 = 1;
 
 impl World {
     /// Returns the record of the process on `host`, before it has asked anybody.
@@ -24,6 +29,7 @@ impl World {
             None => Directory::Vacant { enrolled_in: None, left: self.left(host, rules) },
             Some(store) if store.is_prepared => Directory::Restored(store.cluster),
             Some(store) => Directory::Member(Data {
+                has_moved: process.has_moved,
                 is_starting: !process.has_decided,
                 has_been_ready: process.has_been_ready && rules.has(Rule::IncumbentWins),
                 ..self.data(store)
@@ -45,6 +51,9 @@ impl World {
         let mut record = Record::new(settings, directory.clone(), memory);
         record.set_directory(directory);
         record.observe_standing(process.stands_aside);
+        if rules.has(Rule::RefusalLasts) {
+            record.recall(store.and_then(|store| store.refused.clone()));
+        }
         record
     }
 
@@ -68,6 +77,14 @@ impl World {
     pub fn survey(&self, host: Host, rules: Rules) -> Record {
         let mut record = self.record(host, rules);
         let is_starting = self.machines[host].process.as_ref().is_none_or(|process| !process.has_decided);
+        if self.learns_of_removal(host, rules) {
+            record.observe_removal();
+        }
+        for leader in self.hosts().filter(|leader| self.sends_contradiction(*leader, host, rules)) {
+            let id = self.store(leader).expect("a leader has data").id;
+            record.observe_contradiction(id, &self.own_address(leader), TERM);
+        }
+
         for target in record.targets() {
             let is_own_name = matches!(target, Target::OwnName(_));
             if (is_starting || rules.has(Rule::ListIsWatched))
@@ -77,22 +94,34 @@ impl World {
                 let answers =
                     hosts.map(|at| (address(at), self.answer(host, at, rules).ok_or_else(String::new)));
                 record.observe(target.address(), answers.collect());
-
-                for at in self.hosts_behind(target.address()) {
-                    let is_other = self.store(at).map(|it| it.id) != self.store(host).map(|it| it.id);
-                    let leads = self.reaches(host, at) && self.quorum(at).is_some();
-                    if is_other && leads && self.lacks_writes_of(at, host) {
-                        record.observe_lost_writes();
-                    }
-                }
             }
         }
         if let Some(own) = self.store(host).filter(|_| is_starting || self.leader_of(host).is_none()) {
-            let others = own.members.values().filter(|at| **at != host && self.is_linked(host, **at));
-            let members = others.filter(|at| self.active(**at).is_some_and(|it| it.cluster == own.cluster));
-            record.observe_found(members.filter_map(|at| self.finds(*at, own.id)).collect());
+            let others = own.members.values().filter(|at| **at != host);
+            let informants = others.filter_map(|at| self.informant(host, *at, rules));
+            record.observe_found(informants.filter_map(|at| self.finds(at, own.id)).collect());
         }
         record
+    }
+
+    fn sends_contradiction(&self, leader: Host, host: Host, rules: Rules) -> bool {
+        rules.has(Rule::LogsAreCompared)
+            && self.lacks_writes_of(leader, host)
+            && self.quorum(leader).is_some()
+            && self.called_by(leader).contains(&host)
+            && self.admits_leader(host, leader, rules)
+    }
+
+    /// Returns what the member on `at` tells the one on `from` about its leadership.
+    fn leader(&self, from: Host, at: Host, rules: Rules) -> Option<Leader> {
+        let mut quorum = self.quorum(at)?;
+        if !rules.has(Rule::ForksAreWeighed) {
+            quorum.extend(self.hosts());
+        }
+
+        let followers = quorum.into_iter().filter_map(|it| Some((self.store(it)?.id, self.own_address(it))));
+        let lacks_commits = rules.has(Rule::LogsAreCompared) && self.lacks_writes_of(at, from);
+        Some(Leader { term: TERM, followers: followers.collect(), lacks_commits })
     }
 
     /// Returns what the process on `at` answers to a call from `from`.
@@ -100,9 +129,14 @@ impl World {
         let process = self.machines[at].process.as_ref().filter(|_| self.is_linked(from, at))?;
         let (store, left) = (self.machines[at].disk.store.as_ref(), self.left(at, rules));
         let mut peers = self.peers(at);
-        if store.is_some() && !rules.has(Rule::JoinsAreListed) {
+        if store.is_some() && !(rules.has(Rule::JoinsAreListed) && rules.has(Rule::StrangersAreIgnored)) {
             peers.push(self.own_address(from));
         }
+        let mut origin = store.and_then(|store| store.memory.origin.clone());
+        if let Some(origin) = origin.as_mut().filter(|_| !rules.has(Rule::SuccessorIsForAList)) {
+            origin.list.extend(peers.clone());
+        }
+
         Some(Answer {
             process: process_of(at),
             member_id: store.map_or(0, |store| store.id),
@@ -113,10 +147,10 @@ impl World {
             founders: peers.len() as u32,
             peers,
             is_serving: process.is_serving,
-            leads: self.quorum(at).is_some(),
-            origin: store
-                .and_then(|store| store.memory.origin.clone())
-                .filter(|_| rules.has(Rule::SuccessorWins)),
+            gives_way_to: store.map(|store| store.memory.winners()).unwrap_or_default(),
+            has_moved: process.has_moved,
+            leader: self.leader(from, at, rules),
+            origin: origin.filter(|_| rules.has(Rule::SuccessorWins)),
             voters: store.iter().flat_map(|store| store.members.values()).map(|it| address(*it)).collect(),
             ..Answer::default()
         })

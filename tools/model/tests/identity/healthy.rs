@@ -24,7 +24,11 @@ impl World {
         let running = || self.hosts().filter(|at| self.reaches(host, *at));
         let newest = running().filter_map(real).find(|store| store.writes == all_writes)?;
         let is_member = |at: &Host| real(*at).is_some_and(|store| newest.members.get(&store.id) == Some(at));
-        let quorum: Vec<_> = running().filter(is_member).collect();
+
+        // A voter whose disk has forgotten a write can be elected by one that has never had it. Neither can know.
+        let lacks_writes = |at: Host| self.store(at).is_some_and(|store| all_writes & !store.writes != 0);
+        let is_misled = |at: Host| self.leader_of(at).is_some_and(lacks_writes);
+        let quorum: Vec<_> = running().filter(is_member).filter(|at| !is_misled(*at)).collect();
 
         (quorum.contains(&host) && quorum.len() * 2 > newest.members.len()).then_some(quorum)
     }

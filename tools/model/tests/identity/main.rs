@@ -127,7 +127,7 @@ impl Model for Search {
     fn next_state(&self, world: &World, action: Action) -> Option<World> {
         let mut next = World { broken: None, ..world.clone() };
         match action {
-            Action::Start(host) => next.start(host, self.rules),
+            Action::Start(host) => next.start(host),
             Action::Round(host) => _ = next.round(host, self.rules),
             Action::Remount(host) => next.remount(host),
             Action::Repair => next.cut = None,
@@ -142,10 +142,7 @@ impl Model for Search {
     fn properties(&self) -> Vec<Property<Search>> {
         vec![Property::always("every property holds", |search: &Search, world: &World| {
             let broken = world.violation(search.rules);
-            let is_known_fault = matches!(broken, Some(MAJORITY_SERVES | REFUSAL_LASTS | DATA_KEPT));
-            (is_known_fault && search.property.is_none())
-                || broken.is_none()
-                || search.property.is_some_and(|wanted| broken != Some(wanted))
+            broken.is_none() || search.property.is_some_and(|wanted| broken != Some(wanted))
         })]
     }
 }
@@ -184,6 +181,14 @@ mod small {
         with_a_staging_clone: staging();
         with_a_wrong_volume: wrong_volume();
         with_growth_onto_used_disks: growth();
+        with_growth_onto_a_restore_drill: drill();
+        with_a_restore_beside_its_cluster: refused_restore();
+        with_a_rolled_back_founder: rolled_back_founder();
+        with_a_rolled_back_founder_and_a_spare: rolled_back_founder_with_spare();
+        with_two_of_five_rolled_back: rolled_back_minority();
+        with_a_name_that_leads_to_staging: misdirected_name();
+        with_a_removed_survivor: removed_survivor();
+        with_a_stranger_at_a_freed_address: stranger();
         with_any_mistake_at_the_first_start: Search::new(3, 3, 1);
         with_any_mistake_among_five: Search::running(5, 5, 1);
         with_any_two_mistakes_among_three: Search::running(3, 3, 2);
@@ -203,20 +208,6 @@ mod with_only_checks_at_startup {
     }
 }
 
-mod known_faults {
-    use super::*;
-
-    failing! {
-        a_drill_displaces_production: drill(), Rules::ALL, MAJORITY_SERVES;
-        a_refused_restore_wins_later: refused_restore(), Rules::ALL, REFUSAL_LASTS;
-        an_old_volume_stops_the_majority: rolled_back_founder(), Rules::ALL, MAJORITY_SERVES;
-        a_staging_leader_stops_production: misdirected_name(), Rules::ALL, MAJORITY_SERVES;
-        a_removed_survivor_deletes_its_writes: removed_survivor(), Rules::ALL, DATA_KEPT;
-        a_stranger_stops_a_quorum: stranger(), Rules::ALL, MAJORITY_SERVES;
-        a_refused_copy_wins_later: copy_of_a_sole_replica(), Rules::ALL, REFUSAL_LASTS;
-    }
-}
-
 mod without {
     use super::*;
 
@@ -232,6 +223,15 @@ mod without {
         lasting_verdicts: recovery(), Rules(&[Rule::VerdictLasts]), RECOVERY_LASTS;
         keeping_the_losers_data: wrong_volume(), Rules(&[Rule::LoserKeepsData]), DATA_KEPT;
         remembering_a_removal: removal(), Rules(&[Rule::RemovalIsRemembered]), FOUNDED_BY_INTENT;
+        ignoring_strangers: stranger(), Rules(&[Rule::StrangersAreIgnored]), MAJORITY_SERVES;
+        the_list_of_a_successor: drill(), Rules(&[Rule::SuccessorIsForAList]), MAJORITY_SERVES;
+        remembering_a_refused_restore: refused_restore(), Rules(&[Rule::RefusalLasts]), REFUSAL_LASTS;
+        remembering_a_refused_copy: copy_of_a_sole_replica(), Rules(&[Rule::RefusalLasts]), REFUSAL_LASTS;
+        remembering_a_refused_fork: rolled_back_founder(), Rules(&[Rule::RefusalLasts]), REFUSAL_LASTS;
+        comparing_logs: rolled_back_founder(), Rules(&[Rule::LogsAreCompared]), DATA_KEPT;
+        weighing_forks: rolled_back_founder(), Rules(&[Rule::ForksAreWeighed]), MAJORITY_SERVES;
+        checking_the_address: misdirected_name(), Rules(&[Rule::AddressIsChecked]), MAJORITY_SERVES;
+        keeping_what_is_set_aside: removed_survivor(), Rules(&[Rule::AsideIsKept]), DATA_KEPT;
         asking_the_own_name: shared_name(), Rules(&[Rule::OwnNameIsAsked]), ONE_SERVES;
     }
 }

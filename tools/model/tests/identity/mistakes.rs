@@ -222,7 +222,7 @@ impl World {
     }
 
     fn prepare(&mut self, host: Host, predecessors: BTreeSet<u64>, writes: u64) {
-        let memory = Memory::new(Some(Origin { predecessors, address: String::new() }), BTreeSet::new());
+        let memory = Memory::new(Some(Origin { predecessors, ..Origin::default() }), BTreeSet::new());
         let store = Store { is_prepared: true, memory, ..self.new_cluster([(1, host)].into(), writes) };
         self.mount(host, Disk { store: Some(store), left: None });
     }

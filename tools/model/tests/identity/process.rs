@@ -1,7 +1,7 @@
 //! What a process does: it starts, and in each round it asks its targets and takes the step that the real decision
 //! returns.
 
-use quorate_identity::{MoveStep, Step};
+use quorate_identity::{IdentityRefusal, MoveStep, Step};
 
 use crate::{
     properties::DATA_KEPT,
@@ -11,15 +11,17 @@ use crate::{
 
 impl World {
     /// Starts the process on `host`, as its supervisor does whenever it has exited.
-    pub fn start(&mut self, host: Host, rules: Rules) {
+    pub fn start(&mut self, host: Host) {
         let (stored, disk) = (self.stored_writes(), &mut self.machines[host].disk);
         if let Some(removed) = disk.store.take_if(|store| store.is_removed) {
-            disk.left = Some((removed.cluster, removed.writes));
+            let earlier = disk.left.map_or(0, |(_, writes)| writes);
+            disk.left = Some((removed.cluster, earlier | removed.writes));
         }
         self.check_kept(stored);
         self.machines[host].misdirected_to = None;
-        self.machines[host].process = Some(Process::default());
-        self.process_mut(host).is_serving = self.record(host, rules).is_serving();
+        let has_moved =
+            self.store(host).is_some_and(|own| own.members.get(&own.id).is_some_and(|at| *at != host));
+        self.machines[host].process = Some(Process { has_moved, ..Process::default() });
     }
 
     fn check_kept(&mut self, before: u64) {
@@ -41,8 +43,11 @@ impl World {
         };
         self.judge_step(host, &step);
         let stands_aside = matches!(step, Step::StandAside(_));
+        record.observe_step(&step);
+        if let Some(store) = &mut self.machines[host].disk.store {
+            store.refused = record.refused().cloned();
+        }
         if self.store(host).is_some() {
-            record.observe_standing(stands_aside);
             self.store_mut(host).memory = record.memory().clone();
             let process = self.process_mut(host);
             (process.has_decided, process.stands_aside) = (true, stands_aside);
@@ -55,6 +60,10 @@ impl World {
             Step::StandAside(_) if !rules.has(Rule::LoserKeepsData) => {
                 (self.machines[host].disk, self.machines[host].process) = (Disk::default(), None);
             }
+            Step::Stop(IdentityRefusal::Removed) => {
+                self.store_mut(host).is_removed = true;
+                self.machines[host].process = None;
+            }
             Step::Stop(_) => self.machines[host].process = None,
             Step::Resume | Step::Wait(_) | Step::StandAside(_) => {}
         }
@@ -64,10 +73,14 @@ impl World {
 
     fn bootstrap(&mut self, host: Host) {
         let own = self.own_address(host);
+        let list = self.peers(host);
         let founders = self.machines[host].list.clone();
         if let Some(prepared) = &mut self.machines[host].disk.store {
             (prepared.is_prepared, prepared.members) = (false, [(1, host)].into());
-            prepared.memory.origin.iter_mut().for_each(|origin| origin.address = own.clone());
+            if let Some(origin) = &mut prepared.memory.origin {
+                origin.address = own;
+                origin.list = list.into_iter().collect();
+            }
             prepared.past.made_for = founders;
             return;
         }
@@ -98,20 +111,15 @@ impl World {
         let store = Store { cluster, id: highest_id, members, highest_id, writes, past, ..Store::default() };
         self.machines[host].disk.store = Some(store);
 
-        // A replica that is short of space deletes its former data.
         if let Some((left, writes)) = &mut self.machines[host].disk.left
             && *left == cluster
+            && !rules.has(Rule::AsideIsKept)
         {
             *writes = 0;
         }
     }
 
     fn serve(&mut self, host: Host, rules: Rules) {
-        if self.learns_of_removal(host) {
-            self.store_mut(host).is_removed = true;
-            self.machines[host].process = None;
-            return;
-        }
         self.announce(host, rules);
         let Some(leader) = self.leader_of(host) else { return };
         self.process_mut(host).has_been_ready = true;

@@ -51,7 +51,8 @@ impl World {
     /// Returns a leader that the member on `host` follows, or is.
     pub fn leader_of(&self, host: Host) -> Option<Host> {
         self.hosts().find(|leader| {
-            (*leader == host || self.called_by(*leader).contains(&host)) && self.quorum(*leader).is_some()
+            let is_followed = self.called_by(*leader).contains(&host) && !self.lacks_writes_of(*leader, host);
+            (*leader == host || is_followed) && self.quorum(*leader).is_some()
         })
     }
 
@@ -69,15 +70,10 @@ impl World {
         let from = self.store_mut(leader).clone();
         self.written.insert(leader);
         for host in followers {
-            let mut record = self.record(host, rules);
-            if rules.has(Rule::MovesAreListed)
-                && record.check_leader(from.id, &self.own_address(leader)).is_err()
-            {
+            if !self.admits_leader(host, leader, rules) {
                 continue;
             }
-            if self.store_mut(host).writes & !from.writes != 0 {
-                record.observe_lost_writes();
-                self.store_mut(host).memory = record.memory().clone();
+            if rules.has(Rule::LogsAreCompared) && self.lacks_writes_of(leader, host) {
                 continue;
             }
             let own = self.store_mut(host);
@@ -88,13 +84,25 @@ impl World {
         }
     }
 
+    /// Whether the member on `host` accepts calls from a leader at the address of `leader`.
+    pub fn admits_leader(&self, host: Host, leader: Host, rules: Rules) -> bool {
+        let id = self.store(leader).expect("a leader has data").id;
+        !rules.has(Rule::MovesAreListed)
+            || self.record(host, rules).check_leader(id, &self.own_address(leader)).is_ok()
+    }
+
+    /// Returns the member of the same cluster that answers questions from `host` about other members, at the name of `at`.
+    pub fn informant(&self, host: Host, at: Host, rules: Rules) -> Option<Host> {
+        let at = if rules.has(Rule::AddressIsChecked) { at } else { self.resolve(at) };
+        let is_member = self.active(at)?.cluster == self.store(host)?.cluster;
+        (is_member && self.is_linked(host, at)).then_some(at)
+    }
+
     /// Whether this member, or one that it calls, knows that it was removed.
-    pub fn learns_of_removal(&self, host: Host) -> bool {
+    pub fn learns_of_removal(&self, host: Host, rules: Rules) -> bool {
         let Some(own) = self.store(host) else { return false };
         let listed = self.machines[host].list.iter().chain(own.members.values());
-        let mut others = listed.filter(|at| self.is_linked(host, **at)).filter_map(|at| self.active(*at));
-        others.any(|it| {
-            it.cluster == own.cluster && own.id <= it.highest_id && !it.members.contains_key(&own.id)
-        })
+        let mut others = listed.filter_map(|at| self.store(self.informant(host, *at, rules)?));
+        others.any(|it| own.id <= it.highest_id && !it.members.contains_key(&own.id))
     }
 }

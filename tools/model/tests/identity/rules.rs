@@ -22,6 +22,20 @@ pub enum Rule {
     RemovalIsRemembered,
     /// A replica asks every host behind its own name.
     OwnNameIsAsked,
+    /// A cluster that does not claim this member is no rival.
+    StrangersAreIgnored,
+    /// A restored cluster succeeds another only on the list with which it first ran.
+    SuccessorIsForAList,
+    /// A refused copy or restore stays refused after a restart.
+    RefusalLasts,
+    /// A member compares its log with those of the leaders that it meets.
+    LogsAreCompared,
+    /// A leader with another history stops a member only if enough voters follow it.
+    ForksAreWeighed,
+    /// A process says nothing about the cluster's members if it was called by the name of another.
+    AddressIsChecked,
+    /// Data that was set aside is neither deleted nor overwritten.
+    AsideIsKept,
 }
 
 /// The rules that apply, as those that were removed.
@@ -38,6 +52,7 @@ impl Rules {
         Rule::ListIsWatched,
         Rule::SuccessorWins,
         Rule::VerdictLasts,
+        Rule::RefusalLasts,
         Rule::RemovalIsRemembered,
         Rule::OwnNameIsAsked,
     ]);

@@ -83,6 +83,18 @@ pub fn rolled_back_founder() -> Search {
     grown.rolled_back([0]).only(is_cut_or_crash)
 }
 
+/// The same, while a fourth replica is about to join either side.
+pub fn rolled_back_founder_with_spare() -> Search {
+    let grown = Search::running(1, 4, 1).after([Mistake::Snapshot(0)]).relisted(3).settled();
+    grown.rolled_back([0]).relisted(4).only(is_cut)
+}
+
+/// A cluster has grown from three replicas to five, and two go back to snapshots in which they were a majority.
+pub fn rolled_back_minority() -> Search {
+    let grown = Search::running(3, 5, 1).after([0, 1].map(Mistake::Snapshot)).relisted(5).settled();
+    grown.rolled_back([0, 1]).only(is_cut)
+}
+
 /// Staging runs on copies of two volumes, and has removed the third member. A name of production may lead there.
 pub fn misdirected_name() -> Search {
     let apart = Mistake::Cut(Cut { side: [0, 1, 2].into(), rejects: false });

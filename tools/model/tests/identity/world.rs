@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_identity::Memory;
+use quorate_identity::{Memory, Refused};
 
 /// The position of a machine in [`World::machines`].
 pub type Host = usize;
@@ -60,7 +60,7 @@ pub struct Machine {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Disk {
     pub store: Option<Store>,
-    /// The cluster from which the replica was last removed, and the writes that it has set aside.
+    /// The cluster from which the replica was last removed, and all the writes that it has set aside.
     pub left: Option<(u64, Writes)>,
 }
 
@@ -77,6 +77,7 @@ pub struct Store {
     pub is_prepared: bool,
     pub is_removed: bool,
     pub memory: Memory,
+    pub refused: Option<Refused>,
     pub past: Past,
 }
 
@@ -101,6 +102,7 @@ pub struct Process {
     pub has_been_ready: bool,
     pub stands_aside: bool,
     pub is_serving: bool,
+    pub has_moved: bool,
     /// The moves that it has followed, and that its log does not have yet.
     pub followed: BTreeMap<u64, Host>,
 }

@@ -2,35 +2,33 @@
 //!
 //! `survey` keeps the record current. After each change, [`IdentityGuard::act`] takes the step that the decision returns.
 
+mod histories;
 mod moves;
 mod survey;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use quorate_client::recipes::Holders;
 use quorate_identity::{Conflict, Data, Directory, IdentityRefusal, Memory, Step};
 use quorate_raft::{
-    log_store::LogStore,
-    members::Members,
-    peer_clients::{PeerClient, PeerClients},
-    peers::Peers,
-    state_machine::Applier,
+    log_store::LogStore, members::Members, peer_clients::PeerClients, peers::Peers, state_machine::Applier,
     types::Raft,
-    wire::IdentifyRequest,
 };
 use quorate_store::state::StateReader;
 use quorate_telemetry::{error, info, warn};
-use quorate_types::{Error, LogId, NodeId, Revision};
-use tokio::time::{Instant, timeout};
+use quorate_types::{Error, NodeId};
+use tokio::time::Instant;
 
-use super::{
-    Belonging,
-    calls::{Calls, Via},
+use super::{Belonging, calls::Calls};
+use crate::{
+    base::Base,
+    handles::Handles,
+    leader::LeaderTracker,
+    lifecycle::Tasks,
+    start_error::{StartCause, StartError},
 };
-use crate::{base::Base, handles::Handles, leader::LeaderTracker, lifecycle::Tasks, start_error::StartError};
 
 /// A member counts as leaderless after this many heartbeat intervals, and then calls its peers at that interval.
 const CALL_HEARTBEATS: u32 = 2;
@@ -91,13 +89,13 @@ impl IdentityGuard {
     pub async fn check_at_start(&self) -> Result<(), StartError> {
         let founders = self.refresh(true).founders;
         self.ask_once().await;
-        let acted = self.act().await;
+
         // The peers' answers also tell a member that it was removed while it was down.
-        if *self.peer_clients.removal().borrow() && !self.keeps_lost_writes() {
-            self.belonging.file.record_removed()?;
-            return Err(Error::Removed(self.base.config.id).into());
+        if *self.peer_clients.removal().borrow() {
+            self.note_removal();
         }
-        acted?;
+        self.act().await?;
+
         let (confirmed, doubtful) = {
             let record = self.belonging.record.lock();
             (record.confirmed_addresses(), record.doubtful_addresses())
@@ -121,25 +119,16 @@ impl IdentityGuard {
         Err(refusal_of_requests(self.conflict().as_ref()))
     }
 
-    /// Notes that the leader lacks entries which this member has committed. Raft is cut off at once, and the member stops.
-    pub fn note_lost_writes(&self) {
-        self.belonging.record.lock().observe_lost_writes();
-        self.peers.stand_aside(true);
+    /// Notes that this member was removed from its cluster.
+    pub fn note_removal(&self) {
+        self.belonging.record.lock().observe_removal();
         self.belonging.news.notify_one();
     }
 
-    pub fn note_survivor(&self, id: NodeId, revision: Revision) {
-        self.belonging.record.lock().observe_survivor(id, revision);
-        self.belonging.news.notify_one();
-    }
-
-    pub fn milestones(&self) -> Vec<LogId> {
-        let record = self.belonging.record.lock();
-        record.memory().milestones.iter().map(|&(term, index)| LogId { term, index }).collect()
-    }
-
-    fn keeps_lost_writes(&self) -> bool {
-        self.belonging.record.lock().memory().has_lost_writes()
+    /// Whether this is a replica that has learned of its removal before it was ever ready. Had its peers been running when
+    /// it started, it would have joined again at once.
+    pub fn was_removed_while_down(&self) -> bool {
+        !self.base.config.peers.is_empty() && !self.base.lifecycle.has_been_ready()
     }
 
     /// Brings the record's view of this member's own data up to date, and returns it.
@@ -167,7 +156,13 @@ impl IdentityGuard {
             let has_never_changed = data.highest_id == 1 || stored.log_id().is_some_and(|at| at.index == 0);
             data.founders = self.unrecorded_founders(&data, has_never_changed);
         }
-        self.belonging.record.lock().set_directory(Directory::Member(data.clone()));
+
+        // Once a move is committed, the membership no longer shows it.
+        let mut record = self.belonging.record.lock();
+        let home = data.members.get(&self.base.config.id).filter(|_| is_starting);
+        data.has_moved = record.has_moved() || home.is_some_and(|home| *home != self.belonging.settings.own);
+
+        record.set_directory(Directory::Member(data.clone()));
         data
     }
 
@@ -186,7 +181,7 @@ impl IdentityGuard {
 
     /// Takes the next step. Fails if that is to stop.
     async fn act(&self) -> Result<(), StartError> {
-        let step = self.belonging.record.lock().next_step();
+        let step = self.belonging.take_step();
         match &step {
             Step::Serve(conflict) => self.take_stand(conflict.clone()),
             Step::StandAside(conflict) | Step::Stop(IdentityRefusal::LostWrites(conflict)) => {
@@ -195,11 +190,27 @@ impl IdentityGuard {
             Step::Stop(_) | Step::Bootstrap(_) | Step::Join(_) | Step::Resume | Step::Wait(_) => {}
         }
         self.save_memory().await;
+
         let Step::Stop(refusal) = step else { return Ok(()) };
-        if matches!(refusal, IdentityRefusal::LostWrites(_)) {
-            self.report_lost_writes().await;
+        match refusal {
+            IdentityRefusal::LostWrites(_) => self.report_lost_writes().await,
+            IdentityRefusal::Removed => {
+                if let Err(error) = self.belonging.file.record_removed() {
+                    warn!(%error, "cannot record that this member was removed");
+                }
+            }
+            _ => {}
         }
-        Err(self.belonging.refuse(&refusal))
+        Err(self.belonging.error(&refusal))
+    }
+
+    /// Stops the running member.
+    fn stop(&self, refusal: &StartError) {
+        let mut reason = refusal.to_string();
+        if refusal.cause() == StartCause::Removed && self.was_removed_while_down() {
+            reason.push_str(", while it was down. Restart this replica, and it joins again");
+        }
+        self.base.lifecycle.fail(&reason);
     }
 
     /// Stands aside or serves, as `conflict` demands.
@@ -207,10 +218,8 @@ impl IdentityGuard {
         let stands_aside = conflict.as_ref().is_some_and(|conflict| !conflict.is_serving());
         let refusal = stands_aside.then(|| refusal_of_requests(conflict.as_ref()));
         self.log_and_keep(conflict);
-        let mut record = self.belonging.record.lock();
-        record.observe_standing(stands_aside);
-        // An append may have revealed lost writes since the decision was made. Raft must then stay cut off.
-        self.peers.stand_aside(stands_aside || record.memory().has_lost_writes());
+
+        self.peers.stand_aside(stands_aside);
         if self.base.lifecycle.suspend(stands_aside) {
             self.holders.set_refusal(refusal);
         }
@@ -249,18 +258,6 @@ impl IdentityGuard {
         if let Err(error) = saving.await {
             warn!(%error, "cannot record what this member knows about other clusters: a restart would forget it");
         }
-    }
-
-    /// Tells the other members that they have lost writes, so that they raise an alert.
-    async fn report_lost_writes(&self) {
-        let request =
-            IdentifyRequest { lost_revision: Some(self.state.view().revision), ..IdentifyRequest::default() };
-        let others = self.other_members();
-        let reports = others.iter().map(|(id, address)| {
-            let report = async move |mut client: PeerClient| client.identify(request).await;
-            self.calls.call(Via::Member(*id), address, report)
-        });
-        let _ = timeout(self.leadership.timeouts().first_answers(), join_all(reports)).await;
     }
 
     fn other_members(&self) -> Vec<(NodeId, String)> {

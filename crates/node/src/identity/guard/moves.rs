@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use quorate_identity::{Answer, Move, MoveStep, Witness};
-use quorate_raft::peer_clients::PeerClients;
+use quorate_raft::{peer_clients::PeerClients, service::other_history};
 use quorate_types::{Error, NodeId};
 
 use super::IdentityGuard;
@@ -44,6 +44,10 @@ impl IdentityGuard {
 
     /// Fails if this member must not take entries from the leader `id`, which advertises `address`.
     pub fn check_leader(&self, id: NodeId, address: &str) -> Result<(), Error> {
+        if self.belonging.record.lock().has_other_history(address) {
+            return Err(other_history(id));
+        }
+
         if self.members.peer_addr(id).is_some_and(|dialled| dialled == address) {
             return Ok(());
         }

@@ -3,17 +3,20 @@
 //! Each address has at most one call in flight, so a silent one delays no other. A healthy member asks rarely, because
 //! its probes and heartbeats would show a change sooner.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
 use quorate_identity::{Record, Target};
+use quorate_telemetry::warn;
+use quorate_types::ClusterId;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{CALL_HEARTBEATS, IdentityGuard};
-use crate::{
-    base::IDLE_TICK,
-    identity::calls::{Via, observe},
-};
+use crate::{base::IDLE_TICK, identity::calls::Via};
 
 /// The longest time between two calls to an address at which all is well.
 const CALM_INTERVAL_MAX: Duration = Duration::from_secs(10);
@@ -44,10 +47,12 @@ impl IdentityGuard {
         // When each question was last asked, or `None` while its call is in flight.
         let mut asked = BTreeMap::<Question, Option<Instant>>::new();
         let (began, mut calls) = (Instant::now(), FuturesUnordered::new());
+        let mut strangers = BTreeSet::new();
         loop {
             self.refresh(false);
+            self.warn_about_strangers(&mut strangers);
             if let Err(refusal) = self.act().await {
-                return self.base.lifecycle.fail(&refusal.to_string());
+                return self.stop(&refusal);
             }
             let (now, questions) = (Instant::now(), self.questions(began.elapsed()));
             asked.retain(|question, at| at.is_none() || questions.contains_key(question));
@@ -69,6 +74,15 @@ impl IdentityGuard {
                 () = self.next_tick() => {}
             }
         }
+    }
+
+    /// Logs each stranger that is not yet `known`.
+    fn warn_about_strangers(&self, known: &mut BTreeSet<(String, ClusterId)>) {
+        let strangers = self.belonging.record.lock().strangers();
+        for (addr, cluster) in strangers.difference(known) {
+            warn!(addr, cluster, "an unrelated cluster answers at a peer's address, and is ignored");
+        }
+        *known = strangers;
     }
 
     /// Waits for the next idle tick, or for a much shorter time if this member has no leader.
@@ -109,9 +123,10 @@ impl IdentityGuard {
     /// Returns the time between two calls to a target, unless all is well there.
     fn urgency(&self, record: &Record, target: &Target) -> Option<Duration> {
         match target {
-            _ if record.has_rivals() => Some(IDLE_TICK),
+            _ if self.peers.stands_aside() => Some(IDLE_TICK),
             // A founder that has lost its data learns from these calls that its cluster exists.
             Target::Member(..) if !self.has_leader() => Some(self.base.config.heartbeat * CALL_HEARTBEATS),
+            _ if record.is_contested() => Some(IDLE_TICK),
             Target::Member(id, _) if self.peers.row(*id).failed_probes > 0 => Some(IDLE_TICK),
             // Not every network lets a machine reach itself by its name.
             Target::OwnName(_) => None,
@@ -127,19 +142,8 @@ impl IdentityGuard {
     }
 
     async fn ask_who_is_at(&self, target: &Target) {
-        let (log, before) = (&self.log, self.log.commitment());
-        // Once this member follows a leader, its newest entries are that leader's.
-        let compared_index = before.index().filter(|_| self.belonging.record.lock().is_starting());
-        let replies = self.calls.comparing(compared_index).ask(target).await;
-        let of_own_cluster =
-            replies.values().flatten().filter(|reply| reply.cluster_id == self.base.cluster_id);
-        let mut leaders = of_own_cluster
-            .filter(|it| it.member_id != self.base.config.id)
-            .filter_map(|it| it.leader_log.as_ref());
-        if leaders.any(|leader| log.is_missing_in(leader, before)) {
-            self.note_lost_writes();
-        }
-        observe(&mut self.belonging.record.lock(), target, replies);
+        let answers = self.ask_and_compare(target).await;
+        self.belonging.record.lock().observe(target.address(), answers);
     }
 
     async fn ask_who_is_here(&self) {

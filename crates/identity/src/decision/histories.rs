@@ -1,0 +1,84 @@
+//! Weighs this member's history against that of a leader which lacks some of its committed entries.
+//!
+//! Raft rules out such a fork, unless a disk has gone back in time or was copied. Terms do not show which side that has
+//! happened to, because both sides raise theirs. So the side with more voters goes on. A member never takes entries from
+//! the other side, whichever wins.
+
+use std::collections::BTreeSet;
+
+use quorate_types::NodeId;
+
+use crate::{Answer, Conflict, Data, IdentityRefusal, Leader, Record};
+
+/// A leader with this cluster's id and another history.
+struct Fork<'a> {
+    address: &'a String,
+    answer: &'a Answer,
+    leader: &'a Leader,
+    /// Whether that leader has this member in its membership.
+    has_this_member: bool,
+}
+
+impl Record {
+    /// Returns a refusal if the cluster has gone on without writes that this member has committed.
+    pub(super) fn lost_writes(&self, data: &Data) -> Option<IdentityRefusal> {
+        let has_lost = self.forks(data).any(|fork| self.gives_way_to(data, &fork));
+        has_lost.then(|| IdentityRefusal::LostWrites(Conflict::own_loss(data.revision)))
+    }
+
+    /// Returns a report about a member with another history, which has given way or has yet to.
+    pub(super) fn other_history(&self, data: &Data) -> Option<Conflict> {
+        if let Some(fork) = self.forks(data).next() {
+            return Some(Conflict::ignored_leader(fork.answer.member_id, fork.address));
+        }
+
+        let (id, revision) = self.memory.survivors.first()?;
+        Some(Conflict::reported_loss(*id, *revision))
+    }
+
+    /// Whether the leader at `address` is known to lack entries that this member has committed.
+    pub fn has_other_history(&self, address: &str) -> bool {
+        let lacks_commits = |answer: &Answer| answer.leader.as_ref().is_some_and(|it| it.lacks_commits);
+        self.contradictions.contains_key(address) || self.answers_at(address).any(lacks_commits)
+    }
+
+    /// Returns the leaders with another history that claim this member. A staging clone claims nobody in production.
+    fn forks<'a>(&'a self, data: &'a Data) -> impl Iterator<Item = Fork<'a>> {
+        let own = &self.settings.own;
+        self.answers_of_others().filter_map(move |(address, answer)| {
+            let leader = answer.leader.as_ref().filter(|_| answer.cluster_id == data.cluster_id)?;
+            let has_called = self.contradictions.get(address) == Some(&(answer.member_id, leader.term));
+            let is_forked = has_called || leader.lacks_commits;
+
+            // A name can lead to a process that has nothing to do with it. Copies of this member have their own rules.
+            let belongs_there = answer.voters.contains(address) && answer.member_id != self.settings.id;
+            let claims = has_called || answer.claims(own) || self.is_removed;
+
+            let has_this_member = has_called || answer.voters.contains(own);
+            (is_forked && belongs_there && claims).then_some(Fork {
+                address,
+                answer,
+                leader,
+                has_this_member,
+            })
+        })
+    }
+
+    fn gives_way_to(&self, data: &Data, fork: &Fork<'_>) -> bool {
+        // Old copies of removed members have no say.
+        let counts =
+            |(id, address): &&(NodeId, String)| !data.has_removed(*id) && *address != self.settings.own;
+        let theirs: BTreeSet<_> = fork.leader.followers.iter().filter(counts).map(|(_, at)| at).collect();
+
+        let voters = self.voter_addresses();
+        let ours = &voters - &theirs;
+        if !data.is_quorum(|id| data.members.get(&id).is_some_and(|address| ours.contains(address))) {
+            return true;
+        }
+
+        // Of two equal sides, one goes on if it knows the other as its voters, and is unknown to them. It has the newer
+        // membership.
+        let wins_tie = ours != voters && !fork.has_this_member;
+        theirs.len() > ours.len() || (theirs.len() == ours.len() && !wins_tie)
+    }
+}

@@ -1,0 +1,105 @@
+//! Which verdicts outlast silence and a restart.
+//!
+//! A process remembers a verdict against itself if it would otherwise win as soon as the other side is silent. A member
+//! that serves remembers none.
+
+use std::collections::BTreeSet;
+
+use quorate_types::ClusterId;
+
+use super::{
+    Answers, Record,
+    memory::{Refused, RefusedCause, Rival},
+};
+use crate::{Directory, IdentityRefusal, Step};
+
+impl Record {
+    /// Notes that the member takes `step`. Save [`Record::memory`] and [`Record::refused`] afterwards.
+    pub fn observe_step(&mut self, step: &Step) {
+        match step {
+            Step::Serve(_) | Step::Bootstrap(_) => {
+                self.memory.rivals.clear();
+                self.refused = None;
+            }
+            Step::StandAside(_) => self.remember_winners(),
+            Step::Stop(refusal) => self.remember_refusal(refusal),
+            Step::Join(_) | Step::Resume | Step::Wait(_) => {}
+        }
+
+        self.observe_standing(matches!(step, Step::StandAside(_) | Step::Stop(_)));
+    }
+
+    /// Notes that an earlier run with this data was refused.
+    pub fn recall(&mut self, refused: Option<Refused>) {
+        self.refused = refused;
+    }
+
+    /// Returns the refusal that must outlast a restart.
+    pub fn refused(&self) -> Option<&Refused> {
+        self.refused.as_ref()
+    }
+
+    fn remember_refusal(&mut self, refusal: &IdentityRefusal) {
+        let member_id = self.settings.id;
+        let refused = |cluster_id, cause, found_at| Refused { cluster_id, member_id, cause, found_at };
+
+        self.refused = Some(match (&self.directory, refusal) {
+            // Restored data can displace only the cluster that it came from.
+            (Directory::Restored(own), IdentityRefusal::StillAnswers(old))
+                if self.memory.descends_from(old.cluster_id) =>
+            {
+                refused(*own, RefusedCause::OldClusterRuns, old.addresses.clone())
+            }
+            (Directory::Restored(own), IdentityRefusal::StillCalls(old))
+                if self.memory.descends_from(old.cluster_id) =>
+            {
+                refused(*own, RefusedCause::OldClusterRuns, BTreeSet::new())
+            }
+            // A process at the member's own address may be the original, which must serve again once the copy is gone.
+            (Directory::Member(data), IdentityRefusal::Copy { address, .. }) if data.has_moved => {
+                refused(data.cluster_id, RefusedCause::Copy, [address.clone()].into())
+            }
+            // Any other member needs a leader to serve, and compares its log again then.
+            (Directory::Member(data), IdentityRefusal::LostWrites(_)) if data.is_sole_voter(member_id) => {
+                refused(data.cluster_id, RefusedCause::LostWrites, BTreeSet::new())
+            }
+            _ => return,
+        });
+    }
+
+    fn remember_winners(&mut self) {
+        let mut winners = self.memory.winners();
+        winners.extend(self.lasting_winners());
+
+        for (address, answers) in self.answers.clone() {
+            self.replace_rivals(&address, &answers, &winners);
+        }
+    }
+
+    pub(super) fn update_rivals(&mut self, address: &str, answers: &Answers) {
+        self.replace_rivals(address, answers, &self.memory.winners());
+    }
+
+    /// Keeps each answer of the `winners` until another answer replaces it. Silence replaces nothing.
+    fn replace_rivals(&mut self, address: &str, answers: &Answers, winners: &BTreeSet<ClusterId>) {
+        let has_answered = answers.values().any(Result::is_ok);
+        let is_replaced = |host: &String| match answers.get(host) {
+            Some(answer) => answer.is_ok(),
+            // The name no longer stands for that host, unless the lookup itself has failed.
+            None => has_answered,
+        };
+        self.memory.rivals.retain(|rival| rival.address != address || !is_replaced(&rival.host));
+
+        for (host, answer) in answers {
+            if let Ok(answer) = answer
+                && self.is_foreign(address, answer)
+                && winners.contains(&answer.cluster_id)
+            {
+                self.memory.rivals.push(Rival::winner(address, host, answer));
+            }
+        }
+
+        // With a fixed order, the same answers cause no write to the disk.
+        self.memory.rivals.sort_by(|a, b| (&a.address, &a.host).cmp(&(&b.address, &b.host)));
+    }
+}

@@ -1,0 +1,73 @@
+//! Compares this member's log with those of the leaders that it meets.
+
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
+use quorate_identity::{Answer, Target};
+use quorate_raft::{peer_clients::PeerClient, service::other_history, wire::IdentifyRequest};
+use quorate_types::{Error, LogId, NodeId, Revision};
+use tokio::time::timeout;
+
+use super::IdentityGuard;
+use crate::identity::calls::{Via, answer, answers};
+
+impl IdentityGuard {
+    /// Asks a target. The answer of a leader of this cluster says whether it lacks entries that this member has committed.
+    pub(super) async fn ask_and_compare(&self, target: &Target) -> BTreeMap<String, Result<Answer, String>> {
+        // The leader's description need not include what is committed during the call.
+        let before = self.log.commitment();
+        let replies = self.calls.comparing(before.index()).ask(target).await;
+
+        answers(replies, |reply| {
+            let log = reply.leader_log.as_ref().filter(|_| reply.cluster_id == self.base.cluster_id);
+            let lacks_commits = log.is_some_and(|log| self.log.is_missing_in(log, before));
+
+            let mut answer = answer(reply);
+            if let Some(leader) = &mut answer.leader {
+                leader.lacks_commits = lacks_commits;
+            }
+            answer
+        })
+    }
+
+    /// Fails if the leader `id` answers that it lacks entries which this member has committed.
+    pub async fn compare_log(&self, id: NodeId, address: &str) -> Result<(), Error> {
+        let target = Target::Member(id, address.to_owned());
+        let asking = timeout(self.leadership.timeouts().first_answers(), self.ask_and_compare(&target));
+        let answers = asking.await.unwrap_or_default();
+
+        let mut leaders = answers.into_values().flatten().filter_map(|answer| answer.leader);
+        let Some(leader) = leaders.find(|leader| leader.lacks_commits) else { return Ok(()) };
+
+        self.note_contradiction(id, address, leader.term);
+        Err(other_history(id))
+    }
+
+    /// Notes that the leader `id` has tried to overwrite entries that this member has committed.
+    pub fn note_contradiction(&self, id: NodeId, address: &str, term: u64) {
+        self.belonging.record.lock().observe_contradiction(id, address, term);
+        self.belonging.news.notify_one();
+    }
+
+    pub fn note_survivor(&self, id: NodeId, revision: Revision) {
+        self.belonging.record.lock().observe_survivor(id, revision);
+        self.belonging.news.notify_one();
+    }
+
+    pub fn milestones(&self) -> Vec<LogId> {
+        let record = self.belonging.record.lock();
+        record.memory().milestones.iter().map(|&(term, index)| LogId { term, index }).collect()
+    }
+
+    /// Tells the other members that they have lost writes, so that they raise an alert.
+    pub(super) async fn report_lost_writes(&self) {
+        let request =
+            IdentifyRequest { lost_revision: Some(self.state.view().revision), ..IdentifyRequest::default() };
+        let others = self.other_members();
+        let reports = others.iter().map(|(id, address)| {
+            let report = async move |mut client: PeerClient| client.identify(request).await;
+            self.calls.call(Via::Member(*id), address, report)
+        });
+        let _ = timeout(self.leadership.timeouts().first_answers(), join_all(reports)).await;
+    }
+}
