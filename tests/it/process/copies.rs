@@ -33,6 +33,20 @@ async fn a_copy_with_the_same_settings_refuses_to_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_refused_copy_does_not_take_over_while_its_original_restarts() {
+    let (mut cluster, copy) = with_copy().await;
+    let staging = ["--advertise-peer", &ports::free_addr(), "--advertise-client", &ports::free_addr()];
+    let refused = cli::finish(cluster.serve_command_on(copy.path(), 3, &staging)).expect(3);
+    assert!(refused.stderr.contains(REFUSAL) && refused.stderr.contains("/refused"), "{refused:?}");
+
+    cluster.stop(3);
+    let refused = cli::finish(cluster.serve_command_on(copy.path(), 3, &staging)).expect(3);
+    assert!(refused.stderr.contains("refused at an earlier start"), "{refused:?}");
+    cluster.launch(3, &[]);
+    cluster.wait_all_ready().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_outdated_member_list_does_not_confirm_a_move_back() {
     let mut cluster = Cluster::start(Spec::stable_leader()).await;
     let (original, peer) = (tempfile::tempdir().unwrap(), ports::free_addr());

@@ -4,6 +4,7 @@ mod balancer;
 mod clients;
 mod conflicts;
 mod example;
+mod outsiders;
 mod returns;
 mod serve;
 mod set_aside;

@@ -1,0 +1,219 @@
+//! One wrong process beside a healthy cluster. The cluster goes on, and the wrong process stays refused.
+
+use std::{array, fs};
+
+use rustix::process::Signal;
+
+use super::{
+    Machine,
+    conflicts::{conflict, recover, run_alone},
+    list,
+    serve::{assert_has_greeting, cluster, serve, three},
+    voters,
+};
+use crate::support::{SOON, eventually};
+
+async fn restart(machine: &mut Machine, peers: &str) {
+    machine.stop().await;
+    serve(machine, peers, &[]);
+    machine.wait_until_ready().await;
+}
+
+async fn assert_refused(machine: &mut Machine, peers: &str, reason: &str) {
+    serve(machine, peers, &[]);
+    assert_eq!(machine.exit_code().await, Some(3));
+    assert!(machine.log().lines().last().unwrap().contains(reason));
+}
+
+async fn wait_until_healthy(machine: &Machine) {
+    eventually("the cluster is healthy", SOON, async || {
+        let health = machine.cli(&["health"]);
+        (health.code == Some(0)).then_some(()).ok_or(health.stdout)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_drill_does_not_displace_the_cluster_that_grows_onto_its_machine() {
+    let (mut machines, peers) = cluster(&[]).await;
+    let mut spare = Machine::new();
+    machines[2].stop().await;
+    spare.mount(&machines[2].data());
+    serve(&mut machines[2], &peers, &[]);
+    voters(&machines, &[]).await;
+    recover(&spare);
+    run_alone(&mut spare).await;
+
+    let longer = format!("{peers},{}", spare.peer);
+    serve(&mut spare, &longer, &[]);
+    conflict(&spare, false).await;
+    for machine in &mut machines {
+        restart(machine, &longer).await;
+        conflict(machine, true).await;
+        assert!(!spare.is_ready().await);
+    }
+    machines[0].cli(&["put", "k", "v"]).expect(0);
+
+    spare.kill();
+    wait_until_healthy(&machines[0]).await;
+}
+
+#[tokio::test]
+async fn a_refused_recovery_waits_until_its_old_cluster_has_given_up_its_data() {
+    let (mut machines, peers) = cluster(&[]).await;
+    let [recovered, old @ ..] = &mut machines;
+    recovered.stop().await;
+    recover(recovered);
+    assert_refused(recovered, &peers, "another one is still running").await;
+
+    old.iter_mut().for_each(Machine::kill);
+    serve(recovered, &peers, &[]);
+    recovered.wait_for_log(&["an earlier start found running"]).await;
+    assert!(!recovered.is_ready().await);
+
+    for machine in old {
+        machine.unmount();
+        serve(machine, &peers, &[]);
+    }
+    voters(&machines, &[]).await;
+    assert_has_greeting(&machines[1], &[]);
+    assert!(!machines[0].data().join("refused").exists());
+}
+
+#[tokio::test]
+async fn a_stranger_on_the_list_earns_only_a_warning() {
+    let ([mut own, mut stranger, _], peers) = three();
+    run_alone(&mut own).await;
+    let alone = stranger.peer.clone();
+    serve(&mut stranger, &alone, &[]);
+    stranger.wait_until_ready().await;
+
+    serve(&mut own, &peers, &[]);
+    own.wait_for_log(&["WARN", "an unrelated cluster", &stranger.peer]).await;
+    own.cli(&["put", "k", "v"]).expect(0);
+    assert!(!fs::read_to_string(own.data().join("identity.toml")).unwrap().contains("rivals"));
+}
+
+#[tokio::test]
+async fn a_refused_copy_of_a_sole_replica_does_not_win_while_the_original_restarts() {
+    let ([mut original, mut copy, _], peers) = three();
+    run_alone(&mut original).await;
+    copy.mount(&original.data());
+    serve(&mut original, &peers, &[]);
+    original.wait_until_ready().await;
+    assert_refused(&mut copy, &peers, "is still running at").await;
+
+    original.stop().await;
+    assert_refused(&mut copy, &peers, "refused at an earlier start").await;
+
+    // The operator confirms that this is a move.
+    fs::remove_file(copy.data().join("refused")).unwrap();
+    serve(&mut copy, &peers, &[]);
+    copy.wait_until_ready().await;
+}
+
+#[tokio::test]
+async fn a_copy_with_a_late_network_does_not_stop_its_sole_original() {
+    let ([mut original, mut copy, _], peers) = three();
+    run_alone(&mut original).await;
+    copy.mount(&original.data());
+    for machine in [&mut original, &mut copy] {
+        serve(machine, &peers, &[]);
+        machine.wait_until_ready().await;
+        machine.signal(Signal::STOP);
+    }
+
+    [&original, &copy].iter().for_each(|machine| machine.signal(Signal::CONT));
+    assert_eq!(copy.exit_code().await, Some(3));
+    original.cli(&["put", "k", "v"]).expect(0);
+    original.stop().await;
+    assert_refused(&mut copy, &peers, "refused at an earlier start").await;
+}
+
+#[tokio::test]
+async fn a_name_that_leads_to_staging_stops_no_member_of_production() {
+    let (mut machines, peers) = cluster(&[]).await;
+    let ids = voters(&machines, &[]).await;
+    let mut clones: [_; 2] = array::from_fn(|_| Machine::new());
+    let staging = list(&clones);
+    machines.iter_mut().for_each(Machine::kill);
+    for (clone, original) in clones.iter_mut().zip(&machines) {
+        clone.mount(&original.data());
+        serve(clone, &staging, &[]);
+    }
+    eventually("staging removes the third member", SOON, async || {
+        let removal = clones[0].cli(&["member", "remove", &ids[2].to_string()]);
+        (removal.code == Some(0)).then_some(()).ok_or(removal.stderr)
+    })
+    .await;
+    voters(&clones, &[]).await;
+
+    clones[0].stop().await;
+    serve(&mut clones[0], &staging, &["--listen-peer", &machines[0].peer]);
+    eventually("the clone has started", SOON, async || {
+        clones[0].log().matches("member started").nth(1).map(drop).ok_or_else(String::new)
+    })
+    .await;
+    machines[1..].iter_mut().for_each(|machine| serve(machine, &peers, &[]));
+    for machine in &machines[1..] {
+        machine.wait_until_ready().await;
+        machine.cli(&["put", "k", "v"]).expect(0);
+    }
+
+    clones[0].kill();
+    serve(&mut machines[0], &peers, &[]);
+    assert_eq!(voters(&machines, &[]).await, ids);
+}
+
+#[tokio::test]
+async fn a_survivor_serves_again_once_the_others_have_their_volumes_back() {
+    let (mut machines, peers) = cluster(&[]).await;
+    machines.iter_mut().for_each(Machine::kill);
+    let start_on = |machines: &mut [Machine], volumes: &[std::path::PathBuf]| {
+        machines.iter_mut().for_each(Machine::kill);
+        for (machine, volume) in machines.iter_mut().zip(volumes) {
+            machine.mount(volume);
+            serve(machine, &peers, &[]);
+        }
+    };
+    let snapshots = machines.each_ref().map(Machine::unmount);
+    start_on(&mut machines, &snapshots);
+    (0..10).for_each(|_| drop(machines[0].cli(&["put", "greeting", "newer"]).expect(0)));
+    machines[0].cli(&["get", "greeting"]).expect(0);
+    machines[0].stop().await;
+    machines.iter_mut().for_each(Machine::kill);
+    let volumes = [1, 2].map(|index| machines[index].unmount());
+
+    start_on(&mut machines[1..], &snapshots[1..]);
+    assert_has_greeting(&machines[1], &[]);
+    assert_refused(&mut machines[0], &peers, "Keep this data directory").await;
+
+    start_on(&mut machines[1..], &volumes);
+    serve(&mut machines[0], &peers, &[]);
+    wait_until_healthy(&machines[0]).await;
+    assert_eq!(machines[0].cli(&["get", "greeting"]).expect(0).stdout, "newer\n");
+}
+
+#[tokio::test]
+async fn replicas_serve_again_that_release_0_1_4_has_stopped_for_an_outsider() {
+    let (mut machines, peers) = cluster(&[]).await;
+    let drill = Machine::new();
+    machines.iter_mut().for_each(Machine::kill);
+    for machine in &mut machines {
+        let path = machine.data().join("identity.toml");
+        let identity = fs::read_to_string(&path).unwrap();
+        assert!(identity.contains("[memory]\n"), "{identity}");
+        let cluster_id = identity.lines().find_map(|line| line.strip_prefix("cluster_id = ")).unwrap();
+        let marked = identity.replace("[memory]\n", "[memory]\nhas_lost_writes = true\n");
+        let rival = format!(
+            "[[memory.rivals]]\naddress = '{0}'\nhost = '{0}'\ncluster_id = 7\nis_serving = true\nrevision = 9\n\
+             origin = {{ predecessors = [{cluster_id}], address = '{0}' }}\n",
+            drill.peer
+        );
+        fs::write(&path, marked + &rival).unwrap();
+        serve(machine, &format!("{peers},{}", drill.peer), &[]);
+    }
+
+    wait_until_healthy(&machines[0]).await;
+    assert_has_greeting(&machines[2], &[]);
+}
