@@ -80,7 +80,7 @@ impl Operator {
     }
 
     /// Restarts the members that cannot tell the mover from a copy, with its address in their settings. That is so only
-    /// if the mover and the voters that are gone are a majority (docs/adr/0034-copies.md).
+    /// if the mover and the voters that are gone are a majority (docs/adr/0036-identity.md).
     fn confirm_move(&self, sim: &mut Sim<'_>, mover: &Member) {
         let Some(addr) = mover.node().map(|node| node.config().advertised().peer) else { return };
         for member in self.world.members.iter().filter(|member| member.id != mover.id) {

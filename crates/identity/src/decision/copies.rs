@@ -1,4 +1,4 @@
-//! Looks for another process with this member's data (docs/adr/0034-copies.md).
+//! Looks for another process with this member's data (docs/adr/0036-identity.md).
 
 use crate::{Answer, Data, IdentityRefusal, Record};
 

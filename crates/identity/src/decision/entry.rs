@@ -102,7 +102,7 @@ impl Record {
     }
 
     /// The member with the lowest id founds the cluster, once all founding members have answered and none has data
-    /// (docs/adr/0005-bootstrap.md). `own` is the cluster that this member is enrolled in, or was restored for.
+    /// (docs/adr/0036-identity.md). `own` is the cluster that this member is enrolled in, or was restored for.
     pub(super) fn step_of_founding_member(&self, own: Option<ClusterId>) -> Step {
         let settings = &self.settings;
         let is_founder = settings.join.is_empty() && settings.members.keys().next() == Some(&settings.id);

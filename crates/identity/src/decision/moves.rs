@@ -1,4 +1,4 @@
-//! Decides whether to follow a member to the new address that it announces (docs/adr/0034-copies.md).
+//! Decides whether to follow a member to the new address that it announces (docs/adr/0036-identity.md).
 //!
 //! The announcement may come from a copy, while the original runs behind a partition. Silence at the old address cannot
 //! tell these cases apart. So a member follows only if the original could not be part of another quorum.

@@ -1,4 +1,4 @@
-//! Founds a new cluster (docs/adr/0005-bootstrap.md).
+//! Founds a new cluster (docs/adr/0036-identity.md).
 //!
 //! The founder, which is the member with the lowest id, asks all other founding members who they are. When the decision
 //! allows it, the founder chooses a cluster id, sends it to every member (`Found`), and starts Raft. Each member writes

@@ -1,5 +1,5 @@
 //! Finds the id and the role of a replica that knows only its own address and those of all replicas
-//! (docs/adr/0035-replicas.md).
+//! (docs/adr/0036-identity.md).
 //!
 //! The result is the `id`, `members` and `join` that an operator would have set, and the member starts with those. A
 //! replica that has never run Raft first waits in the `lobby`, and asks its peers until the decision is clear.

@@ -1,5 +1,5 @@
 //! The cluster's side of the setting `peers`: it admits replicas, gives them votes, and lets them leave
-//! (docs/adr/0035-replicas.md).
+//! (docs/adr/0036-identity.md).
 
 use std::{collections::BTreeSet, time::Duration};
 

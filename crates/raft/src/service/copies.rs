@@ -1,4 +1,4 @@
-//! Keeps a copy of a member from speaking in that member's name (docs/adr/0034-copies.md).
+//! Keeps a copy of a member from speaking in that member's name (docs/adr/0036-identity.md).
 //!
 //! A copy has the member's id, data and certificate, but not its address. So a call that counts toward a quorum
 //! names the sending process, and is accepted only if that process answers at the member's address.
