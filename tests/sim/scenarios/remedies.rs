@@ -7,12 +7,15 @@ use quorate_types::Level;
 use tokio::time::sleep;
 
 use super::{Scenario, Stage};
-use crate::world::{Loss, ms};
+use crate::world::{Loss, ms, now};
 
 pub fn scenarios() -> Vec<Scenario> {
     vec![
         Scenario::new("a_failover_to_a_small_member", 3, |s| Box::pin(small_member(s))),
         Scenario::new("a_full_disk_beside_a_slow_one", 3, |s| Box::pin(full_and_slow(s))),
+        Scenario::new("a_broken_link_between_the_leader_and_a_voter", 3, |s| Box::pin(broken_link(s))),
+        Scenario::new("a_broken_link_among_five", 5, |s| Box::pin(broken_link(s))),
+        Scenario::new("a_silent_voter_is_no_broken_link", 3, |s| Box::pin(silent_voter(s))),
     ]
 }
 
@@ -56,4 +59,49 @@ async fn full_and_slow(stage: Arc<Stage>) {
     assert_eq!(stage.world().ledger.elections(), elections, "remedies: leadership does not settle");
     assert!(stage.read_at(&client, Level::Linearizable, fit, first).await, "remedies: the history is gone");
     stage.member(full).disk.repair();
+}
+
+/// A client that cannot move must be served at every member soon, and leadership must then stay where it is.
+async fn broken_link(stage: Arc<Stage>) {
+    let leader = stage.leader(None).await;
+    let cut_off = stage.others(leader)[0];
+    stage.put_until_acked(&stage.client_of(&[leader]), "k").await;
+    sleep(ms(2000)).await;
+
+    stage.cut(leader, cut_off).await;
+    let deadline = now() + ms(3000);
+    for id in [cut_off, leader] {
+        let client = stage.client_for(&[id], ms(200));
+        while !stage.read(&client, Level::Linearizable, id).await {
+            assert!(now() < deadline, "remedies: n{id} does not serve behind a broken link");
+            sleep(ms(20)).await;
+        }
+    }
+
+    let elections = stage.world().ledger.elections();
+    sleep(ms(8000)).await;
+    assert_eq!(stage.world().ledger.elections(), elections, "remedies: leadership does not settle");
+}
+
+/// No other leader would do better for a voter that is cut off from everybody, hangs on its disk, or restarts.
+async fn silent_voter(stage: Arc<Stage>) {
+    let leader = stage.leader(None).await;
+    let voter = stage.others(leader)[0];
+    let client = stage.client_of(&[leader]);
+    stage.put_until_acked(&client, "k").await;
+    let elections = stage.world().ledger.elections();
+
+    stage.member(voter).disk.hang(true);
+    stage.put_until_acked(&client, "k").await;
+    sleep(ms(4000)).await;
+    stage.member(voter).disk.hang(false);
+
+    stage.isolate(voter).await;
+    sleep(ms(4000)).await;
+    stage.heal().await;
+    sleep(ms(4000)).await;
+
+    stage.crash(voter, Loss::Some, true).await;
+    sleep(ms(4000)).await;
+    assert_eq!(stage.world().ledger.elections(), elections, "remedies: the leader has given way in vain");
 }

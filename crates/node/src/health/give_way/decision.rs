@@ -1,6 +1,6 @@
 //! Decides whether a leader gives way, and to whom. A transfer cannot be undone, so the successor must do better.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use quorate_raft::{
     health::{SLOWER_BY, Sickness},
@@ -35,6 +35,8 @@ pub struct Situation {
     pub headroom: Headroom,
     /// Whether a quorum has the disk space for the entries of a successor.
     pub can_quorum_follow: bool,
+    /// The voters that reach every voter which this leader reaches, and at least one more.
+    pub better_connected: BTreeSet<NodeId>,
     pub candidates: Vec<Candidate>,
 }
 
@@ -45,6 +47,8 @@ pub enum Reason {
     /// keep the followers from electing another leader.
     TooFar(Duration),
     ShortOfSpace,
+    /// The leader cannot reach a voter that another one reaches. That voter's clients may be unable to go elsewhere.
+    BrokenLink,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +61,7 @@ pub enum Step {
 #[derive(Default)]
 pub struct Decider {
     tight_since: Option<Duration>,
+    broken_since: Option<Duration>,
     /// When this member has last handed over, and the pause that follows.
     last: Option<(Duration, Duration)>,
 }
@@ -64,6 +69,9 @@ pub struct Decider {
 impl Decider {
     pub fn decide(&mut self, situation: &Situation, now: Duration) -> Step {
         self.tight_since = (situation.headroom < Headroom::Ample).then(|| self.tight_since.unwrap_or(now));
+        self.broken_since =
+            (!situation.better_connected.is_empty()).then(|| self.broken_since.unwrap_or(now));
+
         let reasons = self.reasons(situation, now);
         if !situation.leads {
             // If the problem persists after this member has handed over, leading did not cause it. Forget the pause,
@@ -87,10 +95,14 @@ impl Decider {
         let is_too_far = situation.distance >= situation.distance_max && situation.is_refusing_writes;
         let is_short = situation.headroom < Headroom::Tight(Purpose::Add)
             || self.tight_since.is_some_and(|since| now - since >= TIGHT_FOR);
+        // A voter that has just returned may be reached by another member a moment sooner than by this one.
+        let is_broken = self.broken_since.is_some_and(|since| now - since >= situation.timeouts.give_up());
+
         let reasons = [
             situation.sickness.map(Reason::Sick),
             is_too_far.then_some(Reason::TooFar(situation.distance)),
             is_short.then_some(Reason::ShortOfSpace),
+            is_broken.then_some(Reason::BrokenLink),
         ];
         reasons.into_iter().flatten().collect()
     }
@@ -114,6 +126,13 @@ impl Situation {
                 // short of CPU time. If the successor really lags, the voters elect another member.
                 Reason::Sick(_) => can_win_alone && self.would_commit_sooner(candidate),
                 Reason::TooFar(_) => can_win_alone,
+                // A successor with less space would soon hand back.
+                Reason::BrokenLink => {
+                    self.better_connected.contains(&candidate.id)
+                        && can_win_alone
+                        && candidate.is_caught_up
+                        && candidate.headroom >= self.headroom
+                }
                 // A leader with a full disk still votes for its successor.
                 Reason::ShortOfSpace => {
                     (can_win_alone || candidate.distance.max(self.distance) < self.distance_max)

@@ -1,14 +1,16 @@
-//! Hands leadership to another voter if this member is sick, too far from a majority, or short of disk space.
+//! Hands leadership to another voter if this member is sick, too far from a majority, short of disk space, or cut
+//! off from a voter that another one reaches.
 
 mod decision;
+mod links;
 #[cfg(test)]
 mod tests;
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
 use quorate_raft::space::Purpose;
 use quorate_telemetry::warn;
-use quorate_types::mutant::Mutant;
+use quorate_types::{NodeId, mutant::Mutant};
 use tokio::time::{Instant, timeout_at};
 
 use self::decision::{Decider, Reason, Situation, Step};
@@ -28,8 +30,16 @@ pub async fn give_way(monitor: Arc<Monitor>) -> Infallible {
             (false, false) => IDLE_TICK,
         };
         let _ = timeout_at(base.next_tick(interval), sickness.changed()).await;
+
+        // A leader that falls sick must not wait for the answers.
+        let better_connected = tokio::select! {
+            biased;
+            _ = sickness.changed() => BTreeSet::new(),
+            found = monitor.better_connected() => found,
+        };
+
         let Step::HandOver { successor, reason } =
-            decider.decide(&monitor.situation(), base.first_tick.elapsed())
+            decider.decide(&monitor.situation(better_connected), base.first_tick.elapsed())
         else {
             continue;
         };
@@ -37,6 +47,9 @@ pub async fn give_way(monitor: Arc<Monitor>) -> Infallible {
             Reason::Sick(why) => warn!(%why, successor, "this leader is sick, and gives way"),
             Reason::TooFar(round_trip) => {
                 warn!(?round_trip, successor, "this leader is too far from a majority, and gives way");
+            }
+            Reason::BrokenLink => {
+                warn!(successor, "this leader cannot reach a voter that another one reaches, and gives way")
             }
             Reason::ShortOfSpace => warn!(successor, "this leader is short of disk space, and gives way"),
         }
@@ -46,7 +59,7 @@ pub async fn give_way(monitor: Arc<Monitor>) -> Infallible {
 }
 
 impl Monitor {
-    fn situation(&self) -> Situation {
+    fn situation(&self, better_connected: BTreeSet<NodeId>) -> Situation {
         let (leads, distance_max) = (self.leadership.leads(), round_trip_max(&self.base.config));
         let has_space = self.space.check(Purpose::Follow).is_ok();
         Situation {
@@ -60,6 +73,7 @@ impl Monitor {
             is_refusing_writes: self.leadership.is_cut_off_for(distance_max),
             headroom: self.space.headroom(),
             can_quorum_follow: leads && self.peers.can_follow_successor(&self.leadership.voters(), has_space),
+            better_connected,
             candidates: if leads { self.leadership.candidates() } else { Vec::new() },
         }
     }

@@ -41,6 +41,7 @@ fn healthy() -> Situation {
         is_refusing_writes: false,
         headroom: Headroom::Ample,
         can_quorum_follow: true,
+        better_connected: BTreeSet::new(),
         candidates: vec![candidate(2), candidate(3)],
     }
 }
@@ -105,6 +106,16 @@ fn late_answers_without_a_distance_are_no_reason() {
     assert_eq!(hand_overs(60, |_| Situation { is_refusing_writes: true, ..healthy() }), [0; 0]);
 }
 
+#[test]
+fn only_a_lasting_broken_link_is_a_reason_and_it_has_the_same_pauses() {
+    let broken = || Situation { better_connected: [2].into(), ..healthy() };
+    assert_eq!(hand_overs(60, |at| if at % 2 == 0 { broken() } else { healthy() }), [0; 0]);
+    assert_eq!(hand_overs(60, |_| broken()), [1, 6, 16, 36]);
+
+    let candidates = vec![Candidate { headroom: FULL, ..candidate(2) }, candidate(3)];
+    assert_eq!(hand_overs(60, |_| Situation { candidates: candidates.clone(), ..broken() }), [0; 0]);
+}
+
 fn headrooms() -> impl Strategy<Value = Headroom> {
     prop::sample::select(vec![FULL, NEARLY_FULL, Headroom::Ample])
 }
@@ -138,6 +149,7 @@ proptest! {
             prop_assert!(match reason {
                 Reason::Sick(_) => is_sick && successor.health.unwrap().delay_us * 4 <= 300_000,
                 Reason::TooFar(_) => is_refusing_writes && successor.distance < situation.distance,
+                Reason::BrokenLink => false,
                 Reason::ShortOfSpace => headroom == FULL && successor.headroom > headroom,
             }, "{reason:?}");
         }
