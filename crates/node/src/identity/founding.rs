@@ -16,7 +16,7 @@ use quorate_types::{ClusterId, Error, NodeId};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    Belonging,
+    OwnIdentity,
     calls::{Calls, Via, observe},
     waiting::Waiting,
 };
@@ -42,7 +42,7 @@ pub struct Founded {
     pub members: Option<BTreeMap<NodeId, Peer>>,
 }
 
-impl Belonging {
+impl OwnIdentity {
     /// Waits until this member's cluster exists, and founds it if this member is the founder. `is_restored` says whether
     /// the data directory has the data that the cluster begins with.
     ///

@@ -4,7 +4,7 @@
 //!
 //! | when | module |
 //! |---|---|
-//! | a replica with `peers` has no data | `replica`, which waits in the `lobby` |
+//! | a replica with `peers` has no data | `replica`, which answers as an `empty_replica` meanwhile |
 //! | a member with `join` has no data | `join` |
 //! | the founding members meet | `founding` |
 //! | from the start of Raft until the member stops | `guard` |
@@ -12,10 +12,10 @@
 //! All of them reach other processes through `calls`.
 
 pub mod calls;
+mod empty_replica;
 mod founding;
 pub mod guard;
 pub mod join;
-mod lobby;
 mod markers;
 pub mod replica;
 mod waiting;
@@ -39,7 +39,7 @@ use crate::{
 
 /// What a member knows about the cluster that it belongs to, from the moment its peer port opens. It also answers the
 /// identification and bootstrap requests of other processes.
-pub struct Belonging {
+pub struct OwnIdentity {
     config: Config,
     settings: Settings,
     file: Arc<IdentityFile>,
@@ -49,14 +49,14 @@ pub struct Belonging {
     news: Notify,
 }
 
-impl Belonging {
+impl OwnIdentity {
     /// # Errors
     /// Fails if an earlier run has found that this member has lost its data.
     pub fn open(
         config: &Config,
         file: Arc<IdentityFile>,
         lifecycle: Lifecycle,
-    ) -> Result<Belonging, StartError> {
+    ) -> Result<OwnIdentity, StartError> {
         let (identity, settings) = (file.identity(), settings(config, random().max(1)));
         let enrolled_in = identity.as_ref().map(|own| own.cluster_id);
         let mut memory = identity.as_ref().map(Identity::memory).unwrap_or_default();
@@ -70,7 +70,7 @@ impl Belonging {
         let mut record = Record::new(settings.clone(), Directory::Vacant { enrolled_in, left: None }, memory);
         record.recall(markers::refused(&file)?);
 
-        let belonging = Belonging {
+        let own_identity = OwnIdentity {
             config: config.clone(),
             settings,
             file,
@@ -79,11 +79,11 @@ impl Belonging {
             news: Notify::new(),
         };
         if (is_founder(config) || identity.is_some())
-            && let Some(call) = markers::former_cluster(&belonging.file)?
+            && let Some(call) = markers::former_cluster(&own_identity.file)?
         {
-            return Err(belonging.error(&IdentityRefusal::LostData(call)));
+            return Err(own_identity.error(&IdentityRefusal::LostData(call)));
         }
-        Ok(belonging)
+        Ok(own_identity)
     }
 
     /// The random number that tells this process from others with the same member id.
@@ -166,7 +166,7 @@ fn introduction(settings: &Settings) -> IdentifyReply {
     }
 }
 
-impl BootstrapHandler for Belonging {
+impl BootstrapHandler for OwnIdentity {
     fn identify(&self) -> IdentifyReply {
         let (cluster_id, initialized) = self.file.cluster();
         let mut record = self.record.lock();

@@ -2,7 +2,7 @@
 //! (docs/adr/0036-identity.md).
 //!
 //! The result is the `id`, `members` and `join` that an operator would have set, and the member starts with those. A
-//! replica that has never run Raft first waits in the `lobby`, and asks its peers until the decision is clear.
+//! replica that has never run Raft first answers as an `empty_replica`, and asks its peers until the decision is clear.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -22,8 +22,8 @@ use tokio::time::sleep;
 
 use super::{
     calls::{Calls, observe},
+    empty_replica::EmptyReplica,
     join::{ask_leader_through, request_for_id},
-    lobby::Lobby,
     settings,
     waiting::Waiting,
 };
@@ -42,7 +42,7 @@ use crate::{
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// How a replica leaves the lobby.
+/// How an empty replica gets its cluster.
 enum Entrance {
     /// It bootstraps the cluster, with these settings.
     Founder(Box<Config>),
@@ -70,11 +70,11 @@ pub async fn find_place<Handler: LeaderHandler>(
     }
     let (process, left) = (env.random().max(1), dir.left_cluster()?);
     let founding = as_founding_member(config).unwrap_or_else(|| as_member(config, NodeId::MAX));
-    let lobby = Arc::new(Lobby::new(founding.clone(), dir.clone(), process, left));
+    let empty = Arc::new(EmptyReplica::new(founding.clone(), dir.clone(), process, left));
     let port = PeerPort { config: &founding, env, tls, lifecycle };
-    port.open::<Handler>(lobby.clone(), Arc::default(), Arc::default()).await?;
-    let entrance = wait_in_lobby(config, dir, env, process, left).await;
-    lobby.close();
+    port.open::<Handler>(empty.clone(), Arc::default(), Arc::default()).await?;
+    let entrance = wait_for_cluster(config, dir, env, process, left).await;
+    empty.close();
     match entrance? {
         Entrance::Founder(founding) => {
             dir.forget_enrolment()?;
@@ -95,7 +95,7 @@ pub async fn find_place<Handler: LeaderHandler>(
     }
 }
 
-async fn wait_in_lobby(
+async fn wait_for_cluster(
     config: &Config,
     dir: &DataDir,
     env: &Env,

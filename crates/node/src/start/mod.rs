@@ -50,7 +50,7 @@ use crate::{
         stores::{Disks, Stores},
     },
     handles::Handles,
-    identity::{Belonging, Founded, join, replica},
+    identity::{Founded, OwnIdentity, join, replica},
     lifecycle::Lifecycle,
     listeners,
     peer_port::{
@@ -118,10 +118,10 @@ struct Opened {
 impl Opened {
     /// Starts the member. After a failure, none of its tasks is left.
     async fn start(&self, config: &Config) -> Result<Node, StartError> {
-        let lobby = Lifecycle::default();
-        let placed = self.abandoned.run_until_cancelled(self.find_place(config, &lobby)).await;
-        lobby.stop();
-        lobby.stopped().await;
+        let search = Lifecycle::default();
+        let placed = self.abandoned.run_until_cancelled(self.find_place(config, &search)).await;
+        search.stop();
+        search.stopped().await;
         let lifecycle = Lifecycle::default();
         let started = self.start_as(placed.ok_or(Error::ShuttingDown)??, &lifecycle).await;
         if started.is_err() {
@@ -132,11 +132,11 @@ impl Opened {
     }
 
     /// Returns the settings with the member's id, for which it may have to ask the cluster.
-    async fn find_place(&self, config: &Config, lobby: &Lifecycle) -> Result<Config, StartError> {
+    async fn find_place(&self, config: &Config, search: &Lifecycle) -> Result<Config, StartError> {
         match config.peers.is_empty() {
             true => Ok(join::join_if_needed(config.clone(), &self.dir, &self.env).await?),
             false => {
-                replica::find_place::<NodeHandler>(config, &self.dir, &self.env, self.tls.clone(), lobby)
+                replica::find_place::<NodeHandler>(config, &self.dir, &self.env, self.tls.clone(), search)
                     .await
             }
         }
@@ -145,16 +145,16 @@ impl Opened {
     async fn start_as(&self, config: Config, lifecycle: &Lifecycle) -> Result<Node, StartError> {
         let audit_log = open_audit_log(&config)?;
         let identity = Arc::new(IdentityFile::open(&config, self.dir.clone())?);
-        let belonging = Arc::new(Belonging::open(&config, identity.clone(), lifecycle.clone())?);
+        let own_identity = Arc::new(OwnIdentity::open(&config, identity.clone(), lifecycle.clone())?);
         let context = Arc::new(OnceLock::new());
         let port = PeerPort { config: &config, env: &self.env, tls: self.tls.clone(), lifecycle };
         let has_peers = (self.access == PeerAccess::Private).then(Arc::<Notify>::default);
         let peer_connections = match has_peers.clone() {
             Some(has_peers) => {
                 let incoming = private::incoming(&config, &self.env, has_peers);
-                port.serve(incoming, belonging.clone(), identity.cluster_id(), context.clone())
+                port.serve(incoming, own_identity.clone(), identity.cluster_id(), context.clone())
             }
-            None => port.open(belonging.clone(), identity.cluster_id(), context.clone()).await?,
+            None => port.open(own_identity.clone(), identity.cluster_id(), context.clone()).await?,
         };
         if !is_simulated() {
             lifecycle.spawn_finite("listen addresses", listeners::warn_if_unreachable(config.clone()));
@@ -165,7 +165,7 @@ impl Opened {
             config,
             dir: self.dir.clone(),
             identity,
-            belonging,
+            own_identity,
             audit_log,
             peer_tls: self.tls.clone(),
             peer_connections,
@@ -183,7 +183,7 @@ struct Starting {
     config: Config,
     dir: Arc<DataDir>,
     identity: Arc<IdentityFile>,
-    belonging: Arc<Belonging>,
+    own_identity: Arc<OwnIdentity>,
     audit_log: Option<Arc<AuditLog>>,
     peer_tls: Option<Arc<Acceptor>>,
     peer_connections: Arc<Connections>,
@@ -209,7 +209,7 @@ impl Starting {
             // started.
             self.identity.record_initialized()?;
         }
-        let (base, process) = (self.base(cluster_id), self.belonging.process());
+        let (base, process) = (self.base(cluster_id), self.own_identity.process());
         let (handles, applier) =
             Handles::open(base, &self.identity, process, self.audit_log.clone(), recovered)?;
         // The promise must be on disk before Raft starts and sends it to a leader.
@@ -244,7 +244,7 @@ impl Starting {
         self.listen_for_former_cluster(&founding).await;
 
         let founded = tokio::select! {
-            founded = self.belonging.await_cluster(&self.env, is_restored) => founded,
+            founded = self.own_identity.await_cluster(&self.env, is_restored) => founded,
             reason = self.lifecycle.failure() => Err(Error::Stopped(reason).into()),
             () = abandoned.cancelled() => Err(Error::ShuttingDown.into()),
         };
@@ -267,7 +267,7 @@ impl Starting {
             let port = PeerPort { config: &self.config, env: &self.env, tls: None, lifecycle: founding };
             port.serve::<NodeHandler>(
                 listener.incoming,
-                self.belonging.clone(),
+                self.own_identity.clone(),
                 self.identity.cluster_id(),
                 Arc::default(),
             );

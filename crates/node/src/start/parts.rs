@@ -34,14 +34,21 @@ pub fn assemble(
     raft: &Raft<Applier>,
     vote_guard: Duration,
 ) -> (Arc<Inner>, Tasks) {
-    let Starting { config, env, belonging, peer_tls, peer_connections, lifecycle, .. } = starting;
+    let Starting { config, env, own_identity, peer_tls, peer_connections, lifecycle, .. } = starting;
     let calls = Arc::new(Calls::new(&config, &env).with_members(handles.peer_clients.clone()));
     let holders = Arc::new(Holders::default());
     let mut tasks = Tasks::default();
 
     let leadership = LeaderTracker::new(handles, raft, vote_guard, &mut tasks);
-    let guard =
-        IdentityGuard::new(handles, raft, &leadership, belonging, calls.clone(), holders.clone(), &mut tasks);
+    let guard = IdentityGuard::new(
+        handles,
+        raft,
+        &leadership,
+        own_identity,
+        calls.clone(),
+        holders.clone(),
+        &mut tasks,
+    );
     let writes = Writes::new(handles, raft, &leadership, &mut tasks);
     let room = Room::new(handles, raft, &leadership, &writes, &mut tasks);
     let reads = Reads::new(handles, raft, &leadership, &writes, &mut tasks);

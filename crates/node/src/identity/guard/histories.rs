@@ -45,17 +45,17 @@ impl IdentityGuard {
 
     /// Notes that the leader `id` has tried to overwrite entries that this member has committed.
     pub fn note_contradiction(&self, id: NodeId, address: &str, term: u64) {
-        self.belonging.record.lock().observe_contradiction(id, address, term);
-        self.belonging.news.notify_one();
+        self.own_identity.record.lock().observe_contradiction(id, address, term);
+        self.own_identity.news.notify_one();
     }
 
     pub fn note_survivor(&self, id: NodeId, revision: Revision) {
-        self.belonging.record.lock().observe_survivor(id, revision);
-        self.belonging.news.notify_one();
+        self.own_identity.record.lock().observe_survivor(id, revision);
+        self.own_identity.news.notify_one();
     }
 
     pub fn milestones(&self) -> Vec<LogId> {
-        let record = self.belonging.record.lock();
+        let record = self.own_identity.record.lock();
         record.memory().milestones.iter().map(|&(term, index)| LogId { term, index }).collect()
     }
 

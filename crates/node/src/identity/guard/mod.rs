@@ -21,7 +21,7 @@ use quorate_telemetry::{error, info, warn};
 use quorate_types::{Error, NodeId};
 use tokio::time::Instant;
 
-use super::{Belonging, calls::Calls};
+use super::{OwnIdentity, calls::Calls};
 use crate::{
     base::Base,
     handles::Handles,
@@ -45,7 +45,7 @@ pub struct IdentityGuard {
     members: Arc<Members>,
     peers: Arc<Peers>,
     peer_clients: Arc<PeerClients>,
-    belonging: Arc<Belonging>,
+    own_identity: Arc<OwnIdentity>,
     calls: Arc<Calls>,
     holders: Arc<Holders>,
     /// The conflict of the last step, and when it was last logged.
@@ -60,7 +60,7 @@ impl IdentityGuard {
         handles: &Handles,
         raft: &Raft<Applier>,
         leadership: &Arc<LeaderTracker>,
-        belonging: Arc<Belonging>,
+        own_identity: Arc<OwnIdentity>,
         calls: Arc<Calls>,
         holders: Arc<Holders>,
         tasks: &mut Tasks,
@@ -75,7 +75,7 @@ impl IdentityGuard {
             members: handles.members.clone(),
             peers: handles.peers.clone(),
             peer_clients: handles.peer_clients.clone(),
-            belonging,
+            own_identity,
             calls,
             holders,
             conflict: None.into(),
@@ -97,13 +97,13 @@ impl IdentityGuard {
         self.act().await?;
 
         let (confirmed, doubtful) = {
-            let record = self.belonging.record.lock();
+            let record = self.own_identity.record.lock();
             (record.confirmed_addresses(), record.doubtful_addresses())
         };
         for (setting, addr) in doubtful {
             warn!(setting, addr, "no member of this cluster is known at a configured address");
         }
-        Ok(self.belonging.file.record_history(founders, confirmed)?)
+        Ok(self.own_identity.file.record_history(founders, confirmed)?)
     }
 
     /// The conflict that this member is a part of, if there is one.
@@ -121,8 +121,8 @@ impl IdentityGuard {
 
     /// Notes that this member was removed from its cluster.
     pub fn note_removal(&self) {
-        self.belonging.record.lock().observe_removal();
-        self.belonging.news.notify_one();
+        self.own_identity.record.lock().observe_removal();
+        self.own_identity.news.notify_one();
     }
 
     /// Whether this is a replica that has learned of its removal before it was ever ready. Had its peers been running when
@@ -148,7 +148,7 @@ impl IdentityGuard {
             ..Data::default()
         };
         data.highest_id = data.members.keys().copied().fold(self.members.highest_id(), NodeId::max);
-        if let Some(own) = self.belonging.file.identity() {
+        if let Some(own) = self.own_identity.file.identity() {
             (data.founded_alone, data.known_addresses, data.founders) =
                 (own.founded_alone, own.addresses, own.founders);
         }
@@ -158,9 +158,10 @@ impl IdentityGuard {
         }
 
         // Once a move is committed, the membership no longer shows it.
-        let mut record = self.belonging.record.lock();
+        let mut record = self.own_identity.record.lock();
         let home = data.members.get(&self.base.config.id).filter(|_| is_starting);
-        data.has_moved = record.has_moved() || home.is_some_and(|home| *home != self.belonging.settings.own);
+        data.has_moved =
+            record.has_moved() || home.is_some_and(|home| *home != self.own_identity.settings.own);
 
         record.set_directory(Directory::Member(data.clone()));
         data
@@ -181,7 +182,7 @@ impl IdentityGuard {
 
     /// Takes the next step. Fails if that is to stop.
     async fn act(&self) -> Result<(), StartError> {
-        let step = self.belonging.take_step();
+        let step = self.own_identity.take_step();
         match &step {
             Step::Serve(conflict) => self.take_stand(conflict.clone()),
             Step::StandAside(conflict) | Step::Stop(IdentityRefusal::LostWrites(conflict)) => {
@@ -195,13 +196,13 @@ impl IdentityGuard {
         match refusal {
             IdentityRefusal::LostWrites(_) => self.report_lost_writes().await,
             IdentityRefusal::Removed => {
-                if let Err(error) = self.belonging.file.record_removed() {
+                if let Err(error) = self.own_identity.file.record_removed() {
                     warn!(%error, "cannot record that this member was removed");
                 }
             }
             _ => {}
         }
-        Err(self.belonging.error(&refusal))
+        Err(self.own_identity.error(&refusal))
     }
 
     /// Stops the running member.
@@ -247,14 +248,14 @@ impl IdentityGuard {
 
     async fn save_memory(&self) {
         let memory = {
-            let (record, mut saved) = (self.belonging.record.lock(), self.saved.lock());
+            let (record, mut saved) = (self.own_identity.record.lock(), self.saved.lock());
             if record.memory().is_like(&saved) {
                 return;
             }
             saved.clone_from(record.memory());
             saved.clone()
         };
-        let saving = self.belonging.file.record(&self.base.lifecycle, |file| file.record_memory(memory));
+        let saving = self.own_identity.file.record(&self.base.lifecycle, |file| file.record_memory(memory));
         if let Err(error) = saving.await {
             warn!(%error, "cannot record what this member knows about other clusters: a restart would forget it");
         }

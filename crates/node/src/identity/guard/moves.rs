@@ -33,26 +33,26 @@ impl IdentityGuard {
         let (old, new, is_before_leader) = (old.to_owned(), new.to_owned(), self.leadership.leads());
         let change = Move { id, old, new, announcer, at_old, at_new, witnesses, is_before_leader };
         self.refresh(false);
-        let step = self.belonging.record.lock().judge(&change);
+        let step = self.own_identity.record.lock().judge(&change);
         match step {
             MoveStep::Follow => members.use_announced(id, change.new),
             MoveStep::Commit => {}
-            MoveStep::Refuse(refusal) => return Err(self.belonging.error(&refusal).into()),
+            MoveStep::Refuse(refusal) => return Err(self.own_identity.error(&refusal).into()),
         }
         Ok(())
     }
 
     /// Fails if this member must not take entries from the leader `id`, which advertises `address`.
     pub fn check_leader(&self, id: NodeId, address: &str) -> Result<(), Error> {
-        if self.belonging.record.lock().has_other_history(address) {
+        if self.own_identity.record.lock().has_other_history(address) {
             return Err(other_history(id));
         }
 
         if self.members.peer_addr(id).is_some_and(|dialled| dialled == address) {
             return Ok(());
         }
-        let checked = self.belonging.record.lock().check_leader(id, address);
-        checked.map_err(|refusal| self.belonging.error(&refusal).into())
+        let checked = self.own_identity.record.lock().check_leader(id, address);
+        checked.map_err(|refusal| self.own_identity.error(&refusal).into())
     }
 
     /// Looks for the member `id` at its address and at the one that it has announced, and asks it about `mover`.

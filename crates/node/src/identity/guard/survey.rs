@@ -36,7 +36,7 @@ enum Question {
 impl IdentityGuard {
     /// Asks every question once. It waits only briefly for silent addresses.
     pub(super) async fn ask_once(&self) {
-        let targets = self.belonging.record.lock().targets();
+        let targets = self.own_identity.record.lock().targets();
         let questions = targets.into_iter().map(Question::WhoIsAt).chain([Question::WhoIsHere]);
         let asking = join_all(questions.map(|question| self.ask(question)));
         let _ = timeout(self.leadership.timeouts().first_answers(), asking).await;
@@ -70,7 +70,7 @@ impl IdentityGuard {
             tokio::select! {
                 biased;
                 Some((question, at)) = calls.next() => drop(asked.insert(question, Some(at))),
-                () = self.belonging.news.notified() => {}
+                () = self.own_identity.news.notified() => {}
                 () = self.next_tick() => {}
             }
         }
@@ -78,7 +78,7 @@ impl IdentityGuard {
 
     /// Logs each stranger that is not yet `known`.
     fn warn_about_strangers(&self, known: &mut BTreeSet<(String, ClusterId)>) {
-        let strangers = self.belonging.record.lock().strangers();
+        let strangers = self.own_identity.record.lock().strangers();
         for (addr, cluster) in strangers.difference(known) {
             warn!(addr, cluster, "an unrelated cluster answers at a peer's address, and is ignored");
         }
@@ -105,7 +105,7 @@ impl IdentityGuard {
 
     /// Returns the questions to ask, each with the time between two calls.
     fn questions(&self, uptime: Duration) -> BTreeMap<Question, Duration> {
-        let record = self.belonging.record.lock();
+        let record = self.own_identity.record.lock();
         let calm = (uptime / CALM_FRACTION).clamp(IDLE_TICK, CALM_INTERVAL_MAX);
         let with_interval = |target| {
             let interval = self.urgency(&record, &target).unwrap_or(calm);
@@ -143,7 +143,7 @@ impl IdentityGuard {
 
     async fn ask_who_is_at(&self, target: &Target) {
         let answers = self.ask_and_compare(target).await;
-        self.belonging.record.lock().observe(target.address(), answers);
+        self.own_identity.record.lock().observe(target.address(), answers);
     }
 
     async fn ask_who_is_here(&self) {
@@ -154,10 +154,10 @@ impl IdentityGuard {
         while let Some(answer) = answers.next().await {
             found.extend(answer);
             // The wait at the start may end before the silent members have timed out.
-            if self.belonging.record.lock().is_starting() {
-                self.belonging.record.lock().observe_found(found.clone());
+            if self.own_identity.record.lock().is_starting() {
+                self.own_identity.record.lock().observe_found(found.clone());
             }
         }
-        self.belonging.record.lock().observe_found(found);
+        self.own_identity.record.lock().observe_found(found);
     }
 }

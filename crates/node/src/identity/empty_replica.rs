@@ -11,20 +11,20 @@ use quorate_types::{ClusterId, Error, NodeId};
 use super::{founding::check_founders, introduction, settings};
 use crate::data_dir::identity::{DataDir, Identity};
 
-pub struct Lobby {
+pub struct EmptyReplica {
     /// The settings with which this replica would be a founding member.
     founding: Config,
     /// The random number of this process.
     process: u64,
     /// The cluster from which this replica was removed. Such a replica founds no other.
     left: Option<ClusterId>,
-    /// `None` once the replica has left the lobby. Locked while the identity is written.
+    /// `None` once the replica has a cluster. Locked while the identity is written.
     dir: Mutex<Option<Arc<DataDir>>>,
 }
 
-impl Lobby {
-    pub fn new(founding: Config, dir: Arc<DataDir>, process: u64, left: Option<ClusterId>) -> Lobby {
-        Lobby { founding, process, left, dir: Mutex::new(Some(dir)) }
+impl EmptyReplica {
+    pub fn new(founding: Config, dir: Arc<DataDir>, process: u64, left: Option<ClusterId>) -> EmptyReplica {
+        EmptyReplica { founding, process, left, dir: Mutex::new(Some(dir)) }
     }
 
     /// Makes sure that no call changes the data directory from now on.
@@ -33,7 +33,7 @@ impl Lobby {
     }
 }
 
-impl BootstrapHandler for Lobby {
+impl BootstrapHandler for EmptyReplica {
     /// Reports no cluster id, even after this replica has been enrolled, because a later enrolment may replace that
     /// one.
     fn identify(&self) -> IdentifyReply {
