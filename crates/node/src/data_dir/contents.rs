@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate_identity::IdentityRefusal;
+use quorate_identity::{IdentityRefusal, Refused};
 use quorate_store::{FileLock, atomic_file::ignore_not_found};
 use quorate_telemetry::warn;
 use quorate_types::Error;
@@ -30,7 +30,7 @@ pub(super) const RECOVERY: &str = "recovery";
 pub(super) const RECOVERED: &str = "recovery/new";
 /// What a member leaves beside its data, and what affects the next start even without data.
 pub(super) const MARKS: [&str; 5] =
-    [RESTORING, RECOVERY, JOIN_KEY, IdentityRefusal::FORMER_CLUSTER, "refused"];
+    [RESTORING, RECOVERY, JOIN_KEY, IdentityRefusal::FORMER_CLUSTER, Refused::FILE];
 /// Leftovers that have no effect.
 const HARMLESS: [&str; 6] =
     [LOCK, WORKERS_SOCKET, "join.tmp", "identity.tmp", "former-cluster.tmp", "refused.tmp"];
