@@ -50,10 +50,12 @@ impl Writes {
         let is_quick =
             proposal.size() <= SMALL_WRITE_BYTES && !self.state.is_expensive(&proposal.command().op);
         // A slow write may still get its answer. Giving that up costs nothing if a session lets the caller repeat it.
-        let may_abandon = is_quick || proposal.command().session.is_some();
+        let has_session = proposal.command().session.is_some();
+        let may_abandon = is_quick || has_session;
         // A leader that hands over still answers the writes that it has. One that is paused or cut off does not.
         let abandoned = async {
-            sleep(self.leadership.timeouts().give_up()).await;
+            let timeouts = self.leadership.timeouts();
+            sleep(if has_session { timeouts.answer() } else { timeouts.give_up() }).await;
             self.leadership.not_led_by(id).await;
             sleep(self.base.config.heartbeat).await;
         };
