@@ -18,6 +18,9 @@
 //! ([`ClientBuilder::sessions`]), a write whose outcome is unknown is not retried: its error reports
 //! [`Error::maybe_committed`].
 //!
+//! If a member is silent, a call that is safe to repeat is *hedged*: it also goes to another member, and the first
+//! definite answer wins.
+//!
 //! A client binds to the first cluster that serves. It checks each new connection before it sends a request, and
 //! fails with [`Error::WrongCluster`] if all its endpoints lead to another cluster. One reachable endpoint is enough,
 //! also if it is a load balancer or a tunnel.
@@ -25,7 +28,7 @@
 //! # Source code
 //!
 //! - `requests` builds the calls, and `rpc` and `watch` send them.
-//! - `call`: the retry loop, the choice of a member, the circuit breaker, logins, and exactly-once writes.
+//! - `call`: the retry loop, hedges, the choice of a member, the circuit breaker, logins, and exactly-once writes.
 //! - `connection`: the pool of connections, and many calls on one stream.
 //! - `api`: the traits that the client and the embedded node implement. `recipes`: locks and elections, built
 //!   on these traits.
@@ -124,6 +127,10 @@ struct Inner {
     /// Counts the `KvApi` calls in flight: each holds a clone.
     kv_calls: Arc<()>,
     view: Mutex<ClusterView>,
+    /// Whether more than one endpoint is configured.
+    has_several_endpoints: bool,
+    /// Notified whenever a member is found silent.
+    found_silent: Arc<Notify>,
     /// Whether the member list has ever been requested.
     has_listed: AtomicBool,
     /// When the member list was last requested.
@@ -198,7 +205,7 @@ impl ClientBuilder {
     }
 
     /// Sets the retry budget shared by all calls: each retry spends one token, and every fifth answered call
-    /// refunds one. Without a token, a call fails, so 0 disables retries. By default, calls are retried until their
+    /// refunds one. Without a token, a call fails, so 0 disables retries, and hedges too. By default, calls are retried until their
     /// deadline, and more slowly once 50 tokens are spent.
     pub fn retry_budget(mut self, retries: u32) -> ClientBuilder {
         self.retry_budget = Some(retries);
@@ -313,6 +320,8 @@ impl ClientBuilder {
             update_turns: requests::Turns::default(),
             watch_stream: AsyncMutex::default(),
             kv_calls: Arc::default(),
+            has_several_endpoints: unique.len() > 1,
+            found_silent: Arc::default(),
             view: Mutex::new(ClusterView::new(unique, start)),
             refreshed: Mutex::new(Instant::now()),
             measured: Mutex::default(),

@@ -73,6 +73,8 @@ pub enum Mutant {
     StaleFollower,
     /// A client without a session retries a write whose outcome is unknown.
     RetriedWithoutSession,
+    /// A client without a session sends a write to a second member while the first is silent.
+    HedgedWithoutSession,
     /// Compaction also removes versions that are visible at the oldest readable revision.
     CompactionTooFar,
     /// A leader treats one follower's read-index request as the acknowledgement of a quorum, in a

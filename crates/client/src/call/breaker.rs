@@ -18,16 +18,13 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::failure::AttemptError;
+use super::{failure::AttemptError, silence::PATIENCE_MIN};
 
 /// The number of calls that can be in flight right after the breaker has tripped.
 const WINDOW_MIN: usize = 8;
 
 /// How long the limit stays in force after the breaker last tripped.
 const WINDOW_LIFETIME: Duration = Duration::from_secs(5);
-
-/// A call that ends sooner than this does not trip the breaker, because a healthy member can take that long.
-const SILENCE_MIN: Duration = Duration::from_millis(50);
 
 /// The longest wait for a slot. The member may be down, in which case the call should try another one.
 const WAIT_MAX: Duration = Duration::from_millis(500);
@@ -146,8 +143,9 @@ impl Pass {
 impl Drop for Pass {
     fn drop(&mut self) {
         let mut state = self.breaker.0.lock();
-        let is_silent =
-            |(sent, responses): (Instant, u64)| responses == state.responses && sent.elapsed() >= SILENCE_MIN;
+        let is_silent = |(sent, responses): (Instant, u64)| {
+            responses == state.responses && sent.elapsed() >= PATIENCE_MIN
+        };
         if state.calls > WINDOW_MIN && self.sent.is_some_and(is_silent) {
             state.trip();
         }
@@ -179,7 +177,7 @@ mod tests {
     async fn tripped() -> Arc<Breaker> {
         let breaker = Arc::new(Breaker::default());
         let _unanswered = available(&breaker);
-        advance(SILENCE_MIN).await;
+        advance(PATIENCE_MIN).await;
         breaker
     }
 
@@ -200,7 +198,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_breaker_ignores_few_calls_short_calls_and_slow_calls_among_answered_ones() {
         for (count, took, is_one_answered) in
-            [(WINDOW_MIN, TIMEOUT, false), (UNLIMITED, SILENCE_MIN / 2, false), (UNLIMITED, TIMEOUT, true)]
+            [(WINDOW_MIN, TIMEOUT, false), (UNLIMITED, PATIENCE_MIN / 2, false), (UNLIMITED, TIMEOUT, true)]
         {
             let breaker = Arc::new(Breaker::default());
             let mut calls = available(&breaker);
@@ -219,7 +217,7 @@ mod tests {
         let breaker = tripped().await;
         available(&breaker).remove(0).record_response();
         let mut in_flight = available(&breaker);
-        advance(SILENCE_MIN).await;
+        advance(PATIENCE_MIN).await;
         let mut waiting = pin!(pass(&breaker));
         assert!(waiting.as_mut().now_or_never().is_none());
         in_flight.pop();

@@ -1,13 +1,16 @@
 //! The per-call retry loop. It tries members until one gives a definite response or the deadline passes.
 
 pub mod breaker;
+mod erased;
 pub mod failure;
+mod hedge;
 pub mod login;
 pub mod nearest;
 mod reach;
 pub mod retry;
 pub mod routing;
 pub mod session;
+pub mod silence;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,18 +20,21 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use quorate_types::{CallOptions, Error, NodeId, Route};
+use quorate_types::{CallOptions, Consistency, Error, NodeId, Route};
 use tokio::{
     task::coop::cooperative,
     time::{Instant, sleep, timeout_at},
 };
-use tonic::{Request, Response, Status, metadata::AsciiMetadataValue};
+use tonic::{Request, metadata::AsciiMetadataValue};
 
 use self::{
+    erased::{AnyAnswer, Rpc},
     failure::AttemptError,
+    hedge::Race,
     login::{LOGINS_MAX, Token, request_with},
     retry::{Kind, Retry},
-    routing::{ClusterView, Endpoint, Observation},
+    routing::{ClusterView, Endpoint, Observation, route_of_read},
+    silence::{Awaited, Work},
 };
 use super::{
     Client,
@@ -42,15 +48,14 @@ use crate::pb::{
 /// How many closed connections a call replaces without counting that as a retry.
 const CLOSED_CONNECTIONS_MAX: u32 = 8;
 
-/// If a member takes this long to fail an attempt with a retryable error, later calls avoid it for a while. A quick
-/// failure does not count, because it costs a call little time.
-const WAIT_IN_VAIN: Duration = Duration::from_millis(200);
-
 /// The parameters shared by all attempts of a call.
 pub(super) struct Plan {
     pub kind: Kind,
     pub route: Route,
     pub deadline: Instant,
+    pub work: Work,
+    /// Whether the call may try a second member while it waits for the first. [`Kind::Write`] never does.
+    pub may_hedge: bool,
     /// Whether the call bypasses the circuit breaker.
     is_urgent: bool,
     /// Whether the call is a login, which needs no token and must not wait for a call that does.
@@ -73,6 +78,8 @@ pub(super) struct Answered<T> {
 pub(crate) struct Attempts {
     /// Endpoints tried in this round. A round ends when every endpoint has been tried.
     tried: BTreeSet<String>,
+    /// Endpoints at which another retry loop of the call is waiting.
+    busy: BTreeSet<String>,
     /// The number of backoff pauses so far.
     pauses: u32,
     /// The number of tokens that members have refused.
@@ -102,6 +109,8 @@ impl Client {
             kind,
             route,
             deadline,
+            work: if kind == Kind::Read { Work::Quorum } else { Work::Write },
+            may_hedge: route == Route::Leader || self.inner.has_several_endpoints,
             is_urgent: false,
             is_login: false,
             keeps_to_endpoints: false,
@@ -110,19 +119,21 @@ impl Client {
         })
     }
 
-    /// Retries a call until it has a definite response. For each attempt, `message` builds the message and `send` sends
-    /// it.
-    pub(super) async fn call<M, A, S, F>(
+    /// Prepares a read of keys. A route, or a single endpoint, keeps it at its member.
+    pub(super) fn plan_read(
         &self,
-        plan: &Plan,
-        message: impl Fn() -> M,
-        send: S,
-    ) -> Result<Answered<A>, Error>
-    where
-        S: Fn(Transport, Request<M>) -> F,
-        F: Future<Output = Result<Response<A>, Status>>,
-    {
-        let mut attempts = Attempts::default();
+        consistency: Consistency,
+        is_large: bool,
+        options: CallOptions,
+    ) -> Result<Plan, Error> {
+        Ok(Plan {
+            work: Work::of_read(consistency.level, is_large),
+            may_hedge: consistency.route == Route::Any && self.inner.has_several_endpoints,
+            ..self.plan(Kind::Read, route_of_read(consistency), options)?
+        })
+    }
+
+    async fn refresh_before(&self, plan: &Plan) {
         // A keep-alive needs only the leader. If it refreshed the member list whenever a follower is down, many clients
         // together would double their load on the cluster.
         let knows_enough =
@@ -130,7 +141,19 @@ impl Client {
         if !plan.is_login && !knows_enough {
             self.refresh_if_needed(plan).await;
         }
+    }
+
+    /// Makes one attempt after another. A hedge does so only while another attempt of the call is in flight.
+    async fn retry(
+        &self,
+        plan: &Plan,
+        rpc: &dyn Rpc,
+        race: &Race,
+        is_hedge: bool,
+    ) -> Result<Answered<AnyAnswer>, Error> {
+        let mut attempts = Attempts::default();
         loop {
+            attempts.busy = race.busy();
             let searching = Instant::now();
             let (connection, token) = match self.connection_and_token(plan, &mut attempts).await {
                 Ok(found) => found,
@@ -143,19 +166,34 @@ impl Client {
                     continue;
                 }
             };
-            let (endpoint, began) = (connection.address.clone(), Instant::now());
+
+            let endpoint = connection.address.clone();
+            let began = Instant::now();
             // The attempt leaves part of the remaining time for the untried endpoints, but only for those that are
             // likely to work.
             let is_likely = |other: &&Endpoint| other.is_configured() || other.state.is_proven();
             let others = self.view().untried(plan.route, &attempts.tried).filter(is_likely).count();
             let time = retry::attempt_time(plan.kind, plan.remaining(), others);
+            let to = Transport { is_hedge, ..self.transport(&connection, began + time, token.as_ref()) };
+
+            let id = race.begin(&connection);
+            let awaited = Awaited {
+                connection: connection.clone(),
+                token: token.clone(),
+                work: plan.work,
+                since: began,
+            };
             let answer = tokio::select! {
                 biased;
                 error = self.failed_check(plan, &connection) => Err(error.into()),
-                answer = self.attempt(plan, &connection, time, token.as_ref(), message(), &send) => answer,
+                answer = self.attempt(plan, &connection, to, rpc) => answer,
+                never = self.supervise(plan, rpc, race, id, awaited) => match never {},
             };
+            race.end(id, answer.as_ref().err().map(AttemptError::error));
+
             let failure = match answer {
                 Ok(message) => {
+                    self.view().learn_answer(&endpoint, plan.work, began, Instant::now());
                     self.inner.budget.refund();
                     self.refresh_if_old();
                     return Ok(Answered { endpoint, message });
@@ -178,15 +216,34 @@ impl Client {
                 attempts.tried.remove(&endpoint);
                 continue;
             }
-            self.view().learn_failure(&endpoint, &failure, Instant::now());
-            if began.elapsed() >= WAIT_IN_VAIN.min(time / 2) && failure.retry(Kind::Read) != Retry::Never {
-                self.record(&endpoint, Observation::WaitedInVain(began.elapsed()));
+
+            let failure = self.learn_from_failure(&endpoint, failure, began.elapsed(), time);
+            if is_hedge && race.is_idle() {
+                return Err(failure.into());
             }
-            let failure = match failure {
-                AttemptError::Other(error) => self.unless_stray(&endpoint, error).into(),
-                failure => failure,
-            };
             self.prepare_retry(plan, &mut attempts, failure, Duration::ZERO).await?;
+        }
+    }
+
+    /// Records an attempt that has failed after it has `waited` for a part of its `time`. Returns the failure to report.
+    fn learn_from_failure(
+        &self,
+        endpoint: &str,
+        failure: AttemptError,
+        waited: Duration,
+        time: Duration,
+    ) -> AttemptError {
+        self.view().learn_failure(endpoint, &failure, Instant::now());
+
+        // A quick failure costs a call little time, so it is no reason to avoid the member.
+        let patience = self.view().endpoint(endpoint).state.patience_to_leave();
+        if waited >= patience.min(time / 2) && failure.retry(Kind::Read) != Retry::Never {
+            self.record(endpoint, Observation::WaitedInVain(waited));
+        }
+
+        match failure {
+            AttemptError::Other(error) => self.unless_stray(endpoint, error).into(),
+            failure => failure,
         }
     }
 
@@ -201,27 +258,16 @@ impl Client {
         Ok((self.reach(plan, attempts, token.as_ref()).await?, token))
     }
 
-    /// Reads from the member at `endpoint` and no other. Retries only with a new token, or after a closed connection.
-    pub(super) async fn call_member<M: Clone, A, S, F>(
-        &self,
-        plan: &Plan,
-        endpoint: &str,
-        message: M,
-        send: &S,
-    ) -> Result<A, Error>
-    where
-        S: Fn(Transport, Request<M>) -> F,
-        F: Future<Output = Result<Response<A>, Status>>,
-    {
+    /// Implements [`Client::call_member`].
+    async fn run_at(&self, plan: &Plan, endpoint: &str, rpc: &dyn Rpc) -> Result<AnyAnswer, Error> {
         let mut token = self.token_if_available(Instant::now() + plan.remaining() / 2).await?;
         let (mut may_reconnect, mut may_log_in) = (true, true);
         loop {
             let connection = timeout_at(plan.deadline, self.dial(endpoint, token.as_ref()).outcome).await;
             let connection =
                 connection.map_err(|_| not_connected(endpoint, "no answer before the timeout"))??;
-            let answer =
-                self.attempt(plan, &connection, plan.remaining(), token.as_ref(), message.clone(), send);
-            match answer.await.map_err(Error::from) {
+            let to = self.transport(&connection, plan.deadline, token.as_ref());
+            match self.attempt(plan, &connection, to, rpc).await.map_err(Error::from) {
                 Err(error) if may_reconnect && connection.had_closed_before(&error) => may_reconnect = false,
                 Err(error)
                     if may_log_in && self.inner.tokens.discard_after(&error, endpoint, token.as_ref()) =>
@@ -233,39 +279,44 @@ impl Client {
         }
     }
 
-    /// Makes a single attempt, with `time` as its timeout.
-    async fn attempt<M, A, S, F>(
+    fn transport(&self, connection: &Connection, deadline: Instant, token: Option<&Token>) -> Transport {
+        Transport {
+            channel: connection.channel.clone(),
+            pipeline: connection.pipeline.clone(),
+            deadline,
+            token: token.cloned(),
+            cluster: self.view().cluster(),
+            is_hedge: false,
+        }
+    }
+
+    /// Makes a single attempt.
+    async fn attempt(
         &self,
         plan: &Plan,
         connection: &Arc<Connection>,
-        time: Duration,
-        token: Option<&Token>,
-        message: M,
-        send: &S,
-    ) -> Result<A, AttemptError>
-    where
-        S: Fn(Transport, Request<M>) -> F,
-        F: Future<Output = Result<Response<A>, Status>>,
-    {
-        let (endpoint, began) = (&connection.address, Instant::now());
-        let deadline = began + time;
-        let (cluster, breaker, has_several_addresses) = {
+        to: Transport,
+        rpc: &dyn Rpc,
+    ) -> Result<AnyAnswer, AttemptError> {
+        let endpoint = &connection.address;
+        let began = Instant::now();
+        let deadline = to.deadline;
+        let (breaker, has_several_addresses) = {
             let mut view = self.view();
-            let cluster = view.cluster();
             let Endpoint { breaker, state, .. } = view.endpoint(endpoint);
-            (cluster, breaker.clone(), state.resolved().len() > 1)
+            (breaker.clone(), state.resolved().len() > 1)
         };
+
         let pass = if plan.is_urgent { None } else { Some(breaker.pass(endpoint, deadline).await?) };
         // Probe the member before a write that cannot be retried, because a frozen member would leave its
         // outcome unknown. Also probe a name with several addresses, so that an unresponsive address is
         // dropped in favour of the next.
         if plan.kind == Kind::Write || has_several_addresses {
-            self.check_responsive(connection, token, deadline).await?;
+            self.check_responsive(connection, to.token.as_ref(), deadline).await?;
         }
-        let (channel, pipeline) = (connection.channel.clone(), connection.pipeline.clone());
-        let transport = Transport { channel, pipeline, deadline, token: token.cloned(), cluster };
-        let sending = send(transport, plan.request(request_with(token, cluster, message), deadline));
-        let result = match timeout_at(deadline, sending).await {
+
+        let envelope = plan.request(request_with(to.token.as_ref(), to.cluster, ()), deadline);
+        let result = match timeout_at(deadline, rpc.send(to, envelope)).await {
             Ok(result) => result.map_err(|status| AttemptError::from_status(&status, endpoint, plan.kind)),
             Err(_) => Err(AttemptError::Silence(late(ANSWER_FROM, endpoint, plan.kind != Kind::Read))),
         };
@@ -284,7 +335,7 @@ impl Client {
                 }
             }
         }
-        result.map(Response::into_inner)
+        result
     }
 
     /// Selects the next endpoint, and returns it with its connection if the call can use that at once. Starts a new
@@ -297,9 +348,11 @@ impl Client {
         let (now, mut view, tried) = (Instant::now(), self.view(), &mut attempts.tried);
         let first = plan.first_endpoint.as_ref().filter(|_| attempts.failure.is_none());
         // The member list may have arrived since the last attempt.
-        tried.extend(plan.left_out(&view));
+        let mut excluded = plan.left_out(&view);
+        excluded.extend(attempts.busy.iter().cloned());
+        tried.extend(excluded.iter().cloned());
         if first.is_none() && view.untried(plan.route, tried).next().is_none() {
-            *tried = plan.left_out(&view);
+            *tried = excluded;
         }
         let found = match first {
             Some(address) => Some(&*view.endpoint(address)),
@@ -407,15 +460,19 @@ impl Plan {
         left_out.map(|it| it.address.clone()).collect()
     }
 
+    pub fn doing(self, work: Work) -> Plan {
+        Plan { work, ..self }
+    }
+
     /// Exempts a keep-alive from the circuit breaker. Otherwise the client's own load could make its
     /// leases expire.
     pub fn urgent(self) -> Plan {
         Plan { is_urgent: true, ..self }
     }
 
-    /// Marks a login. It is urgent, because keep-alives wait for it.
+    /// Marks a login. It is urgent, because keep-alives wait for it. It is not hedged, because members count failed logins.
     fn for_login(self, first_endpoint: Option<String>) -> Plan {
-        Plan { is_login: true, first_endpoint, ..self.urgent() }
+        Plan { is_login: true, may_hedge: false, first_endpoint, ..self.urgent() }
     }
 
     /// Whether the call needs the leader, and can afford to wait for a member that has one.
@@ -429,7 +486,7 @@ impl Plan {
     }
 
     /// Adds the metadata: the call's request id, and this attempt's timeout.
-    fn request<M>(&self, mut request: Request<M>, deadline: Instant) -> Request<M> {
+    fn request(&self, mut request: Request<()>, deadline: Instant) -> Request<()> {
         request.set_timeout(deadline.saturating_duration_since(Instant::now()));
         request.metadata_mut().insert(REQUEST_ID, self.request_id.clone());
         request
@@ -438,7 +495,7 @@ impl Plan {
 
 /// Boxes the future of a public call, so that the call is compiled only in this crate.
 ///
-/// An `async fn` is compiled again in every crate that awaits it, along with the retry loop and tonic's
+/// An `async fn` is compiled again in every crate that awaits it, along with tonic's
 /// request path. The function that calls `boxed` must therefore be neither `async` nor generic over a type.
 ///
 /// The call counts against the task's cooperative budget, so a loop of calls that fail at once still yields.

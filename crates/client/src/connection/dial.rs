@@ -20,6 +20,7 @@ use crate::{
         login::{Token, Tokens},
         retry::Kind,
         routing::Observation,
+        silence::Work,
     },
     env::connect_within,
     pb::{convert::answer, v1},
@@ -80,6 +81,7 @@ impl Client {
     }
 
     async fn open(&self, address: &str, token: Option<&Token>, on_open: OnOpen) -> Outcome {
+        let began = Instant::now();
         let (net, limit) = (&*self.inner.net, self.inner.settings.connect_timeout);
         let mut addresses =
             net.resolve(address.to_owned()).await.map_err(|why| not_connected(address, why))?;
@@ -97,6 +99,19 @@ impl Client {
             Err(not_connected(address, format!("connected, but no answer within {} ms", limit.as_millis())))
         };
         timeout(limit, self.identify(&connection, token)).await.unwrap_or_else(silent)?;
+
+        let mut view = self.view();
+        view.learn_answer(address, Work::Dial, began, Instant::now());
+        if view.endpoint(address).state.pace(Work::Local).usual_max().is_none() {
+            // The check is skipped before a login, and the whole dial then has to stand for a round trip.
+            let is_checked = view.endpoint(address).state.is_proven();
+            view.learn_answer(
+                address,
+                Work::Local,
+                if is_checked { connection.opened } else { began },
+                Instant::now(),
+            );
+        }
         Ok(connection)
     }
 

@@ -19,6 +19,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use quorate_types::{Error, input::Address};
 use tokio::time::Instant;
+use tokio_util::io::InspectReader;
 use tonic::{
     Response, Status,
     transport::{Channel, Endpoint, Uri},
@@ -34,6 +35,9 @@ use crate::{
 /// A request for the member list. It shows whether the member is responsive.
 type Probe = BoxFuture<'static, Result<v1::MembersResponse, Status>>;
 
+/// A read from the socket of at least this size is a part of a large response. It is less than a full packet.
+const LARGE_READ_BYTES: usize = 1024;
+
 /// A connection to one member.
 pub(super) struct Connection {
     pub address: String,
@@ -41,12 +45,21 @@ pub(super) struct Connection {
     pub pipeline: Arc<Pipeline>,
     pub opened: Instant,
     has_ended: Arc<AtomicBool>,
+    receiving: Arc<Mutex<Option<Instant>>>,
     probe: Mutex<Option<WeakShared<Probe>>>,
 }
 
 impl Connection {
     /// Starts HTTP/2 on `io`. The channel never reconnects, because another cluster may have the address by then.
     async fn new(net: &dyn Net, address: &str, io: BoxIo) -> Result<Connection, Error> {
+        let receiving = Arc::new(Mutex::new(None));
+        let received = receiving.clone();
+        let io = InspectReader::new(io, move |bytes: &[u8]| {
+            if bytes.len() >= LARGE_READ_BYTES {
+                *received.lock() = Some(Instant::now());
+            }
+        });
+
         let has_ended = Arc::new(AtomicBool::new(false));
         let (mut io, ended) = (Some(TokioIo::new(io)), has_ended.clone());
         // tonic reports the connector's failure as a `ConnectError`, which proves that a request was not sent.
@@ -61,8 +74,14 @@ impl Connection {
             address: address.to_owned(),
             opened: Instant::now(),
             has_ended,
+            receiving,
             probe: Mutex::default(),
         })
+    }
+
+    /// When a part of a large response last arrived.
+    pub fn receiving(&self) -> Option<Instant> {
+        *self.receiving.lock()
     }
 
     /// Whether `error` only says that the connection had closed before the call, as idle ones do.

@@ -64,7 +64,7 @@ const STREAM_LIFETIME: Duration = Duration::from_secs(10);
 
 /// A request that can be sent through a pipeline or as a separate gRPC call.
 pub(crate) trait Pipelined: Message + AnswerSize + Sized {
-    type Answer: Send;
+    type Answer: Send + 'static;
 
     fn wrap(self) -> pipeline_call::Request;
 
@@ -113,6 +113,8 @@ pub(crate) struct Transport {
     pub deadline: Instant,
     pub token: Option<Token>,
     pub cluster: Option<ClusterId>,
+    /// Whether the call makes this attempt because another one is late.
+    pub is_hedge: bool,
 }
 
 impl Transport {

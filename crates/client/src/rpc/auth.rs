@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status, metadata::MetadataValue, transport::Chann
 use crate::{
     Client,
     api::{AsyncResult, AuthApi},
-    call::{boxed, retry::Kind},
+    call::{boxed, retry::Kind, silence::Work},
     connection::{pipeline::Transport, services},
     pb::{
         convert::{self, answer},
@@ -157,17 +157,17 @@ impl Client {
     }
 
     /// Sends a read to any member, and checks that the answer comes from the client's cluster.
-    async fn read_auth<M: Clone, A, F>(
+    async fn read_auth<M: prost::Message + Clone, A: Send + 'static, F>(
         &self,
         request: M,
         options: CallOptions,
-        send: impl Fn(Channel, Request<M>) -> F,
+        send: impl Fn(Channel, Request<M>) -> F + Sync,
         header: fn(&A) -> &Option<v1::Header>,
     ) -> Result<A, Error>
     where
-        F: Future<Output = Result<Response<A>, Status>>,
+        F: Future<Output = Result<Response<A>, Status>> + Send,
     {
-        let plan = self.plan(Kind::Read, Route::Any, options)?;
+        let plan = self.plan(Kind::Read, Route::Any, options)?.doing(Work::Scan);
         let send = |to: Transport, request| send(to.channel, request);
         let answered = self.call(&plan, || request.clone(), send).await?;
         let header = answer::header(header(&answered.message).clone()).map_err(unreadable)?;

@@ -9,7 +9,7 @@ use quorate_types::{CallOptions, Consistency, Error, Evidence, Header};
 use super::scan::{read_first, without_deadline};
 use crate::{
     Client,
-    call::{boxed, retry::Kind, routing::route_of_read},
+    call::boxed,
     connection::pipeline::Transport,
     pb::v1::{self, maintenance_client::MaintenanceClient},
 };
@@ -75,7 +75,7 @@ impl Client {
     ) -> BoxFuture<'_, Result<BackupAnswer, Error>> {
         boxed(async move {
             let chunk_timeout = options.timeout.unwrap_or(self.inner.settings.timeout);
-            let plan = self.plan(Kind::Read, route_of_read(consistency), options)?;
+            let plan = self.plan_stream(consistency, options)?;
             let send = |to: Transport, request| async move {
                 read_first(MaintenanceClient::new(to.channel).backup(without_deadline(request)).await?).await
             };

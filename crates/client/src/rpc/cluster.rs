@@ -17,6 +17,7 @@ use crate::{
         login::Token,
         retry::Kind,
         routing::{Endpoint, Observation},
+        silence::Work,
     },
     connection::{Connection, not_connected, pipeline::Transport, services},
     pb::{
@@ -53,7 +54,7 @@ impl Client {
     /// Fails if no member answers within the deadline.
     pub fn members(&self, options: CallOptions) -> BoxFuture<'_, Result<v1::MembersResponse, Error>> {
         boxed(async move {
-            let plan = self.plan(Kind::Read, Route::Any, options)?;
+            let plan = self.plan(Kind::Read, Route::Any, options)?.doing(Work::Local);
             let send =
                 |to: Transport, request| async move { services::cluster(to.channel).members(request).await };
             let answered = self.call(&plan, || v1::MembersRequest {}, send).await?;

@@ -2,6 +2,8 @@
 
 use std::future::Future;
 
+use futures::FutureExt;
+use prost::Message;
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Header, KeyValue, Level, Put, Range,
     RangeAnswer, Revision, Route, Txn, TxnResult, WriteAnswer,
@@ -11,13 +13,14 @@ use tonic::{Request, Response, Status};
 use crate::{
     Client,
     api::{AsyncResult, KvApi},
-    call::{boxed, retry::Kind, routing::route_of_read, session::SequenceNumber},
+    call::{boxed, retry::Kind, session::SequenceNumber},
     connection::{
         pipeline::{Pipelined, Transport},
         services,
     },
     pb::{
         convert::{self, answer},
+        large::AnswerSize,
         v1::{self, leased_kv_client::LeasedKvClient},
     },
 };
@@ -30,18 +33,27 @@ impl KvApi for Client {
         options: CallOptions,
     ) -> impl AsyncResult<RangeAnswer> {
         boxed(async move {
-            let mut plan = self.plan(Kind::Read, route_of_read(consistency), options)?;
-            // Scripts test a member with a single read, and give it as the only endpoint.
-            plan.keeps_to_endpoints = plan.route == Route::Any && self.view().cluster().is_none();
             let is_current = consistency.level == Level::Linearizable && range.revision == 0;
-            let seen = self.view().revision();
-            let in_flight = self.kv_call_started();
+            let is_eventual = consistency.level == Level::Eventual && range.revision == 0;
             let request =
                 v1::RangeRequest { query: Some(range.into()), consistency: Some(consistency.into()) };
-            let send = |to: Transport, request| to.send(request, in_flight.pipelined);
+
+            let mut plan = self.plan_read(consistency, request.is_large(), options)?;
+            // Scripts test a member with a single read, and give it as the only endpoint.
+            plan.keeps_to_endpoints = plan.route == Route::Any && self.view().cluster().is_none();
+
+            let seen = self.view().revision();
+            let in_flight = self.kv_call_started();
+            let send = |to: Transport, request| {
+                let oldest = if is_eventual && to.is_hedge { self.view().eventual_revision() } else { 0 };
+                to.send(request, in_flight.pipelined).map(move |response| not_before(oldest, response?))
+            };
             let answered = self.call(&plan, || request.clone(), send).await?;
             let answer = answer::range(answered.message, consistency.level)?;
             self.learn_from_read(&answered.endpoint, &answer.header, answer.evidence.leader_id)?;
+            if is_eventual {
+                self.view().learn_eventual_revision(answer.header.revision);
+            }
             if is_current && answer.header.revision < seen {
                 self.view().roll_back(answer.header.revision);
             }
@@ -74,7 +86,7 @@ impl KvApi for Client {
                 return self.write_kv(options, request, answer::txn).await;
             }
             // This is a read: it needs no session, and any member can serve it.
-            let plan = self.plan(Kind::Read, route_of_read(Consistency::default()), options)?;
+            let plan = self.plan_read(Consistency::default(), true, options)?;
             let in_flight = self.kv_call_started();
             let send = |to: Transport, request| to.send(request, in_flight.pipelined);
             let answered = self.call(&plan, || request(None), send).await?;
@@ -94,7 +106,9 @@ impl KvApi for Client {
             }
             // Do not open a session: compacting twice is harmless, and a cluster that is low on disk space
             // would refuse to create one.
-            let plan = self.plan(Kind::IdempotentWrite, Route::Leader, options.clone())?;
+            let mut plan = self.plan(Kind::IdempotentWrite, Route::Leader, options.clone())?;
+            // A copy could be refused because the first attempt has succeeded.
+            plan.may_hedge = false;
             let answered = self.call(&plan, || request(convert::write_options(&options)), send).await?;
             let answer = answer::compact(answered.message)?;
             self.learn_term(&answered.endpoint, &answer.header)?;
@@ -108,7 +122,7 @@ impl Client {
     async fn write_kv<R: Pipelined, T>(
         &self,
         options: CallOptions,
-        request: impl Fn(Option<v1::WriteOptions>) -> R,
+        request: impl Fn(Option<v1::WriteOptions>) -> R + Sync,
         convert: impl Fn(R::Answer) -> Result<WriteAnswer<T>, Error>,
     ) -> Result<WriteAnswer<T>, Error> {
         let in_flight = self.kv_call_started();
@@ -144,32 +158,32 @@ impl Client {
 
     /// Sends a write. The write takes a sequence number from the client's session, unless the caller provides
     /// one or sessions are disabled.
-    pub(crate) async fn write<M, A, S, F, T>(
+    pub(crate) async fn write<M: Message, A: Send + 'static, S, F, T>(
         &self,
         options: CallOptions,
-        message: impl Fn(Option<v1::WriteOptions>) -> M,
+        message: impl Fn(Option<v1::WriteOptions>) -> M + Sync,
         send: S,
         convert: impl Fn(A) -> Result<WriteAnswer<T>, Error>,
     ) -> Result<WriteAnswer<T>, Error>
     where
-        S: Fn(Transport, Request<M>) -> F,
-        F: Future<Output = Result<Response<A>, Status>>,
+        S: Fn(Transport, Request<M>) -> F + Sync,
+        F: Future<Output = Result<Response<A>, Status>> + Send,
     {
         self.write_several(1, options, message, send, convert).await
     }
 
     /// Sends a request that contains `count` writes. `message` receives the first of their sequence numbers.
-    async fn write_several<M, A, S, F, T>(
+    async fn write_several<M: Message, A: Send + 'static, S, F, T>(
         &self,
         count: u64,
         options: CallOptions,
-        message: impl Fn(Option<v1::WriteOptions>) -> M,
+        message: impl Fn(Option<v1::WriteOptions>) -> M + Sync,
         send: S,
         convert: impl Fn(A) -> Result<WriteAnswer<T>, Error>,
     ) -> Result<WriteAnswer<T>, Error>
     where
-        S: Fn(Transport, Request<M>) -> F,
-        F: Future<Output = Result<Response<A>, Status>>,
+        S: Fn(Transport, Request<M>) -> F + Sync,
+        F: Future<Output = Result<Response<A>, Status>> + Send,
     {
         let uses_own_session = self.inner.settings.sessions && options.session.is_none();
         let has_session = uses_own_session || options.session.is_some();
@@ -227,4 +241,16 @@ impl Client {
         view.learn_term(header.term);
         Ok(())
     }
+}
+
+/// Refuses an answer from before the revision `oldest`, so that a hedge does not take the client back in time.
+fn not_before(
+    oldest: Revision,
+    response: Response<v1::RangeResponse>,
+) -> Result<Response<v1::RangeResponse>, Status> {
+    let revision = response.get_ref().header.as_ref().map_or(0, |header| header.revision);
+    if revision < oldest {
+        return Err(convert::to_status(&Error::WaitTimeout { have: revision, want: oldest }, ""));
+    }
+    Ok(response)
 }

@@ -10,7 +10,7 @@ use tonic::{Response, Status};
 use crate::{
     Client,
     api::{AsyncResult, LeaseApi},
-    call::{boxed, retry::Kind},
+    call::{boxed, retry::Kind, silence::Work},
     connection::{pipeline::Transport, services},
     pb::{
         convert::{self, error, lease},
@@ -46,7 +46,7 @@ impl LeaseApi for Client {
 
     fn keep_alive(&self, id: LeaseId, options: CallOptions) -> impl AsyncResult<KeptAlive> {
         boxed(async move {
-            let plan = self.plan(Kind::Read, Route::Leader, options)?.urgent();
+            let plan = self.plan(Kind::Read, Route::Leader, options)?.urgent().doing(Work::Renewal);
             let send = |to: Transport, request: tonic::Request<v1::LeaseKeepAliveRequest>| async move {
                 let (metadata, extensions, message) = request.into_parts();
                 let one = tonic::Request::from_parts(metadata, extensions, stream::iter([message]));
@@ -66,7 +66,8 @@ impl LeaseApi for Client {
         options: CallOptions,
     ) -> impl AsyncResult<LeaseInfo> {
         boxed(async move {
-            let plan = self.plan(Kind::Read, Route::Any, options)?;
+            let work = if keys_after.is_some() { Work::Scan } else { Work::Quorum };
+            let plan = self.plan(Kind::Read, Route::Any, options)?.doing(work);
             let send = |to: Transport, request| async move {
                 services::lease(to.channel).time_to_live(request).await
             };
@@ -84,7 +85,7 @@ impl LeaseApi for Client {
 
     fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> impl AsyncResult<LeaseList> {
         boxed(async move {
-            let plan = self.plan(Kind::Read, Route::Any, options)?;
+            let plan = self.plan(Kind::Read, Route::Any, options)?.doing(Work::Scan);
             let send =
                 |to: Transport, request| async move { services::lease(to.channel).list(request).await };
             let answered = self.call(&plan, || v1::LeaseListRequest { after, limit }, send).await?;

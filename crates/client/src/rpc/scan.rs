@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     Client,
-    call::{Answered, boxed, retry::Kind, routing::route_of_read},
+    call::{Answered, Plan, boxed},
     connection::{pipeline::Transport, services},
     pb::{
         convert::{self, RequestKind, answer},
@@ -79,7 +79,7 @@ impl Client {
     ) -> BoxFuture<'_, Result<ScanAnswer, Error>> {
         boxed(async move {
             let chunk_timeout = options.timeout.unwrap_or(self.inner.settings.timeout);
-            let plan = self.plan(Kind::Read, route_of_read(consistency), options)?;
+            let plan = self.plan_stream(consistency, options)?;
             let Scan { keys, revision, keys_only } = scan;
             let request = v1::ScanRequest {
                 keys: Some(keys.into()),
@@ -99,6 +99,13 @@ impl Client {
             let chunks = chunks.chain(rest.into_chunks().map_ok(|chunk| pairs(chunk.kvs)));
             Ok(ScanAnswer { header, evidence, chunks: Box::pin(chunks) })
         })
+    }
+
+    /// Prepares a streaming read. At the level `eventual` it is not hedged, because the other member may be far behind.
+    pub(crate) fn plan_stream(&self, consistency: Consistency, options: CallOptions) -> Result<Plan, Error> {
+        let mut plan = self.plan_read(consistency, true, options)?;
+        plan.may_hedge &= consistency.level != Level::Eventual;
+        Ok(plan)
     }
 
     /// Converts the header and the evidence in the first message of a stream, and updates the cluster view.

@@ -7,7 +7,13 @@ use crate::pb::v1::auth_server::Auth;
 
 /// Counts the logins, and accepts every password.
 #[derive(Clone, Default)]
-pub(super) struct Logins(Arc<Mutex<usize>>);
+pub(super) struct Logins(Arc<Mutex<usize>>, Option<timelines::FakeMember>);
+
+impl Logins {
+    pub fn at(member: timelines::FakeMember) -> Logins {
+        Logins(Arc::default(), Some(member))
+    }
+}
 
 type Reply<T> = Result<Response<T>, Status>;
 
@@ -20,6 +26,9 @@ impl Auth for Logins {
     }
 
     async fn status(&self, _: Request<v1::AuthStatusRequest>) -> Reply<v1::AuthStatusResponse> {
+        if let Some(member) = &self.1 {
+            member.confirm_by_quorum().await;
+        }
         Err(Status::unimplemented("not scripted"))
     }
 

@@ -132,9 +132,10 @@ impl Member {
         };
         let (request_id, timeout) = (text("x-request-id"), text("grpc-timeout"));
         if let Some(fake) = &self.fake {
-            fake.wait_for_leader(&timeout).await.map_err(|error| to_status(&error, ""))?;
+            fake.serve(&timeout).await.map_err(|error| to_status(&error, ""))?;
         }
         self.received.lock().push(Received { request_id, timeout, level, session });
+        let revision = self.fake.as_ref().map_or(0, timelines::FakeMember::revision);
         let act = self.script.lock().pop_front();
         match act {
             Some(Act::Fail(error)) => Err(to_status(&error, "")),
@@ -142,7 +143,9 @@ impl Member {
                 sleep(Duration::from_secs(600)).await;
                 Err(Status::internal("the scripted hang ended"))
             }
-            Some(Act::Answer) | None => Ok(Header { member_id: self.id, term: 1, ..Header::default() }),
+            Some(Act::Answer) | None => {
+                Ok(Header { member_id: self.id, term: 1, revision, ..Header::default() })
+            }
         }
     }
 }
@@ -170,7 +173,8 @@ impl Kv for Member {
     async fn range(&self, request: Request<v1::RangeRequest>) -> Result<Response<v1::RangeResponse>, Status> {
         let level = request.get_ref().consistency.as_ref().map_or(0, |consistency| consistency.level);
         let header = self.act(&request, level, None).await?;
-        let evidence = evidence(self.id, Level::Linearizable);
+        let is_eventual = level == i32::from(v1::Level::Eventual);
+        let evidence = evidence(self.id, if is_eventual { Level::Eventual } else { Level::Linearizable });
         Ok(Response::new(RangeAnswer { header, result: RangeResult::default(), evidence }.into()))
     }
 

@@ -22,7 +22,7 @@ pub enum Interruption {
     MailboxFull,
     /// The stream to the member has ended.
     StreamEnded(Error),
-    /// The member cancelled the watch, or did not start it.
+    /// The member cancelled the watch.
     Cancelled(Error),
 }
 

@@ -7,8 +7,8 @@
 //!   received revision is requested again.
 //! - Each watch has a bounded `mailbox`, so a slow reader does not block other watches. If the mailbox is
 //!   full, the watch is cancelled, then resumed once the reader has caught up.
-//! - A silent member is sent a progress request. The stream moves to another member if there is no answer, or
-//!   if the member has lost contact with the cluster.
+//! - An idle stream asks for progress. It moves to another member if its own has lost contact with the cluster, or is
+//!   silent. Calls and watches share that judgement (`call/silence`).
 //!
 //! The call returns once a member has started the watch, and fails if none does within the client's timeout.
 //! From then on, the watch retries temporary errors forever.

@@ -90,10 +90,7 @@ impl ResumingWatch {
                 self.subscription.insert(subscription)
             }
         };
-        let response = match self.cursor.created {
-            true => subscription.next_response(&self.prompt).await?,
-            false => subscription.first_response().await?,
-        };
+        let response = subscription.next_response(&self.prompt).await?;
         self.failures = 0;
         let update = self.cursor.advance(response).map_err(Interruption::Cancelled)?;
         self.refused_tokens = 0;

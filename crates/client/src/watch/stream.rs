@@ -2,6 +2,8 @@
 
 use std::{
     collections::BTreeMap,
+    future::pending,
+    pin::pin,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -22,6 +24,7 @@ use crate::{
         Attempts,
         login::{Token, request_with},
         retry::Kind,
+        silence::{Awaited, Suspicion, Work, not_responding},
     },
     connection::{Connection, not_connected},
     pb::{
@@ -33,23 +36,21 @@ use crate::{
 /// The maximum number of requests that are queued for the member. New watches wait for a slot.
 const REQUESTS_MAX: usize = 64;
 
-/// How long a member may be silent before it is sent a progress request.
-const SILENCE_MAX: Duration = Duration::from_secs(2);
+/// How long a stream may be idle before its member is sent a progress request.
+const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The number of unanswered progress requests after which the stream is abandoned.
+/// The number of unanswered progress requests after which the stream is abandoned, even if its member is not silent.
 const PROGRESS_REQUESTS_MAX: u32 = 2;
 
 /// How long a new stream is kept even if its member has lost contact with the cluster. If all members have
 /// lost contact, this keeps the watches from constantly hopping between them.
 const ISOLATION_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
-/// A stream without watches is closed after this many [`SILENCE_MAX`] intervals.
+/// A stream without watches is closed after this many [`IDLE_INTERVAL`] intervals.
 const IDLE_INTERVALS_MAX: u32 = 5;
 
 /// How long a failure to open a stream is cached, so that the other watches do not each repeat the attempt.
 const FAILURE_CACHE_TTL: Duration = Duration::from_millis(20);
-
-const NOT_RESPONDING: &str = "the member is not responding";
 
 /// The client's most recently opened stream, or the time and cause of the failure to open it.
 pub(crate) type SharedStream = Option<Result<Arc<MemberStream>, (Instant, Error)>>;
@@ -62,14 +63,16 @@ pub(crate) struct MemberStream {
     opened: Instant,
     requests: mpsc::Sender<v1::WatchRequest>,
     watches: Mutex<Watches>,
+    /// Notified when the member begins to owe a response.
+    asked: Notify,
 }
 
 #[derive(Default)]
 struct Watches {
     mailboxes: BTreeMap<u64, Arc<Mailbox>>,
     last_id: u64,
-    /// The number of responses so far, for all watches.
-    responses: u64,
+    /// When the first request since the last response was sent.
+    asked_at: Option<Instant>,
     /// The error that closed the stream, or `None` while it is open.
     ended: Option<Error>,
 }
@@ -121,7 +124,26 @@ impl Client {
         let mut service =
             WatchClient::new(connection.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX);
         let request = request_with(token.as_ref(), cluster, ReceiverStream::new(requests));
-        let opened = match timeout(limit, service.watch(request)).await {
+
+        let awaited = Awaited {
+            connection: connection.clone(),
+            token: token.clone(),
+            work: Work::Watch,
+            since: Instant::now(),
+        };
+        let opened = tokio::select! {
+            biased;
+            opened = timeout(limit, service.watch(request)) => opened,
+            suspicion = self.until_silent(awaited), if self.inner.has_several_endpoints => {
+                if let Some(suspicion) = suspicion {
+                    self.confirm_silence(suspicion);
+                }
+                self.disconnect(connection);
+                return Err(not_responding(endpoint));
+            }
+        };
+
+        let opened = match opened {
             Ok(opened) => opened.map_err(|status| convert::from_status(&status, endpoint, RequestKind::Read)),
             Err(_) => {
                 let why = format!("connected, but no answer within {} ms", limit.as_millis());
@@ -133,8 +155,14 @@ impl Client {
         }
         let responses = opened?.into_inner();
         let (connection, opened) = (connection.clone(), Instant::now());
-        let stream =
-            Arc::new(MemberStream { connection, token, opened, requests: sender, watches: Mutex::default() });
+        let stream = Arc::new(MemberStream {
+            connection,
+            token,
+            opened,
+            requests: sender,
+            watches: Mutex::default(),
+            asked: Notify::new(),
+        });
         tokio::spawn(receive(Arc::downgrade(&self.inner), stream.clone(), responses));
         Ok(stream)
     }
@@ -146,9 +174,22 @@ async fn receive(
     stream: Arc<MemberStream>,
     mut responses: Streaming<v1::WatchResponse>,
 ) {
+    let mut overtaken = pin!(stream.until_overtaken(&client));
     let mut silent_intervals = 0;
     let error = loop {
-        match timeout(SILENCE_MAX, responses.message()).await {
+        let received = tokio::select! {
+            biased;
+            received = timeout(IDLE_INTERVAL, responses.message()) => received,
+            () = &mut overtaken => return stream.end(&not_responding(&stream.connection.address)),
+            (client, suspicion) = stream.until_unanswered(&client) => {
+                if let Some(suspicion) = suspicion {
+                    client.confirm_silence(suspicion);
+                }
+                return stream.end(&not_responding(&stream.connection.address));
+            }
+        };
+
+        match received {
             Ok(Ok(Some(response))) => {
                 silent_intervals = 0;
                 let Some(client) = client.upgrade().map(|inner| Client { inner }) else { return };
@@ -177,6 +218,50 @@ async fn receive(
 }
 
 impl MemberStream {
+    /// Resolves when a call has found this stream's member silent. A single endpoint keeps the stream at its member.
+    async fn until_overtaken(&self, client: &Weak<Inner>) {
+        let with_choice = client.upgrade().filter(|inner| inner.has_several_endpoints);
+        let Some(found_silent) = with_choice.map(|inner| inner.found_silent.clone()) else {
+            return pending().await;
+        };
+
+        let is_overtaken = |inner: Arc<Inner>| {
+            inner.view.lock().endpoint(&self.connection.address).state.is_overtaken_since(self.opened)
+        };
+        loop {
+            let news = found_silent.notified();
+            if client.upgrade().is_some_and(is_overtaken) {
+                return;
+            }
+            news.await;
+        }
+    }
+
+    /// Resolves when the member owes this stream a response, and is silent.
+    async fn until_unanswered(&self, client: &Weak<Inner>) -> (Client, Option<Suspicion>) {
+        let since = loop {
+            if let Some(asked_at) = self.watches.lock().asked_at {
+                break asked_at;
+            }
+            self.asked.notified().await;
+        };
+        let Some(client) = client.upgrade().map(|inner| Client { inner }) else { return pending().await };
+
+        let awaited = Awaited {
+            connection: self.connection.clone(),
+            token: self.token.clone(),
+            work: Work::Watch,
+            since,
+        };
+        let suspicion = client.until_silent(awaited).await;
+        (client, suspicion)
+    }
+
+    fn expect_response(&self) {
+        self.watches.lock().asked_at.get_or_insert_with(Instant::now);
+        self.asked.notify_one();
+    }
+
     /// Starts a watch.
     ///
     /// # Errors
@@ -193,6 +278,7 @@ impl MemberStream {
             watches.mailboxes.insert(id, mailbox.clone());
             id
         };
+        self.expect_response();
         let subscription = Subscription { stream: self, id, mailbox };
         let create = watch_request::Request::Create(v1::WatchCreate { watch_id: id, ..create });
         let request = v1::WatchRequest { request: Some(create) };
@@ -219,7 +305,7 @@ impl MemberStream {
         }
         let is_cancelled = response.canceled;
         let mut watches = self.watches.lock();
-        watches.responses += 1;
+        watches.asked_at = None;
         let accepted = watches.mailboxes.get(&id).is_some_and(|mailbox| mailbox.push(response));
         if is_cancelled || !accepted {
             watches.mailboxes.remove(&id);
@@ -231,7 +317,7 @@ impl MemberStream {
         Ok(())
     }
 
-    /// Requests progress after another [`SILENCE_MAX`] without a response. Returns false if the
+    /// Requests progress after another [`IDLE_INTERVAL`] without a response. Returns false if the
     /// stream was closed because it has had no watches for a while.
     ///
     /// # Errors
@@ -247,7 +333,7 @@ impl MemberStream {
         };
         drop(watches);
         if silent_intervals > PROGRESS_REQUESTS_MAX {
-            return Err(self.connection_error(NOT_RESPONDING));
+            return Err(not_responding(&self.connection.address));
         }
         self.request_progress(id);
         Ok(true)
@@ -255,6 +341,7 @@ impl MemberStream {
 
     /// Asks for the progress of a watch. If the queue is full, the request is skipped, and the caller asks again later.
     fn request_progress(&self, id: u64) {
+        self.expect_response();
         let progress = watch_request::Request::Progress(v1::WatchProgress { watch_id: id });
         let _ = self.requests.try_send(v1::WatchRequest { request: Some(progress) });
     }
@@ -271,6 +358,11 @@ impl MemberStream {
         client.inner.tokens.discard_after(error, &self.connection.address, self.token.as_ref());
         client.view().learn_error(&self.connection.address, error, Instant::now());
         client.review(&self.connection, error);
+        self.end(error);
+    }
+
+    /// Makes all watches resume on another stream.
+    fn end(&self, error: &Error) {
         let mailboxes = {
             let mut watches = self.watches.lock();
             watches.ended.get_or_insert_with(|| error.clone());
@@ -295,21 +387,7 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    /// Waits for the first response to a new watch. Gives up on a member that sends nothing at all for
-    /// [`SILENCE_MAX`]: the stream's own check takes longer than the default timeout of the waiting caller.
-    pub async fn first_response(&self) -> Result<v1::WatchResponse, Interruption> {
-        let responses = || self.stream.watches.lock().responses;
-        loop {
-            let before = responses();
-            match timeout(SILENCE_MAX, self.mailbox.pop()).await {
-                Ok(response) => return response,
-                Err(_) if responses() > before => {}
-                Err(_) => return Err(Interruption::Cancelled(self.stream.connection_error(NOT_RESPONDING))),
-            }
-        }
-    }
-
-    /// Waits for a later response. Meanwhile, it asks for the watch's progress whenever `prompt` is notified.
+    /// Waits for a response. Meanwhile, it asks for the watch's progress whenever `prompt` is notified.
     pub async fn next_response(&self, prompt: &Notify) -> Result<v1::WatchResponse, Interruption> {
         loop {
             tokio::select! {

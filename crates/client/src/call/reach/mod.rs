@@ -11,14 +11,11 @@ use quorate_types::Error;
 use tokio::time::{Instant, timeout_at};
 
 use self::decision::{Progress, Search, Step, TargetState, decide};
-use super::{Attempts, Plan, failure::AttemptError, login::Token, routing::Endpoint};
+use super::{Attempts, Plan, failure::AttemptError, login::Token, routing::Endpoint, silence::Work};
 use crate::{
     Client,
     connection::{Connection, dial::Dial, not_connected},
 };
-
-/// A call must have waited this long without a response before its connection counts as silent.
-const SILENCE_MIN: Duration = Duration::from_millis(400);
 
 /// The minimum age of a connection before it is dropped because the member behind a load balancer cannot serve. This
 /// limits the rate of reconnects when none of the balancer's members can serve.
@@ -100,10 +97,12 @@ impl Client {
         attempts: &mut Attempts,
         token: Option<&Token>,
     ) -> Result<Arc<Connection>, Error> {
+        let patience = self.view().patience(&best, Work::Dial);
         let mut targets = self.targets(best, plan, attempts);
         let mut search = Search {
             began: Instant::now(),
             deadline: plan.deadline,
+            patience,
             is_patient: plan.is_patient(),
             is_directed: plan.first_endpoint.is_some(),
             is_last_round: attempts.last_round,
@@ -164,6 +163,7 @@ impl Client {
         let target = |address| Target { is_tried: attempts.tried.contains(&address), address, dial: None };
         let mut targets: Vec<_> = ranked.into_iter().filter(|other| *other != best).map(target).collect();
         targets.retain(|target| !(attempts.last_round && target.is_tried));
+        targets.retain(|target| !attempts.busy.contains(&target.address));
         targets.sort_by_key(|target| target.is_tried);
         targets.insert(0, Target { address: best, is_tried: false, dial: None });
         targets
@@ -211,7 +211,9 @@ impl Client {
         let mut view = self.view();
         let endpoint = view.endpoint(&connection.address);
         let now = Instant::now();
-        let is_silent = now - sent >= SILENCE_MIN && endpoint.state.silence(now) >= now - sent;
+        // Reconnecting costs more than turning to another member, so it takes a longer silence.
+        let is_silent =
+            now - sent >= endpoint.state.patience_to_leave() * 2 && endpoint.state.silence(now) >= now - sent;
         // After a network outage, TCP's retransmission backoff can stall the old connection for seconds. A keep-alive
         // cannot wait that long, so it reconnects.
         if is_silent && (plan.is_urgent || endpoint.may_be_balancer()) {

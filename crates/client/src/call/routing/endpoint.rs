@@ -1,13 +1,13 @@
 //! One address that the client knows, with its connection.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use quorate_types::{Error, NodeId};
 use tokio::time::Instant;
 
 use super::state::{EndpointState, Observation};
 use crate::{
-    call::breaker::Breaker,
+    call::{breaker::Breaker, silence::Work},
     connection::{Connection, dial::Dial, not_connected},
 };
 
@@ -32,6 +32,8 @@ pub(crate) struct Endpoint {
     pub(super) is_direct: bool,
     pub state: EndpointState,
     pub breaker: Arc<Breaker>,
+    /// For each kind of work, the claim of the wait that is finding out whether the member is silent.
+    pub suspected: [Weak<()>; Work::COUNT],
     /// The newest attempt to connect. If it has succeeded, it holds the connection.
     pub dial: Option<Dial>,
 }

@@ -16,11 +16,12 @@ use std::{collections::BTreeSet, time::Duration};
 use quorate_types::{Consistency, Error, Level, NodeId, Route, error::LeaderHint};
 use tokio::time::Instant;
 
-use self::endpoint::Origin;
 pub(crate) use self::{endpoint::Endpoint, state::Observation};
+use self::{endpoint::Origin, state::Doubt};
 use super::{
     failure::AttemptError,
     retry::{self, Kind, Retry},
+    silence::{self, Sign, Suspicions, Work},
 };
 use crate::pb::v1;
 
@@ -46,11 +47,14 @@ pub(crate) fn route_of_read(consistency: Consistency) -> Route {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     down: bool,
+    /// Used only for [`Route::Leader`], because any member can forward such a call.
+    doubt_for_leader: Doubt,
     /// How well the member's role suits the route.
     tier: u8,
     /// Used only for [`Route::Nearest`].
     round_trip: Duration,
     advertised: bool,
+    doubt: Doubt,
     /// Whether the last call failed.
     failed: bool,
     /// How many turns away the endpoint is in round-robin order.
@@ -65,6 +69,9 @@ pub(crate) struct ClusterView {
     next: usize,
     /// The newest revision in any response.
     revision: u64,
+    /// The newest revision that an `eventual` read has returned.
+    eventual_revision: u64,
+    suspicions: [Suspicions; Work::COUNT],
     /// The id of the cluster that responded first.
     cluster: Option<u64>,
     leader: Option<NodeId>,
@@ -97,6 +104,46 @@ impl ClusterView {
     /// Forgets the revisions that the store has lost, because new watches would skip their numbers.
     pub fn roll_back(&mut self, revision: u64) {
         self.revision = revision;
+        self.eventual_revision = self.eventual_revision.min(revision);
+    }
+
+    pub fn eventual_revision(&self) -> u64 {
+        self.eventual_revision
+    }
+
+    pub fn learn_eventual_revision(&mut self, revision: u64) {
+        self.eventual_revision = self.eventual_revision.max(revision);
+    }
+
+    pub fn suspicions(&mut self, work: Work) -> &mut Suspicions {
+        &mut self.suspicions[work as usize]
+    }
+
+    /// Returns the time after which `work` is late at `address`. A member that has not done such work yet is compared
+    /// with the slowest one that has.
+    pub fn patience(&mut self, address: &str, work: Work) -> Duration {
+        let elsewhere = self.listed().filter_map(|it| it.state.pace(work).usual_max()).max();
+        let state = &self.endpoint(address).state;
+        let round_trip = state.pace(Work::Local).usual_max().unwrap_or_default();
+        let usual = state.pace(work).usual_max().or(elsewhere.map(|usual| usual + round_trip));
+        silence::patience(work, usual, round_trip)
+    }
+
+    /// Records that `work`, which `began` at that time, has succeeded at `address`.
+    pub fn learn_answer(&mut self, address: &str, work: Work, began: Instant, now: Instant) {
+        self.endpoint(address).record(Observation::Paced(work, Sign::Took(now - began)), now);
+        self.suspicions(work).note_answer();
+    }
+
+    /// Records that the member at `address` is silent. Returns false if that was known.
+    pub fn learn_silence(&mut self, address: &str, work: Work, now: Instant) -> bool {
+        // A leader that is cut off never says that it has been replaced.
+        self.learn_hint(address, None);
+
+        let endpoint = self.endpoint(address);
+        let is_news = endpoint.state.missing_since().is_none();
+        endpoint.record(Observation::Paced(work, Sign::Overtaken), now);
+        is_news
     }
 
     /// The cluster that this client belongs to, once a member has responded.
@@ -179,13 +226,20 @@ impl ClusterView {
     fn rank(&self, route: Route, index: usize, now: Instant) -> Option<Rank> {
         let (endpoint @ Endpoint { state, .. }, count) = (&self.endpoints[index], self.endpoints.len());
         let (is_for_leader, is_avoided) = (route == Route::Leader, state.is_avoided(now));
+        let tier = self.tier(route, endpoint)?;
+        let doubt = state.doubt(now);
+        // A detour gains nothing if the leader responds.
+        let is_detour_useful = is_for_leader && (tier > 0 || doubt == Doubt::Missing);
+
         Some(Rank {
             // Calls for the leader do not treat an avoided endpoint as down. During an election every follower makes
             // calls wait and is then avoided, but it must still rank ahead of a leader that really is down.
             down: state.down_until().is_some_and(|until| now < until) || is_avoided && !is_for_leader,
-            tier: self.tier(route, endpoint)?,
+            doubt_for_leader: if is_detour_useful { doubt } else { Doubt::None },
+            tier,
             round_trip: state.round_trip().filter(|_| route == Route::Nearest).unwrap_or(Duration::MAX),
             advertised: endpoint.is_advertised(),
+            doubt,
             // Any member can forward a call to the leader, so there is no need to risk one that has failed.
             failed: is_for_leader && (is_avoided || state.down_until().is_some()),
             distance: (index + count - self.next % count) % count,

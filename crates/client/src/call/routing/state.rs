@@ -5,6 +5,8 @@ use std::time::Duration;
 use quorate_types::Error;
 use tokio::time::Instant;
 
+use crate::call::silence::{self, Pace, Sign, Work};
+
 /// How long an endpoint is ranked last after a failure.
 pub(super) const DOWN_FOR: Duration = Duration::from_secs(1);
 
@@ -35,6 +37,8 @@ pub(crate) enum Observation {
     Failed(Error),
     /// A call waited this long, and then had to try again.
     WaitedInVain(Duration),
+    /// The member was quick, slow or silent in one kind of work.
+    Paced(Work, Sign),
     /// The client gave up its connection.
     Disconnected,
     /// The round-trip time was measured. `None` discards the last measurement.
@@ -54,6 +58,38 @@ enum Availability {
     Down { until: Instant, cause: Error },
 }
 
+/// How much recent silence speaks against an endpoint, from least to most.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Doubt {
+    None,
+    /// The member was silent not long ago. It responds, but may be cut off or lose packets.
+    Overtaken,
+    /// The member has not responded since it was found silent.
+    Missing,
+}
+
+/// The end and the length of the last period in which calls preferred other endpoints.
+#[derive(Debug, Default)]
+struct Penalty(Option<(Instant, Duration)>);
+
+impl Penalty {
+    /// Begins a period four times as long as a call has waited. After a recent period, the new one is at least four
+    /// times as long as that.
+    fn impose(&mut self, waited: Duration, now: Instant) {
+        let base = match self.0 {
+            Some((until, _)) if now < until => return,
+            Some((until, period)) if now < until + AVOIDED_FOR_MAX => period.max(waited),
+            _ => waited,
+        };
+        let period = base.saturating_mul(4).clamp(DOWN_FOR, AVOIDED_FOR_MAX);
+        self.0 = Some((now + period, period));
+    }
+
+    fn lasts(&self, now: Instant) -> bool {
+        self.0.is_some_and(|(until, _)| now < until)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct EndpointState {
     availability: Availability,
@@ -62,9 +98,14 @@ pub(crate) struct EndpointState {
     /// When the member last responded on the current connection. An accepted connection does not count, because the
     /// kernel accepts it even if the process is frozen.
     responded: Option<Instant>,
-    /// The end and the length of the last period in which calls avoided the endpoint. A successful call does not end
-    /// the period, because a member that is cut off still serves the calls that need no leader.
-    avoided: Option<(Instant, Duration)>,
+    /// The penalty for failing a call after a long wait. A successful call does not end it, because a member that is cut
+    /// off still serves the calls that need no leader.
+    avoided: Penalty,
+    /// The penalty for being overtaken. The member may only have been slow, so this moves no read that is kept at it.
+    overtaken: Penalty,
+    /// When the member was last overtaken, until it responds, fails or loses its connection.
+    missing_since: Option<Instant>,
+    paces: [Pace; Work::COUNT],
     round_trip: Option<Duration>,
     /// The addresses of the host name, in the order in which to try them. One that fails moves to the end, because
     /// it may accept connections without ever responding.
@@ -85,21 +126,29 @@ impl EndpointState {
             Observation::Failed(error) => self.go_down(error, false, now),
             Observation::Identified | Observation::Served => {
                 self.is_proven |= matches!(observation, Observation::Identified);
-                self.responded = Some(now);
+                self.hear(now);
                 if self.last_failed() {
                     self.availability = Availability::Up;
                 }
             }
             // Calls waited at this member because it had no leader. It has one now, so calls stop avoiding it.
             Observation::HasLeader(true) if self.is_leaderless(now) => {
-                (self.availability, self.avoided) = (Availability::Up, None)
+                self.availability = Availability::Up;
+                self.avoided = Penalty::default();
             }
             Observation::HasLeader(true) => self.availability = Availability::Up,
             Observation::HasLeader(false) => {
                 self.availability = Availability::Leaderless { until: now + LEADERLESS_FOR }
             }
-            Observation::Responded => self.responded = Some(now),
-            Observation::WaitedInVain(waited) => self.avoid(waited, now),
+            Observation::Responded => self.hear(now),
+            Observation::Paced(work, sign) => {
+                self.paces[work as usize].record(sign, now);
+                if let Sign::Overtaken = sign {
+                    self.overtaken.impose(Duration::ZERO, now);
+                    self.missing_since = Some(now);
+                }
+            }
+            Observation::WaitedInVain(waited) => self.avoided.impose(waited, now),
             Observation::Disconnected => {
                 self.leave_address();
                 if self.down_until().is_none() && !self.is_leaderless(now) {
@@ -110,7 +159,13 @@ impl EndpointState {
         }
     }
 
+    fn hear(&mut self, now: Instant) {
+        self.responded = Some(now);
+        self.missing_since = None;
+    }
+
     fn leave_address(&mut self) {
+        self.missing_since = None;
         self.responded = None;
         if self.resolved.len() > 1 {
             self.resolved.rotate_left(1);
@@ -122,18 +177,32 @@ impl EndpointState {
         self.availability =
             Availability::Down { until: now + if is_useless { USELESS_FOR } else { DOWN_FOR }, cause };
         self.round_trip = None;
+        self.missing_since = None;
     }
 
-    /// Avoids the endpoint for four times as long as the call has waited. If it was avoided recently, the new period
-    /// is at least four times as long as the last one.
-    fn avoid(&mut self, waited: Duration, now: Instant) {
-        let base = match self.avoided {
-            Some((until, _)) if now < until => return,
-            Some((until, period)) if now < until + AVOIDED_FOR_MAX => period.max(waited),
-            _ => waited,
-        };
-        let period = base.saturating_mul(4).clamp(DOWN_FOR, AVOIDED_FOR_MAX);
-        self.avoided = Some((now + period, period));
+    pub fn pace(&self, work: Work) -> &Pace {
+        &self.paces[work as usize]
+    }
+
+    pub fn missing_since(&self) -> Option<Instant> {
+        self.missing_since
+    }
+
+    pub fn is_overtaken_since(&self, since: Instant) -> bool {
+        self.paces.iter().any(|pace| pace.is_overtaken_since(since))
+    }
+
+    /// See [`silence::patience_to_leave`].
+    pub fn patience_to_leave(&self) -> Duration {
+        silence::patience_to_leave(self.pace(Work::Local).usual_max().unwrap_or_default())
+    }
+
+    pub(super) fn doubt(&self, now: Instant) -> Doubt {
+        match self.missing_since {
+            Some(_) => Doubt::Missing,
+            None if self.overtaken.lasts(now) => Doubt::Overtaken,
+            None => Doubt::None,
+        }
     }
 
     /// Returns `None` unless the endpoint is down. The time may have passed already.
@@ -157,7 +226,7 @@ impl EndpointState {
 
     /// Whether a call would probably wait here in vain.
     pub fn is_avoided(&self, now: Instant) -> bool {
-        self.is_leaderless(now) || self.avoided.is_some_and(|(until, _)| now < until)
+        self.is_leaderless(now) || self.avoided.lasts(now)
     }
 
     pub fn is_proven(&self) -> bool {

@@ -8,16 +8,22 @@
 //! | `members a b=CONDITION …` | Adds members, or changes their [`Condition`]. The default is `healthy`. |
 //! | `connect_ms a=N …` | Sets how long a connection to a member takes. The default is 10 ms. |
 //! | `list_ms a=N …` | Sets how long a member takes to send the member list. The default is 0. |
+//! | `work_ms a=N …` | Sets how long a member takes for a put or get. The default is 0. |
+//! | `revision a=N …` | Sets the revision of a member's answers. |
+//! | `error a=REASON …` | Makes a member answer puts and gets with an error. |
 //! | `leader a [in_ms=N]` | Elects a leader, now or later. Until then, the members have none. |
 //! | `client a b … [timeout_ms=N]` | Creates a client with these endpoints. The default timeout is 4 s. |
 //! | `put [timeout_ms=N]`, `get` | Makes a call that can be retried. Times count from its start. |
+//! | `put no_session`, `put large`, `get eventual`, `get prefix`, `get follower` | Makes another kind of call. |
+//! | `put … times=N [callers=N]`, and the same with `get` | Makes many calls, and only counts the events. |
+//! | `warm_up` | Lets the client measure all members. |
 //! | `disconnect a` | Closes the connections to a member. |
 //! | `sleep N` | Lets N ms pass. |
 //! | `reset` | Starts again, without members or a client. |
 
 use std::collections::BTreeMap;
 
-use futures::future::pending;
+use futures::future::{join_all, pending};
 use goldenscript::{Argument, Command, Context, Runner};
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
@@ -48,6 +54,9 @@ struct Host {
     condition: Condition,
     connect_time: Duration,
     list_time: Duration,
+    work_time: Duration,
+    revision: u64,
+    error: Option<Error>,
     disconnect: CancellationToken,
 }
 
@@ -85,9 +94,39 @@ impl FakeMember {
         (elected <= Instant::now() && self.condition() != Condition::CutOff).then_some(leader)
     }
 
-    /// Holds a call until the member has a leader. Like a real member, it gives up just before the call's timeout.
-    pub async fn wait_for_leader(&self, grpc_timeout: &str) -> Result<(), Error> {
+    pub fn revision(&self) -> u64 {
+        self.world.lock().hosts[&self.name].revision
+    }
+
+    async fn thaw(&self) {
+        while self.condition() == Condition::Frozen {
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    pub async fn confirm_by_quorum(&self) {
+        self.log("probe");
+        self.thaw().await;
+        while self.leader().is_none() {
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    pub async fn serve(&self, grpc_timeout: &str) -> Result<(), Error> {
         self.log("send to");
+        self.thaw().await;
+
+        let work_time = self.world.lock().hosts[&self.name].work_time;
+        if !work_time.is_zero() {
+            sleep(work_time).await;
+        }
+
+        self.wait_for_leader(grpc_timeout).await?;
+        self.world.lock().hosts[&self.name].error.clone().map_or(Ok(()), Err)
+    }
+
+    /// Holds a call until the member has a leader. Like a real member, it gives up just before the call's timeout.
+    async fn wait_for_leader(&self, grpc_timeout: &str) -> Result<(), Error> {
         if self.condition() == Condition::WithoutQuorum {
             return Err(Error::NoQuorum);
         }
@@ -121,6 +160,7 @@ impl FakeMember {
                 tokio::spawn(disconnect.run_until_cancelled_owned(relay));
                 let member = Member { fake: Some(self.clone()), ..Member::new(id_of(&self.name), []) };
                 let server = Server::builder().add_service(KvServer::new(member));
+                let server = server.add_service(AuthServer::new(login::Logins::at(self.clone())));
                 let incoming = stream::iter([io::Result::Ok(BoxIo::new(served))]);
                 let incoming = futures::StreamExt::chain(incoming, stream::pending());
                 tokio::spawn(server.add_service(ClusterServer::new(self)).serve_with_incoming(incoming));
@@ -133,6 +173,7 @@ impl FakeMember {
 #[tonic::async_trait]
 impl Cluster for FakeMember {
     async fn members(&self, _: Request<v1::MembersRequest>) -> Result<Response<v1::MembersResponse>, Status> {
+        self.thaw().await;
         let list_time = self.world.lock().hosts[&self.name].list_time;
         if !list_time.is_zero() {
             sleep(list_time).await;
@@ -184,6 +225,10 @@ impl Timeline {
     async fn run(&mut self, command: &Command) -> ScriptResult<String> {
         let began = Instant::now();
         match &*command.name {
+            "put" | "get" if command.consume_args().take_key("times").is_some() => {
+                return self.repeat(command).await;
+            }
+            "warm_up" => self.warm_up().await?,
             "put" | "get" => self.call(command).await?,
             "sleep" => sleep(millis(command.consume_args().next_pos().ok_or("no time")?)?).await,
             "client" => self.create_client(command)?,
@@ -194,11 +239,49 @@ impl Timeline {
         Ok(events.into_iter().map(line).collect())
     }
 
+    async fn warm_up(&self) -> ScriptResult<()> {
+        let client = self.client.as_ref().ok_or("no client")?;
+        client.put_with(put(), numbered(4000)).await?;
+        client.range(KeyRange::all()).await?;
+        for _ in 0..14 {
+            client.get("k").await?;
+        }
+        self.world.lock().events.clear();
+        Ok(())
+    }
+
+    async fn repeat(&self, command: &Command) -> ScriptResult<String> {
+        let number = |key| command.consume_args().take_key(key).map_or(Ok(1), str::parse::<usize>);
+        let mut slowest = Duration::ZERO;
+        for _ in 0..number("times")? {
+            let began = Instant::now();
+            let calls = join_all((0..number("callers")?).map(|_| self.call(command))).await;
+            calls.into_iter().collect::<ScriptResult<()>>()?;
+            slowest = slowest.max(began.elapsed());
+        }
+
+        let mut counts = BTreeMap::<String, usize>::new();
+        for (_, event) in std::mem::take(&mut self.world.lock().events) {
+            *counts.entry(event).or_default() += 1;
+        }
+        let counts: Vec<_> = counts.iter().map(|(event, count)| format!("{count} x {event}")).collect();
+        Ok(format!("within {} ms: {}\n", slowest.as_millis(), counts.join(", ")))
+    }
+
     async fn call(&self, command: &Command) -> ScriptResult<()> {
         let name = command.name.as_str();
         let timeout = command.consume_args().take_key("timeout_ms").map(millis).transpose()?;
         let client = self.client.as_ref().ok_or("no client")?;
+        let has = |word: &str| command.args.iter().any(|argument| argument.to_string() == word);
         let result = match name {
+            "put" if has("no_session") => client.put("k", "v").await.map(drop),
+            "put" if has("large") => client
+                .put_with(Put { value: vec![0; 200_000].into(), ..put() }, numbered(4000))
+                .await
+                .map(drop),
+            "get" if has("eventual") => client.get("k").at(Level::Eventual).await.map(drop),
+            "get" if has("prefix") => client.range(KeyRange::prefix("k")).await.map(drop),
+            "get" if has("follower") => client.get("k").route(Route::Follower).await.map(drop),
             "put" => client.put_with(put(), CallOptions { timeout, ..numbered(0) }).await.map(drop),
             _ => client.range_with(range(), Level::Linearizable.into(), Default::default()).await.map(drop),
         };
@@ -212,7 +295,7 @@ impl Timeline {
         let timeout = millis(args.take_key("timeout_ms").unwrap_or("4000"))?;
         let endpoints = std::iter::from_fn(|| args.next_pos()).map(|name| format!("{name}:1"));
         let env = Env::new(Arc::new(SystemClock), Arc::new(FakeNet(self.world.clone())), Arc::new(|| 0));
-        self.client = Some(ClientBuilder::new(endpoints).timeout(timeout).env(env).build()?);
+        self.client = Some(ClientBuilder::new(endpoints).timeout(timeout).sessions(false).env(env).build()?);
         Ok(())
     }
 
@@ -229,6 +312,9 @@ impl Timeline {
                 ("members", _) => world.host(name).condition = condition(value)?,
                 ("connect_ms", _) => world.host(name).connect_time = millis(value)?,
                 ("list_ms", _) => world.host(name).list_time = millis(value)?,
+                ("work_ms", _) => world.host(name).work_time = millis(value)?,
+                ("revision", _) => world.host(name).revision = value.parse()?,
+                ("error", _) => world.host(name).error = Some(error(value)?),
                 ("disconnect", _) => std::mem::take(&mut world.host(name).disconnect).cancel(),
                 (other, _) => return Err(format!("unknown command {other}").into()),
             }
@@ -243,6 +329,9 @@ impl World {
             condition: Condition::Healthy,
             connect_time: Duration::from_millis(10),
             list_time: Duration::ZERO,
+            work_time: Duration::ZERO,
+            revision: 0,
+            error: None,
             disconnect: Default::default(),
         })
     }
@@ -250,6 +339,12 @@ impl World {
 
 fn millis(text: &str) -> ScriptResult<Duration> {
     Ok(Duration::from_millis(text.parse()?))
+}
+
+fn error(reason: &str) -> ScriptResult<Error> {
+    let errors =
+        [Error::SessionExpired(7), Error::LeaseNotFound(7), Error::UnknownOutcome("a new leader".into())];
+    Ok(errors.into_iter().find(|error| error.reason() == reason).ok_or("unknown error")?)
 }
 
 fn condition(name: &str) -> ScriptResult<Condition> {
@@ -310,4 +405,14 @@ fn cut_off_members() {
 #[test]
 fn two_deaf_members_of_five() {
     script("two_deaf_members_of_five");
+}
+
+#[test]
+fn hedges() {
+    script("hedges");
+}
+
+#[test]
+fn slow_members() {
+    script("slow_members");
 }

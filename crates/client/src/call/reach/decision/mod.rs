@@ -14,9 +14,6 @@ use tokio::time::Instant;
 
 use crate::call::retry::PAUSE_MAX;
 
-/// How long the best endpoint may take to connect before the others are dialled too.
-const HEAD_START: Duration = Duration::from_millis(100);
-
 /// The shortest pause between two requests to members that have no leader. It grows to [`PAUSE_MAX`].
 const ASK_PAUSE_MIN: Duration = Duration::from_millis(100);
 
@@ -24,6 +21,8 @@ const ASK_PAUSE_MIN: Duration = Duration::from_millis(100);
 pub(super) struct Search {
     pub began: Instant,
     pub deadline: Instant,
+    /// The time after which a dial of the best endpoint is late, and the others are dialled too.
+    pub patience: Duration,
     /// See [`Plan::is_patient`](crate::call::Plan::is_patient).
     pub is_patient: bool,
     /// Whether the call must begin at a certain endpoint, as some logins must. It then accepts any member.
@@ -84,7 +83,7 @@ pub(super) fn decide(search: &Search, targets: &[TargetState], now: Instant) -> 
 }
 
 fn find_any(search: &Search, targets: &[TargetState], now: Instant) -> Step {
-    let head_start = HEAD_START.min(search.deadline.duration_since(search.began) / 4);
+    let head_start = search.patience.min(search.deadline.duration_since(search.began) / 4);
     let has_alternative = targets[1..].iter().any(|it| it.has_connection && it.is_healthy && !it.is_tried);
     let mut is_pending = false;
     for (index, target) in targets.iter().enumerate() {
@@ -116,7 +115,7 @@ fn find_any(search: &Search, targets: &[TargetState], now: Instant) -> Step {
 /// The fallback may be able to serve a call that needs no leader, so such a call, like an urgent one, waits only
 /// about as long again as the fallback took to connect.
 fn time_for_healthy(search: &Search, now: Instant) -> Duration {
-    let wanted = if search.is_patient { Duration::MAX } else { now - search.began + HEAD_START };
+    let wanted = if search.is_patient { Duration::MAX } else { now - search.began + search.patience };
     wanted.min(search.deadline.duration_since(now) / 4)
 }
 

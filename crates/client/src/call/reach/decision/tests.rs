@@ -13,6 +13,7 @@ fn search(began: Instant) -> Search {
     Search {
         began,
         deadline: began + ms(4000),
+        patience: ms(100),
         is_patient: false,
         is_directed: false,
         is_last_round: false,
