@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// All known bugs.
-const ALL: [Mutant; 64] = [
+const ALL: [Mutant; 65] = [
     Mutant::LeaderRestored,
     Mutant::VoteUnguarded,
     Mutant::ApplyBeforeDurable,
@@ -47,6 +47,7 @@ const ALL: [Mutant; 64] = [
     Mutant::WatchRepeatsEvents,
     Mutant::StaleFollower,
     Mutant::RetriedWithoutSession,
+    Mutant::HedgedWithoutSession,
     Mutant::CompactionTooFar,
     Mutant::RequestCountsAsQuorum,
     Mutant::FoundersCounted,

@@ -16,12 +16,13 @@
 //! recorded history. `scenarios` are scripted runs for known hazards. `gallery` tests that each
 //! known bug is caught. `run` executes one seed, and `sweep` executes many. `replicas`
 //! simulates members that manage their membership themselves. `sizing` measures latencies, and
-//! `round_trips` bounds them under load.
+//! `round_trips` bounds them under load. `failover` bounds the pauses after a fault.
 #![allow(clippy::unwrap_used)]
 
 #[cfg(not(tokio_unstable))]
 compile_error!("RUSTFLAGS overrides the flags in .cargo/config.toml: add `--cfg tokio_unstable` to it");
 
+mod failover;
 mod gallery;
 mod invariants;
 mod nemesis;

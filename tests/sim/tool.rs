@@ -7,7 +7,7 @@ use libtest_mimic::{Arguments, Failed, Trial};
 use rustix::process::nice;
 
 use crate::{
-    gallery, round_trips,
+    failover, gallery, round_trips,
     run::{Report, Setup, remember_panics, run},
     scenarios, sizing,
     sweep::Sweep,
@@ -270,6 +270,7 @@ fn tests() -> Vec<Trial> {
     tests.push(Trial::test("corpus", || corpus().into_iter().try_for_each(|setup| held(&setup))));
     tests.push(Trial::test("repeats", || REPEATED.into_iter().try_for_each(repeats)));
     tests.extend(round_trips::tests());
+    tests.extend(failover::tests());
     tests.extend(gallery::tests());
     tests
 }

@@ -9,6 +9,7 @@ mod addresses;
 mod bandwidth;
 mod copies;
 mod distance;
+mod hedges;
 mod joint;
 mod leases;
 mod local_reads;
@@ -101,6 +102,7 @@ pub fn all() -> Vec<Scenario> {
         copies::scenarios(),
         bandwidth::scenarios(),
         watches::scenarios(),
+        hedges::scenarios(),
     ];
     all.into_iter().flatten().collect()
 }
