@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from apart import enter
 from network import CLIENTS, Network
 from rig import Addresses, Cluster
 from rows import ROWS, Row
@@ -121,8 +122,4 @@ def measure(job: Job) -> dict[str, list[float]]:
 
 
 if __name__ == "__main__":
-    assert os.getpid() == 1, "start the benchmark with `make bench-distance`"
-    # The data is in memory, so that syncs are free and only the network is measured.
-    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", Path.cwd()], check=True)
-    os.chdir(Path.cwd())
-    print(json.dumps(measure(Job(*json.loads(sys.argv[1])))), flush=True)
+    print(json.dumps(measure(Job(*enter()))), flush=True)

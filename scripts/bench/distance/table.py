@@ -6,19 +6,17 @@ guarantee needs, at their measured length.
 """
 
 import argparse
-import json
 import os
-import subprocess
 import sys
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from statistics import median
 
+from apart import run_apart
 from hosts import CLIENT_TRIP, MEMBER_TRIP, Job
 from rows import ROWS
 
-NAMESPACES = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 PLACES = {"leader": "the leader", "follower": "a follower"}
 # The cells of one store are divided among at most this many clusters, because each takes seconds to start.
 SHARES_MAX = 4
@@ -41,13 +39,9 @@ def cells_of(options: argparse.Namespace) -> list[str]:
     return [" ".join(pair) for pair in pairs]
 
 
-def run_apart(job: Job, folder: str) -> dict[str, list[float]]:
-    command = [*NAMESPACES, sys.executable, "-B", str(Path(__file__).resolve().with_name("hosts.py")), json.dumps(job)]
-    env = {"PATH": os.environ["PATH"], "PYTHONPATH": os.pathsep.join(map(os.path.abspath, ["scripts", "tests/hosts"]))}
-    done = subprocess.run(command, cwd=folder, env=env, capture_output=True, text=True, check=False)
-    if done.returncode:
-        sys.exit(f"{done.stderr}error: cannot measure {job.members} members of {job.store} at {job.round_trip_ms:g} ms")
-    return dict(json.loads(done.stdout))
+def run_job(job: Job, folder: str) -> dict[str, list[float]]:
+    description = f"{job.members} members of {job.store} at {job.round_trip_ms:g} ms"
+    return run_apart(Path(__file__).with_name("hosts.py"), job, folder, description)
 
 
 def measure(members: int, round_trip_ms: float, options: argparse.Namespace) -> Samples:
@@ -65,7 +59,7 @@ def measure(members: int, round_trip_ms: float, options: argparse.Namespace) -> 
     ]
     samples: Samples = {store: defaultdict(list) for store in stores_of(options)}
     with ThreadPoolExecutor(at_once) as pool:
-        for job, result in zip(jobs, pool.map(lambda job: run_apart(job, options.dir), jobs), strict=True):
+        for job, result in zip(jobs, pool.map(lambda job: run_job(job, options.dir), jobs), strict=True):
             for name, values in result.items():
                 samples[job.store][name] += values
     return samples

@@ -12,6 +12,16 @@ need() { [ -x "${!1}" ] || fail "${!1} does not exist: run \`make $2\`, or set $
 need_quorate() { need QUORATE_BIN build; }
 need_yardsticks() { [ -x "$YARDSTICKS/host" ] || fail "$YARDSTICKS/host does not exist: run \`make yardsticks\`, or set YARDSTICKS"; }
 
+# Fails unless this machine can run test hosts, and build Go programs for them.
+need_hosts() {
+    local tool
+    for tool in go ip nft; do command -v $tool >/dev/null || fail "$tool is missing: install Go, iproute2 and nftables"; done
+    unshare --net --mount --pid --fork true || fail "cannot create the test hosts: run this as root"
+}
+
+# build_with_etcd_client PROGRAM FILE: builds one Go file in the module that has etcd's client.
+build_with_etcd_client() { go -C tests/etcd-failover build -buildvcs=false -o "$1" "$PWD/$2"; }
+
 # Sets ETCD_BIN and ETCD_VERSION.
 need_etcd() {
     if [ -z "${ETCD_BIN:-}" ]; then

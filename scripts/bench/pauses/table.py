@@ -1,0 +1,59 @@
+"""Prints what programs feel when one member of three fails: `make failover`.
+
+Each member has its own test host, default settings, and its data in memory. Each kind of call has three callers, which
+call every 50 ms. A cell has the slowest call in milliseconds, and then the number of failed calls if there are any.
+"""
+
+import argparse
+import os
+from pathlib import Path
+
+from apart import run_apart
+from trial import FAULTS, SIDES, Trial
+
+KINDS = {
+    "Put": "put",
+    "Get": "linearizable get",
+    "Eventual": "`eventual` get",
+    "Renewal": "renewal",
+    "Lock": "lock and release",
+    "Event": "put and its event",
+}
+
+
+def cell(slowest_ms: int, failures: int) -> str:
+    return f"{slowest_ms:,}; **{failures} failed**" if failures else f"{slowest_ms:,}"
+
+
+def print_table(side: str, options: argparse.Namespace) -> None:
+    server = options.etcd if side == "etcd" else options.quorate
+    callers = options.go_callers if side in ("go", "etcd") else options.callers
+
+    print(f"\n## Through {SIDES[side]}\n")
+    print(f"| fault | {' | '.join(KINDS.values())} |\n|---|{'---|' * len(KINDS)}")
+    for fault in options.faults:
+        # No program survives a rolling restart of embedded members.
+        if side == "node" and fault == "restarts":
+            continue
+        trial = Trial(side, fault, options.seconds, server, callers)
+        figures = run_apart(Path(__file__).with_name("trial.py"), trial, options.dir, f"{SIDES[side]} ({fault})")
+        print(f"| {FAULTS[fault]} | {' | '.join(cell(*figures[kind]) for kind in KINDS)} |", flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
+    for path in "--quorate", "--etcd", "--callers", "--go-callers", "--dir":
+        parser.add_argument(path, type=os.path.abspath, help=argparse.SUPPRESS)
+    parser.add_argument("--through", nargs="+", choices=SIDES, default=list(SIDES), help="the kinds of program")
+    parser.add_argument("--faults", nargs="+", choices=FAULTS, default=list(FAULTS))
+    parser.add_argument("--seconds", type=float, default=6, help="how long each fault lasts (default: 6)")
+    options = parser.parse_args()
+    if options.seconds <= 0:
+        parser.error("--seconds must be positive")
+
+    for side in options.through:
+        print_table(side, options)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,159 @@
+"""Gives one member on a test host a fault, and measures the calls of one kind of program.
+
+table.py runs this file in namespaces of its own, which end all its processes. It passes a `Trial` and reads the
+`Figures`, both as JSON.
+"""
+
+import json
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from apart import enter
+from network import Network
+from rig import Addresses, Cluster
+
+FAULTS = {
+    "none": "none",
+    "restarts": "a rolling restart",
+    "leader-killed": "the leader's process is killed",
+    "leader-vanishes": "the leader's host vanishes",
+    "leader-paused": "the leader is paused",
+    "leader-cut-off": "the leader is cut off from its peers",
+    "follower-killed": "a follower's process is killed",
+    "follower-vanishes": "a follower's host vanishes",
+    "follower-cut-off": "a follower is cut off from its peers",
+    "follower-link": "the link between the leader and a follower breaks",
+    "follower-loss": "a follower loses 5 % of its packets",
+}
+SIDES = {
+    "client": "Quorate's client",
+    "patient": "Quorate's client with a timeout of 30 s",
+    "node": "an embedded `Node` on each surviving member",
+    "go": "etcd's Go client on Quorate",
+    "etcd": "etcd's Go client on etcd",
+}
+# The callers first learn how long their calls usually take.
+WARM_UP_SECONDS = 2
+
+# For each kind of call: the slowest one in milliseconds, and the number of failed ones.
+Figures = dict[str, tuple[int, int]]
+
+
+class Trial(NamedTuple):
+    side: str
+    fault: str
+    seconds: float
+    server: str
+    callers: str
+
+
+class Callers:
+    """A running program that makes the calls."""
+
+    def __init__(self, process: subprocess.Popen[bytes]) -> None:
+        assert process.stdin and process.stdout
+        self.input, self.output = process.stdin, process.stdout
+
+    def lines_before(self, last: str) -> list[str]:
+        lines = []
+        while (line := self.output.readline().decode().strip()) != last:
+            if not line:
+                sys.exit(f"error: the callers have ended without printing `{last}`")
+            lines.append(line)
+        return lines
+
+    def begin_counting(self) -> None:
+        self.input.write(b"\n")
+        self.input.flush()
+
+
+class HostedCluster(Cluster):
+    def __init__(self, trial: Trial) -> None:
+        self.trial = trial
+        self.network = Network(Path.cwd(), ipv6=False)
+        hosts = {member: self.network.address(member) for member in (1, 2, 3)}
+        addresses = {member: Addresses(f"{host}:7501", f"{host}:7401") for member, host in hosts.items()}
+        super().__init__(trial.server, Path("cluster"), trial.side == "etcd", addresses)
+        for member in self.ids:
+            self.network.boot(member)
+
+    def start(self, member: int, flags: Sequence[str] = (), env: Mapping[str, str] | None = None) -> None:
+        self.wrapper = self.network.on(member)
+        if self.trial.side != "node":
+            super().start(member, flags, env)
+            return
+
+        peers = ",".join(own.peer for own in self.addresses.values())
+        words = ["member", f"{self.folder}/data{member}", *self.addresses[member], peers]
+        with open(self.folder / f"member{member}.log", "ab") as log:
+            command = [*self.wrapper, self.trial.callers, *words]
+            self.members[member] = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
+
+    def start_clients(self) -> Callers:
+        words = {"client": ["client", "5"], "patient": ["client", "30"]}.get(self.trial.side, [])
+        command = [self.trial.callers, *words, ",".join(self.endpoints)]
+        self.helpers.append(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        return Callers(self.helpers[-1])
+
+    def inject(self, fault: str) -> int | None:
+        """Begins a fault. Returns the member that cannot serve because of it, if there is one."""
+        leader = self.leader()
+        role, _, kind = fault.partition("-")
+        victim = leader if role == "leader" else leader % len(self.ids) + 1
+
+        if fault == "restarts":
+            self.restart_one_by_one()
+        elif kind == "link":
+            self.network.sever([victim], [leader])
+        elif kind == "loss":
+            self.network.isolate(victim, "numgen random mod 100 < 5")
+        elif kind == "cut-off":
+            self.network.sever([victim], [member for member in self.ids if member != victim])
+        elif kind == "vanishes":
+            self.network.isolate(victim)
+        elif kind:
+            self.members[victim].send_signal(signal.SIGKILL if kind == "killed" else signal.SIGSTOP)
+        return None if kind in ("", "link", "loss") else victim
+
+    def restart_one_by_one(self) -> None:
+        for member in self.ids:
+            self.members[member].terminate()
+            self.members[member].wait()
+            self.restart(member)
+
+
+def measure(trial: Trial) -> Figures:
+    cluster = HostedCluster(trial)
+    with cluster:
+        if trial.side == "node":
+            programs = {member: Callers(process) for member, process in cluster.members.items()}
+        else:
+            programs = {0: cluster.start_clients()}
+        for program in programs.values():
+            program.lines_before("ready")
+        time.sleep(WARM_UP_SECONDS)
+
+        for program in programs.values():
+            program.begin_counting()
+        victim = cluster.inject(trial.fault)
+        time.sleep(trial.seconds)
+
+        survivors = [program for host, program in programs.items() if host != victim]
+        for program in survivors:
+            program.input.close()
+        lines = [line for program in survivors for line in program.lines_before("done")]
+
+    figures: Figures = {}
+    for kind, milliseconds, failures in map(str.split, lines):
+        slowest, failed = figures.get(kind, (0, 0))
+        figures[kind] = max(slowest, int(milliseconds)), failed + int(failures)
+    return figures
+
+
+if __name__ == "__main__":
+    print(json.dumps(measure(Trial(*enter()))), flush=True)
