@@ -15,7 +15,7 @@ struct Fork<'a> {
     address: &'a String,
     answer: &'a Answer,
     leader: &'a Leader,
-    /// Whether that leader has this member in its membership.
+    /// Whether that leader has this member among its voters.
     has_this_member: bool,
 }
 
@@ -24,6 +24,13 @@ impl Record {
     pub(super) fn lost_writes(&self, data: &Data) -> Option<IdentityRefusal> {
         let has_lost = self.forks(data).any(|fork| self.gives_way_to(data, &fork));
         has_lost.then(|| IdentityRefusal::LostWrites(Conflict::own_loss(data.revision)))
+    }
+
+    /// Returns a refusal if this member was removed. A fork assigns ids that this history has too, and may remove them. So
+    /// no report counts while there is one.
+    pub(super) fn removal(&self, data: &Data) -> Option<IdentityRefusal> {
+        let is_believed = self.is_reported_removed && self.forks(data).next().is_none();
+        (self.is_removed || is_believed).then_some(IdentityRefusal::Removed)
     }
 
     /// Returns a report about a member with another history, which has given way or has yet to.
@@ -52,9 +59,9 @@ impl Record {
 
             // A name can lead to a process that has nothing to do with it. Copies of this member have their own rules.
             let belongs_there = answer.voters.contains(address) && answer.member_id != self.settings.id;
-            let claims = has_called || answer.claims(own) || self.is_removed;
+            let claims = has_called || answer.claims(own) || self.is_removed || self.is_reported_removed;
 
-            let has_this_member = has_called || answer.voters.contains(own);
+            let has_this_member = answer.voters.contains(own);
             (is_forked && belongs_there && claims).then_some(Fork {
                 address,
                 answer,

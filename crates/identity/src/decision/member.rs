@@ -26,7 +26,7 @@ impl Record {
     /// never learn of the loss.
     fn reason_to_stop(&self, data: &Data) -> Option<IdentityRefusal> {
         self.lost_writes(data)
-            .or_else(|| self.is_removed.then_some(IdentityRefusal::Removed))
+            .or_else(|| self.removal(data))
             .or_else(|| self.copy(data))
             .or_else(|| self.contradicted_setting(data))
             .or_else(|| self.former_cluster(data))

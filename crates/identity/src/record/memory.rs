@@ -11,11 +11,29 @@ use super::answer::Answer;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Origin {
     pub predecessors: BTreeSet<ClusterId>,
-    /// The peer address at which the new cluster first ran.
+    /// The peer address at which the new cluster first ran. Empty for a drill on a spare machine.
     pub address: String,
-    /// The peer addresses in its settings at that time. Release 0.1.4 has recorded none.
+    /// The peer addresses in its settings at that time, and until then those of the members in the backup. Release 0.1.4
+    /// has recorded none.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub list: BTreeSet<String>,
+}
+
+impl Origin {
+    /// Describes restored data that has not run yet. `members` has the peer addresses of the backup's members.
+    pub fn restored(predecessors: BTreeSet<ClusterId>, members: BTreeSet<String>) -> Origin {
+        Origin { predecessors, address: String::new(), list: members }
+    }
+
+    /// Records where the new cluster first runs. `list` includes `own`.
+    pub fn note_first_start(&mut self, own: &str, list: BTreeSet<String>) {
+        // A lone member on a spare machine takes no voter's place, even if the old cluster later grows onto that machine.
+        let is_on_spare = !self.list.is_empty() && !self.list.contains(own);
+        let is_drill = is_on_spare && list.len() == 1;
+
+        self.address = if is_drill { String::new() } else { own.to_owned() };
+        self.list = list;
+    }
 }
 
 /// The table `memory` of `identity.toml`.
@@ -72,7 +90,7 @@ pub struct Refused {
 pub enum RefusedCause {
     /// The data was recovered or restored from a cluster that was still running.
     OldClusterRuns,
-    /// The data has started at a new address, while its original was running.
+    /// Another process was running this member at another address.
     Copy,
     /// The data makes this member the only voter, but its cluster has gone on with another history.
     LostWrites,

@@ -35,8 +35,10 @@ pub struct Record {
     pub(crate) calls: Calls,
     /// The leaders whose entries have contradicted committed ones, by address, each with its id and its term.
     pub(crate) contradictions: BTreeMap<String, (NodeId, u64)>,
-    /// Whether this member has applied its removal, or a peer has reported it.
+    /// Whether this member has applied its removal.
     pub(crate) is_removed: bool,
+    /// Whether a peer has reported this member's removal since the last step.
+    pub(crate) is_reported_removed: bool,
     /// Whether the last step was to stand aside.
     stands_aside: bool,
 }
@@ -67,6 +69,7 @@ impl Record {
             calls: Calls::default(),
             contradictions: BTreeMap::new(),
             is_removed: false,
+            is_reported_removed: false,
             stands_aside: false,
         }
     }
@@ -189,9 +192,14 @@ impl Record {
         self.contradictions.insert(address.to_owned(), (id, term));
     }
 
-    /// Notes that this member was removed from its cluster.
+    /// Notes that this member has applied its removal.
     pub fn observe_removal(&mut self) {
         self.is_removed = true;
+    }
+
+    /// Notes that a peer calls this member removed. Observe the peers' answers first, because that peer may be a fork.
+    pub fn observe_reported_removal(&mut self) {
+        self.is_reported_removed = true;
     }
 
     /// Notes that the member `id` has stopped, because it has writes up to `revision` that this cluster has lost.

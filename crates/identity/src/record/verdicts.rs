@@ -26,6 +26,8 @@ impl Record {
             Step::Join(_) | Step::Resume | Step::Wait(_) => {}
         }
 
+        // A report that has not stopped this member came from a fork. A true one is repeated.
+        self.is_reported_removed &= matches!(step, Step::Stop(_));
         self.observe_standing(matches!(step, Step::StandAside(_) | Step::Stop(_)));
     }
 
@@ -55,8 +57,11 @@ impl Record {
             {
                 refused(*own, RefusedCause::OldClusterRuns, BTreeSet::new())
             }
-            // A process at the member's own address may be the original, which must serve again once the copy is gone.
-            (Directory::Member(data), IdentityRefusal::Copy { address, .. }) if data.has_moved => {
+            // While DNS changes, the members can find a copy at the original's own address. The original must serve again
+            // once that copy is gone.
+            (Directory::Member(data), IdentityRefusal::Copy { address, .. })
+                if data.has_moved || *address != self.settings.own =>
+            {
                 refused(data.cluster_id, RefusedCause::Copy, [address.clone()].into())
             }
             // Any other member needs a leader to serve, and compares its log again then.

@@ -19,7 +19,7 @@ use quorate_common::env::random;
 use quorate_config::Config;
 use quorate_identity::{Memory, Origin};
 use quorate_raft::{
-    codec::encode_membership,
+    codec::{decode_membership, encode_membership},
     format::LOG_FORMAT,
     snapshots::SnapshotStore,
     types::{Membership, Peer},
@@ -236,15 +236,16 @@ fn write(
     backup::read_head(&mut source)?;
     let engine = Disks.generations(config, &dir.join("state")).open_current()?;
     let mut at = LogId::default();
+    let mut old_members = BTreeSet::new();
     let restored = StateMachine::restore(engine, source, revision, |old| {
         at = first_position(&old);
+        old_members = peer_addresses(&old);
         let membership = Some((at, encode_membership(&members, highest_id)));
         SnapshotHeader { applied: Some(at), membership, revision: at.index, compact_revision: at.index }
     })?;
     SnapshotStore::open(dir.join("snapshots"))?.write(&restored.machine.pin(), at)?;
     let mut identity = Identity::new(config, random().max(1));
-    // The first start adds the address and the list.
-    let origin = Origin { predecessors, ..Origin::default() };
+    let origin = Origin::restored(predecessors, old_members);
     identity.memory = Some(Memory::new(Some(origin), identity.addresses.clone()));
     let owner = Owner { cluster_id: identity.cluster_id, node_id: identity.node_id };
     let log = Disks.log(config, &dir.join("log"), owner)?;
@@ -252,6 +253,13 @@ fn write(
     log.close()?;
     dir.save_identity(&identity)?;
     Ok(Written { cluster_id: identity.cluster_id, at, restored })
+}
+
+/// Returns the peer addresses of a backup's members, or none if it does not name them.
+fn peer_addresses(backup: &SnapshotHeader) -> BTreeSet<String> {
+    let decoded = backup.membership.clone().and_then(|(_, encoded)| decode_membership(encoded).ok());
+    let Some((membership, _)) = decoded else { return BTreeSet::new() };
+    membership.nodes().map(|(_, peer)| peer.peer_addr.clone()).collect()
 }
 
 /// Returns the first log position of a cluster restored from `old`. Its index is also the first revision.

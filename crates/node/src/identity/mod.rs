@@ -63,8 +63,10 @@ impl OwnIdentity {
         if identity.as_ref().is_some_and(|own| !own.initialized)
             && let Some(origin) = &mut memory.origin
         {
-            origin.address = settings.own.clone();
-            origin.list = settings.addresses().chain([&settings.own]).cloned().collect();
+            origin.note_first_start(
+                &settings.own,
+                settings.addresses().chain([&settings.own]).cloned().collect(),
+            );
         }
 
         let mut record = Record::new(settings.clone(), Directory::Vacant { enrolled_in, left: None }, memory);

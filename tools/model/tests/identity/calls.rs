@@ -78,7 +78,7 @@ impl World {
         let mut record = self.record(host, rules);
         let is_starting = self.machines[host].process.as_ref().is_none_or(|process| !process.has_decided);
         if self.learns_of_removal(host, rules) {
-            record.observe_removal();
+            record.observe_reported_removal();
         }
         for leader in self.hosts().filter(|leader| self.sends_contradiction(*leader, host, rules)) {
             let id = self.store(leader).expect("a leader has data").id;

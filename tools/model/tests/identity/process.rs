@@ -78,8 +78,7 @@ impl World {
         if let Some(prepared) = &mut self.machines[host].disk.store {
             (prepared.is_prepared, prepared.members) = (false, [(1, host)].into());
             if let Some(origin) = &mut prepared.memory.origin {
-                origin.address = own;
-                origin.list = list.into_iter().collect();
+                origin.note_first_start(&own, list.into_iter().collect());
             }
             prepared.past.made_for = founders;
             return;

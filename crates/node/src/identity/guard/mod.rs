@@ -92,7 +92,7 @@ impl IdentityGuard {
 
         // The peers' answers also tell a member that it was removed while it was down.
         if *self.peer_clients.removal().borrow() {
-            self.note_removal();
+            self.own_identity.record.lock().observe_reported_removal();
         }
         self.act().await?;
 
@@ -119,7 +119,14 @@ impl IdentityGuard {
         Err(refusal_of_requests(self.conflict().as_ref()))
     }
 
-    /// Notes that this member was removed from its cluster.
+    /// Notes that a peer calls this member removed. The logs are compared first, because that peer may be a fork.
+    pub async fn weigh_reported_removal(&self) {
+        self.ask_once().await;
+        self.own_identity.record.lock().observe_reported_removal();
+        self.own_identity.news.notify_one();
+    }
+
+    /// Notes that this member has applied its removal.
     pub fn note_removal(&self) {
         self.own_identity.record.lock().observe_removal();
         self.own_identity.news.notify_one();
