@@ -59,12 +59,16 @@ fn main() -> Result<(), Box<dyn Error>> {
     generate(INTERNAL, "crate::codec::PeerCodec", true)?;
     let public = generate("quorate/v1/", "crate::pb::codec::Codec", true)?;
     let etcd = generate("etcd/", "crate::codec::Codec", false)?;
-    fs::copy(out.join("quorate.v1.rs"), root.join(PUBLIC_DIR).join("quorate.v1.rs"))?;
-    fs::copy(out.join("quorate.internal.rs"), root.join(INTERNAL_DIR).join("quorate.internal.rs"))?;
 
-    for package in ETCD_PACKAGES {
+    let install = |package: &str, dir: &str, unary: &str| -> Result<(), Box<dyn Error>> {
         let file = format!("{package}.rs");
-        fs::copy(out.join(&file), root.join(ETCD_DIR).join(&file))?;
+        let code = fs::read_to_string(out.join(&file))?;
+        Ok(fs::write(root.join(dir).join(&file), share_unary_path(&code, unary)?)?)
+    };
+    install("quorate.v1", PUBLIC_DIR, "crate::pb::unary")?;
+    install("quorate.internal", INTERNAL_DIR, "quorate_common::pb::unary")?;
+    for package in ETCD_PACKAGES {
+        install(package, ETCD_DIR, "quorate_common::pb::unary")?;
     }
 
     // The descriptors are used for server reflection and by the etcd API's JSON gateway.
@@ -77,4 +81,21 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     fs::write(root.join("proto/CHECKSUM"), format!("{:08x}\n", checksum.finalize()))?;
     Ok(())
+}
+
+/// Sends all unary calls of the generated `code` through `module`, so that they share one copy of tonic's request path.
+fn share_unary_path(code: &str, module: &str) -> Result<String, &'static str> {
+    let code = code.replace("self.inner.unary(", &format!("{module}::call(&mut self.inner, "));
+
+    let mut shared = String::new();
+    let mut rest = code.as_str();
+    while let Some((before, after)) = rest.split_once("grpc.unary(method, req)") {
+        let (head, settings) = before
+            .rsplit_once("mut grpc = tonic::server::Grpc::new(codec)")
+            .ok_or("tonic generates its servers differently: update share_unary_path")?;
+        shared += &format!("{head}grpc = tonic::server::Grpc::new({module}::AnyCodec::of(&codec)){settings}");
+        shared += &format!("{module}::answer(grpc, codec, method, req)");
+        rest = after;
+    }
+    Ok(shared + rest)
 }

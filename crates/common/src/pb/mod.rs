@@ -6,6 +6,8 @@ pub mod convert;
 #[doc(hidden)]
 pub mod large;
 pub mod metadata;
+#[doc(hidden)]
+pub mod unary;
 
 /// The generated types, clients and servers of the public API.
 #[allow(missing_docs, clippy::all)]

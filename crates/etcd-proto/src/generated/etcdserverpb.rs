@@ -1220,7 +1220,7 @@ pub mod kv_server {
                     let fut = async move {
                         let method = RangeSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1229,7 +1229,7 @@ pub mod kv_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1309,7 +1309,7 @@ pub mod kv_server {
                     let fut = async move {
                         let method = PutSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1318,7 +1318,7 @@ pub mod kv_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1352,7 +1352,7 @@ pub mod kv_server {
                     let fut = async move {
                         let method = DeleteRangeSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1361,7 +1361,7 @@ pub mod kv_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1395,7 +1395,7 @@ pub mod kv_server {
                     let fut = async move {
                         let method = TxnSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1404,7 +1404,7 @@ pub mod kv_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1438,7 +1438,7 @@ pub mod kv_server {
                     let fut = async move {
                         let method = CompactSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1447,7 +1447,7 @@ pub mod kv_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1841,7 +1841,7 @@ pub mod lease_server {
                     let fut = async move {
                         let method = LeaseGrantSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1850,7 +1850,7 @@ pub mod lease_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1884,7 +1884,7 @@ pub mod lease_server {
                     let fut = async move {
                         let method = LeaseRevokeSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1893,7 +1893,7 @@ pub mod lease_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1977,7 +1977,7 @@ pub mod lease_server {
                     let fut = async move {
                         let method = LeaseTimeToLiveSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1986,7 +1986,7 @@ pub mod lease_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2020,7 +2020,7 @@ pub mod lease_server {
                     let fut = async move {
                         let method = LeaseLeasesSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2029,7 +2029,7 @@ pub mod lease_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2229,7 +2229,7 @@ pub mod cluster_server {
                     let fut = async move {
                         let method = MemberAddSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2238,7 +2238,7 @@ pub mod cluster_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2274,7 +2274,7 @@ pub mod cluster_server {
                     let fut = async move {
                         let method = MemberRemoveSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2283,7 +2283,7 @@ pub mod cluster_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2319,7 +2319,7 @@ pub mod cluster_server {
                     let fut = async move {
                         let method = MemberUpdateSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2328,7 +2328,7 @@ pub mod cluster_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2364,7 +2364,7 @@ pub mod cluster_server {
                     let fut = async move {
                         let method = MemberListSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2373,7 +2373,7 @@ pub mod cluster_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2409,7 +2409,7 @@ pub mod cluster_server {
                     let fut = async move {
                         let method = MemberPromoteSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2418,7 +2418,7 @@ pub mod cluster_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2630,7 +2630,7 @@ pub mod maintenance_server {
                     let fut = async move {
                         let method = AlarmSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2639,7 +2639,7 @@ pub mod maintenance_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2675,7 +2675,7 @@ pub mod maintenance_server {
                     let fut = async move {
                         let method = StatusSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2684,7 +2684,7 @@ pub mod maintenance_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2720,7 +2720,7 @@ pub mod maintenance_server {
                     let fut = async move {
                         let method = DefragmentSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2729,7 +2729,7 @@ pub mod maintenance_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2763,7 +2763,7 @@ pub mod maintenance_server {
                     let fut = async move {
                         let method = HashSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2772,7 +2772,7 @@ pub mod maintenance_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2808,7 +2808,7 @@ pub mod maintenance_server {
                     let fut = async move {
                         let method = HashKVSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2817,7 +2817,7 @@ pub mod maintenance_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2899,7 +2899,7 @@ pub mod maintenance_server {
                     let fut = async move {
                         let method = MoveLeaderSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2908,7 +2908,7 @@ pub mod maintenance_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2944,7 +2944,7 @@ pub mod maintenance_server {
                     let fut = async move {
                         let method = DowngradeSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2953,7 +2953,7 @@ pub mod maintenance_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3238,7 +3238,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = AuthEnableSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3247,7 +3247,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3281,7 +3281,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = AuthDisableSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3290,7 +3290,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3324,7 +3324,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = AuthStatusSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3333,7 +3333,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3367,7 +3367,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = AuthenticateSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3376,7 +3376,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3410,7 +3410,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = UserAddSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3419,7 +3419,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3453,7 +3453,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = UserGetSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3462,7 +3462,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3496,7 +3496,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = UserListSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3505,7 +3505,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3541,7 +3541,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = UserDeleteSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3550,7 +3550,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3586,7 +3586,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = UserChangePasswordSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3595,7 +3595,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3631,7 +3631,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = UserGrantRoleSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3640,7 +3640,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3676,7 +3676,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = UserRevokeRoleSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3685,7 +3685,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3719,7 +3719,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = RoleAddSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3728,7 +3728,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3762,7 +3762,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = RoleGetSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3771,7 +3771,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3805,7 +3805,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = RoleListSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3814,7 +3814,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3850,7 +3850,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = RoleDeleteSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3859,7 +3859,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3897,7 +3897,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = RoleGrantPermissionSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3906,7 +3906,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3944,7 +3944,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = RoleRevokePermissionSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3953,7 +3953,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -213,7 +213,7 @@ pub mod election_server {
                     let fut = async move {
                         let method = CampaignSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -222,7 +222,7 @@ pub mod election_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -256,7 +256,7 @@ pub mod election_server {
                     let fut = async move {
                         let method = ProclaimSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -265,7 +265,7 @@ pub mod election_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -299,7 +299,7 @@ pub mod election_server {
                     let fut = async move {
                         let method = LeaderSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -308,7 +308,7 @@ pub mod election_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -388,7 +388,7 @@ pub mod election_server {
                     let fut = async move {
                         let method = ResignSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -397,7 +397,7 @@ pub mod election_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

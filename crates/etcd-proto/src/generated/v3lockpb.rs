@@ -151,7 +151,7 @@ pub mod lock_server {
                     let fut = async move {
                         let method = LockSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -160,7 +160,7 @@ pub mod lock_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -194,7 +194,7 @@ pub mod lock_server {
                     let fut = async move {
                         let method = UnlockSvc(inner);
                         let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -203,7 +203,7 @@ pub mod lock_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

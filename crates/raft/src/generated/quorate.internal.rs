@@ -1086,7 +1086,7 @@ pub mod peer_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.internal.Peer", "Vote"));
-            self.inner.unary(req, path, codec).await
+            quorate_common::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         pub async fn pre_vote(
             &mut self,
@@ -1107,7 +1107,7 @@ pub mod peer_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.internal.Peer", "PreVote"));
-            self.inner.unary(req, path, codec).await
+            quorate_common::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         pub async fn snapshot(
             &mut self,
@@ -1149,7 +1149,7 @@ pub mod peer_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.internal.Peer", "TransferLeader"));
-            self.inner.unary(req, path, codec).await
+            quorate_common::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Returns read indexes from the leader to a follower that serves reads. Requests are answered in
         /// order, and the first refusal ends the stream.
@@ -1224,7 +1224,7 @@ pub mod peer_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.internal.Peer", "BorrowLease"));
-            self.inner.unary(req, path, codec).await
+            quorate_common::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Ends the receiver's grant, and any that is on its way to it.
         pub async fn recall_lease(
@@ -1246,7 +1246,7 @@ pub mod peer_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.internal.Peer", "RecallLease"));
-            self.inner.unary(req, path, codec).await
+            quorate_common::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Forwards a client's command to the leader, which does not forward it again. The
         /// follower cancels the call when its client's deadline expires.
@@ -1269,7 +1269,7 @@ pub mod peer_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.internal.Peer", "Propose"));
-            self.inner.unary(req, path, codec).await
+            quorate_common::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Returns or renews the remaining time of a client's lease, which only the leader tracks.
         pub async fn lease(
@@ -1291,7 +1291,7 @@ pub mod peer_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.internal.Peer", "Lease"));
-            self.inner.unary(req, path, codec).await
+            quorate_common::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Returns the receiver's fingerprint for the same position and keys as the sender's. Members before
         /// 0.1.2 answer UNIMPLEMENTED.
@@ -1314,7 +1314,7 @@ pub mod peer_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.internal.Peer", "CompareState"));
-            self.inner.unary(req, path, codec).await
+            quorate_common::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Assigns an id to a new member. Only the leader handles this call; any other member returns the
         /// leader's address. The sender belongs to no cluster yet, so the ids in the metadata are 0. A
@@ -1338,7 +1338,7 @@ pub mod peer_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.internal.Peer", "Join"));
-            self.inner.unary(req, path, codec).await
+            quorate_common::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Changes the membership. Only the leader handles this call, and it is not forwarded again.
         pub async fn change_members(
@@ -1365,7 +1365,7 @@ pub mod peer_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.internal.Peer", "ChangeMembers"));
-            self.inner.unary(req, path, codec).await
+            quorate_common::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Returns the process that the receiver finds at a member's address. Members before 0.1.3 answer
         /// UNIMPLEMENTED.
@@ -1388,7 +1388,7 @@ pub mod peer_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.internal.Peer", "Locate"));
-            self.inner.unary(req, path, codec).await
+            quorate_common::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Returns the member's identity, also before it has a cluster.
         pub async fn identify(
@@ -1410,7 +1410,7 @@ pub mod peer_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.internal.Peer", "Identify"));
-            self.inner.unary(req, path, codec).await
+            quorate_common::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Bootstrap: makes the member a founding member of a new cluster.
         pub async fn found(
@@ -1432,7 +1432,7 @@ pub mod peer_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.internal.Peer", "Found"));
-            self.inner.unary(req, path, codec).await
+            quorate_common::pb::unary::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -1712,7 +1712,7 @@ pub mod peer_server {
                     let fut = async move {
                         let method = VoteSvc(inner);
                         let codec = crate::codec::PeerCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1721,7 +1721,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1755,7 +1755,7 @@ pub mod peer_server {
                     let fut = async move {
                         let method = PreVoteSvc(inner);
                         let codec = crate::codec::PeerCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1764,7 +1764,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1845,7 +1845,7 @@ pub mod peer_server {
                     let fut = async move {
                         let method = TransferLeaderSvc(inner);
                         let codec = crate::codec::PeerCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1854,7 +1854,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1982,7 +1982,7 @@ pub mod peer_server {
                     let fut = async move {
                         let method = BorrowLeaseSvc(inner);
                         let codec = crate::codec::PeerCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1991,7 +1991,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2025,7 +2025,7 @@ pub mod peer_server {
                     let fut = async move {
                         let method = RecallLeaseSvc(inner);
                         let codec = crate::codec::PeerCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2034,7 +2034,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2068,7 +2068,7 @@ pub mod peer_server {
                     let fut = async move {
                         let method = ProposeSvc(inner);
                         let codec = crate::codec::PeerCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2077,7 +2077,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2111,7 +2111,7 @@ pub mod peer_server {
                     let fut = async move {
                         let method = LeaseSvc(inner);
                         let codec = crate::codec::PeerCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2120,7 +2120,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2154,7 +2154,7 @@ pub mod peer_server {
                     let fut = async move {
                         let method = CompareStateSvc(inner);
                         let codec = crate::codec::PeerCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2163,7 +2163,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2197,7 +2197,7 @@ pub mod peer_server {
                     let fut = async move {
                         let method = JoinSvc(inner);
                         let codec = crate::codec::PeerCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2206,7 +2206,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2245,7 +2245,7 @@ pub mod peer_server {
                     let fut = async move {
                         let method = ChangeMembersSvc(inner);
                         let codec = crate::codec::PeerCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2254,7 +2254,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2288,7 +2288,7 @@ pub mod peer_server {
                     let fut = async move {
                         let method = LocateSvc(inner);
                         let codec = crate::codec::PeerCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2297,7 +2297,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2331,7 +2331,7 @@ pub mod peer_server {
                     let fut = async move {
                         let method = IdentifySvc(inner);
                         let codec = crate::codec::PeerCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2340,7 +2340,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2374,7 +2374,7 @@ pub mod peer_server {
                     let fut = async move {
                         let method = FoundSvc(inner);
                         let codec = crate::codec::PeerCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(quorate_common::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2383,7 +2383,7 @@ pub mod peer_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = quorate_common::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -1091,7 +1091,7 @@ pub mod kv_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Kv/Range");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Kv", "Range"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Reads a range of any size at a single revision, in chunks of about 256 KiB.
         pub async fn scan(
@@ -1131,7 +1131,7 @@ pub mod kv_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Kv/Put");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Kv", "Put"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         pub async fn delete(
             &mut self,
@@ -1149,7 +1149,7 @@ pub mod kv_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Kv/Delete");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Kv", "Delete"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Evaluates comparisons, then executes one of two lists of operations, all at one revision. A
         /// transaction that only reads is a linearizable read, unless it has a guard or a session.
@@ -1169,7 +1169,7 @@ pub mod kv_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Kv/Txn");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Kv", "Txn"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Discards the key versions that were superseded at or before a revision.
         pub async fn compact(
@@ -1191,7 +1191,7 @@ pub mod kv_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Kv/Compact");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Kv", "Compact"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Carries many Range, Put, Delete and Txn calls on one stream. Calls and answers travel in
         /// batches, which is much cheaper than separate calls. Each call has the semantics of the unary
@@ -1429,7 +1429,7 @@ pub mod kv_server {
                     let fut = async move {
                         let method = RangeSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1438,7 +1438,7 @@ pub mod kv_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1516,7 +1516,7 @@ pub mod kv_server {
                     let fut = async move {
                         let method = PutSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1525,7 +1525,7 @@ pub mod kv_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1559,7 +1559,7 @@ pub mod kv_server {
                     let fut = async move {
                         let method = DeleteSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1568,7 +1568,7 @@ pub mod kv_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1602,7 +1602,7 @@ pub mod kv_server {
                     let fut = async move {
                         let method = TxnSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1611,7 +1611,7 @@ pub mod kv_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -1645,7 +1645,7 @@ pub mod kv_server {
                     let fut = async move {
                         let method = CompactSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -1654,7 +1654,7 @@ pub mod kv_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2101,7 +2101,7 @@ pub mod auth_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Auth/Login");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Auth", "Login"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Needs no credentials.
         pub async fn status(
@@ -2123,7 +2123,7 @@ pub mod auth_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Auth/Status");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Auth", "Status"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Needs the role `root`, unless callers set their own password. A caller with a token must then also
         /// send its present password, in the metadata `quorate-password-bin`.
@@ -2146,7 +2146,7 @@ pub mod auth_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Auth/Change");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Auth", "Change"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Needs the role `root`, unless callers ask about themselves.
         pub async fn get_user(
@@ -2168,7 +2168,7 @@ pub mod auth_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Auth/GetUser");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Auth", "GetUser"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Needs the role `root`.
         pub async fn list_users(
@@ -2192,7 +2192,7 @@ pub mod auth_client {
             );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Auth", "ListUsers"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Needs the role `root`, or the role that is asked about.
         pub async fn get_role(
@@ -2214,7 +2214,7 @@ pub mod auth_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Auth/GetRole");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Auth", "GetRole"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Needs the role `root`.
         pub async fn list_roles(
@@ -2238,7 +2238,7 @@ pub mod auth_client {
             );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Auth", "ListRoles"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -2413,7 +2413,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = LoginSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2422,7 +2422,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2456,7 +2456,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = StatusSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2465,7 +2465,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2499,7 +2499,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = ChangeSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2508,7 +2508,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2542,7 +2542,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = GetUserSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2551,7 +2551,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2585,7 +2585,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = ListUsersSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2594,7 +2594,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2628,7 +2628,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = GetRoleSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2637,7 +2637,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2671,7 +2671,7 @@ pub mod auth_server {
                     let fut = async move {
                         let method = ListRolesSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -2680,7 +2680,7 @@ pub mod auth_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -2842,7 +2842,7 @@ pub mod auth_admin_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.v1.AuthAdmin", "DeclareUser"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Replaces the key that signs tokens. All tokens become void, also for streams that are open.
         pub async fn rotate_signing_key(
@@ -2867,7 +2867,7 @@ pub mod auth_admin_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.v1.AuthAdmin", "RotateSigningKey"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Says which user has granted each lease or opened each session.
         pub async fn list_lease_owners(
@@ -2892,7 +2892,7 @@ pub mod auth_admin_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.v1.AuthAdmin", "ListLeaseOwners"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -3044,7 +3044,7 @@ pub mod auth_admin_server {
                     let fut = async move {
                         let method = DeclareUserSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3053,7 +3053,7 @@ pub mod auth_admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3089,7 +3089,7 @@ pub mod auth_admin_server {
                     let fut = async move {
                         let method = RotateSigningKeySvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3098,7 +3098,7 @@ pub mod auth_admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3134,7 +3134,7 @@ pub mod auth_admin_server {
                     let fut = async move {
                         let method = ListLeaseOwnersSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3143,7 +3143,7 @@ pub mod auth_admin_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3611,7 +3611,7 @@ pub mod cluster_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.v1.Cluster", "Members"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Returns the status of this member. Works without a leader.
         pub async fn status(
@@ -3632,7 +3632,7 @@ pub mod cluster_client {
             );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Cluster", "Status"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Changes the membership or the leader. Any member forwards the request to the leader, which
         /// makes one change at a time.
@@ -3658,7 +3658,7 @@ pub mod cluster_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.v1.Cluster", "ChangeMembers"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -3802,7 +3802,7 @@ pub mod cluster_server {
                     let fut = async move {
                         let method = MembersSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3811,7 +3811,7 @@ pub mod cluster_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3845,7 +3845,7 @@ pub mod cluster_server {
                     let fut = async move {
                         let method = StatusSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3854,7 +3854,7 @@ pub mod cluster_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3890,7 +3890,7 @@ pub mod cluster_server {
                     let fut = async move {
                         let method = ChangeMembersSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -3899,7 +3899,7 @@ pub mod cluster_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4225,7 +4225,7 @@ pub mod lease_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Lease/Grant");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Lease", "Grant"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Ends a lease and deletes its keys at one revision. If there are more than 10,000, the rest are
         /// deleted shortly afterwards, 10,000 at a time. The lease cannot be used in the meantime.
@@ -4248,7 +4248,7 @@ pub mod lease_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Lease/Revoke");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Lease", "Revoke"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Renews one lease per request. Responses may arrive in any order. The leader renews a lease only
         /// after a quorum has confirmed its leadership since the request arrived. A failure is reported in
@@ -4302,7 +4302,7 @@ pub mod lease_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.v1.Lease", "TimeToLive"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         pub async fn list(
             &mut self,
@@ -4323,7 +4323,7 @@ pub mod lease_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Lease/List");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Lease", "List"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -4494,7 +4494,7 @@ pub mod lease_server {
                     let fut = async move {
                         let method = GrantSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -4503,7 +4503,7 @@ pub mod lease_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4537,7 +4537,7 @@ pub mod lease_server {
                     let fut = async move {
                         let method = RevokeSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -4546,7 +4546,7 @@ pub mod lease_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4630,7 +4630,7 @@ pub mod lease_server {
                     let fut = async move {
                         let method = TimeToLiveSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -4639,7 +4639,7 @@ pub mod lease_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4673,7 +4673,7 @@ pub mod lease_server {
                     let fut = async move {
                         let method = ListSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -4682,7 +4682,7 @@ pub mod lease_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4840,7 +4840,7 @@ pub mod session_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Session/Open");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Session", "Open"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         pub async fn keep_alive(
             &mut self,
@@ -4887,7 +4887,7 @@ pub mod session_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Session/Close");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Session", "Close"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -5039,7 +5039,7 @@ pub mod session_server {
                     let fut = async move {
                         let method = OpenSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -5048,7 +5048,7 @@ pub mod session_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5132,7 +5132,7 @@ pub mod session_server {
                     let fut = async move {
                         let method = CloseSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -5141,7 +5141,7 @@ pub mod session_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5298,7 +5298,7 @@ pub mod leased_kv_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.LeasedKv/Txn");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.LeasedKv", "Txn"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -5432,7 +5432,7 @@ pub mod leased_kv_server {
                     let fut = async move {
                         let method = TxnSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -5441,7 +5441,7 @@ pub mod leased_kv_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -5841,7 +5841,7 @@ pub mod lock_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.v1.Lock", "TryAcquire"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Releases the lock. Fails with LOCK_LOST if the session no longer holds it.
         pub async fn release(
@@ -5863,7 +5863,7 @@ pub mod lock_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Lock/Release");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Lock", "Release"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Returns the holders of the lock and the sessions waiting for it.
         pub async fn inspect(
@@ -5885,7 +5885,7 @@ pub mod lock_client {
             let path = http::uri::PathAndQuery::from_static("/quorate.v1.Lock/Inspect");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Lock", "Inspect"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -6098,7 +6098,7 @@ pub mod lock_server {
                     let fut = async move {
                         let method = TryAcquireSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -6107,7 +6107,7 @@ pub mod lock_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6141,7 +6141,7 @@ pub mod lock_server {
                     let fut = async move {
                         let method = ReleaseSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -6150,7 +6150,7 @@ pub mod lock_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6184,7 +6184,7 @@ pub mod lock_server {
                     let fut = async move {
                         let method = InspectSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -6193,7 +6193,7 @@ pub mod lock_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6380,7 +6380,7 @@ pub mod election_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.v1.Election", "Proclaim"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         pub async fn leader(
             &mut self,
@@ -6401,7 +6401,7 @@ pub mod election_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.v1.Election", "Leader"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Reports the current leader, then every change of the leader or its value, in order. Ends with
         /// NOT_READY if the member loses touch with the others. The client can then continue on another
@@ -6453,7 +6453,7 @@ pub mod election_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.v1.Election", "Resign"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -6669,7 +6669,7 @@ pub mod election_server {
                     let fut = async move {
                         let method = ProclaimSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -6678,7 +6678,7 @@ pub mod election_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6712,7 +6712,7 @@ pub mod election_server {
                     let fut = async move {
                         let method = LeaderSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -6721,7 +6721,7 @@ pub mod election_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -6803,7 +6803,7 @@ pub mod election_server {
                     let fut = async move {
                         let method = ResignSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -6812,7 +6812,7 @@ pub mod election_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -7040,7 +7040,7 @@ pub mod maintenance_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.v1.Maintenance", "StateHash"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
         /// Streams a backup file: the state of the member at one revision, with its leases and sessions and
         /// its uncompacted history. Writes continue in the meantime.
@@ -7091,7 +7091,7 @@ pub mod maintenance_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.v1.Maintenance", "Import"));
-            self.inner.unary(req, path, codec).await
+            crate::pb::unary::call(&mut self.inner, req, path, codec).await
         }
     }
 }
@@ -7247,7 +7247,7 @@ pub mod maintenance_server {
                     let fut = async move {
                         let method = StateHashSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -7256,7 +7256,7 @@ pub mod maintenance_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -7338,7 +7338,7 @@ pub mod maintenance_server {
                     let fut = async move {
                         let method = ImportSvc(inner);
                         let codec = crate::pb::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
+                        let grpc = tonic::server::Grpc::new(crate::pb::unary::AnyCodec::of(&codec))
                             .apply_compression_config(
                                 accept_compression_encodings,
                                 send_compression_encodings,
@@ -7347,7 +7347,7 @@ pub mod maintenance_server {
                                 max_decoding_message_size,
                                 max_encoding_message_size,
                             );
-                        let res = grpc.unary(method, req).await;
+                        let res = crate::pb::unary::answer(grpc, codec, method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
