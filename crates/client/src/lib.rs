@@ -35,6 +35,7 @@
 //! - `env`, `tls` and `pb` come from `quorate-common`, because members use them too.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+mod any_store;
 pub mod api;
 mod call;
 mod connection;

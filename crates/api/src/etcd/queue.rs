@@ -179,7 +179,7 @@ impl Entry {
         Ok(header)
     }
 
-    fn watcher(&self) -> QueueWatcher<Node> {
+    fn watcher(&self) -> QueueWatcher {
         let (name, key) = (self.name.clone(), self.key.clone());
         let entry =
             WatchedEntry { name, key, token: self.created, lease: self.lease, blocked_by: BlockedBy::AnyKey };

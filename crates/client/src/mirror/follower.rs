@@ -13,7 +13,7 @@ use quorate_types::{
 use tokio::{sync::watch, time::sleep};
 
 use super::{Snapshot, contact::Contact};
-use crate::{api::Api, env::Moment, recipes::backoff::Backoff};
+use crate::{any_store::AnyStore, env::Moment, recipes::backoff::Backoff};
 
 /// How often the follower asks for the cluster's revision, and the watch reports its own.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
@@ -25,8 +25,8 @@ pub struct Published {
     pub end: Option<Error>,
 }
 
-pub struct Follower<A> {
-    api: A,
+pub struct Follower {
+    api: AnyStore,
     keys: KeyRange,
     bytes_max: usize,
     published: watch::Sender<Published>,
@@ -35,9 +35,14 @@ pub struct Follower<A> {
     is_interrupted: bool,
 }
 
-impl<A: Api> Follower<A> {
+impl Follower {
     /// Reads the first copy at `level`.
-    pub async fn load(api: A, keys: KeyRange, bytes_max: usize, level: Level) -> Result<Follower<A>, Error> {
+    pub async fn load(
+        api: AnyStore,
+        keys: KeyRange,
+        bytes_max: usize,
+        level: Level,
+    ) -> Result<Follower, Error> {
         let follower = Follower {
             published: watch::Sender::new(Published { snapshot: Snapshot::empty(), end: None }),
             contact: Arc::new(Contact::new(&api, &keys)),
@@ -110,7 +115,7 @@ impl<A: Api> Follower<A> {
     }
 
     /// Reads all keys at one revision, page by page, and then publishes them.
-    async fn reload(&self, api: &A, level: Level) -> Result<(), Error> {
+    async fn reload(&self, api: &AnyStore, level: Level) -> Result<(), Error> {
         let (mut snapshot, mut rest, began) = (Snapshot::empty(), self.keys.clone(), api.env().now());
         let mut staleness = None;
         loop {

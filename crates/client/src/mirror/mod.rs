@@ -6,6 +6,7 @@ mod snapshot;
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use quorate_types::{Error, KeyRange, Level, Revision};
 use tokio::{
     sync::watch,
@@ -18,7 +19,7 @@ use self::{
     contact::Contact,
     follower::{Follower, Published},
 };
-use crate::api::Api;
+use crate::any_store::AnyStore;
 
 /// The bounds of the pause after which `sync` asks the watch for its progress again. The pause doubles each time.
 const PROMPT_PAUSE_MIN: Duration = Duration::from_millis(1);
@@ -49,18 +50,20 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    pub(crate) async fn start<A: Api>(
-        api: &A,
+    pub(crate) fn start(
+        api: AnyStore,
         keys: KeyRange,
         bytes_max: usize,
         level: Level,
-    ) -> Result<Mirror, Error> {
-        let follower = Follower::load(api.clone(), keys, bytes_max, level).await?;
-        Ok(Mirror {
-            published: follower.subscribe(),
-            contact: follower.contact(),
-            timeout: api.effective_timeout(None),
-            _following: Arc::new(AbortOnDropHandle::new(tokio::spawn(follower.run()))),
+    ) -> BoxFuture<'static, Result<Mirror, Error>> {
+        Box::pin(async move {
+            let follower = Follower::load(api.clone(), keys, bytes_max, level).await?;
+            Ok(Mirror {
+                published: follower.subscribe(),
+                contact: follower.contact(),
+                timeout: api.effective_timeout(None),
+                _following: Arc::new(AbortOnDropHandle::new(tokio::spawn(follower.run()))),
+            })
         })
     }
 
@@ -84,15 +87,21 @@ impl Mirror {
     /// # Errors
     /// Those of a linearizable read, [`Error::Deadline`] after the default timeout, or the reason why the mirror has ended.
     pub async fn sync(&self) -> Result<Snapshot, Error> {
-        if let Some(end) = self.published.borrow().end.clone() {
-            return Err(end);
-        }
-        let began = Instant::now();
-        let (revision, asked) = self.contact.ask().await?;
-        let reached = timeout(self.timeout.saturating_sub(began.elapsed()), self.reach(revision)).await;
-        reached.map_err(|_| Error::deadline(format!("the mirror to reach revision {revision}")))??;
-        self.contact.confirm(asked, Duration::ZERO);
-        Ok(self.snapshot())
+        self.catch_up().await
+    }
+
+    fn catch_up(&self) -> BoxFuture<'_, Result<Snapshot, Error>> {
+        Box::pin(async move {
+            if let Some(end) = self.published.borrow().end.clone() {
+                return Err(end);
+            }
+            let began = Instant::now();
+            let (revision, asked) = self.contact.ask().await?;
+            let reached = timeout(self.timeout.saturating_sub(began.elapsed()), self.reach(revision)).await;
+            reached.map_err(|_| Error::deadline(format!("the mirror to reach revision {revision}")))??;
+            self.contact.confirm(asked, Duration::ZERO);
+            Ok(self.snapshot())
+        })
     }
 
     /// Waits until the copy is at `revision`. If no key of the prefix has changed, only a progress report shows that.

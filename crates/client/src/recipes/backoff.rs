@@ -6,7 +6,7 @@ use std::{future::Future, time::Duration};
 use quorate_types::Error;
 use tokio::time::sleep;
 
-use crate::api::Api;
+use crate::any_store::AnyStore;
 
 /// The first pause. It doubles with each retry.
 pub(super) const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -15,7 +15,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Retries a read, or the start of a watch, until it succeeds or fails permanently. The number of attempts is
 /// unlimited: callers bound the time by dropping the future.
-pub(super) async fn retry<A: Api, T, F>(api: &A, attempt: impl Fn() -> F) -> Result<T, Error>
+pub(super) async fn retry<T, F>(api: &AnyStore, attempt: impl Fn() -> F) -> Result<T, Error>
 where
     F: Future<Output = Result<T, Error>>,
 {
@@ -39,7 +39,7 @@ impl Backoff {
     ///
     /// # Errors
     /// Returns `error` itself if a retry cannot help.
-    pub async fn pause_after<A: Api>(&mut self, api: &A, error: Error) -> Result<(), Error> {
+    pub async fn pause_after(&mut self, api: &AnyStore, error: Error) -> Result<(), Error> {
         if !error.is_temporary(api.fails_over()) {
             return Err(error);
         }
@@ -49,7 +49,7 @@ impl Backoff {
     }
 
     /// Pauses after an error, for at least as long as an overloaded member asks.
-    pub async fn pause<A: Api>(&mut self, api: &A, error: &Error) {
+    pub async fn pause(&mut self, api: &AnyStore, error: &Error) {
         let required = match error {
             Error::Overloaded { retry_after, .. } => api.required_backoff(*retry_after),
             _ => Duration::ZERO,
@@ -88,7 +88,10 @@ mod tests {
         ] {
             let (client, began) = (Client::connect(["a:1"]).expect("a client"), Instant::now());
             client.view().learn_failure("a:1", &failure, began);
-            Backoff::default().pause_after(&client, failure.into()).await.expect("a temporary error");
+            Backoff::default()
+                .pause_after(&crate::any_store::erase(&client), failure.into())
+                .await
+                .expect("a temporary error");
             assert_eq!(began.elapsed(), pause);
         }
     }

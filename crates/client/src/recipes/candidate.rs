@@ -53,7 +53,7 @@ pub(crate) async fn lead<A: Api, T, E: WorkError, W: Future<Output = Result<T, E
             backoff = Backoff::default();
         }
         tokio::select! {
-            () = backoff.pause(api, &error) => {}
+            () = backoff.pause(tenure.any_store(), &error) => {}
             () = &mut stop => return Ok(None),
         }
     }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, StreamExt, future::BoxFuture, stream};
 use quorate_types::{
     CallOptions, ElectionLeader, Error, Guard, KeyValue, LockKey, Put, Revision, Watch, WatchUpdate,
     WriteAnswer,
@@ -18,7 +18,10 @@ use super::{
     backoff::{Backoff, retry},
     lock, queue,
 };
-use crate::api::{Api, WatchStream};
+use crate::{
+    any_store::{AnyStore, erase},
+    api::{Api, WatchStream},
+};
 
 /// A stream that yields the current leader of an election, then every change. It ends after the first error.
 ///
@@ -81,7 +84,7 @@ pub async fn proclaim<A: Api>(
 pub async fn leader<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Result<ElectionLeader, Error> {
     consume_budget().await;
     lock::check_name(name)?;
-    let (header, leader) = queue::first(api, name, 0, options).await?;
+    let (header, leader) = queue::first(&erase(api), name, 0, options).await?;
     Ok(ElectionLeader { header, leader })
 }
 
@@ -112,19 +115,30 @@ pub async fn observe<A: Api>(
     after: Revision,
     options: CallOptions,
 ) -> Result<LeaderStream, Error> {
-    consume_budget().await;
-    lock::check_name(name)?;
-    let (header, leader) = queue::first(api, name, after, options).await?;
-    let seen = if after == 0 { header.revision } else { after };
-    let (api, name, backoff) = (api.clone(), name.clone(), Backoff::default());
-    let observer = Observer { api, name, seen, leader: leader.as_ref().map(Fingerprint::of), backoff };
-    let first = ElectionLeader { header, leader };
-    let first = stream::iter((after == 0).then_some(Ok(first)));
-    let changes = stream::try_unfold((observer, None), |(mut observer, mut updates)| async {
-        let change = observer.next(&mut updates).await?;
-        Ok(Some((change, (observer, updates))))
-    });
-    Ok(first.chain(changes).boxed())
+    start_observer(&erase(api), name, after, options).await
+}
+
+fn start_observer<'a>(
+    api: &'a AnyStore,
+    name: &'a Bytes,
+    after: Revision,
+    options: CallOptions,
+) -> BoxFuture<'a, Result<LeaderStream, Error>> {
+    Box::pin(async move {
+        consume_budget().await;
+        lock::check_name(name)?;
+        let (header, leader) = queue::first(api, name, after, options).await?;
+        let seen = if after == 0 { header.revision } else { after };
+        let (api, name, backoff) = (api.clone(), name.clone(), Backoff::default());
+        let observer = Observer { api, name, seen, leader: leader.as_ref().map(Fingerprint::of), backoff };
+        let first = ElectionLeader { header, leader };
+        let first = stream::iter((after == 0).then_some(Ok(first)));
+        let changes = stream::try_unfold((observer, None), |(mut observer, mut updates)| async {
+            let change = observer.next(&mut updates).await?;
+            Ok(Some((change, (observer, updates))))
+        });
+        Ok(first.chain(changes).boxed())
+    })
 }
 
 /// Identifies a leader and its value. It stores only a hash of the value, to save memory on members that run
@@ -149,8 +163,8 @@ impl Fingerprint {
 }
 
 /// Follows the queue of an election.
-struct Observer<A: Api> {
-    api: A,
+struct Observer {
+    api: AnyStore,
     name: Bytes,
     /// The last revision that the observer has applied.
     seen: Revision,
@@ -160,7 +174,7 @@ struct Observer<A: Api> {
     backoff: Backoff,
 }
 
-impl<A: Api> Observer<A> {
+impl Observer {
     /// Waits for the next change. Opens the `updates` stream if necessary.
     async fn next(&mut self, updates: &mut Option<WatchStream>) -> Result<ElectionLeader, Error> {
         loop {

@@ -19,7 +19,7 @@ use super::{
     backoff::{Backoff, PAUSE_MIN},
     queue::{self, Entry, NEWEST_ENTRIES, Query, Queue},
 };
-use crate::api::Api;
+use crate::any_store::AnyStore;
 
 /// The number of attempts to delete an abandoned entry. The pauses double, and add up to about 20 s. If all
 /// attempts fail, the entry remains until its session ends.
@@ -60,8 +60,8 @@ pub trait EntryClaim: Send + Sync {
 }
 
 /// The entry of a call. Dropping it before [`OwnEntry::confirm`] has succeeded removes it in the background.
-pub(super) struct OwnEntry<A: Api> {
-    api: A,
+pub(super) struct OwnEntry {
+    api: AnyStore,
     pub acquire: Acquire,
     pub key: Bytes,
     /// The create revision of the entry: its fencing token. 0 until the entry is known to exist.
@@ -92,8 +92,8 @@ enum State {
     Confirming,
 }
 
-impl<A: Api> OwnEntry<A> {
-    fn new(api: &A, acquire: Acquire, clean_up: CleanUp) -> Self {
+impl OwnEntry {
+    fn new(api: &AnyStore, acquire: Acquire, clean_up: CleanUp) -> Self {
         OwnEntry {
             api: api.clone(),
             key: LockKey::requested_by(&acquire),
@@ -109,7 +109,7 @@ impl<A: Api> OwnEntry<A> {
 
     /// Wraps an entry that has already been written, under a lease that no other call uses. `answer` is the response
     /// to the transaction that created the entry. Its `succeeded` flag says whether the queue was empty.
-    pub fn written(api: &A, acquire: Acquire, answer: WriteAnswer<TxnResult>) -> Self {
+    pub fn written(api: &AnyStore, acquire: Acquire, answer: WriteAnswer<TxnResult>) -> Self {
         let mut entry = OwnEntry::new(api, acquire, CleanUp::Lease);
         (entry.token, entry.state) = (answer.header.revision, State::Queued);
         entry.found_free = answer.result.succeeded.then_some(answer.header);
@@ -118,7 +118,7 @@ impl<A: Api> OwnEntry<A> {
 
     /// Creates the session's entry, or takes over the one that it has.
     pub async fn join(
-        api: &A,
+        api: &AnyStore,
         acquire: Acquire,
         clean_up: CleanUp,
         options: CallOptions,
@@ -314,7 +314,7 @@ impl<A: Api> OwnEntry<A> {
     }
 }
 
-impl<A: Api> Drop for OwnEntry<A> {
+impl Drop for OwnEntry {
     fn drop(&mut self) {
         // A claim withdraws itself.
         if matches!(self.clean_up, Some(CleanUp::Entry))
@@ -326,14 +326,14 @@ impl<A: Api> Drop for OwnEntry<A> {
 }
 
 /// The deletion of an abandoned entry.
-struct Deletion<A> {
-    api: A,
+struct Deletion {
+    api: AnyStore,
     txn: Txn,
     /// Set if an earlier call may hold the lock with the entry.
     only_if_blocked: Option<Acquire>,
 }
 
-impl<A: Api> Deletion<A> {
+impl Deletion {
     async fn run(self) {
         for attempt in 0..DELETE_ATTEMPTS {
             match self.attempt().await {
@@ -357,8 +357,8 @@ impl<A: Api> Deletion<A> {
 
 /// Reads the entries just ahead of the session's entry, or the newest ones if it has no entry. If none of
 /// them blocks the session, reads all entries ahead.
-pub(super) async fn read_ahead<A: Api>(
-    api: &A,
+pub(super) async fn read_ahead(
+    api: &AnyStore,
     acquire: &Acquire,
     options: &CallOptions,
 ) -> Result<Queue, Error> {
@@ -394,8 +394,8 @@ pub(super) fn check_mode(entry: &Entry, acquire: &Acquire) -> Result<(), Error> 
 }
 
 /// Reads the session's entry, and the revision at which it was read.
-pub(super) async fn read_own<A: Api>(
-    api: &A,
+pub(super) async fn read_own(
+    api: &AnyStore,
     acquire: &Acquire,
     options: CallOptions,
 ) -> Result<(Revision, Option<Entry>), Error> {

@@ -4,23 +4,26 @@
 use std::{
     fmt,
     future::{Future, pending},
+    marker::PhantomData,
     ops::Deref,
     time::Duration,
 };
 
 use bytes::Bytes;
-use quorate_types::{Acquire, CallOptions, Error, Guard, Held, LeaseId, LockMode, LockProgress, Revision};
-use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+use quorate_types::{CallOptions, Error, Guard, Held, LeaseId, LockMode, LockProgress, Revision};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     Loss, Tenure,
     acquire::{Policy, acquire, log_interruptions},
     candidate,
     election::{self, LeaderStream},
-    keeper::KeptLease,
-    lock::{self, CleanUp},
+    holding::Holding,
 };
-use crate::api::{Api, AsyncResult};
+use crate::{
+    any_store::erase,
+    api::{Api, AsyncResult},
+};
 
 /// Options for acquiring a lock or campaigning in an election.
 ///
@@ -86,13 +89,13 @@ pub trait Recipes: Api {
     /// ```
     ///
     /// # Errors
-    /// `Deadline` if the lock is not granted within `options.wait`; any error from [`lock::acquire`] or from
+    /// `Deadline` if the lock is not granted within `options.wait`; any error from [`lock::acquire`](super::lock::acquire) or from
     /// granting a lease.
     fn lock_with(&self, options: LockOptions) -> impl AsyncResult<LockGuard<Self>> {
         self.lock_until(options, pending(), |_| {})
     }
 
-    /// Acquires a lock like [`Recipes::lock_with`], passes each update from [`Waiter::next`](lock::Waiter::next) to
+    /// Acquires a lock like [`Recipes::lock_with`], passes each update from [`Waiter::next`](super::lock::Waiter::next) to
     /// `on_progress`, and gives up when `stop` resolves. In that case it leaves the queue before returning,
     /// unless the cluster does not respond within 750 ms.
     ///
@@ -139,20 +142,9 @@ pub trait Recipes: Api {
     /// ```
     ///
     /// # Errors
-    /// The same as for [`lock::try_acquire`].
+    /// The same as for [`lock::try_acquire`](super::lock::try_acquire).
     fn try_lock(&self, options: LockOptions) -> impl AsyncResult<Option<LockGuard<Self>>> {
-        async move {
-            let lease = KeptLease::grant(self, options.ttl, CallOptions::default()).await?;
-            let LockOptions { name, mode, value, .. } = options;
-            let acquire = Acquire { name, session: lease.id(), mode, value };
-            match lock::try_acquire_with(self, acquire, CleanUp::Lease, CallOptions::default()).await? {
-                (_, Some(held)) => lease.hold().await.map(|()| Some(LockGuard::new(lease, held))),
-                (_, None) => {
-                    lease.end().await;
-                    Ok(None)
-                }
-            }
-        }
+        async move { Ok(Holding::if_free(&erase(self), options).await?.map(LockGuard::new)) }
     }
 
     /// Campaigns in an election and returns once this process is the leader. [`Leadership::proclaim`] changes
@@ -314,28 +306,23 @@ impl<A: Api> Recipes for A {}
 /// ```
 #[must_use = "the lock is released when its guard is dropped: write `let _name =`, not `let _ =`"]
 pub struct LockGuard<A: Api> {
-    /// The task that notices when the holder's key is gone.
-    follower: AbortOnDropHandle<()>,
-    lease: KeptLease<A>,
-    held: Held,
+    holding: Holding,
+    store: PhantomData<fn() -> A>,
 }
 
 impl<A: Api> LockGuard<A> {
-    /// [`KeptLease::hold`] must have succeeded for `lease`.
-    pub(super) fn new(lease: KeptLease<A>, held: Held) -> LockGuard<A> {
-        lease.share().owner_key.get_or_init(|| held.owner_key.clone());
-        let follower = AbortOnDropHandle::new(tokio::spawn(lease.share().follow_entry(held.guard())));
-        LockGuard { follower, lease, held }
+    pub(super) fn new(holding: Holding) -> LockGuard<A> {
+        LockGuard { holding, store: PhantomData }
     }
 
     /// The fencing token. Later holders of the lock have larger ones.
     pub fn token(&self) -> Revision {
-        self.held.fencing_token
+        self.holding.held.fencing_token
     }
 
     /// The holder's key in the lock's queue.
     pub fn owner_key(&self) -> &Bytes {
-        &self.held.owner_key
+        &self.holding.held.owner_key
     }
 
     /// A guard for [`CallOptions::guards`]: a write that carries it fails once the lock is lost.
@@ -349,32 +336,32 @@ impl<A: Api> LockGuard<A> {
     /// # Ok(()) }
     /// ```
     pub fn guard(&self) -> Guard {
-        self.held.guard()
+        self.holding.held.guard()
     }
 
     /// The grant as the cluster reported it.
     pub fn held(&self) -> &Held {
-        &self.held
+        &self.holding.held
     }
 
     /// The lease of the lock. Keys attached to it are deleted when the lock is released or lost.
     pub fn lease(&self) -> LeaseId {
-        self.lease.id()
+        self.holding.lease.id()
     }
 
     /// The time to live of the lease.
     pub fn ttl(&self) -> Duration {
-        self.lease.ttl()
+        self.holding.lease.ttl()
     }
 
     /// Whether the lock is held at this moment, by this machine's clock.
     pub fn is_held(&self) -> bool {
-        self.lease.is_held()
+        self.holding.lease.is_held()
     }
 
     /// How long the lock stays held if all keep-alives fail from now on. Zero once it is lost.
     pub fn remaining(&self) -> Duration {
-        self.lease.remaining()
+        self.holding.lease.remaining()
     }
 
     /// A token that is cancelled when the lock is lost, released or dropped. If the lease cannot be renewed,
@@ -395,12 +382,12 @@ impl<A: Api> LockGuard<A> {
     /// # Ok(()) }
     /// ```
     pub fn lost(&self) -> CancellationToken {
-        self.lease.lost()
+        self.holding.lease.lost()
     }
 
     /// Why the lock is lost, or `None` if it is held.
     pub fn loss(&self) -> Option<Loss> {
-        self.lease.loss()
+        self.holding.lease.loss()
     }
 
     /// Releases the lock and revokes its lease in one write.
@@ -420,44 +407,32 @@ impl<A: Api> LockGuard<A> {
     /// # Errors
     /// `LockLost` if the lock was already lost. If the write fails for any other reason, the lease is revoked
     /// in the background.
-    pub async fn release(mut self) -> Result<(), Error> {
-        let options = CallOptions { guards: vec![self.guard()], ..CallOptions::default() };
-        let is_key_gone = self.loss() == Some(Loss::KeyDeleted);
-        self.follower.abort();
-        self.lease.begin_release();
-        let released = self.lease.api().revoke(self.lease(), options).await;
-        if let Ok(_) | Err(Error::LockLost { .. }) = &released {
-            self.lease.disarm();
-        }
-        match released {
-            // The store accepts the guard of a key that has moved to another lease.
-            Ok(_) if is_key_gone => Err(self.tenure().lost_error()),
-            released => released.map(drop),
-        }
+    pub async fn release(self) -> Result<(), Error> {
+        self.holding.release().await
     }
 
     /// Sets the time between two keep-alives, for a holder that must stop well before its lease expires.
     #[doc(hidden)]
     pub fn renew_every(&self, period: Duration) {
-        self.lease.share().period.send_replace(period);
+        self.holding.lease.share().period.send_replace(period);
     }
 
     /// Follows the holder's key from now on, for a holder that must notice even an early deletion at once.
     #[doc(hidden)]
     pub fn follow_key_now(&self) {
-        self.lease.share().follow_now.notify_one();
+        self.holding.lease.share().follow_now.notify_one();
     }
 
     /// Returns a view of this grant for other tasks.
     #[doc(hidden)]
     pub fn tenure(&self) -> Tenure<A> {
-        Tenure::new(self.lease.share(), self.guard())
+        Tenure::new(self.holding.lease.share(), self.guard())
     }
 
     /// Marks the lock as lost, and then revokes its lease. Unlike [`LockGuard::release`], this also revokes a
     /// lease that has outlived its entry.
     pub(super) async fn end(self) {
-        self.lease.end().await;
+        self.holding.lease.revoke().await;
     }
 }
 
@@ -513,8 +488,7 @@ impl<A: Api> Leadership<A> {
     /// # Errors
     /// `LockLost` if the leadership has ended.
     pub async fn proclaim(&self, value: impl Into<Bytes>) -> Result<(), Error> {
-        let api = self.guard.lease.api();
-        election::proclaim(api, self.guard.guard(), value.into(), CallOptions::default()).await.map(drop)
+        self.guard.tenure().proclaim(value).await
     }
 
     /// Resigns, so that the next candidate becomes the leader.

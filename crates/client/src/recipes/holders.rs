@@ -16,7 +16,7 @@ use tokio_util::{
     task::{TaskTracker, task_tracker::TaskTrackerToken},
 };
 
-use crate::api::Api;
+use crate::any_store::AnyStore;
 
 /// The leases that a program keeps through one member.
 #[derive(Default)]
@@ -55,7 +55,7 @@ impl Holders {
 }
 
 /// Resolves when the member behind `api` is about to stop. Never resolves for a client.
-pub(super) fn dismissal<A: Api>(api: &A) -> impl Future<Output = ()> + use<A> {
+pub(super) fn dismissal(api: &AnyStore) -> impl Future<Output = ()> + use<> {
     let dismissed = api.holders().map(|holders| holders.dismissed.lock().clone());
     async move {
         match dismissed {
@@ -66,7 +66,7 @@ pub(super) fn dismissal<A: Api>(api: &A) -> impl Future<Output = ()> + use<A> {
 }
 
 /// Resolves with the reason when the member behind `api` refuses all requests. Never resolves for a client.
-pub(super) async fn refusal<A: Api>(api: &A) -> Error {
+pub(super) async fn refusal(api: &AnyStore) -> Error {
     if let Some(mut refusal) = api.holders().map(|holders| holders.refusal.subscribe())
         && let Some(error) = refusal.wait_for(Option::is_some).await.ok().and_then(|error| error.clone())
     {

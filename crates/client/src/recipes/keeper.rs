@@ -11,13 +11,13 @@
 //! them.
 
 use std::{
-    fmt, mem,
+    mem,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use bytes::Bytes;
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use quorate_types::{CallOptions, Error, Grant, Granted, Guard, LeaseId, LockKey, error::printable};
 use tokio::{
@@ -34,9 +34,9 @@ use super::{
     Holders, Loss,
     holders::{dismissal, refusal},
     leaving::LEAVING_TIME_MAX,
-    own_key::entry_gone,
+    own_key::until_entry_gone,
 };
-use crate::{api::Api, env::Moment};
+use crate::{any_store::AnyStore, env::Moment};
 
 /// The safety margin for clock drift is the time to live divided by this number (5%).
 const MARGIN_DIVISOR: u32 = 20;
@@ -64,27 +64,9 @@ const INVESTIGATION_TIME_MAX: Duration = Duration::from_millis(250);
 /// The number of attempts to revoke an unused lease. If all fail, the lease is left to expire.
 const REVOKE_ATTEMPTS: u32 = 3;
 
-/// A lease that is kept alive until it is dropped. Dropping it revokes the lease in the background.
-///
-/// After [`KeptLease::hold`], the lease is permanently lost when its deadline passes locally, and
-/// [`KeptLease::lost`] fires. Until `hold` is called, for example while the caller waits for a lock, a missed
-/// deadline does no harm: the lease remains usable as long as the cluster accepts its keep-alives.
-///
-/// ```no_run
-/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-/// # use std::time::Duration;
-/// use quorate_client::{CallOptions, recipes::KeptLease};
-///
-/// let lease = KeptLease::grant(store, Duration::from_secs(10), CallOptions::default()).await?;
-/// lease.hold().await?;
-/// if lease.is_held() {
-///     println!("lease {} has {:?} of {:?} left", lease.id(), lease.remaining(), lease.ttl());
-/// }
-/// # Ok(()) }
-/// ```
-#[must_use = "the lease is revoked when this is dropped"]
-pub struct KeptLease<A: Api> {
-    shared: Arc<SharedLease<A>>,
+/// What a [`KeptLease`](super::KeptLease) does, for any kind of store.
+pub(super) struct OwnedLease {
+    shared: Arc<SharedLease>,
     runtime: Handle,
     revoke_on_drop: bool,
     tasks: Option<AbortOnDropHandle<()>>,
@@ -93,8 +75,8 @@ pub struct KeptLease<A: Api> {
 }
 
 /// The state of a lease that its owner, its background task and its [`Tenure`](super::Tenure)s share.
-pub(super) struct SharedLease<A: Api> {
-    pub api: A,
+pub(super) struct SharedLease {
+    pub api: AnyStore,
     pub id: LeaseId,
     pub ttl: Duration,
     /// The holder's key, if this is the lease of a lock.
@@ -115,57 +97,34 @@ pub(super) struct SharedLease<A: Api> {
 
 struct Trust {
     deadline: Moment,
-    /// Whether the caller relies on the lease: see [`KeptLease::hold`].
+    /// Whether the caller relies on the lease: see [`KeptLease::hold`](super::KeptLease::hold).
     held: bool,
     /// Whether the caller is releasing the lease. Its end is then not reported as a loss.
     is_releasing: bool,
     loss: Option<Loss>,
 }
 
-impl<A: Api> KeptLease<A> {
-    /// Grants a lease and keeps it alive.
-    ///
-    /// ```no_run
-    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// # use std::time::Duration;
-    /// use quorate_client::{CallOptions, recipes::KeptLease};
-    ///
-    /// // The key is deleted when `lease` is dropped, or about 10 s after this process dies.
-    /// let lease = KeptLease::grant(store, Duration::from_secs(10), CallOptions::default()).await?;
-    /// store.put("workers/1", "10.0.0.1:9000").lease(lease.id()).await?;
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    /// `Invalid` if `ttl` is not between `limits.lease_ttl_min` and `limits.lease_ttl_max`; any error from a
-    /// write.
-    pub async fn grant(api: &A, ttl: Duration, options: CallOptions) -> Result<KeptLease<A>, Error> {
-        let sent = api.env().now();
-        let answer = api.grant(Grant { id: 0, ttl, session: false }, options).await?;
-        Ok(KeptLease::keep(api, answer.result, sent))
+impl OwnedLease {
+    pub fn grant(
+        api: &AnyStore,
+        ttl: Duration,
+        options: CallOptions,
+    ) -> BoxFuture<'_, Result<OwnedLease, Error>> {
+        Box::pin(async move {
+            let sent = api.env().now();
+            let answer = api.grant(Grant { id: 0, ttl, session: false }, options).await?;
+            Ok(OwnedLease::keep(api, answer.result, sent))
+        })
     }
 
-    /// Keeps a granted lease alive. `sent` is the moment before the grant was requested.
-    ///
-    /// ```no_run
-    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// # use std::time::Duration;
-    /// use quorate_client::{CallOptions, Grant, api::{Api, LeaseApi}, recipes::KeptLease};
-    ///
-    /// let grant = Grant { id: 42, ttl: Duration::from_secs(10), session: false };
-    /// let sent = store.env().now();
-    /// let granted = store.grant(grant, CallOptions::default()).await?.result;
-    /// let lease = KeptLease::keep(store, granted, sent);
-    /// # Ok(()) }
-    /// ```
-    pub fn keep(api: &A, granted: Granted, sent: Moment) -> KeptLease<A> {
-        let mut lease = KeptLease::requested(api, granted, sent);
+    pub fn keep(api: &AnyStore, granted: Granted, sent: Moment) -> OwnedLease {
+        let mut lease = OwnedLease::requested(api, granted, sent);
         lease.start_renewals(sent);
         lease
     }
 
     /// Takes charge of a lease whose grant is on its way. It is revoked if it is dropped, but not kept alive yet.
-    pub(super) fn requested(api: &A, granted: Granted, sent: Moment) -> KeptLease<A> {
+    pub fn requested(api: &AnyStore, granted: Granted, sent: Moment) -> OwnedLease {
         let Granted { id, ttl } = granted;
         let shared = Arc::new(SharedLease {
             api: api.clone(),
@@ -185,155 +144,96 @@ impl<A: Api> KeptLease<A> {
             ended: CancellationToken::new(),
         });
         let counted = api.holders().map(Holders::count_lease);
-        KeptLease { shared, runtime: Handle::current(), revoke_on_drop: true, tasks: None, counted }
+        OwnedLease { shared, runtime: Handle::current(), revoke_on_drop: true, tasks: None, counted }
     }
 
     /// Starts the keep-alives of a lease that was requested at `sent`.
-    pub(super) fn start_renewals(&mut self, sent: Moment) {
+    pub fn start_renewals(&mut self, sent: Moment) {
         self.tasks =
             Some(AbortOnDropHandle::new(self.runtime.spawn(keep_until_lost(self.shared.clone(), sent))));
     }
 
-    /// The id of the lease.
     pub fn id(&self) -> LeaseId {
         self.shared.id
     }
 
-    /// How long the lease lives without a keep-alive.
     pub fn ttl(&self) -> Duration {
         self.shared.ttl
     }
 
-    /// Declares that the caller relies on the lease. From then on, the lease is permanently lost
-    /// when its deadline passes.
-    ///
-    /// ```no_run
-    /// # async fn example(lease: quorate_client::recipes::KeptLease<quorate_client::Client>)
-    /// # -> Result<(), quorate_client::Error> {
-    /// # async fn process_next_job() {}
-    /// lease.hold().await?;
-    /// while lease.is_held() {
-    ///     process_next_job().await;
-    /// }
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    /// `LeaseNotFound` if the lease no longer exists. If less than half of the time to live remains, a keep-alive
-    /// is sent first. Its error is returned if the deadline has passed.
-    pub async fn hold(&self) -> Result<(), Error> {
-        // After an outage, the next keep-alive may still be waiting for a dead member when the deadline passes.
-        if self.remaining() < self.ttl() / 2
-            && let Err(error) = self.shared.keep_alive(self.ttl()).await
-            && self.remaining().is_zero()
-        {
-            return Err(error);
-        }
-        self.shared.trust.lock().held = true;
-        self.shared.period.send_replace(self.ttl() / RENEWALS_PER_TTL_WHILE_HELD);
-        Ok(())
+    pub fn hold(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            // After an outage, the next keep-alive may still be waiting for a dead member when the deadline passes.
+            if self.remaining() < self.ttl() / 2
+                && let Err(error) = self.shared.keep_alive(self.ttl()).await
+                && self.remaining().is_zero()
+            {
+                return Err(error);
+            }
+            self.shared.trust.lock().held = true;
+            self.shared.period.send_replace(self.ttl() / RENEWALS_PER_TTL_WHILE_HELD);
+            Ok(())
+        })
     }
 
-    /// The time until the deadline, by this machine's clock. Zero once the lease is lost.
     pub fn remaining(&self) -> Duration {
         self.shared.remaining()
     }
 
-    /// Whether the deadline is in the future, by this machine's clock.
     pub fn is_held(&self) -> bool {
         !self.remaining().is_zero()
     }
 
-    /// A token that is cancelled when the lease is lost. This happens before the server can expire the lease,
-    /// unless this process or its machine is paused.
-    ///
-    /// ```no_run
-    /// # async fn example(lease: quorate_client::recipes::KeptLease<quorate_client::Client>)
-    /// # -> Result<(), quorate_client::Error> {
-    /// # async fn process_jobs() {}
-    /// lease.hold().await?;
-    /// lease.lost().run_until_cancelled(process_jobs()).await;
-    /// # Ok(()) }
-    /// ```
     pub fn lost(&self) -> CancellationToken {
         self.shared.lost.clone()
     }
 
-    /// Why the lease is lost, or `None` if it is not.
     pub fn loss(&self) -> Option<Loss> {
         self.shared.loss()
     }
 
-    /// Resolves when the cluster reports that the lease no longer exists.
-    ///
-    /// ```no_run
-    /// # async fn example(lease: quorate_client::recipes::KeptLease<quorate_client::Client>)
-    /// # -> Result<(), quorate_client::Error> {
-    /// lease.ended().await;
-    /// println!("lease {} is gone, so the worker must register again", lease.id());
-    /// # Ok(()) }
-    /// ```
     pub async fn ended(&self) {
         self.shared.ended.cancelled().await;
     }
 
-    /// Revokes the lease and waits for the answer. If the cluster does not answer within the timeout, a few
-    /// more attempts run in the background, and then the lease is left to expire.
-    ///
-    /// ```no_run
-    /// # async fn example(lease: quorate_client::recipes::KeptLease<quorate_client::Client>)
-    /// # -> Result<(), quorate_client::Error> {
-    /// // A process that exits may not complete the background revocation of a dropped lease.
-    /// lease.end().await;
-    /// # Ok(()) }
-    /// ```
-    pub async fn end(self) {
-        self.revoke().await;
+    /// Revokes the lease, and returns whether the cluster has confirmed that the lease is gone.
+    pub fn revoke(mut self) -> BoxFuture<'static, bool> {
+        Box::pin(async move {
+            self.shared.lost.cancel();
+            let is_gone = revoke(self.shared.clone(), LEAVING_TIME_MAX).await;
+            // If this future is dropped before this line, the lease is revoked in the background.
+            if is_gone {
+                self.disarm();
+            }
+            is_gone
+        })
     }
 
-    /// Implements [`KeptLease::end`]. Returns whether the cluster has confirmed that the lease is gone.
-    pub(super) async fn revoke(mut self) -> bool {
-        self.shared.lost.cancel();
-        let is_gone = revoke(self.shared.clone(), LEAVING_TIME_MAX).await;
-        // If this future is dropped before this line, the lease is revoked in the background.
-        self.revoke_on_drop = !is_gone;
-        is_gone
-    }
-
-    pub(super) fn api(&self) -> &A {
+    pub fn api(&self) -> &AnyStore {
         &self.shared.api
     }
 
     /// Subscribes to the beginning and the end of each series of failed keep-alives.
-    pub(super) fn renewal_errors(&self) -> watch::Receiver<Option<Error>> {
+    pub fn renewal_errors(&self) -> watch::Receiver<Option<Error>> {
         self.shared.renewal_error.subscribe()
     }
 
-    pub(super) fn share(&self) -> Arc<SharedLease<A>> {
+    pub fn share(&self) -> Arc<SharedLease> {
         self.shared.clone()
     }
 
-    pub(super) fn begin_release(&self) {
+    pub fn begin_release(&self) {
         self.shared.trust.lock().is_releasing = true;
     }
 
     /// Stops using the lease without revoking it.
-    pub(super) fn disarm(&mut self) {
+    pub fn disarm(&mut self) {
         self.revoke_on_drop = false;
         self.shared.lost.cancel();
     }
 }
 
-impl<A: Api> fmt::Debug for KeptLease<A> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("KeptLease")
-            .field("id", &self.id())
-            .field("remaining", &self.remaining())
-            .finish_non_exhaustive()
-    }
-}
-
-impl<A: Api> Drop for KeptLease<A> {
+impl Drop for OwnedLease {
     fn drop(&mut self) {
         self.shared.lost.cancel();
         if self.revoke_on_drop && !self.shared.ended.is_cancelled() {
@@ -343,7 +243,7 @@ impl<A: Api> Drop for KeptLease<A> {
     }
 }
 
-impl<A: Api> SharedLease<A> {
+impl SharedLease {
     pub fn remaining(&self) -> Duration {
         if self.lost.is_cancelled() {
             return Duration::ZERO;
@@ -383,7 +283,7 @@ impl<A: Api> SharedLease<A> {
         let follow = async {
             let delay = (self.ttl / RENEWALS_PER_TTL_WHILE_HELD).min(FOLLOW_DELAY_MAX);
             let _ = timeout(delay, self.follow_now.notified()).await;
-            entry_gone(&self.api, &guard, self.ttl).await;
+            until_entry_gone(&self.api, &guard, self.ttl).await;
             // If the key was deleted because its lease ended, this keep-alive fails and records `LeaseEnded` as the
             // cause of the loss. The first recorded cause wins.
             let _ = timeout(INVESTIGATION_TIME_MAX, self.keep_alive(INVESTIGATION_TIME_MAX)).await;
@@ -427,7 +327,7 @@ fn check_interval(ttl: Duration) -> Duration {
 
 /// Keeps the lease alive and checks the clock, until the lease is lost. `sent` is the moment before
 /// the lease was requested.
-async fn keep_until_lost<A: Api>(shared: Arc<SharedLease<A>>, sent: Moment) {
+async fn keep_until_lost(shared: Arc<SharedLease>, sent: Moment) {
     let tasks = async {
         let dismissed = dismissal(&shared.api).map(|()| shared.lose(Loss::ShuttingDown));
         let refused = refusal(&shared.api).map(|error| shared.lose(Loss::NotRenewed(Some(error))));
@@ -445,7 +345,7 @@ async fn keep_until_lost<A: Api>(shared: Arc<SharedLease<A>>, sent: Moment) {
 }
 
 /// Sends a keep-alive once per period, and sooner after a failure.
-async fn send_keep_alives<A: Api>(shared: &SharedLease<A>, mut sent: Moment) {
+async fn send_keep_alives(shared: &SharedLease, mut sent: Moment) {
     let (mut period, now) = (shared.period.subscribe(), || shared.api.env().now());
     loop {
         let pause = period.borrow_and_update().saturating_sub(now().since(sent));
@@ -462,7 +362,7 @@ async fn send_keep_alives<A: Api>(shared: &SharedLease<A>, mut sent: Moment) {
 }
 
 /// Polls [`SharedLease::remaining`], which marks a held lease as lost once its deadline has passed.
-async fn check_clock<A: Api>(shared: &SharedLease<A>) {
+async fn check_clock(shared: &SharedLease) {
     let interval = check_interval(shared.ttl);
     loop {
         let remaining = shared.remaining();
@@ -471,7 +371,7 @@ async fn check_clock<A: Api>(shared: &SharedLease<A>) {
 }
 
 /// Revokes the lease, with retries, and returns whether it is gone. No retry starts once `patience` has elapsed.
-async fn revoke<A: Api>(shared: Arc<SharedLease<A>>, patience: Duration) -> bool {
+async fn revoke(shared: Arc<SharedLease>, patience: Duration) -> bool {
     let (began, pause) = (Instant::now(), check_interval(shared.ttl));
     for _ in 0..REVOKE_ATTEMPTS {
         match shared.api.revoke(shared.id, CallOptions::default()).await {

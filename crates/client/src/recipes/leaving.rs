@@ -4,8 +4,8 @@ use std::{future::Future, time::Duration};
 
 use tokio::time::{Instant, timeout_at};
 
-use super::KeptLease;
-use crate::api::Api;
+use super::keeper::OwnedLease;
+use crate::any_store::AnyStore;
 
 /// The total time allowed for leaving a queue and closing a session. It is short enough that a wait for a lock
 /// returns within a second of its time limit. A lease that cannot be revoked in this time is no longer renewed, and
@@ -19,13 +19,13 @@ pub async fn leave<T>(since: Instant, step: impl Future<Output = T>) -> Option<T
 }
 
 /// Revokes the lease of a waiter that gives up. Returns whether the cluster has confirmed that.
-pub(super) async fn leave_queue<A: Api>(since: Instant, lease: KeptLease<A>) -> bool {
+pub(super) async fn leave_queue(since: Instant, lease: OwnedLease) -> bool {
     leave(since, lease.revoke()).await == Some(true)
 }
 
 /// Returns the timeout for a call made by a waiter that has `time_left`. The call should time out rather than be
 /// cancelled, because a cancelled call cannot report why it failed. Within the client's own timeout, it gets at least
 /// [`LEAVING_TIME_MAX`], so that a very short wait can still take a free lock.
-pub(super) fn call_timeout(api: &impl Api, time_left: Option<Duration>) -> Option<Duration> {
+pub(super) fn call_timeout(api: &AnyStore, time_left: Option<Duration>) -> Option<Duration> {
     time_left.map(|left| left.max(LEAVING_TIME_MAX).min(api.effective_timeout(None)))
 }

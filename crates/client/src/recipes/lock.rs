@@ -6,6 +6,7 @@
 //! releases the lock, all of them lose it.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use quorate_types::{
     Acquire, CallOptions, Delete, Error, Guard, Header, Held, KeyRange, Limit, LockKey, LockMode, LockState,
     WriteAnswer, error::printable, mutant::Mutant,
@@ -16,13 +17,17 @@ pub use super::waiter::Waiter;
 use super::{
     entry,
     queue::{self, Query, Queue},
+    waiter::WaitingCall,
 };
 #[doc(hidden)]
 pub use super::{
     entry::{CleanUp, EntryClaim},
     own_key::{entry_gone, is_granted_entry},
 };
-use crate::api::Api;
+use crate::{
+    any_store::{AnyStore, erase},
+    api::Api,
+};
 
 /// The value of `waiting_for` in [`Error::Deadline`] when the lock is not granted in time.
 ///
@@ -76,9 +81,20 @@ pub async fn acquire_with<A: Api>(
     clean_up: CleanUp,
     options: CallOptions,
 ) -> Result<Waiter<A>, Error> {
-    consume_budget().await;
-    check(&acquire, api.lock_permits_max())?;
-    Waiter::enqueue(api, acquire, clean_up, options).await
+    join_queue(&erase(api), acquire, clean_up, options).await.map(Waiter::new)
+}
+
+pub(super) fn join_queue(
+    api: &AnyStore,
+    acquire: Acquire,
+    clean_up: CleanUp,
+    options: CallOptions,
+) -> BoxFuture<'_, Result<WaitingCall, Error>> {
+    Box::pin(async move {
+        consume_budget().await;
+        check(&acquire, api.lock_permits_max())?;
+        WaitingCall::enqueue(api, acquire, clean_up, options).await
+    })
 }
 
 /// Acquires a lock if it is free, without waiting. Returns `None` if it is not.
@@ -113,23 +129,34 @@ pub async fn try_acquire_with<A: Api>(
     clean_up: CleanUp,
     options: CallOptions,
 ) -> Result<(Header, Option<Held>), Error> {
-    consume_budget().await;
-    check(&acquire, api.lock_permits_max())?;
-    let queue = match entry::read_ahead(api, &acquire, &options).await {
-        // The lock's name is too long. Prefer the error from reading the session's entry: that read uses a
-        // longer key, so its error reports the excess length more accurately.
-        Err(error @ Error::TooLarge { .. }) => {
-            return Err(entry::read_own(api, &acquire, options).await.err().unwrap_or(error));
+    take_if_free(&erase(api), acquire, clean_up, options).await
+}
+
+pub(super) fn take_if_free(
+    api: &AnyStore,
+    acquire: Acquire,
+    clean_up: CleanUp,
+    options: CallOptions,
+) -> BoxFuture<'_, Result<(Header, Option<Held>), Error>> {
+    Box::pin(async move {
+        consume_budget().await;
+        check(&acquire, api.lock_permits_max())?;
+        let queue = match entry::read_ahead(api, &acquire, &options).await {
+            // The lock's name is too long. Prefer the error from reading the session's entry: that read uses a
+            // longer key, so its error reports the excess length more accurately.
+            Err(error @ Error::TooLarge { .. }) => {
+                return Err(entry::read_own(api, &acquire, options).await.err().unwrap_or(error));
+            }
+            queue => queue?,
+        };
+        if entry::is_blocked(&queue, &acquire) {
+            let own = queue.entries.iter().find(|entry| entry.belongs_to(acquire.session));
+            own.map_or(Ok(()), |own| entry::check_mode(own, &acquire))?;
+            return Ok((queue.header, None));
         }
-        queue => queue?,
-    };
-    if entry::is_blocked(&queue, &acquire) {
-        let own = queue.entries.iter().find(|entry| entry.belongs_to(acquire.session));
-        own.map_or(Ok(()), |own| entry::check_mode(own, &acquire))?;
-        return Ok((queue.header, None));
-    }
-    drop(queue);
-    Waiter::enqueue(api, acquire, clean_up, options).await?.try_once().await
+        drop(queue);
+        WaitingCall::enqueue(api, acquire, clean_up, options).await?.try_once().await
+    })
 }
 
 /// Releases a lock, or leaves its queue, provided that the entry identified by `guard` still exists.
@@ -180,7 +207,7 @@ pub async fn inspect<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Res
     check_name(name)?;
     let (entries_max, value_bytes_max) = (Some(INSPECT_ENTRIES_MAX), Some(INSPECT_BYTES_MAX));
     let query = Query { values: true, entries_max, value_bytes_max, ..Query::new(name) };
-    let Queue { header, mut entries, more, .. } = queue::read(api, &query, options).await?;
+    let Queue { header, mut entries, more, .. } = queue::read(&erase(api), &query, options).await?;
     let more = more || entries.len() > INSPECT_ENTRIES_MAX;
     entries.truncate(INSPECT_ENTRIES_MAX);
     Ok(LockState { header, entries: queue::mark_holders(entries), more })

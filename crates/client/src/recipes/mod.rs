@@ -6,10 +6,10 @@
 //! - `entry`: how a call joins the queue and leaves it. `queue_watcher`: how it waits there. `waiter` combines the two.
 //! - `acquire`: the wait for a lock that has a lease of its own. `leaving`: how long a caller that gives up still waits.
 //! - [`once`]: a job that runs once per period.
-//! - `keeper`: leases that are kept alive in the background. `loss`: why one has ended.
+//! - `keeper`: leases that are kept alive in the background, with `kept_lease` as their public type. `loss`: why one has ended.
 //! - `own_key`: how every holder learns that its key is gone.
 //! - `registration`: a key that exists while its process runs.
-//! - `guard`: the high-level API ([`Recipes`]).
+//! - `guard`: the high-level API ([`Recipes`]). `holding`: the lock that a guard holds.
 //! - `candidate` and `tenure`: the loop that stays in an election, and what it passes to the leader's work.
 //! - `backoff`: retries while the cluster is unavailable.
 //!
@@ -27,7 +27,9 @@ pub mod election;
 mod entry;
 mod guard;
 mod holders;
+mod holding;
 mod keeper;
+mod kept_lease;
 mod leaving;
 pub mod lock;
 mod loss;
@@ -47,7 +49,7 @@ pub use self::candidate::lock_through_outages;
 pub use self::guard::{Leadership, LockGuard, LockOptions, Recipes};
 #[doc(hidden)]
 pub use self::holders::Holders;
-pub use self::keeper::KeptLease;
+pub use self::kept_lease::KeptLease;
 #[doc(hidden)]
 pub use self::leaving::leave;
 pub use self::loss::Loss;

@@ -7,13 +7,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::TryStreamExt;
+use futures::{TryStreamExt, future::BoxFuture};
 use quorate_types::{
     CallOptions, Error, Guard, KeyRange, KeyValue, Level, LockKey, Range, Watch, WatchUpdate,
 };
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::api::Api;
+use crate::{
+    any_store::{AnyStore, erase},
+    api::Api,
+};
 
 /// The pause after the read or the watch has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -26,15 +29,19 @@ pub fn is_granted_entry(guard: &Guard, found: Option<&KeyValue>) -> bool {
 
 /// Resolves when a holder's entry is gone from the queue of its lock.
 pub async fn entry_gone<A: Api>(api: &A, guard: &Guard, ttl: Duration) {
-    follow(api, &guard.owner_key, ttl, |found| is_granted_entry(guard, found)).await;
+    until_entry_gone(&erase(api), guard, ttl).await;
+}
+
+pub(super) fn until_entry_gone<'a>(api: &'a AnyStore, guard: &'a Guard, ttl: Duration) -> BoxFuture<'a, ()> {
+    Box::pin(follow(api, &guard.owner_key, ttl, |found| is_granted_entry(guard, found)))
 }
 
 /// Watches `key`, and returns once `is_expected` rejects its state. `is_expected` receives `None` if the key does not
 /// exist. It must not depend on the value, because the reads fetch only the key.
 ///
 /// A watch on a partitioned member stays silent, so the key is also read once per `read_interval`.
-pub(super) async fn follow<A: Api>(
-    api: &A,
+pub(super) async fn follow(
+    api: &AnyStore,
     key: &Bytes,
     read_interval: Duration,
     is_expected: impl Fn(Option<&KeyValue>) -> bool + Sync,
@@ -51,8 +58,8 @@ pub(super) async fn follow<A: Api>(
 }
 
 /// Reads the key, and then watches it. Returns false if the watch ends first.
-async fn has_changed<A: Api>(
-    api: &A,
+async fn has_changed(
+    api: &AnyStore,
     key: &Bytes,
     is_expected: impl Fn(Option<&KeyValue>) -> bool,
 ) -> Result<bool, Error> {

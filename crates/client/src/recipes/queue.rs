@@ -14,12 +14,13 @@
 //! still waits.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use quorate_types::{
     CallOptions, Error, Header, KeyRange, KeyValue, LeaseId, Level, LockEntry, LockKey, LockMode, Range,
     Revision, SortBy,
 };
 
-use crate::api::KvApi;
+use crate::any_store::AnyStore;
 
 /// The number of entries that a waiter reads first, counting back from its own. It reads the rest only if
 /// none of these blocks it. In a long queue that is rare: it happens only if they are all shared, or if the
@@ -118,16 +119,22 @@ pub(super) struct Queue {
 ///
 /// # Errors
 /// The same as for a linearizable read.
-pub(super) async fn read<A: KvApi>(api: &A, query: &Query, options: CallOptions) -> Result<Queue, Error> {
-    loop {
-        match read_once(api, query, &options).await {
-            Err(Error::Compacted { .. }) if query.revision == 0 => {}
-            read => return read,
+pub(super) fn read<'a>(
+    api: &'a AnyStore,
+    query: &'a Query,
+    options: CallOptions,
+) -> BoxFuture<'a, Result<Queue, Error>> {
+    Box::pin(async move {
+        loop {
+            match read_once(api, query, &options).await {
+                Err(Error::Compacted { .. }) if query.revision == 0 => {}
+                read => return read,
+            }
         }
-    }
+    })
 }
 
-async fn read_once<A: KvApi>(api: &A, query: &Query, options: &CallOptions) -> Result<Queue, Error> {
+async fn read_once(api: &AnyStore, query: &Query, options: &CallOptions) -> Result<Queue, Error> {
     let mut range = Range {
         revision: query.revision,
         sort_by: SortBy::CreateRevision,
@@ -167,33 +174,35 @@ async fn read_once<A: KvApi>(api: &A, query: &Query, options: &CallOptions) -> R
 ///
 /// # Errors
 /// The same as for a linearizable read.
-pub(super) async fn first<A: KvApi>(
-    api: &A,
-    name: &Bytes,
+pub(super) fn first<'a>(
+    api: &'a AnyStore,
+    name: &'a Bytes,
     revision: Revision,
     options: CallOptions,
-) -> Result<(Header, Option<KeyValue>), Error> {
-    let oldest = |keys: KeyRange, revision: Revision| {
-        let range = Range { revision, sort_by: SortBy::CreateRevision, limit: 1, ..Range::new(keys) };
-        api.range_with(range, Level::Linearizable.into(), options.clone())
-    };
-    let mut answer = oldest(LockKey::queue(name), revision).await?;
-    let entry = answer.result.kvs.pop().and_then(|kv| Entry::decode(name, kv));
-    if entry.is_some() || !answer.result.more {
-        return Ok((answer.header, entry.map(|entry| entry.kv)));
-    }
-    // The oldest key under the prefix is not a queue entry. Find the first entry with a keys-only read, then
-    // fetch its value.
-    let query = Query { revision, entries_max: Some(1), ..Query::new(name) };
-    loop {
-        let Queue { header, entries, .. } = read(api, &query, options.clone()).await?;
-        let Some(entry) = entries.into_iter().next() else { return Ok((header, None)) };
-        let read_at = if revision == 0 { header.revision } else { revision };
-        match oldest(KeyRange::key(entry.kv.key), read_at).await {
-            Err(Error::Compacted { .. }) if revision == 0 => {}
-            answer => return Ok((header, answer?.result.kvs.pop())),
+) -> BoxFuture<'a, Result<(Header, Option<KeyValue>), Error>> {
+    Box::pin(async move {
+        let oldest = |keys: KeyRange, revision: Revision| {
+            let range = Range { revision, sort_by: SortBy::CreateRevision, limit: 1, ..Range::new(keys) };
+            api.range_with(range, Level::Linearizable.into(), options.clone())
+        };
+        let mut answer = oldest(LockKey::queue(name), revision).await?;
+        let entry = answer.result.kvs.pop().and_then(|kv| Entry::decode(name, kv));
+        if entry.is_some() || !answer.result.more {
+            return Ok((answer.header, entry.map(|entry| entry.kv)));
         }
-    }
+        // The oldest key under the prefix is not a queue entry. Find the first entry with a keys-only read, then
+        // fetch its value.
+        let query = Query { revision, entries_max: Some(1), ..Query::new(name) };
+        loop {
+            let Queue { header, entries, .. } = read(api, &query, options.clone()).await?;
+            let Some(entry) = entries.into_iter().next() else { return Ok((header, None)) };
+            let read_at = if revision == 0 { header.revision } else { revision };
+            match oldest(KeyRange::key(entry.kv.key), read_at).await {
+                Err(Error::Compacted { .. }) if revision == 0 => {}
+                answer => return Ok((header, answer?.result.kvs.pop())),
+            }
+        }
+    })
 }
 
 impl Queue {

@@ -1,20 +1,29 @@
 //! A key that exists while its process runs, and is put again whenever it has vanished.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_types::{CallOptions, Compare, Error, KeyRange, KeyValue, Op, OpResult, Put, Range, Txn};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{KeptLease, backoff::Backoff, holders::dismissal, keeper::SharedLease, own_key::follow};
-use crate::api::Api;
+use super::{
+    backoff::Backoff,
+    holders::dismissal,
+    keeper::{OwnedLease, SharedLease},
+    own_key::follow,
+};
+use crate::{
+    any_store::{AnyStore, erase},
+    api::Api,
+};
 
 /// How often the key is read, in case its watch is stuck.
 const READ_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The key's lease, while the key is known to be on it.
-type Current<A> = Arc<Mutex<Option<Arc<SharedLease<A>>>>>;
+type Current = Arc<Mutex<Option<Arc<SharedLease>>>>;
 
 /// Keeps a key in the store. Dropping it deletes the key in the background.
 ///
@@ -27,29 +36,18 @@ type Current<A> = Arc<Mutex<Option<Arc<SharedLease<A>>>>>;
 /// ```
 #[must_use = "the key is deleted when this is dropped: write `let _name =`, not `let _ =`"]
 pub struct Registration<A: Api> {
-    current: Current<A>,
+    current: Current,
     stop: DropGuard,
     task: JoinHandle<()>,
+    store: PhantomData<fn() -> A>,
 }
 
 impl<A: Api> Registration<A> {
     pub(crate) async fn start(api: &A, put: Put, ttl: Duration) -> Result<Self, Error> {
-        let (current, stop) = (Current::default(), CancellationToken::new());
-        let lease = KeptLease::grant(api, ttl, CallOptions::default()).await?;
-        let mut keeper = Keeper { put, lease, current: current.clone() };
-        keeper.put(&[]).await?;
-        let stopped = stop.clone();
-        let task = tokio::spawn(async move {
-            let dismissed = dismissal(keeper.lease.api());
-            tokio::select! {
-                biased;
-                () = stopped.cancelled() => {}
-                () = dismissed => {}
-                () = keeper.keep() => {}
-            }
-            keeper.lease.end().await;
-        });
-        Ok(Registration { current, stop: stop.drop_guard(), task })
+        let current = Current::default();
+        let stop = CancellationToken::new();
+        let task = Keeper::start(erase(api), put, ttl, current.clone(), stop.clone()).await?;
+        Ok(Registration { current, stop: stop.drop_guard(), task, store: PhantomData })
     }
 
     /// Whether the key exists, as far as this process can tell. False during an outage that outlasts the time to live,
@@ -71,13 +69,39 @@ impl<A: Api> fmt::Debug for Registration<A> {
     }
 }
 
-struct Keeper<A: Api> {
+struct Keeper {
     put: Put,
-    lease: KeptLease<A>,
-    current: Current<A>,
+    lease: OwnedLease,
+    current: Current,
 }
 
-impl<A: Api> Keeper<A> {
+impl Keeper {
+    /// Puts the key, and returns the task that keeps it until `stop` is cancelled.
+    fn start(
+        api: AnyStore,
+        put: Put,
+        ttl: Duration,
+        current: Current,
+        stop: CancellationToken,
+    ) -> BoxFuture<'static, Result<JoinHandle<()>, Error>> {
+        Box::pin(async move {
+            let lease = OwnedLease::grant(&api, ttl, CallOptions::default()).await?;
+            let mut keeper = Keeper { put, lease, current };
+            keeper.put(&[]).await?;
+
+            Ok(tokio::spawn(async move {
+                let dismissed = dismissal(&api);
+                tokio::select! {
+                    biased;
+                    () = stop.cancelled() => {}
+                    () = dismissed => {}
+                    () = keeper.keep() => {}
+                }
+                keeper.lease.revoke().await;
+            }))
+        })
+    }
+
     /// Puts the key if `compares` hold, and records whether the key is now this process's own.
     async fn put(&mut self, compares: &[Compare]) -> Result<(), Error> {
         let (api, get) =
@@ -91,7 +115,7 @@ impl<A: Api> Keeper<A> {
         };
         let answer = match put(self.lease.id()).await {
             Err(Error::LeaseNotFound(_)) => {
-                self.lease = KeptLease::grant(&api, self.lease.ttl(), CallOptions::default()).await?;
+                self.lease = OwnedLease::grant(&api, self.lease.ttl(), CallOptions::default()).await?;
                 put(self.lease.id()).await?
             }
             answer => answer?,

@@ -3,6 +3,7 @@
 use std::{
     fmt,
     future::{Future, poll_fn},
+    marker::PhantomData,
     pin::pin,
     sync::Arc,
     task::Poll,
@@ -12,8 +13,8 @@ use std::{
 use bytes::Bytes;
 use quorate_types::{CallOptions, Error, Guard, LeaseId, Revision};
 
-use super::{Loss, election, keeper::SharedLease};
-use crate::api::Api;
+use super::{Loss, election, holding::lock_lost, keeper::SharedLease};
+use crate::{any_store::AnyStore, api::Api};
 
 /// One period of leadership, from the election to the loss or the resignation.
 /// [`Recipes::lead`](super::Recipes::lead) passes it to the leader's work.
@@ -31,17 +32,22 @@ use crate::api::Api;
 /// ```
 #[derive(Clone)]
 pub struct Tenure<A: Api> {
-    lease: Arc<SharedLease<A>>,
+    lease: Arc<SharedLease>,
     guard: Guard,
+    store: PhantomData<fn() -> A>,
 }
 
 impl<A: Api> Tenure<A> {
-    pub(super) fn new(lease: Arc<SharedLease<A>>, guard: Guard) -> Tenure<A> {
-        Tenure { lease, guard }
+    pub(super) fn new(lease: Arc<SharedLease>, guard: Guard) -> Tenure<A> {
+        Tenure { lease, guard, store: PhantomData }
     }
 
     /// The client or member through which this process leads.
     pub fn store(&self) -> &A {
+        self.lease.api.original().downcast_ref().expect("the lease was granted through a store of this type")
+    }
+
+    pub(super) fn any_store(&self) -> &AnyStore {
         &self.lease.api
     }
 
@@ -52,7 +58,7 @@ impl<A: Api> Tenure<A> {
 
     /// The error of work that was dropped because the tenure has ended.
     pub(super) fn lost_error(&self) -> Error {
-        Error::LockLost { owner_key: self.guard.owner_key.clone(), token: self.token(), current_token: 0 }
+        lock_lost(self.guard())
     }
 
     /// The fencing token. Later leaders have larger ones.
@@ -86,7 +92,7 @@ impl<A: Api> Tenure<A> {
     /// `LockLost` if the tenure has ended.
     pub async fn proclaim(&self, value: impl Into<Bytes>) -> Result<(), Error> {
         let options = CallOptions::default();
-        election::proclaim(&self.lease.api, self.guard(), value.into(), options).await.map(drop)
+        election::proclaim(self.store(), self.guard(), value.into(), options).await.map(drop)
     }
 
     /// Runs `work` until the tenure ends, and then drops it and returns `None`. The holder's key is followed from now on.

@@ -1,13 +1,18 @@
 //! A call that waits in the queue of a lock: it joins through `entry`, and waits through `queue_watcher`.
 
-use futures::stream::{self, Stream};
+use std::marker::PhantomData;
+
+use futures::{
+    future::BoxFuture,
+    stream::{self, Stream},
+};
 use quorate_types::{Acquire, CallOptions, Error, Header, Held, LockProgress};
 
 use super::{
     entry::{CleanUp, OwnEntry},
     queue_watcher::{BlockedBy, QueueWatcher, Standing, WatchedEntry},
 };
-use crate::api::Api;
+use crate::{any_store::AnyStore, api::Api};
 
 /// An entry in a lock's queue that has not been granted yet. Dropping it deletes the entry in the background.
 ///
@@ -24,38 +29,13 @@ use crate::api::Api;
 /// # Ok(()) }
 /// ```
 pub struct Waiter<A: Api> {
-    entry: OwnEntry<A>,
-    watcher: QueueWatcher<A>,
-    /// The position most recently returned by [`Waiter::next`].
-    reported: Option<u64>,
+    call: WaitingCall,
+    store: PhantomData<fn() -> A>,
 }
 
 impl<A: Api> Waiter<A> {
-    pub(super) async fn enqueue(
-        api: &A,
-        acquire: Acquire,
-        clean_up: CleanUp,
-        options: CallOptions,
-    ) -> Result<Waiter<A>, Error> {
-        Ok(Waiter::new(api, OwnEntry::join(api, acquire, clean_up, options).await?))
-    }
-
-    pub(super) fn new(api: &A, entry: OwnEntry<A>) -> Waiter<A> {
-        let Acquire { name, session: lease, mode, .. } = entry.acquire.clone();
-        let (key, token) = (entry.key.clone(), entry.token);
-        let watched = WatchedEntry { name, key, token, lease, blocked_by: BlockedBy::Entries(mode) };
-        Waiter { watcher: QueueWatcher::new(api, watched, entry.created_at()), entry, reported: None }
-    }
-
-    /// Takes the lock if nothing blocks this waiter, and otherwise leaves the queue.
-    pub(super) async fn try_once(mut self) -> Result<(Header, Option<Held>), Error> {
-        let Standing { header, position } = self.standing().await?;
-        if position.is_none() {
-            return Ok((header.clone(), Some(self.granted(header).await?)));
-        }
-        self.entry.found_blocked();
-        self.give_up().await;
-        Ok((header, None))
+    pub(super) fn new(call: WaitingCall) -> Waiter<A> {
+        Waiter { call, store: PhantomData }
     }
 
     /// Waits for progress: first the position in the queue, then each change of position that the waiter
@@ -80,24 +60,7 @@ impl<A: Api> Waiter<A> {
     /// `LeaseNotFound` as soon as the session expires or is closed; `LockLost` if the entry is deleted while
     /// the session is still alive.
     pub async fn next(&mut self) -> Result<LockProgress, Error> {
-        let next = self.progress().await;
-        if let Err(Error::LeaseNotFound(_) | Error::LockLost { .. }) = &next {
-            self.entry.keep();
-        }
-        next
-    }
-
-    async fn progress(&mut self) -> Result<LockProgress, Error> {
-        loop {
-            let Standing { header, position } = self.standing().await?;
-            let Some(position) = position else {
-                return Ok(LockProgress::Granted(self.granted(header).await?));
-            };
-            self.entry.found_blocked();
-            if self.reported.replace(position) != Some(position) {
-                return Ok(LockProgress::Queued { owner_key: self.entry.key.clone(), position });
-            }
-        }
+        self.call.next().await
     }
 
     /// Converts the progress into a stream that ends with the grant or the first error.
@@ -137,6 +100,74 @@ impl<A: Api> Waiter<A> {
     /// }
     /// # Ok(()) }
     /// ```
+    pub async fn give_up(self) {
+        self.call.give_up().await;
+    }
+}
+
+/// What a [`Waiter`] does, for any kind of store.
+pub(super) struct WaitingCall {
+    entry: OwnEntry,
+    watcher: QueueWatcher,
+    /// The position most recently returned by [`Waiter::next`].
+    reported: Option<u64>,
+}
+
+impl WaitingCall {
+    pub async fn enqueue(
+        api: &AnyStore,
+        acquire: Acquire,
+        clean_up: CleanUp,
+        options: CallOptions,
+    ) -> Result<WaitingCall, Error> {
+        Ok(WaitingCall::new(api, OwnEntry::join(api, acquire, clean_up, options).await?))
+    }
+
+    pub fn new(api: &AnyStore, entry: OwnEntry) -> WaitingCall {
+        let Acquire { name, session: lease, mode, .. } = entry.acquire.clone();
+        let (key, token) = (entry.key.clone(), entry.token);
+        let watched = WatchedEntry { name, key, token, lease, blocked_by: BlockedBy::Entries(mode) };
+        WaitingCall {
+            watcher: QueueWatcher::on(api.clone(), watched, entry.created_at()),
+            entry,
+            reported: None,
+        }
+    }
+
+    /// Takes the lock if nothing blocks this waiter, and otherwise leaves the queue.
+    pub async fn try_once(mut self) -> Result<(Header, Option<Held>), Error> {
+        let Standing { header, position } = self.standing().await?;
+        if position.is_none() {
+            return Ok((header.clone(), Some(self.granted(header).await?)));
+        }
+        self.entry.found_blocked();
+        self.give_up().await;
+        Ok((header, None))
+    }
+
+    pub fn next(&mut self) -> BoxFuture<'_, Result<LockProgress, Error>> {
+        Box::pin(async move {
+            let next = self.progress().await;
+            if let Err(Error::LeaseNotFound(_) | Error::LockLost { .. }) = &next {
+                self.entry.keep();
+            }
+            next
+        })
+    }
+
+    async fn progress(&mut self) -> Result<LockProgress, Error> {
+        loop {
+            let Standing { header, position } = self.standing().await?;
+            let Some(position) = position else {
+                return Ok(LockProgress::Granted(self.granted(header).await?));
+            };
+            self.entry.found_blocked();
+            if self.reported.replace(position) != Some(position) {
+                return Ok(LockProgress::Queued { owner_key: self.entry.key.clone(), position });
+            }
+        }
+    }
+
     pub async fn give_up(mut self) {
         if let Some(removal) = self.entry.removal() {
             removal.await;

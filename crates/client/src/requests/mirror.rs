@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_types::{Error, KeyRange, Level};
 
 use super::Answer;
-use crate::{Mirror, api::Api};
+use crate::{Mirror, any_store::erase, api::Api};
 
 /// The default memory limit of a mirror.
 const BYTES_MAX: usize = 256 << 20;
@@ -52,6 +52,6 @@ impl<'a, A: Api> IntoFuture for MirrorRequest<'a, A> {
     type IntoFuture = Answer<'a, Mirror>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(Mirror::start(self.api, self.keys, self.bytes_max, self.level))
+        Mirror::start(erase(self.api), self.keys, self.bytes_max, self.level)
     }
 }

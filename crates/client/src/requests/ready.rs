@@ -6,7 +6,11 @@ use quorate_types::{CallOptions, Consistency, Error, KeyRange, Range, Refusal};
 use tokio::time::timeout;
 
 use super::Answer;
-use crate::{api::Api, recipes::backoff::Backoff};
+use crate::{
+    any_store::{AnyStore, erase},
+    api::Api,
+    recipes::backoff::Backoff,
+};
 
 /// Waits until the cluster serves requests. Returned by [`Client::ready`](crate::Client::ready).
 ///
@@ -42,19 +46,23 @@ impl<'a, A: Api> IntoFuture for ReadyRequest<'a, A> {
     type IntoFuture = Answer<'a, ()>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move {
-            // An attempt must end before the request does, or its error could not be reported.
-            let attempt_time = self.api.effective_timeout(None).min(self.timeout / 2);
-            let mut cause = None;
-            let waited = timeout(self.timeout, wait(self.api, attempt_time, &mut cause)).await;
-            let cause = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
-            waited.unwrap_or_else(|_| Err(Error::deadline(format!("the cluster to be ready{cause}"))))
-        })
+        wait_within(erase(self.api), self.timeout)
     }
 }
 
+fn wait_within(api: AnyStore, limit: Duration) -> Answer<'static, ()> {
+    Box::pin(async move {
+        // An attempt must end before the request does, or its error could not be reported.
+        let attempt_time = api.effective_timeout(None).min(limit / 2);
+        let mut cause = None;
+        let waited = timeout(limit, wait(&api, attempt_time, &mut cause)).await;
+        let cause = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
+        waited.unwrap_or_else(|_| Err(Error::deadline(format!("the cluster to be ready{cause}"))))
+    })
+}
+
 /// Probes until that succeeds or fails for good. `cause` holds the error of the last attempt.
-async fn wait(api: &impl Api, attempt_time: Duration, cause: &mut Option<Error>) -> Result<(), Error> {
+async fn wait(api: &AnyStore, attempt_time: Duration, cause: &mut Option<Error>) -> Result<(), Error> {
     let mut backoff = Backoff::default();
     while let Err(error) = probe(api, attempt_time).await {
         *cause = Some(error.clone());
@@ -63,7 +71,7 @@ async fn wait(api: &impl Api, attempt_time: Duration, cause: &mut Option<Error>)
     Ok(())
 }
 
-async fn probe(api: &impl Api, time: Duration) -> Result<(), Error> {
+async fn probe(api: &AnyStore, time: Duration) -> Result<(), Error> {
     let range = Range { count_only: true, ..Range::new(KeyRange::key("/")) };
     let options = CallOptions { timeout: Some(time), ..CallOptions::default() };
     match api.range_with(range, Consistency::default(), options).await {

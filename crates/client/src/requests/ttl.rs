@@ -1,13 +1,16 @@
 //! A put with a time to live: it grants a lease for this one key, and puts the key with that lease.
 
-use std::time::Duration;
+use std::{future::ready, time::Duration};
 
 use quorate_types::{CallOptions, Error, Grant, KeyValue, LeaseId, Put, WriteAnswer, ttl_lease};
-use tokio::task::coop::consume_budget;
+use tokio::task::coop::{consume_budget, cooperative};
 use tracing::debug;
 
 use super::{Answer, PutRequest, steps::Steps};
-use crate::api::Api;
+use crate::{
+    any_store::{AnyStore, erase},
+    api::Api,
+};
 
 /// Sets a key that expires. Returned by [`PutRequest::ttl`].
 ///
@@ -68,34 +71,44 @@ impl<'a, A: Api> IntoFuture for TtlPutRequest<'a, A> {
 
     fn into_future(self) -> Self::IntoFuture {
         let TtlPutRequest { api, put, ttl, options, refusal } = self;
-        Box::pin(async move {
-            consume_budget().await;
-            refusal.map_or(Ok(()), Err)?;
-            let steps = Steps::begin(api, options);
-            loop {
-                let lease = match grant(api, &put.key, ttl, &steps).await {
-                    Err(Error::LeaseExists(_)) => continue,
-                    granted => granted?,
-                };
-                match api.put_with(Put { lease, ..put.clone() }, steps.guarded()).await {
-                    // The put took longer than the time to live, for example because of an election.
-                    Err(Error::LeaseNotFound(_)) => steps.check_time(Duration::ZERO, || {
-                        format!("the put to arrive within its ttl of {ttl:?}")
-                    })?,
-                    Err(error) if leaves_lease_unused(&error) => {
-                        revoke(api, lease, &steps).await;
-                        return Err(error);
-                    }
-                    answer => return answer,
-                }
-            }
-        })
+        match refusal {
+            None => put_with_ttl(erase(api), put, ttl, options),
+            Some(refusal) => Box::pin(cooperative(ready(Err(refusal)))),
+        }
     }
+}
+
+fn put_with_ttl(
+    api: AnyStore,
+    put: Put,
+    ttl: Duration,
+    options: CallOptions,
+) -> Answer<'static, WriteAnswer<Option<KeyValue>>> {
+    Box::pin(async move {
+        consume_budget().await;
+        let steps = Steps::begin(&api, options);
+        loop {
+            let lease = match grant(&api, &put.key, ttl, &steps).await {
+                Err(Error::LeaseExists(_)) => continue,
+                granted => granted?,
+            };
+            match api.put_with(Put { lease, ..put.clone() }, steps.guarded()).await {
+                // The put took longer than the time to live, for example because of an election.
+                Err(Error::LeaseNotFound(_)) => steps
+                    .check_time(Duration::ZERO, || format!("the put to arrive within its ttl of {ttl:?}"))?,
+                Err(error) if leaves_lease_unused(&error) => {
+                    revoke(&api, lease, &steps).await;
+                    return Err(error);
+                }
+                answer => return answer,
+            }
+        }
+    })
 }
 
 /// Grants the lease. An error never has an unknown outcome, because the put has not been sent: at worst, an
 /// empty lease stays until it expires.
-async fn grant(api: &impl Api, key: &[u8], ttl: Duration, steps: &Steps) -> Result<LeaseId, Error> {
+async fn grant(api: &AnyStore, key: &[u8], ttl: Duration, steps: &Steps) -> Result<LeaseId, Error> {
     let id = ttl_lease::id_for(key, ttl, api.env().random());
     match api.grant(Grant { id, ttl, session: false }, steps.guarded()).await {
         Ok(granted) => Ok(granted.result.id),
@@ -115,7 +128,7 @@ fn leaves_lease_unused(error: &Error) -> bool {
     !error.maybe_committed() && !matches!(error, Error::Protocol(_) | Error::WrongCluster(_))
 }
 
-async fn revoke(api: &impl Api, lease: LeaseId, steps: &Steps) {
+async fn revoke(api: &AnyStore, lease: LeaseId, steps: &Steps) {
     if let Err(error) = api.revoke(lease, steps.unguarded()).await {
         debug!(%error, lease, "cannot revoke the lease of a refused put; it stays until it expires");
     }

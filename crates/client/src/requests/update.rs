@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use quorate_types::{
     CallOptions, Compare, Error, KeyRange, KeyValue, LeaseId, Level, Op, Put, Range, Txn, TxnResult,
     WriteAnswer, error::printable,
@@ -13,7 +14,11 @@ use quorate_types::{
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Answer, steps::Steps, turns::Turn};
-use crate::{api::Api, call::retry::WRITE_TIME_MIN};
+use crate::{
+    any_store::{AnyStore, erase},
+    api::Api,
+    call::retry::WRITE_TIME_MIN,
+};
 
 /// After repeated conflicts, a pause lasts up to 2 to this power times as long as an attempt. Longer pauses would
 /// starve a writer that has lost, because the winner does not pause at all.
@@ -83,7 +88,9 @@ impl<'a, A: Api, T: Send + 'a> IntoFuture for UpdateRequest<'a, A, T> {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             // The write checks what was read, so the read need not wait for a quorum.
-            Update::begin(self.api, self.key, Level::LeaseOrIndex, self.options).run(self.change).await
+            Update::begin(&erase(self.api), self.key, Level::LeaseOrIndex, self.options)
+                .run(self.change)
+                .await
         })
     }
 }
@@ -141,7 +148,7 @@ impl<'a, A: Api, T: Send + 'a, E: From<Error> + 'a> IntoFuture for TryUpdateRequ
         let change = move |old| change(old).map_err(Unwritten::Failed)?.ok_or(Unwritten::Declined);
         Box::pin(async move {
             // No write checks the value on which the function declines.
-            match Update::begin(api, key, Level::Linearizable, options).run(change).await {
+            match Update::begin(&erase(api), key, Level::Linearizable, options).run(change).await {
                 Ok(written) => Ok(Some(written)),
                 Err(Unwritten::Declined) => Ok(None),
                 Err(Unwritten::Failed(error)) => Err(error),
@@ -168,8 +175,8 @@ fn raw(value: impl Into<Bytes>) -> NewValue<Bytes> {
 }
 
 /// An update in progress.
-struct Update<'a, A> {
-    api: &'a A,
+struct Update<'a> {
+    api: &'a AnyStore,
     key: Bytes,
     level: Level,
     steps: Steps,
@@ -178,8 +185,8 @@ struct Update<'a, A> {
     ended_lease: Option<LeaseId>,
 }
 
-impl<'a, A: Api> Update<'a, A> {
-    fn begin(api: &'a A, key: Bytes, level: Level, options: CallOptions) -> Self {
+impl<'a> Update<'a> {
+    fn begin(api: &'a AnyStore, key: Bytes, level: Level, options: CallOptions) -> Self {
         Update { api, key, level, steps: Steps::begin(api, options), conflicts: 0, ended_lease: None }
     }
 
@@ -200,74 +207,82 @@ impl<'a, A: Api> Update<'a, A> {
     }
 
     /// Waits for this handle's earlier updates of the key.
-    async fn wait_for_turn(&self) -> Result<Option<Turn<'a>>, Error> {
-        let Some(turns) = self.api.update_turns() else { return Ok(None) };
-        let (turn, time) = (turns.join(self.key.clone()), self.steps.left());
-        // A write that begins just before the deadline would have an unknown outcome.
-        let reserved = (time / 10).max(WRITE_TIME_MIN).min(time / 2);
-        match timeout(time - reserved, turn.wait((time / 2).max(STALL_MIN))).await {
-            Ok(()) => Ok(Some(turn)),
-            Err(_) => Err(Error::deadline(format!(
-                "earlier updates of key {} in this handle's own queue",
-                printable(&self.key)
-            ))),
-        }
+    fn wait_for_turn(&self) -> BoxFuture<'_, Result<Option<Turn<'a>>, Error>> {
+        Box::pin(async move {
+            let Some(turns) = self.api.update_turns() else { return Ok(None) };
+            let (turn, time) = (turns.join(self.key.clone()), self.steps.left());
+            // A write that begins just before the deadline would have an unknown outcome.
+            let reserved = (time / 10).max(WRITE_TIME_MIN).min(time / 2);
+            match timeout(time - reserved, turn.wait((time / 2).max(STALL_MIN))).await {
+                Ok(()) => Ok(Some(turn)),
+                Err(_) => Err(Error::deadline(format!(
+                    "earlier updates of key {} in this handle's own queue",
+                    printable(&self.key)
+                ))),
+            }
+        })
     }
 
     /// A member's own read fails at once without a quorum, but an update waits until its deadline, as a put does.
-    async fn read(&self) -> Result<Option<KeyValue>, Error> {
-        loop {
-            let range = Range::new(KeyRange::key(self.key.clone()));
-            match self.api.range_with(range, self.level.into(), self.steps.unguarded()).await {
-                Err(Error::NoQuorum | Error::NoLeader) if self.steps.left() > PAUSE_MAX => {
-                    sleep(LEADER_PAUSE).await
+    fn read(&self) -> BoxFuture<'_, Result<Option<KeyValue>, Error>> {
+        Box::pin(async move {
+            loop {
+                let range = Range::new(KeyRange::key(self.key.clone()));
+                match self.api.range_with(range, self.level.into(), self.steps.unguarded()).await {
+                    Err(Error::NoQuorum | Error::NoLeader) if self.steps.left() > PAUSE_MAX => {
+                        sleep(LEADER_PAUSE).await
+                    }
+                    answer => return Ok(answer?.result.kvs.pop()),
                 }
-                answer => return Ok(answer?.result.kvs.pop()),
             }
-        }
+        })
     }
 
     /// Writes `value` if the key is still `old`. Returns `None` if it is not.
-    async fn replace(
+    fn replace(
         &mut self,
         old: Option<KeyValue>,
         value: Bytes,
-    ) -> Result<Option<WriteAnswer<TxnResult>>, Error> {
-        let key = self.key.clone();
-        // Unlike the value and the version, the revision also differs after the key was deleted and created again.
-        let (unchanged, lease) = match old {
-            Some(old) => (Compare::mod_revision(old.key, old.mod_revision), old.lease),
-            None => (Compare::missing(key.clone()), 0),
-        };
-        let put = Op::Put(Put { key, value, lease, prev_kv: false });
-        let txn = Txn { compares: vec![unchanged], then_ops: vec![put], else_ops: Vec::new() };
-        self.ended_lease = None;
-        match self.api.txn_with(txn, self.steps.guarded()).await {
-            Ok(answer) => Ok(answer.result.succeeded.then_some(answer)),
-            // The key is about to be deleted with its lease. After a restore, that takes one more time to live.
-            Err(Error::LeaseNotFound(lease)) => {
-                self.ended_lease = Some(lease);
-                Ok(None)
+    ) -> BoxFuture<'_, Result<Option<WriteAnswer<TxnResult>>, Error>> {
+        Box::pin(async move {
+            let key = self.key.clone();
+            // Unlike the value and the version, the revision also differs after the key was deleted and created again.
+            let (unchanged, lease) = match old {
+                Some(old) => (Compare::mod_revision(old.key, old.mod_revision), old.lease),
+                None => (Compare::missing(key.clone()), 0),
+            };
+            let put = Op::Put(Put { key, value, lease, prev_kv: false });
+            let txn = Txn { compares: vec![unchanged], then_ops: vec![put], else_ops: Vec::new() };
+            self.ended_lease = None;
+            match self.api.txn_with(txn, self.steps.guarded()).await {
+                Ok(answer) => Ok(answer.result.succeeded.then_some(answer)),
+                // The key is about to be deleted with its lease. After a restore, that takes one more time to live.
+                Err(Error::LeaseNotFound(lease)) => {
+                    self.ended_lease = Some(lease);
+                    Ok(None)
+                }
+                Err(error) => Err(error),
             }
-            Err(error) => Err(error),
-        }
+        })
     }
 
     /// Pauses after a conflict. The pause is random, and proportional to the time of the last `attempt`, so that
     /// it suits both an embedded node and a distant cluster.
-    async fn back_off(&mut self, attempt: Duration) -> Result<(), Error> {
-        let longest = attempt.saturating_mul(1 << self.conflicts.min(DOUBLINGS_MAX)).min(PAUSE_MAX);
-        let pause = longest.mul_f64(f64::from(self.api.env().random() as u32) / f64::from(u32::MAX));
-        self.conflicts = self.conflicts.saturating_add(1);
-        let key = printable(&self.key);
-        self.steps.check_time(pause + attempt, || match self.ended_lease {
+    fn back_off(&mut self, attempt: Duration) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let longest = attempt.saturating_mul(1 << self.conflicts.min(DOUBLINGS_MAX)).min(PAUSE_MAX);
+            let pause = longest.mul_f64(f64::from(self.api.env().random() as u32) / f64::from(u32::MAX));
+            self.conflicts = self.conflicts.saturating_add(1);
+            let key = printable(&self.key);
+            self.steps.check_time(pause + attempt, || match self.ended_lease {
             Some(lease) => format!(
                 "key {key} to be deleted with its lease {lease}, which has ended or comes from a backup: put the key to \
                  replace its lease"
             ),
             None => format!("other writers to leave key {key} alone (conflicts: {})", self.conflicts),
         })?;
-        sleep(pause).await;
-        Ok(())
+            sleep(pause).await;
+            Ok(())
+        })
     }
 }

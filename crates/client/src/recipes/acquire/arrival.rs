@@ -9,12 +9,14 @@ use quorate_types::{
 use tokio::task::coop::consume_budget;
 
 use crate::{
-    api::Api,
+    any_store::AnyStore,
     recipes::{
-        KeptLease, LockOptions,
+        LockOptions,
         entry::{OwnEntry, queue_is_empty},
+        keeper::OwnedLease,
         leaving::call_timeout,
-        lock::{self, CleanUp, Waiter},
+        lock::{self, CleanUp},
+        waiter::WaitingCall,
     },
 };
 
@@ -28,21 +30,21 @@ pub(super) struct Arrival {
 }
 
 impl Arrival {
-    pub async fn into_waiter<A: Api>(self, api: &A) -> Result<Waiter<A>, Error> {
+    pub async fn into_waiter(self, api: &AnyStore) -> Result<WaitingCall, Error> {
         match self.written {
-            Some(answer) => Ok(Waiter::new(api, OwnEntry::written(api, self.acquire, answer))),
-            None => lock::acquire_with(api, self.acquire, CleanUp::Lease, CallOptions::default()).await,
+            Some(answer) => Ok(WaitingCall::new(api, OwnEntry::written(api, self.acquire, answer))),
+            None => lock::join_queue(api, self.acquire, CleanUp::Lease, CallOptions::default()).await,
         }
     }
 }
 
 /// Grants a lease and joins the lock's queue. While the lease may exist, it is in `lease`, so that the caller can revoke
 /// it even after an error, or after dropping this future.
-pub(super) async fn arrive<A: Api>(
-    api: &A,
+pub(super) async fn arrive(
+    api: &AnyStore,
     options: &LockOptions,
     time_left: Option<Duration>,
-    lease: &mut Option<KeptLease<A>>,
+    lease: &mut Option<OwnedLease>,
 ) -> Result<Arrival, Error> {
     consume_budget().await;
     let LockOptions { name, mode, ttl, value, .. } = options.clone();
@@ -59,7 +61,7 @@ pub(super) async fn arrive<A: Api>(
     let sent = api.env().now();
     // The cluster stores whole milliseconds.
     let stored_ttl = ttl - Duration::from_nanos((ttl.subsec_nanos() % 1_000_000).into());
-    let requested = lease.insert(KeptLease::requested(api, Granted { id, ttl: stored_ttl }, sent));
+    let requested = lease.insert(OwnedLease::requested(api, Granted { id, ttl: stored_ttl }, sent));
     let timeout = call_timeout(api, time_left);
     match api.leased_txn_within(Grant { id, ttl, session: false }, txn, timeout).await {
         Ok(answer) => {
@@ -76,6 +78,6 @@ pub(super) async fn arrive<A: Api>(
     }
     // The combined write was refused. Fall back to granting the lease and joining the queue in separate writes, which
     // every member supports, and which each report their own error.
-    let granted = KeptLease::grant(api, ttl, CallOptions { timeout, ..CallOptions::default() }).await?;
+    let granted = OwnedLease::grant(api, ttl, CallOptions { timeout, ..CallOptions::default() }).await?;
     Ok(Arrival { acquire: Acquire { session: lease.insert(granted).id(), ..acquire }, written: None })
 }

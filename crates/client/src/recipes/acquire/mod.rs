@@ -7,9 +7,16 @@ mod arrival;
 pub(super) mod decision;
 mod interruptions;
 
-use std::{future::Future, pin::pin, time::Duration};
+use std::{
+    future::Future,
+    pin::{Pin, pin},
+    time::Duration,
+};
 
-use futures::{FutureExt, future::Shared};
+use futures::{
+    FutureExt,
+    future::{BoxFuture, Shared},
+};
 use quorate_types::{Error, Held, LockProgress};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -22,13 +29,18 @@ pub use self::{
     interruptions::{Interruptions, log_interruptions},
 };
 use super::{
-    KeptLease, LockGuard, LockOptions, Recipes,
+    LockGuard, LockOptions,
     backoff::Backoff,
     holders::dismissal,
+    holding::Holding,
+    keeper::OwnedLease,
     leaving::{LEAVING_TIME_MAX, leave, leave_queue},
-    lock::Waiter,
+    waiter::WaitingCall,
 };
-use crate::api::Api;
+use crate::{
+    any_store::{AnyStore, erase},
+    api::Api,
+};
 
 /// How long a waiter whose time is up still waits for its first read of the queue. Without that read, a very short wait
 /// could not tell a busy lock from an outage. The rest of [`LEAVING_TIME_MAX`] is for leaving.
@@ -45,82 +57,90 @@ const FIRST_LOOK_TIME_MAX: Duration = Duration::from_millis(350);
 pub async fn acquire<A: Api>(
     api: &A,
     options: LockOptions,
-    mut policy: Policy,
+    policy: Policy,
     stop: impl Future<Output = ()> + Send,
     mut report: impl FnMut(Result<&LockProgress, &Error>) + Send,
 ) -> Result<LockGuard<A>, Miss> {
-    if options.wait == Some(Duration::ZERO) {
-        let guard = tokio::select! {
-            biased;
-            guard = api.try_lock(options).boxed() => guard.map_err(Miss::Failed)?.ok_or(Miss::Busy)?,
-            // A cluster that responds finishes the attempt in this time, and no entry is left behind.
-            () = stop.then(|()| sleep(LEAVING_TIME_MAX)) => return Err(Miss::Stopped { maybe_committed: true }),
-        };
-        report(Ok(&LockProgress::Granted(guard.held().clone())));
-        return Ok(guard);
-    }
-    policy.waits_for_cluster |= options.wait.is_some();
-    let (began, time_up) = (Instant::now(), sleep(options.wait.unwrap_or(Duration::MAX)));
-    let dismissed = dismissal(api).shared();
-    let end = async {
-        let deadline = time_up.deadline();
-        tokio::select! {
-            biased;
-            () = stop => (End::Stopped, Instant::now().min(deadline)),
-            () = dismissed.clone() => (End::Stopped, Instant::now().min(deadline)),
-            () = time_up => (End::TimeUp, deadline),
-        }
-    };
-    let record = Record::new(policy, api.fails_over());
-    let mut wait = Wait { api, options, began, end: end.shared(), record, report };
-    let mut backoff = Backoff::default();
-    loop {
-        match wait.record.next_step() {
-            Step::Join => {
-                // Boxing keeps the future of an application that awaits this function below the compiler's recursion
-                // limit for nested types.
-                if let Some(guard) = Box::pin(wait.attempt()).await {
-                    return Ok(guard);
-                }
-            }
-            Step::Pause(error) => {
-                (wait.report)(Err(&error));
-                let event = tokio::select! {
-                    biased;
-                    (end, _) = wait.end.clone() => Event::Ended(end),
-                    () = backoff.pause(api, &error) => Event::Paused,
-                };
-                wait.record.note(event);
-            }
-            Step::GiveUp(Miss::Stopped { .. }) if dismissed.peek().is_some() => {
-                return Err(Miss::Failed(Error::ShuttingDown));
-            }
-            Step::GiveUp(miss) => return Err(miss),
-        }
-    }
+    wait_for_lock(&erase(api), options, policy, pin!(stop), &mut report).await.map(LockGuard::new)
 }
 
-struct Wait<'a, A, E: Future, R> {
-    api: &'a A,
+type Stop<'a> = Pin<&'a mut (dyn Future<Output = ()> + Send)>;
+type Report<'a> = &'a mut (dyn FnMut(Result<&LockProgress, &Error>) + Send);
+
+fn wait_for_lock<'a>(
+    api: &'a AnyStore,
+    options: LockOptions,
+    mut policy: Policy,
+    stop: Stop<'a>,
+    report: Report<'a>,
+) -> BoxFuture<'a, Result<Holding, Miss>> {
+    Box::pin(async move {
+        if options.wait == Some(Duration::ZERO) {
+            let holding = tokio::select! {
+                biased;
+                holding = Holding::if_free(api, options) => holding.map_err(Miss::Failed)?.ok_or(Miss::Busy)?,
+                // A cluster that responds finishes the attempt in this time, and no entry is left behind.
+                () = stop.then(|()| sleep(LEAVING_TIME_MAX)) => return Err(Miss::Stopped { maybe_committed: true }),
+            };
+            report(Ok(&LockProgress::Granted(holding.held.clone())));
+            return Ok(holding);
+        }
+        policy.waits_for_cluster |= options.wait.is_some();
+        let (began, time_up) = (Instant::now(), sleep(options.wait.unwrap_or(Duration::MAX)));
+        let dismissed = dismissal(api).shared();
+        let end = async {
+            let deadline = time_up.deadline();
+            tokio::select! {
+                biased;
+                () = stop => (End::Stopped, Instant::now().min(deadline)),
+                () = dismissed.clone() => (End::Stopped, Instant::now().min(deadline)),
+                () = time_up => (End::TimeUp, deadline),
+            }
+        };
+        let record = Record::new(policy, api.fails_over());
+        let mut wait = Wait { api, options, began, end: end.shared(), record, report };
+        let mut backoff = Backoff::default();
+        loop {
+            match wait.record.next_step() {
+                Step::Join => {
+                    if let Some(holding) = wait.attempt().await {
+                        return Ok(holding);
+                    }
+                }
+                Step::Pause(error) => {
+                    (wait.report)(Err(&error));
+                    let event = tokio::select! {
+                        biased;
+                        (end, _) = wait.end.clone() => Event::Ended(end),
+                        () = backoff.pause(api, &error) => Event::Paused,
+                    };
+                    wait.record.note(event);
+                }
+                Step::GiveUp(Miss::Stopped { .. }) if dismissed.peek().is_some() => {
+                    return Err(Miss::Failed(Error::ShuttingDown));
+                }
+                Step::GiveUp(miss) => return Err(miss),
+            }
+        }
+    })
+}
+
+struct Wait<'a, E: Future> {
+    api: &'a AnyStore,
     options: LockOptions,
     began: Instant,
     /// Resolves to what has ended the wait, and when.
     end: Shared<E>,
     record: Record,
-    report: R,
+    report: Report<'a>,
 }
 
-impl<A, E, R> Wait<'_, A, E, R>
-where
-    A: Api,
-    E: Future<Output = (End, Instant)>,
-    R: FnMut(Result<&LockProgress, &Error>),
-{
+impl<E: Future<Output = (End, Instant)>> Wait<'_, E> {
     /// Makes one attempt. Unless it gets the lock, it leaves the queue, and records what has happened.
-    async fn attempt(&mut self) -> Option<LockGuard<A>> {
+    async fn attempt(&mut self) -> Option<Holding> {
         let mut lease = None;
         match self.join_and_wait(&mut lease).await {
-            Ok(Some(held)) => return lease.map(|lease| LockGuard::new(lease, held)),
+            Ok(Some(held)) => return lease.map(|lease| Holding::new(lease, held)),
             Ok(None) => {}
             Err(error) => self.record.note(Event::Failed(error)),
         }
@@ -137,7 +157,7 @@ where
     }
 
     /// Returns `None` if the wait ends first. The attempt's lease is put into `lease` as soon as it may exist.
-    async fn join_and_wait(&mut self, lease: &mut Option<KeptLease<A>>) -> Result<Option<Held>, Error> {
+    async fn join_and_wait(&mut self, lease: &mut Option<OwnedLease>) -> Result<Option<Held>, Error> {
         let (end, time_left) =
             (self.end.clone(), self.options.wait.map(|wait| wait.saturating_sub(self.began.elapsed())));
         let arrival = {
@@ -176,9 +196,9 @@ where
     /// Waits for the grant, and reports each position from `progress` on.
     async fn wait_in_queue(
         &mut self,
-        mut waiter: Waiter<A>,
+        mut waiter: WaitingCall,
         mut progress: LockProgress,
-        lease: &KeptLease<A>,
+        lease: &OwnedLease,
     ) -> Result<Held, Error> {
         let mut renewal_errors = lease.renewal_errors();
         loop {

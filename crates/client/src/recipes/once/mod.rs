@@ -23,7 +23,7 @@ pub use self::record::{LastRun, RunState};
 #[doc(hidden)]
 pub use self::{job::Job, record::Success};
 use super::{LockOptions, Recipes, Tenure, backoff::Backoff, leaving::call_timeout, lock::check_name};
-use crate::api::Api;
+use crate::{any_store::erase, api::Api};
 
 /// A success that lies this far in the future, and more than a period, shows that a clock is wrong.
 const SKEW_MAX: TimeDelta = TimeDelta::minutes(15);
@@ -161,7 +161,8 @@ impl JobAttempt {
         wait: &mut Option<Duration>,
     ) -> Result<Option<LastRun>, Error> {
         let began = api.env().now();
-        let due = self.is_due_within(api, call_timeout(api, wait.filter(|wait| !wait.is_zero()))).await;
+        let due =
+            self.is_due_within(api, call_timeout(&erase(api), wait.filter(|wait| !wait.is_zero()))).await;
         *wait = wait.map(|wait| wait.saturating_sub(api.env().now().since(began)));
         match due {
             Ok(Due::No(run)) => Ok(Some(run)),
@@ -225,7 +226,7 @@ impl JobAttempt {
             match api.put_with(put.clone(), options).await {
                 Err(lost @ Error::LockLost { .. }) => return Err(lost),
                 Err(error) if error.can_heal(api.fails_over()) && tenure.is_held() => {
-                    backoff.pause(api, &error).await;
+                    backoff.pause(tenure.any_store(), &error).await;
                 }
                 written => return written.map(drop),
             }

@@ -16,7 +16,7 @@
 mod wait;
 
 use bytes::Bytes;
-use futures::{StreamExt, TryFutureExt};
+use futures::{StreamExt, TryFutureExt, future::BoxFuture};
 use quorate_types::{
     CallOptions, Error, Header, KeyRange, LeaseId, LockKey, LockMode, Revision, Watch, mutant::Mutant,
 };
@@ -27,7 +27,10 @@ use super::{
     backoff::{Backoff, retry},
     queue::{self, Awaited, Blocker, Entry, NEWEST_ENTRIES, Query, Queue},
 };
-use crate::api::{Api, WatchStream};
+use crate::{
+    any_store::{AnyStore, erase},
+    api::{Api, WatchStream},
+};
 
 /// The base interval at which a waiter rereads the queue. Waiters poll because a partitioned member cannot
 /// notify its watchers. A waiter with n entries ahead polls every n + 1 intervals, so those near the front
@@ -69,8 +72,8 @@ pub struct Standing {
 }
 
 /// Follows an entry to the front of its queue. It only reads and watches.
-pub struct QueueWatcher<A> {
-    api: A,
+pub struct QueueWatcher {
+    api: AnyStore,
     entry: WatchedEntry,
     /// The watches that wait for the blocker to be deleted.
     wait: Option<Wait>,
@@ -82,16 +85,14 @@ pub struct QueueWatcher<A> {
 
 // The async methods take `&mut self` so that their futures are `Send`. With `&self` they would not be,
 // because a [`WatchStream`] is not `Sync`.
-impl<A: Api> QueueWatcher<A> {
+impl QueueWatcher {
     /// `written_at` is the revision at which this call wrote the entry, or 0 if it found the entry.
-    pub fn new(api: &A, entry: WatchedEntry, written_at: Revision) -> Self {
-        QueueWatcher {
-            api: api.clone(),
-            entry,
-            wait: None,
-            changed_at: written_at,
-            backoff: Backoff::default(),
-        }
+    pub fn new(api: &impl Api, entry: WatchedEntry, written_at: Revision) -> Self {
+        QueueWatcher::on(erase(api), entry, written_at)
+    }
+
+    pub(super) fn on(api: AnyStore, entry: WatchedEntry, written_at: Revision) -> Self {
+        QueueWatcher { api, entry, wait: None, changed_at: written_at, backoff: Backoff::default() }
     }
 
     /// Reads the queue. If the entry was blocked at the last read, first waits until that may have changed. Retries
@@ -99,46 +100,48 @@ impl<A: Api> QueueWatcher<A> {
     ///
     /// # Errors
     /// Those of [`QueueWatcher::why_deleted`], once the entry is gone.
-    pub async fn next(&mut self) -> Result<Standing, Error> {
-        if let Some(wait) = &mut self.wait {
-            let woken = wait.woken(&self.api).await;
-            self.wait = None;
-            match woken {
-                Woken::Free(header) => return Ok(Standing { header, position: None }),
-                Woken::ReadQueue { changed_at } => {
-                    (self.changed_at, self.backoff) = (changed_at, Backoff::default())
+    pub fn next(&mut self) -> BoxFuture<'_, Result<Standing, Error>> {
+        Box::pin(async move {
+            if let Some(wait) = &mut self.wait {
+                let woken = wait.woken(&self.api).await;
+                self.wait = None;
+                match woken {
+                    Woken::Free(header) => return Ok(Standing { header, position: None }),
+                    Woken::ReadQueue { changed_at } => {
+                        (self.changed_at, self.backoff) = (changed_at, Backoff::default())
+                    }
+                    Woken::OwnEntryDeleted => return Err(self.why_deleted().await),
+                    Woken::WatchFailed(error) => self.backoff.pause_after(&self.api, error).await?,
                 }
-                Woken::OwnEntryDeleted => return Err(self.why_deleted().await),
-                Woken::WatchFailed(error) => self.backoff.pause_after(&self.api, error).await?,
             }
-        }
-        let (mode, any_key) = match self.entry.blocked_by {
-            BlockedBy::Entries(mode) => (mode, false),
-            BlockedBy::AnyKey => (LockMode::Exclusive, true),
-        };
-        let (created_until, min_revision) = (self.entry.token, std::mem::take(&mut self.changed_at));
-        let newest =
-            Some(if mode == LockMode::Exclusive { NEWEST_ENTRIES_IF_EXCLUSIVE } else { NEWEST_ENTRIES });
-        let mut query =
-            Query { created_until, min_revision, newest, any_key, ..Query::new(&self.entry.name) };
-        loop {
-            let Queue { header, entries, skipped, .. } = self.read_ahead(&query).await?;
-            let position = skipped + entries.len() as u64;
-            match queue::blocker(mode, &entries) {
-                Some(blocker) => {
-                    let awaited = if any_key {
-                        Awaited::Blocker(blocker)
-                    } else {
-                        queue::awaited(mode, blocker, entries, skipped)
-                    };
-                    self.wait = Some(self.wait_for(awaited, header.revision, position));
-                    return Ok(Standing { header, position: Some(position) });
+            let (mode, any_key) = match self.entry.blocked_by {
+                BlockedBy::Entries(mode) => (mode, false),
+                BlockedBy::AnyKey => (LockMode::Exclusive, true),
+            };
+            let (created_until, min_revision) = (self.entry.token, std::mem::take(&mut self.changed_at));
+            let newest =
+                Some(if mode == LockMode::Exclusive { NEWEST_ENTRIES_IF_EXCLUSIVE } else { NEWEST_ENTRIES });
+            let mut query =
+                Query { created_until, min_revision, newest, any_key, ..Query::new(&self.entry.name) };
+            loop {
+                let Queue { header, entries, skipped, .. } = self.read_ahead(&query).await?;
+                let position = skipped + entries.len() as u64;
+                match queue::blocker(mode, &entries) {
+                    Some(blocker) => {
+                        let awaited = if any_key {
+                            Awaited::Blocker(blocker)
+                        } else {
+                            queue::awaited(mode, blocker, entries, skipped)
+                        };
+                        self.wait = Some(self.wait_for(awaited, header.revision, position));
+                        return Ok(Standing { header, position: Some(position) });
+                    }
+                    None if skipped == 0 => return Ok(Standing { header, position: None }),
+                    // The entries just ahead do not block the waiter, but older ones may.
+                    None => query.newest = None,
                 }
-                None if skipped == 0 => return Ok(Standing { header, position: None }),
-                // The entries just ahead do not block the waiter, but older ones may.
-                None => query.newest = None,
             }
-        }
+        })
     }
 
     /// Reads the queue, and keeps only the entries ahead of the waiter's own.
@@ -206,15 +209,17 @@ impl<A: Api> QueueWatcher<A> {
 
     /// Finds out why the entry is gone. Returns `LeaseNotFound` if its lease has ended, and `LockLost` if only its key
     /// was deleted.
-    pub async fn why_deleted(&mut self) -> Error {
-        let lease = || self.api.time_to_live(self.entry.lease, None, CallOptions::default());
-        match retry(&self.api, lease).await {
-            Ok(_) => Error::LockLost {
-                owner_key: self.entry.key.clone(),
-                token: self.entry.token,
-                current_token: 0,
-            },
-            Err(error) => error,
-        }
+    pub fn why_deleted(&mut self) -> BoxFuture<'_, Error> {
+        Box::pin(async move {
+            let lease = || self.api.time_to_live(self.entry.lease, None, CallOptions::default());
+            match retry(&self.api, lease).await {
+                Ok(_) => Error::LockLost {
+                    owner_key: self.entry.key.clone(),
+                    token: self.entry.token,
+                    current_token: 0,
+                },
+                Err(error) => error,
+            }
+        })
     }
 }

@@ -10,7 +10,8 @@ use tokio::time::{Duration, Instant, sleep_until, timeout_at};
 
 use super::POLL_INTERVAL;
 use crate::{
-    api::{Api, WatchStream},
+    any_store::AnyStore,
+    api::WatchStream,
     env::{Env, Moment},
 };
 
@@ -38,7 +39,7 @@ pub(super) enum Wait {
 
 impl Wait {
     /// Resolves when the wait ends. Cancel-safe.
-    pub async fn woken(&mut self, api: &impl Api) -> Woken {
+    pub async fn woken(&mut self, api: &AnyStore) -> Woken {
         match self {
             Wait::Next(next) => next.woken(api.env()).await,
             Wait::Behind(behind) => behind.woken(api).await,
@@ -126,7 +127,7 @@ pub(super) struct Behind {
 }
 
 impl Behind {
-    async fn woken(&mut self, api: &impl Api) -> Woken {
+    async fn woken(&mut self, api: &AnyStore) -> Woken {
         loop {
             let mut changed_at = 0;
             tokio::select! {
@@ -165,7 +166,7 @@ impl Behind {
 }
 
 /// Returns true if `key` exists, or if a temporary error prevents reading it. Returns false if `key` is `None`.
-async fn may_exist(api: &impl Api, key: Option<KeyRange>) -> bool {
+async fn may_exist(api: &AnyStore, key: Option<KeyRange>) -> bool {
     let Some(key) = key else { return false };
     let range = Range { count_only: true, ..Range::new(key) };
     let read = api.range_with(range, Level::Linearizable.into(), CallOptions::default()).await;

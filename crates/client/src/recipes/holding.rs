@@ -1,0 +1,72 @@
+//! A lock that is held under a lease of its own. [`LockGuard`](super::LockGuard) is its public type.
+
+use futures::future::BoxFuture;
+use quorate_types::{Acquire, CallOptions, Error, Guard, Held};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{
+    LockOptions, Loss,
+    keeper::OwnedLease,
+    lock::{self, CleanUp},
+};
+use crate::any_store::AnyStore;
+
+pub(super) struct Holding {
+    /// The task that notices when the holder's key is gone.
+    follower: AbortOnDropHandle<()>,
+    pub lease: OwnedLease,
+    pub held: Held,
+}
+
+impl Holding {
+    /// [`OwnedLease::hold`] must have succeeded for `lease`.
+    pub fn new(lease: OwnedLease, held: Held) -> Holding {
+        lease.share().owner_key.get_or_init(|| held.owner_key.clone());
+        let follower = AbortOnDropHandle::new(tokio::spawn(lease.share().follow_entry(held.guard())));
+        Holding { follower, lease, held }
+    }
+
+    /// Takes a lock without waiting. Returns `None` if it is not free.
+    pub fn if_free(api: &AnyStore, options: LockOptions) -> BoxFuture<'_, Result<Option<Holding>, Error>> {
+        Box::pin(async move {
+            let LockOptions { name, mode, ttl, value, .. } = options;
+            let lease = OwnedLease::grant(api, ttl, CallOptions::default()).await?;
+
+            let acquire = Acquire { name, session: lease.id(), mode, value };
+            let (_, held) = lock::take_if_free(api, acquire, CleanUp::Lease, CallOptions::default()).await?;
+            let Some(held) = held else {
+                lease.revoke().await;
+                return Ok(None);
+            };
+
+            lease.hold().await?;
+            Ok(Some(Holding::new(lease, held)))
+        })
+    }
+
+    /// Releases the lock and revokes its lease in one write.
+    pub fn release(mut self) -> BoxFuture<'static, Result<(), Error>> {
+        Box::pin(async move {
+            let is_key_gone = self.lease.loss() == Some(Loss::KeyDeleted);
+            self.follower.abort();
+            self.lease.begin_release();
+
+            let options = CallOptions { guards: vec![self.held.guard()], ..CallOptions::default() };
+            let released = self.lease.api().revoke(self.lease.id(), options).await;
+            if let Ok(_) | Err(Error::LockLost { .. }) = &released {
+                self.lease.disarm();
+            }
+
+            match released {
+                // The store accepts the guard of a key that has moved to another lease.
+                Ok(_) if is_key_gone => Err(lock_lost(self.held.guard())),
+                released => released.map(drop),
+            }
+        })
+    }
+}
+
+/// The error of a holder that has lost its lock, and does not know who has it now.
+pub(super) fn lock_lost(guard: Guard) -> Error {
+    Error::LockLost { owner_key: guard.owner_key, token: guard.fencing_token, current_token: 0 }
+}
