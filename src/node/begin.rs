@@ -56,18 +56,24 @@ impl Node {
         Node::start_cancellable(PeerAccess::of_embedded(&config), config.with_absolute_paths())
     }
 
-    pub(crate) async fn start_cancellable(access: PeerAccess, config: Config) -> Result<Node, StartError> {
-        unattended::await_all(config.shutdown_timeout).await;
-        quorate_node::warn_about_plaintext(&config.clone().with_plain_addresses());
-        let abandoned = CancellationToken::new();
-        let _on_drop = abandoned.clone().drop_guard();
-        let starting =
-            quorate_node::Node::start_with(access, Arc::new(Disks), Env::real(), config, abandoned);
-        // A member that has started, but that nobody waits for, shuts down again.
-        let started = unattended::complete(starting.map_ok(|inner| Node { inner }.scoped()).boxed()).await;
-        let node = started.ok_or(Error::ShuttingDown)??.unscoped();
-        node.inner.fail_with_runtime();
-        Ok(node)
+    pub(crate) fn start_cancellable(
+        access: PeerAccess,
+        config: Config,
+    ) -> BoxFuture<'static, Result<Node, StartError>> {
+        Box::pin(async move {
+            unattended::await_all(config.shutdown_timeout).await;
+            quorate_node::warn_about_plaintext(&config.clone().with_plain_addresses());
+            let abandoned = CancellationToken::new();
+            let _on_drop = abandoned.clone().drop_guard();
+            let starting =
+                quorate_node::Node::start_with(access, Arc::new(Disks), Env::real(), config, abandoned);
+            // A member that has started, but that nobody waits for, shuts down again.
+            let started =
+                unattended::complete(starting.map_ok(|inner| Node { inner }.scoped()).boxed()).await;
+            let node = started.ok_or(Error::ShuttingDown)??.unscoped();
+            node.inner.fail_with_runtime();
+            Ok(node)
+        })
     }
 
     /// Starts a member with injected storage, clock, network and source of random numbers. Its

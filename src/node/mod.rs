@@ -15,7 +15,7 @@ mod unattended;
 
 use std::fmt;
 
-use futures::{FutureExt, TryFutureExt};
+use futures::{FutureExt, future::BoxFuture};
 use quorate_config::Config;
 pub use quorate_node::{
     Conflict, ConflictCause, Disks, FreeSpace, LOG_FORMAT, Load, Origin, QueueLoad, RestorePoint,
@@ -189,10 +189,7 @@ impl Node {
     /// [`Error::Stopped`] if Raft or the log did not close cleanly, or the disk was not synced in time.
     /// Acknowledged writes are safe, and the member recovers at its next start.
     pub async fn shutdown(&self) -> Result<(), Error> {
-        let node = self.inner.clone();
-        unattended::complete(async move { node.shutdown().await }.boxed())
-            .await
-            .unwrap_or(Err(Error::ShuttingDown))
+        self.stop(Ending::Shutdown).await
     }
 
     /// Leaves the cluster for good, and shuts down. Call it instead of [`Node::shutdown`] on a replica that will not
@@ -210,8 +207,24 @@ impl Node {
     /// other errors of [`Node::change_members`], the member keeps running. Unless it could foresee the error, its locks,
     /// elections and registrations have ended, so start them again.
     pub async fn leave(&self) -> Result<(), Error> {
-        let node = self.inner.clone();
-        let leaving = async move { node.leave().and_then(|()| node.shutdown()).await };
-        unattended::complete(leaving.boxed()).await.unwrap_or(Err(Error::ShuttingDown))
+        self.stop(Ending::Leave).await
     }
+
+    /// Stops the member, even if the caller stops waiting.
+    fn stop(&self, ending: Ending) -> BoxFuture<'static, Result<(), Error>> {
+        let node = self.inner.clone();
+        let stopping = async move {
+            if ending == Ending::Leave {
+                node.leave().await?;
+            }
+            node.shutdown().await
+        };
+        Box::pin(async { unattended::complete(stopping.boxed()).await.unwrap_or(Err(Error::ShuttingDown)) })
+    }
+}
+
+#[derive(PartialEq)]
+enum Ending {
+    Shutdown,
+    Leave,
 }

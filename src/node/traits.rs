@@ -1,6 +1,4 @@
 //! The traits that [`Node`] shares with the client.
-//!
-//! The futures of writes are boxed, because their depth would count toward the compiler's limit in every program.
 // A method that kept its default would bypass the member's own version.
 #![warn(clippy::missing_trait_methods)]
 
@@ -34,7 +32,7 @@ impl KvApi for Node {
     }
 
     fn put_with(&self, put: Put, options: CallOptions) -> impl AsyncResult<WriteAnswer<Option<KeyValue>>> {
-        Box::pin(self.inner.put_with(put, options))
+        self.inner.put_with(put, options)
     }
 
     fn delete_with(
@@ -42,25 +40,25 @@ impl KvApi for Node {
         delete: Delete,
         options: CallOptions,
     ) -> impl AsyncResult<WriteAnswer<DeleteResult>> {
-        Box::pin(self.inner.delete_with(delete, options))
+        self.inner.delete_with(delete, options)
     }
 
     fn txn_with(&self, txn: Txn, options: CallOptions) -> impl AsyncResult<WriteAnswer<TxnResult>> {
-        Box::pin(self.inner.txn_with(txn, options))
+        self.inner.txn_with(txn, options)
     }
 
     fn compact(&self, revision: Revision, options: CallOptions) -> impl AsyncResult<WriteAnswer<()>> {
-        Box::pin(self.inner.compact(revision, options))
+        self.inner.compact(revision, options)
     }
 }
 
 impl LeaseApi for Node {
     fn grant(&self, grant: Grant, options: CallOptions) -> impl AsyncResult<WriteAnswer<Granted>> {
-        Box::pin(self.inner.grant(grant, options))
+        self.inner.grant(grant, options)
     }
 
     fn revoke(&self, lease: LeaseId, options: CallOptions) -> impl AsyncResult<WriteAnswer<Revoked>> {
-        Box::pin(self.inner.revoke(lease, options))
+        self.inner.revoke(lease, options)
     }
 
     fn keep_alive(&self, lease: LeaseId, options: CallOptions) -> impl AsyncResult<KeptAlive> {
@@ -167,7 +165,7 @@ impl Api for Node {
     }
 
     fn leased_txn(&self, grant: Grant, txn: Txn) -> impl AsyncResult<WriteAnswer<TxnResult>> {
-        Box::pin(self.inner.leased_txn(grant, txn))
+        self.inner.leased_txn(grant, txn)
     }
 
     fn leased_txn_within(
@@ -176,6 +174,6 @@ impl Api for Node {
         txn: Txn,
         timeout: Option<Duration>,
     ) -> impl AsyncResult<WriteAnswer<TxnResult>> {
-        Box::pin(self.inner.leased_txn_within(grant, txn, timeout))
+        self.inner.leased_txn_within(grant, txn, timeout)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{fmt, net::SocketAddr, time::Duration};
 
+use futures::future::BoxFuture;
 use quorate_api::ClientPort;
 use quorate_types::Error;
 use tokio::task::JoinHandle;
@@ -144,13 +145,15 @@ pub(super) async fn wait_for_end(node: &Node, shutdown: impl Future<Output = ()>
 }
 
 /// Shuts down the node. The timeout applies only if the node exceeds its own `shutdown_timeout`.
-pub(super) async fn shut_down(node: &Node) -> Result<(), ServerError> {
-    if node.inner.stopping().is_cancelled() {
-        return Ok(()); // The program has shut it down itself.
-    }
-    let late = |_| Err(Error::deadline("the node to shut down"));
-    tokio::time::timeout(node.config().shutdown_timeout + BACKSTOP, node.shutdown())
-        .await
-        .unwrap_or_else(late)
-        .map_err(ServerError::Shutdown)
+pub(super) fn shut_down(node: &Node) -> BoxFuture<'_, Result<(), ServerError>> {
+    Box::pin(async move {
+        if node.inner.stopping().is_cancelled() {
+            return Ok(()); // The program has shut it down itself.
+        }
+        let late = |_| Err(Error::deadline("the node to shut down"));
+        tokio::time::timeout(node.config().shutdown_timeout + BACKSTOP, node.shutdown())
+            .await
+            .unwrap_or_else(late)
+            .map_err(ServerError::Shutdown)
+    })
 }

@@ -53,6 +53,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use quorate_common::pb::{
     DESCRIPTORS,
@@ -138,35 +139,40 @@ pub fn message_bytes_max(limits: &Limits) -> usize {
 
 /// Creates the services that `node` exposes on `port`: all [`SERVICES`], the etcd API,
 /// health, reflection, and the operator pages. The health service initially reports `NOT_SERVING`.
-pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Services>>, HealthSwitch) {
-    let bytes_max = node.limits().request_bytes_max;
-    let handlers = Handlers {
-        node: node.clone(),
-        connections: port.connections.clone(),
-        commit: port.commit,
-        calls: port.calls.clone(),
-    };
-    let (health, health_service) = HealthSwitch::new().await;
-    let others = Routes::new(health_service.max_decoding_message_size(bytes_max))
-        .add_service(LeaseServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
-        .add_service(LeasedKvServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
-        .add_service(SessionServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
-        .add_service(WatchServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
-        .add_service(LockServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
-        .add_service(ElectionServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
-        .add_service(AuthServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
-        .add_service(AuthAdminServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
-        .add_service(ClusterServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
-        .add_service(MaintenanceServer::new(handlers.clone()).max_decoding_message_size(bytes_max));
-    let etcd = etcd::Etcd::new(node);
-    let others = etcd.add_to(others);
-    let kv = KvServer::new(handlers.clone()).max_decoding_message_size(message_bytes_max(node.limits()));
-    let (kv, etcd_kv) =
-        (FastPath::new(kv, handlers, bytes_max), FastPath::new(etcd.kv(), etcd.clone(), bytes_max));
-    let others = add_reflection(others, bytes_max).prepare();
-    let services = Services { kv, etcd: etcd.clone(), etcd_kv, others };
-    let grpc = RequestService::new(node.config(), services).counting(port.calls.clone()).guarded_by(node);
-    (Pages { grpc, node: node.clone(), port, etcd }, health)
+pub fn services(
+    node: &Node,
+    port: ClientPort,
+) -> BoxFuture<'_, (Pages<RequestService<Services>>, HealthSwitch)> {
+    Box::pin(async move {
+        let bytes_max = node.limits().request_bytes_max;
+        let handlers = Handlers {
+            node: node.clone(),
+            connections: port.connections.clone(),
+            commit: port.commit,
+            calls: port.calls.clone(),
+        };
+        let (health, health_service) = HealthSwitch::new().await;
+        let others = Routes::new(health_service.max_decoding_message_size(bytes_max))
+            .add_service(LeaseServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
+            .add_service(LeasedKvServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
+            .add_service(SessionServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
+            .add_service(WatchServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
+            .add_service(LockServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
+            .add_service(ElectionServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
+            .add_service(AuthServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
+            .add_service(AuthAdminServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
+            .add_service(ClusterServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
+            .add_service(MaintenanceServer::new(handlers.clone()).max_decoding_message_size(bytes_max));
+        let etcd = etcd::Etcd::new(node);
+        let others = etcd.add_to(others);
+        let kv = KvServer::new(handlers.clone()).max_decoding_message_size(message_bytes_max(node.limits()));
+        let (kv, etcd_kv) =
+            (FastPath::new(kv, handlers, bytes_max), FastPath::new(etcd.kv(), etcd.clone(), bytes_max));
+        let others = add_reflection(others, bytes_max).prepare();
+        let services = Services { kv, etcd: etcd.clone(), etcd_kv, others };
+        let grpc = RequestService::new(node.config(), services).counting(port.calls.clone()).guarded_by(node);
+        (Pages { grpc, node: node.clone(), port, etcd }, health)
+    })
 }
 
 /// Adds both versions of server reflection, since many tools support only the older one.

@@ -2,7 +2,7 @@
 
 use std::{future::Future, time::Duration};
 
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use quorate_common::{
     env::{Env, Moment},
     pb::v1,
@@ -28,6 +28,12 @@ pub async fn cooperate() {
     for _ in 0..BUDGET_UNITS {
         consume_budget().await;
     }
+}
+
+/// Hides the type of a request's future, so that only this crate compiles it. `Box::pin` alone keeps the type if the
+/// method returns `impl Future`.
+pub fn boxed<'a, T>(request: impl Future<Output = T> + Send + 'a) -> BoxFuture<'a, T> {
+    Box::pin(request)
 }
 
 /// Refuses a consistency that the gRPC API refuses, so that a program gets the same answer from a client.

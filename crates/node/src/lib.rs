@@ -109,9 +109,10 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use quorate_audit::{AuditLog, AuditedCall};
 use quorate_client::{
-    api::{Api, KvApi, LeaseApi, WatchStream},
+    api::{Api, AsyncResult, KvApi, LeaseApi, WatchStream},
     recipes::Holders,
     requests::Turns,
     session::Sessions,
@@ -355,22 +356,22 @@ impl Api for Node {
         Some(&self.inner.update_turns)
     }
 
-    async fn watch_prompted(&self, watch: Watch, prompt: Arc<Notify>) -> Result<WatchStream, Error> {
-        self.start_prompted_watch(watch, prompt).await
+    fn watch_prompted(&self, watch: Watch, prompt: Arc<Notify>) -> impl AsyncResult<WatchStream> {
+        self.start_prompted_watch(watch, prompt)
     }
 
     fn confirm_ready(&self) -> bool {
         self.inner.base.lifecycle.is_ready()
     }
 
-    async fn leased_txn_within(
+    fn leased_txn_within(
         &self,
         grant: Grant,
         txn: Txn,
         timeout: Option<Duration>,
-    ) -> Result<WriteAnswer<TxnResult>, Error> {
+    ) -> impl AsyncResult<WriteAnswer<TxnResult>> {
         let options = CallOptions { timeout, ..CallOptions::default() };
-        self.grant_and_txn(grant, options.clone(), txn, options).await
+        self.grant_and_txn(grant, options.clone(), txn, options)
     }
 }
 
@@ -379,29 +380,31 @@ impl Node {
     ///
     /// # Errors
     /// Any error from either write. If the transaction is refused, the lease is revoked.
-    pub async fn grant_and_txn(
+    pub fn grant_and_txn(
         &self,
         grant: Grant,
         grant_options: CallOptions,
         txn: Txn,
         txn_options: CallOptions,
-    ) -> Result<WriteAnswer<TxnResult>, Error> {
-        let (grant, txn) = (self.grant(grant, grant_options), self.txn_with(txn, txn_options));
-        let (granted, answer) = if self.inner.leadership.leads() {
-            // The grant is polled first, so it enters the log first. If it fails, so does a put with its lease.
-            tokio::join!(biased; grant, txn)
-        } else {
-            // Two writes that are forwarded at once can reach the leader in either order.
-            (Ok(grant.await?), txn.await)
-        };
-        if let (Ok(granted), Err(error)) = (granted, &answer)
-            && !error.retryable()
-            && !error.is_inconclusive()
-        {
-            // If this fails too, the lease expires.
-            let _ = self.revoke(granted.result.id, CallOptions::default()).await;
-        }
-        answer
+    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
+        Box::pin(async move {
+            let (grant, txn) = (self.grant(grant, grant_options), self.txn_with(txn, txn_options));
+            let (granted, answer) = if self.inner.leadership.leads() {
+                // The grant is polled first, so it enters the log first. If it fails, so does a put with its lease.
+                tokio::join!(biased; grant, txn)
+            } else {
+                // Two writes that are forwarded at once can reach the leader in either order.
+                (Ok(grant.await?), txn.await)
+            };
+            if let (Ok(granted), Err(error)) = (granted, &answer)
+                && !error.retryable()
+                && !error.is_inconclusive()
+            {
+                // If this fails too, the lease expires.
+                let _ = self.revoke(granted.result.id, CallOptions::default()).await;
+            }
+            answer
+        })
     }
 }
 

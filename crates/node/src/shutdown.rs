@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use quorate_common::env::blocking;
 use quorate_telemetry::{info, warn};
 use quorate_types::Error;
@@ -22,42 +23,45 @@ const AUDIT_FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Hands leadership over, completes running requests, syncs the disk, and stops.
-    pub async fn shutdown(&self) -> Result<(), Error> {
-        let (node, timeout) = (&self.inner, self.inner.base.config.shutdown_timeout);
-        let deadline = Instant::now() + timeout;
-        let drained_by = deadline - timeout / RESERVED_FRACTION;
-        let stopped_by = deadline - timeout / RESERVED_FRACTION / 2;
-        node.base.lifecycle.set_unready();
-        node.snapshots.pacing().speed_up();
-        node.dismiss_holders().await;
-        node.watches.close(Error::ShuttingDown);
-        if let Err(error) = node.leadership.hand_over(None, drained_by).await {
-            info!(%error, "leadership was not handed over");
-        }
-        node.admission.close();
-        while !node.admission.is_idle() && Instant::now() < drained_by {
-            sleep(POLL_INTERVAL).await;
-        }
-        if !node.admission.is_idle() {
-            warn!("some requests are still running: their callers will not learn the outcome");
-        }
-        node.lock_calls.withdraw_all_calls(drained_by).await;
-        node.flush_audit_log(drained_by).await;
-        node.reads.outlast_grant(drained_by).await;
-        node.base.lifecycle.stop();
-        let stopped = node.stop_raft(stopped_by).await;
-        node.snapshots.pacing().cancel();
-        stopped?;
-        let _ = timeout_at(stopped_by, node.base.lifecycle.stopped()).await;
-        let synced = timeout_at(deadline, node.sync()).await;
-        synced
-            .map_err(|_| Error::Stopped("the disk was not synced within shutdown_timeout".to_owned()))??;
-        // A cancelled snapshot keeps the state's files open until its next write fails.
-        while node.snapshots.is_writing() && Instant::now() < deadline {
-            sleep(POLL_INTERVAL).await;
-        }
-        info!("member has stopped");
-        Ok(())
+    pub fn shutdown(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let (node, timeout) = (&self.inner, self.inner.base.config.shutdown_timeout);
+            let deadline = Instant::now() + timeout;
+            let drained_by = deadline - timeout / RESERVED_FRACTION;
+            let stopped_by = deadline - timeout / RESERVED_FRACTION / 2;
+            node.base.lifecycle.set_unready();
+            node.snapshots.pacing().speed_up();
+            node.dismiss_holders().await;
+            node.watches.close(Error::ShuttingDown);
+            if let Err(error) = node.leadership.hand_over(None, drained_by).await {
+                info!(%error, "leadership was not handed over");
+            }
+            node.admission.close();
+            while !node.admission.is_idle() && Instant::now() < drained_by {
+                sleep(POLL_INTERVAL).await;
+            }
+            if !node.admission.is_idle() {
+                warn!("some requests are still running: their callers will not learn the outcome");
+            }
+            node.lock_calls.withdraw_all_calls(drained_by).await;
+            node.flush_audit_log(drained_by).await;
+            node.reads.outlast_grant(drained_by).await;
+            node.base.lifecycle.stop();
+            let stopped = node.stop_raft(stopped_by).await;
+            node.snapshots.pacing().cancel();
+            stopped?;
+            let _ = timeout_at(stopped_by, node.base.lifecycle.stopped()).await;
+            let synced = timeout_at(deadline, node.sync()).await;
+            synced.map_err(|_| {
+                Error::Stopped("the disk was not synced within shutdown_timeout".to_owned())
+            })??;
+            // A cancelled snapshot keeps the state's files open until its next write fails.
+            while node.snapshots.is_writing() && Instant::now() < deadline {
+                sleep(POLL_INTERVAL).await;
+            }
+            info!("member has stopped");
+            Ok(())
+        })
     }
 
     /// Makes the member fail if the current runtime ends before the member is shut down.

@@ -2,6 +2,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
+use futures::future::BoxFuture;
 use openraft::{RaftMetrics, async_runtime::WatchReceiver};
 use quorate_common::pb::v1::{
     Member,
@@ -122,9 +123,11 @@ impl Node {
     }
 
     /// This member's role, position and disk usage.
-    pub async fn status(&self) -> Status {
-        cooperate().await;
-        self.status_now()
+    pub fn status(&self) -> BoxFuture<'_, Status> {
+        Box::pin(async move {
+            cooperate().await;
+            self.status_now()
+        })
     }
 
     /// Like [`Node::status`], for callers that are not async.

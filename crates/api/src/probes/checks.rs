@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use quorate_node::Node;
 use quorate_types::{Alarm, Error, Level, MemberRole};
 
@@ -128,13 +128,13 @@ pub async fn run_all(checks: Vec<Check>, node: &Node) -> Vec<Outcome> {
 }
 
 /// Runs the checks of `/readyz`. Returns whether all have passed, and the text of that page.
-pub async fn readyz(node: &Node) -> (bool, String) {
-    summarize(&run_all(READINESS.to_vec(), node).await, false)
+pub fn readyz(node: &Node) -> BoxFuture<'_, (bool, String)> {
+    Box::pin(async move { summarize(&run_all(READINESS.to_vec(), node).await, false) })
 }
 
 /// Like [`readyz`], for `/livez`.
-pub async fn livez(node: &Node) -> (bool, String) {
-    summarize(&run_all(LIVENESS.to_vec(), node).await, false)
+pub fn livez(node: &Node) -> BoxFuture<'_, (bool, String)> {
+    Box::pin(async move { summarize(&run_all(LIVENESS.to_vec(), node).await, false) })
 }
 
 /// Returns whether all checks have passed, and the text of a page. It lists them if one has failed or `verbose` is set.

@@ -1,5 +1,6 @@
 //! The administration of users and roles, for the embedding program and for both APIs.
 
+use futures::future::BoxFuture;
 use quorate_client::api::AuthApi;
 use quorate_store::state::AuthUpdate;
 use quorate_types::{
@@ -55,51 +56,59 @@ impl AuthApi for Node {
 
 impl Node {
     /// Makes a change. A user who sets its own password proves the present one with `present_password`.
-    pub async fn change_auth_from(
+    pub fn change_auth_from(
         &self,
         change: AuthChange,
         present_password: Option<Secret>,
         source: LoginOrigin,
         options: CallOptions,
-    ) -> Result<Header, Error> {
-        let call = self.enter(options.clone()).await?;
-        let passwords = Passwords { node: self, call: &call, source };
-        let update = match change {
-            AuthChange::Enable => passwords.enable().await?,
-            AuthChange::Disable => AuthUpdate::Disable,
-            AuthChange::RotateSigningKey => AuthUpdate::RotateSigningKey(self.random_signing_key()),
-            AuthChange::AddUser { user, password } => passwords.add_user(user, password).await?,
-            AuthChange::SetPassword { user, password } => {
-                passwords.set(user, password, present_password).await?
-            }
-            AuthChange::DeclareUser { user, password } => match passwords.declare(user, password).await? {
-                Some(update) => update,
-                None => return Ok(self.header(&call.request_id)),
-            },
-            AuthChange::DeleteUser { user } => {
-                passwords.check_dispensable(&user).await?;
-                AuthUpdate::DeleteUser { user }
-            }
-            AuthChange::GrantRole { user, role } => AuthUpdate::GrantRole { user, role },
-            AuthChange::RevokeRole { user, role } => {
-                if role == ROOT {
-                    passwords.check_dispensable(&user).await?;
+    ) -> BoxFuture<'_, Result<Header, Error>> {
+        Box::pin(async move {
+            let call = self.enter(options.clone()).await?;
+            let passwords = Passwords { node: self, call: &call, source };
+            let update = match change {
+                AuthChange::Enable => passwords.enable().await?,
+                AuthChange::Disable => AuthUpdate::Disable,
+                AuthChange::RotateSigningKey => AuthUpdate::RotateSigningKey(self.random_signing_key()),
+                AuthChange::AddUser { user, password } => passwords.add_user(user, password).await?,
+                AuthChange::SetPassword { user, password } => {
+                    passwords.set(user, password, present_password).await?
                 }
-                AuthUpdate::RevokeRole { user, role }
-            }
-            AuthChange::AddRole { role } => AuthUpdate::AddRole { role },
-            AuthChange::DeleteRole { role } => AuthUpdate::DeleteRole { role },
-            AuthChange::GrantPermission { role, permission } => {
-                AuthUpdate::GrantPermission { role, permission }
-            }
-            AuthChange::RevokePermission { role, keys } => AuthUpdate::RevokePermission { role, keys },
-            _ => return Err(Error::Invalid("this member does not know that change: upgrade it".to_owned())),
-        };
-        call.check_time("the password to be hashed")?;
-        let options =
-            CallOptions { timeout: Some(call.left()), request_id: Some(call.request_id), ..options };
-        let updated = self.update_auth(update.clone(), options).await;
-        updated.map(|answer| answer.header).map_err(|error| explained(error, &update))
+                AuthChange::DeclareUser { user, password } => {
+                    match passwords.declare(user, password).await? {
+                        Some(update) => update,
+                        None => return Ok(self.header(&call.request_id)),
+                    }
+                }
+                AuthChange::DeleteUser { user } => {
+                    passwords.check_dispensable(&user).await?;
+                    AuthUpdate::DeleteUser { user }
+                }
+                AuthChange::GrantRole { user, role } => AuthUpdate::GrantRole { user, role },
+                AuthChange::RevokeRole { user, role } => {
+                    if role == ROOT {
+                        passwords.check_dispensable(&user).await?;
+                    }
+                    AuthUpdate::RevokeRole { user, role }
+                }
+                AuthChange::AddRole { role } => AuthUpdate::AddRole { role },
+                AuthChange::DeleteRole { role } => AuthUpdate::DeleteRole { role },
+                AuthChange::GrantPermission { role, permission } => {
+                    AuthUpdate::GrantPermission { role, permission }
+                }
+                AuthChange::RevokePermission { role, keys } => AuthUpdate::RevokePermission { role, keys },
+                _ => {
+                    return Err(Error::Invalid(
+                        "this member does not know that change: upgrade it".to_owned(),
+                    ));
+                }
+            };
+            call.check_time("the password to be hashed")?;
+            let options =
+                CallOptions { timeout: Some(call.left()), request_id: Some(call.request_id), ..options };
+            let updated = self.update_auth(update.clone(), options).await;
+            updated.map(|answer| answer.header).map_err(|error| explained(error, &update))
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use quorate_audit::Event;
 use quorate_store::state::Auth;
 use quorate_types::{CallOptions, Error, Header, Refusal, Secret};
@@ -17,34 +18,38 @@ impl Node {
     ///
     /// # Errors
     /// [`Refusal::LoginFailed`], [`Refusal::AuthDisabled`], or `Overloaded` after too many failures.
-    pub async fn log_in(
-        &self,
-        user: &str,
+    pub fn log_in<'a>(
+        &'a self,
+        user: &'a str,
         password: Secret,
         expiry: Expiry,
         source: LoginOrigin,
         options: CallOptions,
-    ) -> Result<(Header, String), Error> {
-        let call = self.enter(options).await?;
-        let options = || CallOptions {
-            timeout: Some(call.left()),
-            request_id: Some(call.request_id.clone()),
-            ..CallOptions::default()
-        };
-        let mut line = self.audited.as_ref().map(|it| it.line(Event::Login, Some(user), &call.request_id));
-        let logging_in = async {
-            let (auth, doubt) = self.auth_for_login(options()).await?;
-            let stored_hash = auth.user(user).and_then(|user| user.password_hash.as_deref());
-            let is_identified = self.caller.name() == Some(user) && auth.check_identity(&self.caller).is_ok();
-            let login = Login { user, password: &password, stored_hash, source, is_identified };
-            self.logins().verify(login, call.deadline).await.map_err(|error| doubt.unwrap_or(error))?;
-            Ok((self.header(&call.request_id), self.issue_token(&auth, user, expiry, options()).await?))
-        };
-        let result = logging_in.await;
-        if let Some(line) = &mut line {
-            line.ended(&result);
-        }
-        result
+    ) -> BoxFuture<'a, Result<(Header, String), Error>> {
+        Box::pin(async move {
+            let call = self.enter(options).await?;
+            let options = || CallOptions {
+                timeout: Some(call.left()),
+                request_id: Some(call.request_id.clone()),
+                ..CallOptions::default()
+            };
+            let mut line =
+                self.audited.as_ref().map(|it| it.line(Event::Login, Some(user), &call.request_id));
+            let logging_in = async {
+                let (auth, doubt) = self.auth_for_login(options()).await?;
+                let stored_hash = auth.user(user).and_then(|user| user.password_hash.as_deref());
+                let is_identified =
+                    self.caller.name() == Some(user) && auth.check_identity(&self.caller).is_ok();
+                let login = Login { user, password: &password, stored_hash, source, is_identified };
+                self.logins().verify(login, call.deadline).await.map_err(|error| doubt.unwrap_or(error))?;
+                Ok((self.header(&call.request_id), self.issue_token(&auth, user, expiry, options()).await?))
+            };
+            let result = logging_in.await;
+            if let Some(line) = &mut line {
+                line.ended(&result);
+            }
+            result
+        })
     }
 
     /// Returns the users to check a login against, and an error to report instead of a refusal if they may be

@@ -16,6 +16,7 @@ pub mod upkeep;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use quorate_raft::format::ROTATION_FORMAT;
 use quorate_store::state::{Auth, AuthUpdate, Caller, Need, Operation, Outcome, UserRecord};
 use quorate_types::{CallOptions, Error, Header, Refusal, WriteAnswer};
@@ -40,10 +41,12 @@ impl Node {
     }
 
     /// Reads the users and roles linearizably. It does not check who asks.
-    pub async fn read_auth(&self, options: CallOptions) -> Result<(Header, Arc<Auth>), Error> {
-        let call = self.enter(options).await?;
-        self.inner.reads.catch_up_with_leader(&call).await?;
-        Ok((self.header(&call.request_id), self.auth()))
+    pub fn read_auth(&self, options: CallOptions) -> BoxFuture<'_, Result<(Header, Arc<Auth>), Error>> {
+        Box::pin(async move {
+            let call = self.enter(options).await?;
+            self.inner.reads.catch_up_with_leader(&call).await?;
+            Ok((self.header(&call.request_id), self.auth()))
+        })
     }
 
     /// Changes the users, the roles or the switch.
@@ -85,16 +88,18 @@ impl Node {
 
     /// Catches up with the leader, so that a refusal can be decided again. If that is impossible, the caller is
     /// told to try elsewhere, unless it has no credentials at all.
-    pub async fn reconsider(&self, refusal: Error, deadline: Instant) -> Result<(), Error> {
-        // The users of a cluster that stands aside say nothing about the cluster that the caller wants.
-        self.inner.guard.check_serves()?;
+    pub fn reconsider(&self, refusal: Error, deadline: Instant) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            // The users of a cluster that stands aside say nothing about the cluster that the caller wants.
+            self.inner.guard.check_serves()?;
 
-        let call = Call { deadline, ..self.begin(CallOptions::default()) };
-        let caught_up = match self.lacks_leader() {
-            true => Err(Error::NoLeader),
-            false => self.inner.reads.catch_up_with_leader(&call).await,
-        };
-        let is_anonymous = refusal.refusal() == Some(Refusal::NoCredentials);
-        caught_up.map_err(|error| if is_anonymous { refusal } else { error })
+            let call = Call { deadline, ..self.begin(CallOptions::default()) };
+            let caught_up = match self.lacks_leader() {
+                true => Err(Error::NoLeader),
+                false => self.inner.reads.catch_up_with_leader(&call).await,
+            };
+            let is_anonymous = refusal.refusal() == Some(Refusal::NoCredentials);
+            caught_up.map_err(|error| if is_anonymous { refusal } else { error })
+        })
     }
 }

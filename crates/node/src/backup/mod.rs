@@ -88,18 +88,21 @@ impl Backups {
 
 impl Node {
     /// Streams this member's state as a backup file.
-    pub async fn backup(
+    pub fn backup(
         &self,
         consistency: Consistency,
         options: CallOptions,
-    ) -> Result<BackupAnswer, Error> {
-        cooperate().await;
-        let turn = self.inner.backups.turn.clone().try_acquire_owned().map_err(|_| Error::Overloaded {
-            what: "concurrent backups per member".to_owned(),
-            limit: 1,
-            retry_after: RETRY_AFTER,
-        })?;
-        self.start_backup(consistency, options, Some(turn)).await
+    ) -> BoxFuture<'_, Result<BackupAnswer, Error>> {
+        Box::pin(async move {
+            cooperate().await;
+            let turn =
+                self.inner.backups.turn.clone().try_acquire_owned().map_err(|_| Error::Overloaded {
+                    what: "concurrent backups per member".to_owned(),
+                    limit: 1,
+                    retry_after: RETRY_AFTER,
+                })?;
+            self.start_backup(consistency, options, Some(turn)).await
+        })
     }
 
     /// Starts a backup, which holds `turn` until it ends.

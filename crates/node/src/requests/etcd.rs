@@ -1,5 +1,6 @@
 //! Requests that only clients of the etcd API send, and the import of their data.
 
+use futures::future::BoxFuture;
 use quorate_store::state::{Import, Operation, Outcome, SetAlarm};
 use quorate_types::{
     Alarm, CallOptions, Error, Grant, Granted, NodeId, Revision, WriteAnswer, WriteEvidence,
@@ -19,18 +20,32 @@ impl Node {
     }
 
     /// Writes pairs from another store with their own revisions and versions.
-    pub async fn import(&self, import: Import, options: CallOptions) -> Result<WriteAnswer<()>, Error> {
-        self.write(Operation::Import(import), options, |outcome| (outcome == Outcome::Marker).then_some(()))
+    pub fn import(
+        &self,
+        import: Import,
+        options: CallOptions,
+    ) -> BoxFuture<'_, Result<WriteAnswer<()>, Error>> {
+        Box::pin(async move {
+            self.write(Operation::Import(import), options, |outcome| {
+                (outcome == Outcome::Marker).then_some(())
+            })
             .await
+        })
     }
 
     /// Raises or clears an alarm for a member.
-    pub async fn set_alarm(&self, set: SetAlarm, options: CallOptions) -> Result<WriteAnswer<()>, Error> {
-        self.write(Operation::SetAlarm(set), options, |outcome| match outcome {
-            Outcome::SetAlarm => Some(()),
-            _ => None,
+    pub fn set_alarm(
+        &self,
+        set: SetAlarm,
+        options: CallOptions,
+    ) -> BoxFuture<'_, Result<WriteAnswer<()>, Error>> {
+        Box::pin(async move {
+            self.write(Operation::SetAlarm(set), options, |outcome| match outcome {
+                Outcome::SetAlarm => Some(()),
+                _ => None,
+            })
+            .await
         })
-        .await
     }
 
     /// The active alarms, according to this member's state.

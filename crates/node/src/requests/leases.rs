@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
-use quorate_client::api::LeaseApi;
+use futures::future::BoxFuture;
+use quorate_client::api::{AsyncResult, LeaseApi};
 use quorate_raft::{peer_clients::LeaseTime, wire::LeaseRequest};
 use quorate_store::state::{Denial, GrantLease, LeaseKeys, LeaseRecord, Need, Operation, OwnersPage, View};
 use quorate_types::{
@@ -18,7 +19,7 @@ use super::{
 };
 use crate::{
     Node,
-    call::{Call, Origin, cooperate},
+    call::{Call, Origin, boxed, cooperate},
 };
 
 /// The maximum number of leases returned by one call to [`LeaseApi::leases`].
@@ -39,107 +40,116 @@ pub enum Renewal {
 }
 
 impl LeaseApi for Node {
-    async fn grant(&self, grant: Grant, options: CallOptions) -> Result<WriteAnswer<Granted>, Error> {
-        self.grant_for(Requester::Native, grant, options).await
+    fn grant(&self, grant: Grant, options: CallOptions) -> impl AsyncResult<WriteAnswer<Granted>> {
+        self.grant_for(Requester::Native, grant, options)
     }
 
-    async fn revoke(&self, lease: LeaseId, options: CallOptions) -> Result<WriteAnswer<Revoked>, Error> {
-        self.write(Operation::Revoke(lease), options, result_of!(Revoke)).await
+    fn revoke(&self, lease: LeaseId, options: CallOptions) -> impl AsyncResult<WriteAnswer<Revoked>> {
+        boxed(async move { self.write(Operation::Revoke(lease), options, result_of!(Revoke)).await })
     }
 
-    async fn keep_alive(&self, lease: LeaseId, options: CallOptions) -> Result<KeptAlive, Error> {
-        self.renew(lease, Renewal::Plain, options).await
+    fn keep_alive(&self, lease: LeaseId, options: CallOptions) -> impl AsyncResult<KeptAlive> {
+        self.renew(lease, Renewal::Plain, options)
     }
 
-    async fn time_to_live(
+    fn time_to_live(
         &self,
         lease: LeaseId,
         keys_after: Option<Bytes>,
         options: CallOptions,
-    ) -> Result<LeaseInfo, Error> {
-        let node = &self.inner;
-        let call = self.enter(options).await?;
-        let _permit = node.admission.read(&call)?;
-        node.leadership.check_is_fit_to_read(&call)?;
-        let LeaseTime { read_index, remaining } =
-            node.leases.lease_time(LeaseRequest { lease, renew: false }, &call).await?;
-        node.applied.wait_for(read_index.index, &call).await?;
-        let record = node.state.lease(lease).ok_or(Error::LeaseNotFound(lease))?;
-        let key_count = self.visible_key_count(lease);
-        let page = keys_after.map(|after| self.keys_of_lease(lease, &after)).transpose()?.unwrap_or_default();
-        Ok(LeaseInfo {
-            header: node.header(call.request_id, &node.state.view()),
-            id: lease,
-            ttl: Duration::from_millis(record.ttl_ms),
-            remaining,
-            session: record.session,
-            key_count,
-            keys: page.keys,
-            more: page.more,
+    ) -> impl AsyncResult<LeaseInfo> {
+        boxed(async move {
+            let node = &self.inner;
+            let call = self.enter(options).await?;
+            let _permit = node.admission.read(&call)?;
+            node.leadership.check_is_fit_to_read(&call)?;
+            let LeaseTime { read_index, remaining } =
+                node.leases.lease_time(LeaseRequest { lease, renew: false }, &call).await?;
+            node.applied.wait_for(read_index.index, &call).await?;
+            let record = node.state.lease(lease).ok_or(Error::LeaseNotFound(lease))?;
+            let key_count = self.visible_key_count(lease);
+            let page =
+                keys_after.map(|after| self.keys_of_lease(lease, &after)).transpose()?.unwrap_or_default();
+            Ok(LeaseInfo {
+                header: node.header(call.request_id, &node.state.view()),
+                id: lease,
+                ttl: Duration::from_millis(record.ttl_ms),
+                remaining,
+                session: record.session,
+                key_count,
+                keys: page.keys,
+                more: page.more,
+            })
         })
     }
 
-    async fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> Result<LeaseList, Error> {
-        let node = &self.inner;
-        let call = self.enter(options).await?;
-        let _permit = node.admission.read(&call)?;
-        node.reads.prove_level(Level::Linearizable.into(), &call).await?;
-        let limit = if limit == 0 { LIST_MAX } else { limit.min(LIST_MAX) } as usize;
-        let (mut records, view) = self.visible_leases(after, limit + 1).await?;
-        let more = records.len() > limit;
-        records.truncate(limit);
-        let summary = |record: LeaseRecord| LeaseSummary {
-            id: record.lease,
-            ttl: Duration::from_millis(record.ttl_ms),
-            session: record.session,
-            key_count: self.visible_key_count(record.lease),
-        };
-        let leases = records.into_iter().map(summary).collect();
-        Ok(LeaseList { header: node.header(call.request_id, &view), leases, more })
+    fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> impl AsyncResult<LeaseList> {
+        boxed(async move {
+            let node = &self.inner;
+            let call = self.enter(options).await?;
+            let _permit = node.admission.read(&call)?;
+            node.reads.prove_level(Level::Linearizable.into(), &call).await?;
+            let limit = if limit == 0 { LIST_MAX } else { limit.min(LIST_MAX) } as usize;
+            let (mut records, view) = self.visible_leases(after, limit + 1).await?;
+            let more = records.len() > limit;
+            records.truncate(limit);
+            let summary = |record: LeaseRecord| LeaseSummary {
+                id: record.lease,
+                ttl: Duration::from_millis(record.ttl_ms),
+                session: record.session,
+                key_count: self.visible_key_count(record.lease),
+            };
+            let leases = records.into_iter().map(summary).collect();
+            Ok(LeaseList { header: node.header(call.request_id, &view), leases, more })
+        })
     }
 }
 
 impl Node {
     /// Renews a lease at the leader, and then catches up if `renewal` asks for that.
-    pub async fn renew(
+    pub fn renew(
         &self,
         lease: LeaseId,
         renewal: Renewal,
         options: CallOptions,
-    ) -> Result<KeptAlive, Error> {
-        let node = &self.inner;
-        let call = Call { can_move: false, ..self.enter(options).await? };
-        node.leases.gather_renewals(self.origin).await;
-        let permit = node.admission.keep_alive(&call)?;
-        let LeaseTime { read_index, remaining } =
-            node.leases.lease_time(LeaseRequest { lease, renew: true }, &call).await?;
-        // Renewals that wait for a slow disk must not use up the permits of those that do not.
-        drop(permit);
-        if renewal == Renewal::CatchUp && !node.applied.has(read_index.index) {
-            let _permit = node.admission.read(&call)?;
-            node.leadership.check_is_fit_to_read(&call)?;
-            self.unless_stuck(node.applied.wait_for(read_index.index, &call)).await?;
-        }
-        let header = node.header(call.request_id, &node.state.view());
-        Ok(KeptAlive { header: Header { term: read_index.term, ..header }, id: lease, ttl: remaining })
+    ) -> BoxFuture<'_, Result<KeptAlive, Error>> {
+        Box::pin(async move {
+            let node = &self.inner;
+            let call = Call { can_move: false, ..self.enter(options).await? };
+            node.leases.gather_renewals(self.origin).await;
+            let permit = node.admission.keep_alive(&call)?;
+            let LeaseTime { read_index, remaining } =
+                node.leases.lease_time(LeaseRequest { lease, renew: true }, &call).await?;
+            // Renewals that wait for a slow disk must not use up the permits of those that do not.
+            drop(permit);
+            if renewal == Renewal::CatchUp && !node.applied.has(read_index.index) {
+                let _permit = node.admission.read(&call)?;
+                node.leadership.check_is_fit_to_read(&call)?;
+                self.unless_stuck(node.applied.wait_for(read_index.index, &call)).await?;
+            }
+            let header = node.header(call.request_id, &node.state.view());
+            Ok(KeptAlive { header: Header { term: read_index.term, ..header }, id: lease, ttl: remaining })
+        })
     }
 
     /// Grants a lease, by the rules for ids of the requester's API.
-    pub(super) async fn grant_for(
+    pub(super) fn grant_for(
         &self,
         requester: Requester,
         grant: Grant,
         mut options: CallOptions,
-    ) -> Result<WriteAnswer<Granted>, Error> {
-        cooperate().await;
-        // An older format refuses some of etcd's ids, and generates ids that JavaScript rounds. Neither affects the
-        // embedding program. It skips this read, which could fail in an outage that its write would outlast.
-        if self.origin == Origin::Program {
-            self.await_first_log_format(&mut options).await?;
-        } else {
-            self.confirm_log_format(SKIPPING_FORMAT, &mut options).await?;
-        }
-        self.write(self.grant_operation(requester, grant)?, options, result_of!(Grant)).await
+    ) -> BoxFuture<'_, Result<WriteAnswer<Granted>, Error>> {
+        Box::pin(async move {
+            cooperate().await;
+            // An older format refuses some of etcd's ids, and generates ids that JavaScript rounds. Neither affects the
+            // embedding program. It skips this read, which could fail in an outage that its write would outlast.
+            if self.origin == Origin::Program {
+                self.await_first_log_format(&mut options).await?;
+            } else {
+                self.confirm_log_format(SKIPPING_FORMAT, &mut options).await?;
+            }
+            self.write(self.grant_operation(requester, grant)?, options, result_of!(Grant)).await
+        })
     }
 
     pub(super) fn grant_operation(&self, requester: Requester, grant: Grant) -> Result<Operation, Error> {
@@ -179,20 +189,31 @@ impl Node {
 /// What the caller may learn about leases.
 impl Node {
     /// Says which user has granted each lease or opened each session.
-    pub async fn lease_owners(&self, options: CallOptions) -> Result<BTreeMap<LeaseId, LeaseOwner>, Error> {
-        let (mut owners, mut next_after) = (BTreeMap::new(), Some(0));
-        while let Some(after) = next_after {
-            let page = self.page_of_owners(after, options.clone()).await?;
-            owners.extend(page.owners);
-            next_after = page.next_after;
-        }
-        Ok(owners)
+    pub fn lease_owners(
+        &self,
+        options: CallOptions,
+    ) -> BoxFuture<'_, Result<BTreeMap<LeaseId, LeaseOwner>, Error>> {
+        Box::pin(async move {
+            let (mut owners, mut next_after) = (BTreeMap::new(), Some(0));
+            while let Some(after) = next_after {
+                let page = self.page_of_owners(after, options.clone()).await?;
+                owners.extend(page.owners);
+                next_after = page.next_after;
+            }
+            Ok(owners)
+        })
     }
 
-    pub async fn page_of_owners(&self, after: LeaseId, options: CallOptions) -> Result<OwnersPage, Error> {
-        self.read_auth(options).await?;
-        let page = self.inner.state.lease_owners(after, LIST_MAX as usize);
-        self.check(Need::Root).map(|()| page)
+    pub fn page_of_owners(
+        &self,
+        after: LeaseId,
+        options: CallOptions,
+    ) -> BoxFuture<'_, Result<OwnersPage, Error>> {
+        Box::pin(async move {
+            self.read_auth(options).await?;
+            let page = self.inner.state.lease_owners(after, LIST_MAX as usize);
+            self.check(Need::Root).map(|()| page)
+        })
     }
 
     /// Returns the next `limit` or more leases with ids above `after` that the caller may renew or whose keys it may read.

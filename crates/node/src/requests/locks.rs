@@ -27,16 +27,20 @@ impl Node {
     /// # Errors
     /// Fails if the format cannot be confirmed. Without its claim, this call would lose the lock as soon as an earlier
     /// attempt is withdrawn.
-    pub async fn claim_entry(
-        &self,
+    pub fn claim_entry<'a>(
+        &'a self,
         key: Bytes,
-        options: &mut CallOptions,
-    ) -> Result<Option<Box<dyn EntryClaim>>, Error> {
-        if !self.confirm_log_format(CLAIMS_FORMAT, options).await? {
-            return Ok(None);
-        }
-        let call = self.inner.lock_calls.begin(key);
-        Ok(Some(Box::new(RunningCall { node: self.clone(), call, has_claim: false })))
+        options: &'a mut CallOptions,
+    ) -> BoxFuture<'a, Result<Option<Box<dyn EntryClaim>>, Error>> {
+        Box::pin(async move {
+            if !self.confirm_log_format(CLAIMS_FORMAT, options).await? {
+                return Ok(None);
+            }
+            let call = self.inner.lock_calls.begin(key);
+            let claim: Box<dyn EntryClaim> =
+                Box::new(RunningCall { node: self.clone(), call, has_claim: false });
+            Ok(Some(claim))
+        })
     }
 }
 

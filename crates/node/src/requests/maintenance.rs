@@ -1,5 +1,6 @@
 //! What an operator asks of one member's data: a hash of it, or smaller files.
 
+use futures::future::BoxFuture;
 use quorate_store::state::{Need, RevisionHash};
 use quorate_types::{CallOptions, Error, Header, Revision};
 
@@ -31,30 +32,35 @@ pub struct StateHash {
 
 impl Node {
     /// Hashes all data that is visible at a revision.
-    pub async fn state_hash(&self, revision: Revision) -> Result<StateHash, Error> {
-        let node = &self.inner;
-        let call = self.enter(CallOptions::default()).await?;
-        node.reads.require_first_catch_up(&call).await?;
-        self.check(Need::Root)?;
-        let permit = node.admission.read(&call)?;
-        let state = node.state.clone();
-        let turn = node.admission.hash(&permit, &call).await?;
-        let hash = move || {
-            let _turn = turn;
-            (state.hash(revision), state.leases_hash())
-        };
-        let hashing = node.admission.start_read(ReadQueue::Large, permit, call.deadline, hash).await?;
-        let (hashed, (leases_hash, view)) = hashing.await?;
-        self.check(Need::Root)?;
-        let RevisionHash { hash, revision, keys } = hashed.map_err(|e| node.base.unreadable(e))?;
-        let header = node.header(String::new(), &view);
-        Ok(StateHash { header, hash, revision, keys, leases_hash })
+    pub fn state_hash(&self, revision: Revision) -> BoxFuture<'_, Result<StateHash, Error>> {
+        Box::pin(async move {
+            let node = &self.inner;
+            let call = self.enter(CallOptions::default()).await?;
+            node.reads.require_first_catch_up(&call).await?;
+            self.check(Need::Root)?;
+            let permit = node.admission.read(&call)?;
+            let state = node.state.clone();
+            let turn = node.admission.hash(&permit, &call).await?;
+            let hash = move || {
+                let _turn = turn;
+                (state.hash(revision), state.leases_hash())
+            };
+            let hashing = node.admission.start_read(ReadQueue::Large, permit, call.deadline, hash).await?;
+            let (hashed, (leases_hash, view)) = hashing.await?;
+            self.check(Need::Root)?;
+            let RevisionHash { hash, revision, keys } = hashed.map_err(|e| node.base.unreadable(e))?;
+            let header = node.header(String::new(), &view);
+            Ok(StateHash { header, hash, revision, keys, leases_hash })
+        })
     }
 
     /// Returns the space of deleted and compacted data to the file system, on this member only.
-    pub async fn defragment(&self, options: CallOptions) -> Result<(), Error> {
-        let call = self.enter(options).await?;
-        self.check(Need::Root)?;
-        call.within("the defragmentation, which continues", self.inner.room.request_defragmentation()).await?
+    pub fn defragment(&self, options: CallOptions) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let call = self.enter(options).await?;
+            self.check(Need::Root)?;
+            call.within("the defragmentation, which continues", self.inner.room.request_defragmentation())
+                .await?
+        })
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use quorate_audit::AuditedCall;
 use quorate_common::pb::v1::{ChangeMembersRequest, ChangeMembersResponse as ChangedMembers};
 use quorate_raft::peer_clients::PeerClient;
@@ -15,56 +16,63 @@ const LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Node {
     /// Changes the cluster's membership or leader.
-    pub async fn change_members(
+    pub fn change_members(
         &self,
         change: MemberChange,
         force: bool,
         options: CallOptions,
-    ) -> Result<ChangedMembers, Error> {
-        let (node, call) = (&self.inner, &self.enter(options).await?);
-        let change = node.changes.with_plain_addresses(change)?;
-        if change == MemberChange::Upgrade && !node.leadership.leads() {
-            // A leader of an older version would report success, because it knows of no newer format.
-            node.changes.check_versions(true).await?;
-        }
-        let request = ChangeMembersRequest { change: Some(change.clone().into()), force };
-        let there = |_, mut client: PeerClient| {
-            let request = request.clone();
-            async move { client.change_members(request, &call.caller, &call.request_id, call.left()).await }
-        };
-        let here = || node.changes.change_members_here(&change, force, call);
-        let audit =
-            |audited| AuditedCall::member_change(audited, &change, self.caller.name(), &call.request_id);
-        let mut line = self.audited.as_ref().map(audit);
-        // Wait for the answer even if the leader changes, because only the answer shows whether the change
-        // took effect.
-        let changed = call
-            .outcome("the membership change", node.leadership.call_leader(call, here, there))
-            .await
-            .flatten();
-        if let Some(line) = &mut line {
-            line.ended(&changed);
-        }
-        changed
+    ) -> BoxFuture<'_, Result<ChangedMembers, Error>> {
+        Box::pin(async move {
+            let (node, call) = (&self.inner, &self.enter(options).await?);
+            let change = node.changes.with_plain_addresses(change)?;
+            if change == MemberChange::Upgrade && !node.leadership.leads() {
+                // A leader of an older version would report success, because it knows of no newer format.
+                node.changes.check_versions(true).await?;
+            }
+            let request = ChangeMembersRequest { change: Some(change.clone().into()), force };
+            let there = |_, mut client: PeerClient| {
+                let request = request.clone();
+                async move { client.change_members(request, &call.caller, &call.request_id, call.left()).await }
+            };
+            let here = || node.changes.change_members_here(&change, force, call);
+            let audit =
+                |audited| AuditedCall::member_change(audited, &change, self.caller.name(), &call.request_id);
+            let mut line = self.audited.as_ref().map(audit);
+            // Wait for the answer even if the leader changes, because only the answer shows whether the change
+            // took effect.
+            let changed = call
+                .outcome("the membership change", node.leadership.call_leader(call, here, there))
+                .await
+                .flatten();
+            if let Some(line) = &mut line {
+                line.ended(&changed);
+            }
+            changed
+        })
     }
 
     /// Hands leadership to a reachable voter, and returns the id of the new leader.
-    pub async fn transfer_leadership(&self) -> Result<NodeId, Error> {
-        cooperate().await;
-        let call = self.inner.base.begin_internal(self.inner.leadership.handover_timeout());
-        self.inner.changes.hand_over_to(0, &call).await.map(|handed| handed.id)
+    pub fn transfer_leadership(&self) -> BoxFuture<'_, Result<NodeId, Error>> {
+        Box::pin(async move {
+            cooperate().await;
+            let call = self.inner.base.begin_internal(self.inner.leadership.handover_timeout());
+            self.inner.changes.hand_over_to(0, &call).await.map(|handed| handed.id)
+        })
     }
 
     /// Hands the program's locks over, and removes this member from its cluster.
-    pub async fn leave(&self) -> Result<(), Error> {
-        self.inner.changes.check_others_suffice().await?;
-        let left = match self.inner.holders.dismiss(Instant::now() + self.config().shutdown_timeout).await {
-            0 => self.remove_itself().await,
-            leases => Err(Error::ChangeRefused(format!(
-                "the program still has locks or leases ({leases}) after shutdown_timeout: drop them, and leave again"
-            ))),
-        };
-        left.inspect_err(|_| self.inner.holders.readmit())
+    pub fn leave(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            self.inner.changes.check_others_suffice().await?;
+            let left = match self.inner.holders.dismiss(Instant::now() + self.config().shutdown_timeout).await
+            {
+                0 => self.remove_itself().await,
+                leases => Err(Error::ChangeRefused(format!(
+                    "the program still has locks or leases ({leases}) after shutdown_timeout: drop them, and leave again"
+                ))),
+            };
+            left.inspect_err(|_| self.inner.holders.readmit())
+        })
     }
 
     /// Repeats the request for up to `default_timeout`, for example while another member leaves.

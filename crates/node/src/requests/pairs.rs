@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use quorate_store::state::{Hold, Listing, Need, Plan, Results};
 use quorate_types::{Error, KeyValue, Limit, Revision, TxnResult};
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
@@ -97,23 +98,26 @@ impl PairReader {
         Call { deadline: Instant::now() + timeout, ..self.call.clone() }
     }
 
-    async fn collect(&self, results: &Results) -> Result<Vec<Vec<KeyValue>>, Error> {
-        let bytes_max = if self.call.origin == Origin::Program { usize::MAX } else { COLLECTED_BYTES_MAX };
-        let (mut all, mut bytes) = (Vec::new(), 0);
-        for mut listing in results.listings().cloned() {
-            let mut pairs = Vec::new();
-            while listing.left() > 0 {
-                let page = self.page(&mut listing, PAGE_BYTES, |page| page);
-                let page = self.call.within("the pairs to be read", page).await??;
-                bytes += size_of_val(&page[..])
-                    + page.iter().map(|kv| kv.key.len() + kv.value.len()).sum::<usize>();
-                if bytes > bytes_max {
-                    return Err(Error::too_large(Limit::PipelinedAnswerBytes, bytes_max, bytes));
+    fn collect<'a>(&'a self, results: &'a Results) -> BoxFuture<'a, Result<Vec<Vec<KeyValue>>, Error>> {
+        Box::pin(async move {
+            let bytes_max =
+                if self.call.origin == Origin::Program { usize::MAX } else { COLLECTED_BYTES_MAX };
+            let (mut all, mut bytes) = (Vec::new(), 0);
+            for mut listing in results.listings().cloned() {
+                let mut pairs = Vec::new();
+                while listing.left() > 0 {
+                    let page = self.page(&mut listing, PAGE_BYTES, |page| page);
+                    let page = self.call.within("the pairs to be read", page).await??;
+                    bytes += size_of_val(&page[..])
+                        + page.iter().map(|kv| kv.key.len() + kv.value.len()).sum::<usize>();
+                    if bytes > bytes_max {
+                        return Err(Error::too_large(Limit::PipelinedAnswerBytes, bytes_max, bytes));
+                    }
+                    pairs.extend(page);
                 }
-                pairs.extend(page);
+                all.push(pairs);
             }
-            all.push(pairs);
-        }
-        Ok(all)
+            Ok(all)
+        })
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, future::BoxFuture, stream};
 use quorate_client::ScanAnswer;
 use quorate_store::state::{self, Hold, Need, Page, PageQuery};
 use quorate_types::{CallOptions, Consistency, Error, Header, KeyValue, Range, Scan};
@@ -21,35 +21,41 @@ const PAGE_BYTES: usize = 256 << 10;
 
 impl Node {
     /// Reads a range of any size at one revision: the requested one, or the newest.
-    pub async fn scan(
+    pub fn scan(
         &self,
         scan: Scan,
         consistency: Consistency,
         options: CallOptions,
-    ) -> Result<ScanAnswer, Error> {
-        let node = &self.inner;
-        let call = self.enter(options).await?;
-        let page_timeout = call.left();
-        let permit = node.admission.read(&call)?;
-        state::validate_range(&Range::new(scan.keys.clone()), &node.base.config.limits)?;
-        self.authorize(Need::Read(&scan.keys), call.deadline).await?;
-        let proof = node.reads.prove_level(consistency, &call).await?;
-        let (hold, view) = node.state.hold(scan.revision).map_err(|error| node.base.unreadable(error))?;
-        let revision = if scan.revision == 0 { view.revision } else { scan.revision };
-        let evidence = node.reads.evidence(proof, &view, scan.revision != 0, &call);
-        let header = Header { revision, ..node.header(call.request_id.clone(), &view) };
-        let scan = Scan { revision, ..scan };
-        let call = Call { deadline: Instant::now() + page_timeout, ..call };
-        let cursor = Cursor { node: self.clone(), call, page_timeout, scan, hold, after: None };
-        // The first page is read here, so that this call fails if the revision cannot be read.
-        let (first, cursor) = cursor.page(permit).await?;
-        let rest = stream::try_unfold(cursor, |cursor| async move {
-            match cursor {
-                Some(cursor) => cursor.next_page().await.map(Some),
-                None => Ok(None),
-            }
-        });
-        Ok(ScanAnswer { header, evidence, chunks: Box::pin(stream::once(async { Ok(first) }).chain(rest)) })
+    ) -> BoxFuture<'_, Result<ScanAnswer, Error>> {
+        Box::pin(async move {
+            let node = &self.inner;
+            let call = self.enter(options).await?;
+            let page_timeout = call.left();
+            let permit = node.admission.read(&call)?;
+            state::validate_range(&Range::new(scan.keys.clone()), &node.base.config.limits)?;
+            self.authorize(Need::Read(&scan.keys), call.deadline).await?;
+            let proof = node.reads.prove_level(consistency, &call).await?;
+            let (hold, view) = node.state.hold(scan.revision).map_err(|error| node.base.unreadable(error))?;
+            let revision = if scan.revision == 0 { view.revision } else { scan.revision };
+            let evidence = node.reads.evidence(proof, &view, scan.revision != 0, &call);
+            let header = Header { revision, ..node.header(call.request_id.clone(), &view) };
+            let scan = Scan { revision, ..scan };
+            let call = Call { deadline: Instant::now() + page_timeout, ..call };
+            let cursor = Cursor { node: self.clone(), call, page_timeout, scan, hold, after: None };
+            // The first page is read here, so that this call fails if the revision cannot be read.
+            let (first, cursor) = cursor.page(permit).await?;
+            let rest = stream::try_unfold(cursor, |cursor| async move {
+                match cursor {
+                    Some(cursor) => cursor.next_page().await.map(Some),
+                    None => Ok(None),
+                }
+            });
+            Ok(ScanAnswer {
+                header,
+                evidence,
+                chunks: Box::pin(stream::once(async { Ok(first) }).chain(rest)),
+            })
+        })
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::{mem::discriminant, sync::Arc};
 
+use futures::future::BoxFuture;
 use quorate_store::state::{self, Command, Need, Operation, Outcome, Plan};
 use quorate_types::{
     CallOptions, Consistency, DeleteResult, Error, Evidence, KeyValue, OpResult, RangeResult, TxnResult,
@@ -20,17 +21,19 @@ impl Node {
     ///
     /// A transaction that only reads is served at `consistency`, and comes with evidence. With a guard or in a
     /// session it goes through the log like a write, because only apply checks those.
-    pub async fn transact(
+    pub fn transact(
         &self,
         op: Operation,
         consistency: Consistency,
         options: CallOptions,
-    ) -> Result<(WriteAnswer<Fetched>, Option<Evidence>), Error> {
-        if op.is_read_only() && options.guards.is_empty() && options.session.is_none() {
-            let (answer, evidence) = Box::pin(self.read_only(op, consistency, options)).await?;
-            return Ok((answer, Some(evidence)));
-        }
-        Ok((self.write_and_fetch(op, options).await?, None))
+    ) -> BoxFuture<'_, Result<(WriteAnswer<Fetched>, Option<Evidence>), Error>> {
+        Box::pin(async move {
+            if op.is_read_only() && options.guards.is_empty() && options.session.is_none() {
+                let (answer, evidence) = Box::pin(self.read_only(op, consistency, options)).await?;
+                return Ok((answer, Some(evidence)));
+            }
+            Ok((self.write_and_fetch(op, options).await?, None))
+        })
     }
 
     /// Like [`Node::transact`], but returns all pairs, and what `extract` makes of the results.

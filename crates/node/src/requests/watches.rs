@@ -8,8 +8,8 @@ use std::{
     task::{Poll, ready},
 };
 
-use futures::{Stream, StreamExt, TryStreamExt, stream};
-use quorate_client::api::{WatchApi, WatchStream, started_watch};
+use futures::{Stream, StreamExt, TryStreamExt, future::BoxFuture, stream};
+use quorate_client::api::{AsyncResult, WatchApi, WatchStream, started_watch};
 use quorate_store::state::{self, Need};
 use quorate_types::{CallOptions, Error, Header, Limit, Range, Watch, WatchUpdate};
 use quorate_watch::{Output, ProgressRequest, wire_bytes};
@@ -20,7 +20,7 @@ use tokio::{
 
 use crate::{
     Node,
-    call::{Origin, cooperate},
+    call::{Origin, boxed, cooperate},
 };
 
 /// The maximum size of one revision's events for an in-process watch with `prev_kv`. The previous key-value
@@ -43,27 +43,29 @@ pub struct RevisionLimit {
 impl WatchApi for Node {
     /// A watch with [`Watch::prev_kv`] ends with [`Error::TooLarge`] when a revision exceeds 1
     /// GiB, previous pairs included.
-    async fn watch_with(&self, watch: Watch) -> Result<WatchStream, Error> {
-        Ok(self.start_watch(watch).await?.0)
+    fn watch_with(&self, watch: Watch) -> impl AsyncResult<WatchStream> {
+        boxed(async move { Ok(self.start_watch(watch).await?.0) })
     }
 }
 
 impl Node {
     /// Starts a watch that reports its progress whenever `prompt` is notified.
-    pub(crate) async fn start_prompted_watch(
+    pub(crate) fn start_prompted_watch(
         &self,
         watch: Watch,
         prompt: Arc<Notify>,
-    ) -> Result<WatchStream, Error> {
-        let (updates, progress) = self.start_watch(watch).await?;
-        let relay = async move {
-            loop {
-                prompt.notified().await;
-                progress.send();
-            }
-        };
-        // The relay never ends. It runs whenever the stream is polled.
-        Ok(updates.take_until(relay).boxed())
+    ) -> BoxFuture<'_, Result<WatchStream, Error>> {
+        Box::pin(async move {
+            let (updates, progress) = self.start_watch(watch).await?;
+            let relay = async move {
+                loop {
+                    prompt.notified().await;
+                    progress.send();
+                }
+            };
+            // The relay never ends. It runs whenever the stream is polled.
+            Ok(updates.take_until(relay).boxed())
+        })
     }
 
     async fn start_watch(&self, mut watch: Watch) -> Result<(WatchStream, ProgressRequest), Error> {

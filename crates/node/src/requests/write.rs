@@ -31,9 +31,20 @@ impl Node {
     pub(crate) async fn write<T>(
         &self,
         op: Operation,
-        mut options: CallOptions,
+        options: CallOptions,
         result: impl FnOnce(Outcome) -> Option<T>,
     ) -> Result<WriteAnswer<T>, Error> {
+        let WriteAnswer { header, result: outcome, write } = self.write_any(op, options).await?;
+        let result = result(outcome).ok_or_else(|| wrong_kind(write.deduplicated))?;
+        Ok(WriteAnswer { header, result, write })
+    }
+
+    /// The part of [`Node::write`] that is not generic, so that all kinds of write share one copy.
+    async fn write_any(
+        &self,
+        op: Operation,
+        mut options: CallOptions,
+    ) -> Result<WriteAnswer<Outcome>, Error> {
         let node = &self.inner;
         let (session, guards) = (options.session, mem::take(&mut options.guards));
         let mut call = self.enter(options).await?;
@@ -69,17 +80,16 @@ impl Node {
         if let Outcome::Refused(refusal) = outcome {
             return Err(refusal.into());
         }
-        let result = result(outcome).ok_or_else(|| match deduplicated {
-            true => Error::Invalid(
-                "this session already used this seq for a different kind of request".to_owned(),
-            ),
-            false => Error::Protocol("the state machine returned the result of another request".to_owned()),
-        })?;
+
         // The header reports the write's revision and index. This member's own state may be behind or ahead
         // of them.
         let own = node.header(call.request_id, &node.state.view());
         let header = Header { revision, applied_index: log_index, ..own };
-        Ok(WriteAnswer { header, result, write: WriteEvidence { log_index, log_term, deduplicated } })
+        Ok(WriteAnswer {
+            header,
+            result: outcome,
+            write: WriteEvidence { log_index, log_term, deduplicated },
+        })
     }
 
     /// Tells the audit log whether a command can change anything. A forbidden command is still proposed, because
@@ -99,5 +109,14 @@ impl Node {
             Err(_) => line.ended(&caught_up),
         }
         caught_up
+    }
+}
+
+/// The error for an outcome that belongs to another kind of request.
+fn wrong_kind(is_stored_answer: bool) -> Error {
+    if is_stored_answer {
+        Error::Invalid("this session already used this seq for a different kind of request".to_owned())
+    } else {
+        Error::Protocol("the state machine returned the result of another request".to_owned())
     }
 }
