@@ -388,6 +388,7 @@ impl Node {
         txn_options: CallOptions,
     ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
         Box::pin(async move {
+            let may_have_copies = txn_options.session.is_some();
             let (grant, txn) = (self.grant(grant, grant_options), self.txn_with(txn, txn_options));
             let (granted, answer) = if self.inner.leadership.leads() {
                 // The grant is polled first, so it enters the log first. If it fails, so does a put with its lease.
@@ -396,9 +397,17 @@ impl Node {
                 // Two writes that are forwarded at once can reach the leader in either order.
                 (Ok(grant.await?), txn.await)
             };
+
+            // Another copy of this request may have succeeded, unless the refusal holds for all of them.
+            let is_unused = |error: &Error| {
+                if may_have_copies {
+                    error.is_final_refusal()
+                } else {
+                    !error.retryable() && !error.is_inconclusive()
+                }
+            };
             if let (Ok(granted), Err(error)) = (granted, &answer)
-                && !error.retryable()
-                && !error.is_inconclusive()
+                && is_unused(error)
             {
                 // If this fails too, the lease expires.
                 let _ = self.revoke(granted.result.id, CallOptions::default()).await;

@@ -138,8 +138,6 @@ impl Client {
         options: CallOptions,
     ) -> impl AsyncResult<WriteAnswer<TxnResult>> {
         boxed(async move {
-            let send =
-                |to: Transport, request| async move { LeasedKvClient::new(to.channel).txn(request).await };
             let request = |write_options: Option<v1::WriteOptions>| {
                 // The grant gets its own sequence number, so that the session recognizes a delayed duplicate of it.
                 // Otherwise the duplicate could revive a lease that has ended.
@@ -152,7 +150,7 @@ impl Client {
                     txn: Some(v1::TxnRequest { txn: Some(txn.clone().into()), write_options }),
                 }
             };
-            self.write_several(2, options, request, send, answer::txn).await
+            self.write_several(2, options, request, send_grant_and_txn, answer::txn).await
         })
     }
 
@@ -241,6 +239,24 @@ impl Client {
         view.learn_term(header.term);
         Ok(())
     }
+}
+
+/// Makes one attempt of a leased transaction. A hedge sends the two writes separately, because a member of 0.1.4 revokes
+/// the lease if the transaction of its copy comes too late.
+async fn send_grant_and_txn(
+    to: Transport,
+    request: Request<v1::LeasedTxnRequest>,
+) -> Result<Response<v1::TxnResponse>, Status> {
+    if !to.is_hedge {
+        return LeasedKvClient::new(to.channel).txn(request).await;
+    }
+
+    let (metadata, extensions, both) = request.into_parts();
+    let grant = Request::from_parts(metadata.clone(), extensions.clone(), both.grant.unwrap_or_default());
+    services::lease(to.channel.clone()).grant(grant).await?;
+
+    let txn = Request::from_parts(metadata, extensions, both.txn.unwrap_or_default());
+    services::kv(to.channel).txn(txn).await
 }
 
 /// Refuses an answer from before the revision `oldest`, so that a hedge does not take the client back in time.

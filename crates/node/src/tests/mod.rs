@@ -31,6 +31,7 @@ mod backup;
 mod disk;
 mod identity;
 mod index;
+mod leased_txn;
 mod liveness;
 mod log_format;
 
