@@ -10,7 +10,7 @@ use quorate_client::{
     api::LeaseApi,
     env::{Net, Tcp, random},
 };
-use quorate_types::{CallOptions, Error, Grant, KeyRange, Level, WatchUpdate};
+use quorate_types::{CallOptions, Error, Grant, KeyRange, Level, Route, WatchUpdate};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::{Instant, sleep, sleep_until},
@@ -27,6 +27,10 @@ use crate::{
 /// Odd seeds have the default timeouts.
 const SEEDS: [u64; 2] = [1, 3];
 const MEMBERS: [u64; 3] = [1, 2, 3];
+
+/// How much longer a call may take than the cluster needs to serve it.
+const DELAY_MAX: Duration = Duration::from_millis(100);
+const ELECTION_MAX: Duration = Duration::from_secs(1);
 
 const WARM_UP: Duration = Duration::from_secs(1);
 /// Long enough for the client to try the faulty member again.
@@ -68,10 +72,22 @@ const CALLS: [Call; 6] =
     [Call::Put, Call::Get, Call::EventualGet, Call::Renewal, Call::LockAndRelease, Call::Event];
 
 impl Fault {
-    fn pause_max(self, call: Call) -> Duration {
+    /// Begins the fault at `begins`, and returns how long the cluster takes to replace its leader, if it has to.
+    async fn strike(self, world: &World, begins: Instant) -> Duration {
         let needs_election =
             matches!(self, Fault::Vanishes(LEADER) | Fault::IsPaused(LEADER) | Fault::IsCutOff(LEADER));
-        if needs_election && call != Call::EventualGet { ms(750) } else { ms(100) }
+        let leads = |id| id != LEADER && world.member(id).node().is_some_and(|node| node.is_leader());
+        let election = async {
+            while needs_election && !MEMBERS.into_iter().any(leads) {
+                sleep(ms(1)).await;
+            }
+            begins.elapsed()
+        };
+
+        sleep_until(begins).await;
+        let ((), election) = tokio::join!(biased; self.inject(world, begins + FAULT_TIME), election);
+        assert!(election < ELECTION_MAX, "the election took {election:?}");
+        election
     }
 
     async fn inject(self, world: &World, until: Instant) {
@@ -116,7 +132,13 @@ pub fn tests() -> impl Iterator<Item = Trial> {
         let name = format!("failover::no_extra_requests_at_{distance}_ms");
         Trial::test(name, move || simulate(SEEDS[0], ms(distance), check_requests))
     });
-    faults.into_iter().chain(healthy)
+    let others = [
+        Trial::test("failover::large_reads_hide_no_cut", || simulate(SEEDS[0], ms(2), check_large_reads)),
+        Trial::test("failover::a_single_endpoint_keeps_its_watch", || {
+            simulate(SEEDS[0], ms(2), check_single_endpoint)
+        }),
+    ];
+    faults.into_iter().chain(healthy).chain(others)
 }
 
 fn simulate<F>(
@@ -161,18 +183,15 @@ async fn check_pauses(world: Arc<World>, fault: Fault) -> turmoil::Result {
     let begins = Instant::now() + WARM_UP;
     let until = begins + FAULT_TIME;
 
-    let injecting = async {
-        sleep_until(begins).await;
-        fault.inject(&world, until).await;
-    };
     let caller =
         async |call, timeout_s, member| slowest(&client(&world, timeout_s)?, call, member, until).await;
     let callers = CALLS.map(|call| try_join_all([caller(call, 5, LEADER), caller(call, 30, FOLLOWER)]));
-    let ((), pauses) = tokio::join!(biased; injecting, try_join_all(callers));
+    let (election, pauses) = tokio::join!(biased; fault.strike(&world, begins), try_join_all(callers));
 
     let pauses: Vec<_> = CALLS.into_iter().zip(pauses?).collect();
-    println!("{fault:?}: {pauses:?}");
-    match pauses.iter().find(|(call, pauses)| pauses.iter().any(|pause| *pause > fault.pause_max(*call))) {
+    println!("{fault:?}, with an election of {election:?}: {pauses:?}");
+    let pause_max = |call| if call == Call::EventualGet { DELAY_MAX } else { election + DELAY_MAX };
+    match pauses.iter().find(|(call, pauses)| pauses.iter().any(|pause| *pause > pause_max(*call))) {
         Some(too_slow) => Err(format!("too slow: {too_slow:?}").into()),
         None => Ok(()),
     }
@@ -185,7 +204,7 @@ async fn slowest(client: &Client, call: Call, member: u64, until: Instant) -> Re
     let lease = client.grant(grant, CallOptions::default()).await?.result.id;
 
     // Reads and watches take the members in turn.
-    while client.get(&key).await?.header.member_id % 3 + 1 != member {}
+    while client.get(key.clone()).await?.header.member_id % 3 + 1 != member {}
     let mut watch = None;
     if call == Call::Event {
         watch = Some(client.watch(KeyRange::key(key.clone())).await?);
@@ -195,20 +214,67 @@ async fn slowest(client: &Client, call: Call, member: u64, until: Instant) -> Re
     while Instant::now() < until {
         let began = Instant::now();
         match call {
-            Call::Put | Call::Event => drop(client.put(&key, "v").await?),
-            Call::Get => drop(client.get(&key).await?),
-            Call::EventualGet => drop(client.get(&key).at(Level::Eventual).await?),
+            Call::Put | Call::Event => drop(client.put(key.clone(), "v").await?),
+            Call::Get => drop(client.get(key.clone()).await?),
+            Call::EventualGet => drop(client.get(key.clone()).at(Level::Eventual).await?),
             Call::Renewal => drop(client.keep_alive(lease, CallOptions::default()).await?),
-            Call::LockAndRelease => _ = client.lock(&key).await?.release().await?,
+            Call::LockAndRelease => _ = client.lock(key.clone()).await?.release().await?,
         }
         if let Some(watch) = &mut watch {
-            try_join_all(MEMBERS.map(|_| client.get(&key).into_future())).await?;
+            try_join_all(MEMBERS.map(|_| client.get(key.clone()).into_future())).await?;
             while !matches!(watch.try_next().await?, Some(WatchUpdate::Events { .. })) {}
         }
         slowest = slowest.max(began.elapsed());
         sleep(ms(40 + random() % 20)).await;
     }
     Ok(slowest)
+}
+
+/// A leader that is cut off still answers `eventual` reads. Their large responses must not count as the answer to a put.
+async fn check_large_reads(world: Arc<World>) -> turmoil::Result {
+    lead(&world).await;
+    let client = client(&world, 5)?;
+    client.put("large", vec![0; 4000]).await?;
+    let begins = Instant::now() + WARM_UP;
+    let until = begins + FAULT_TIME;
+
+    let fault = Fault::IsCutOff(LEADER).strike(&world, begins);
+    let reading = async {
+        while Instant::now() < until {
+            let _ = client.get("large").at(Level::Eventual).route(Route::Member(LEADER)).await;
+            sleep(ms(10)).await;
+        }
+    };
+    let (election, (), pause) =
+        tokio::join!(biased; fault, reading, slowest(&client, Call::Put, LEADER, until));
+
+    let pause = pause?;
+    assert!(pause <= election + DELAY_MAX, "a put took {pause:?}");
+    Ok(())
+}
+
+/// A stall does not take a client away from its only endpoint, but a new watch does not wait for a member that is gone.
+async fn check_single_endpoint(world: Arc<World>) -> turmoil::Result {
+    lead(&world).await;
+    let follower = world.member(FOLLOWER).name();
+    let client = ClientBuilder::new([client_addr(FOLLOWER)]).env(world.client_env()).build()?;
+    let mut watch = client.watch("k").await?;
+
+    // The stream asks for progress after 2 s, and gives any member up after 6 s.
+    turmoil::hold(follower.as_str(), CLIENTS);
+    sleep(ms(5500)).await;
+    turmoil::release(follower.as_str(), CLIENTS);
+
+    client.put("k", "v").await?;
+    let served_by = loop {
+        if let Some(WatchUpdate::Events { header, .. }) = watch.try_next().await? {
+            break header.member_id;
+        }
+    };
+    assert_eq!(served_by, FOLLOWER, "the watch has left its endpoint");
+
+    turmoil::hold(follower.as_str(), CLIENTS);
+    client.watch("other").await.map(drop).map_err(Into::into)
 }
 
 async fn check_requests(world: Arc<World>) -> turmoil::Result {

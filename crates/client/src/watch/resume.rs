@@ -90,7 +90,11 @@ impl ResumingWatch {
                 self.subscription.insert(subscription)
             }
         };
-        let response = subscription.next_response(&self.prompt).await?;
+        let response = if self.cursor.created {
+            subscription.next_response(&self.prompt).await?
+        } else {
+            subscription.first_response().await?
+        };
         self.failures = 0;
         let update = self.cursor.advance(response).map_err(Interruption::Cancelled)?;
         self.refused_tokens = 0;

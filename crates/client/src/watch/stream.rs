@@ -217,11 +217,15 @@ async fn receive(
     stream.abandon(&client, &error);
 }
 
+/// Returns the client if silence may move its watches. A single endpoint keeps them at its member.
+fn with_choice(client: &Weak<Inner>) -> Option<Client> {
+    client.upgrade().filter(|inner| inner.has_several_endpoints).map(|inner| Client { inner })
+}
+
 impl MemberStream {
-    /// Resolves when a call has found this stream's member silent. A single endpoint keeps the stream at its member.
+    /// Resolves when a call has found this stream's member silent.
     async fn until_overtaken(&self, client: &Weak<Inner>) {
-        let with_choice = client.upgrade().filter(|inner| inner.has_several_endpoints);
-        let Some(found_silent) = with_choice.map(|inner| inner.found_silent.clone()) else {
+        let Some(found_silent) = with_choice(client).map(|client| client.inner.found_silent.clone()) else {
             return pending().await;
         };
 
@@ -245,7 +249,7 @@ impl MemberStream {
             }
             self.asked.notified().await;
         };
-        let Some(client) = client.upgrade().map(|inner| Client { inner }) else { return pending().await };
+        let Some(client) = with_choice(client) else { return pending().await };
 
         let awaited = Awaited {
             connection: self.connection.clone(),
@@ -387,7 +391,20 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    /// Waits for a response. Meanwhile, it asks for the watch's progress whenever `prompt` is notified.
+    /// Waits for the first response to a new watch. Gives up on a member that sends nothing for [`IDLE_INTERVAL`], also if
+    /// the client has a single endpoint or no budget for a suspicion. The caller's default timeout would pass otherwise.
+    pub async fn first_response(&self) -> Result<v1::WatchResponse, Interruption> {
+        loop {
+            if let Ok(response) = timeout(IDLE_INTERVAL, self.mailbox.pop()).await {
+                return response;
+            }
+            if self.stream.watches.lock().asked_at.is_some_and(|at| at.elapsed() >= IDLE_INTERVAL) {
+                return Err(Interruption::Cancelled(not_responding(&self.stream.connection.address)));
+            }
+        }
+    }
+
+    /// Waits for a later response. Meanwhile, it asks for the watch's progress whenever `prompt` is notified.
     pub async fn next_response(&self, prompt: &Notify) -> Result<v1::WatchResponse, Interruption> {
         loop {
             tokio::select! {

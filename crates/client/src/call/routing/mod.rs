@@ -16,7 +16,10 @@ use std::{collections::BTreeSet, time::Duration};
 use quorate_types::{Consistency, Error, Level, NodeId, Route, error::LeaderHint};
 use tokio::time::Instant;
 
-pub(crate) use self::{endpoint::Endpoint, state::Observation};
+pub(crate) use self::{
+    endpoint::Endpoint,
+    state::{EndpointState, Observation},
+};
 use self::{endpoint::Origin, state::Doubt};
 use super::{
     failure::AttemptError,

@@ -106,6 +106,8 @@ pub(crate) struct EndpointState {
     /// When the member was last overtaken, until it responds, fails or loses its connection.
     missing_since: Option<Instant>,
     paces: [Pace; Work::COUNT],
+    /// The latest time at which a call began that has been answered.
+    answered_up_to: Option<Instant>,
     round_trip: Option<Duration>,
     /// The addresses of the host name, in the order in which to try them. One that fails moves to the end, because
     /// it may accept connections without ever responding.
@@ -143,9 +145,13 @@ impl EndpointState {
             Observation::Responded => self.hear(now),
             Observation::Paced(work, sign) => {
                 self.paces[work as usize].record(sign, now);
-                if let Sign::Overtaken = sign {
-                    self.overtaken.impose(Duration::ZERO, now);
-                    self.missing_since = Some(now);
+                match sign {
+                    Sign::Took(time) => self.answered_up_to = self.answered_up_to.max(now.checked_sub(time)),
+                    Sign::Alive => {}
+                    Sign::Overtaken => {
+                        self.overtaken.impose(Duration::ZERO, now);
+                        self.missing_since = Some(now);
+                    }
                 }
             }
             Observation::WaitedInVain(waited) => self.avoided.impose(waited, now),
@@ -182,6 +188,11 @@ impl EndpointState {
 
     pub fn pace(&self, work: Work) -> &Pace {
         &self.paces[work as usize]
+    }
+
+    /// Whether a call that began after `time` has been answered.
+    pub fn has_answered_after(&self, time: Instant) -> bool {
+        self.answered_up_to > Some(time)
     }
 
     pub fn missing_since(&self) -> Option<Instant> {

@@ -23,7 +23,7 @@ use super::{
     failure::AttemptError,
     login::{Token, request_with},
     retry::{Kind, Retry},
-    routing::Observation,
+    routing::{EndpointState, Observation},
 };
 use crate::{
     Client,
@@ -96,7 +96,7 @@ impl Client {
             since: *since,
             pace: *endpoint.state.pace(*work),
             patience,
-            receiving: connection.receiving(),
+            receiving: blocked_at(connection, &endpoint.state, *since),
             missing: endpoint.state.missing_since(),
             caution,
             is_suspected: endpoint.suspected[*work as usize].strong_count() > 0,
@@ -128,7 +128,9 @@ impl Client {
         let status = tokio::select! {
             biased;
             status = answer => status,
-            () = wait_awake(patience) => return connection.receiving() > Some(sent),
+            () = wait_awake(patience) => {
+                return blocked_at(connection, &self.view().endpoint(&connection.address).state, sent) > Some(sent);
+            }
         };
 
         let failure =
@@ -164,6 +166,12 @@ impl Client {
             endpoint.record(Observation::Failed(error), Instant::now());
         }
     }
+}
+
+/// Returns when a large response last held up the answers that are due since `since`. It holds up none if a later call has
+/// been answered.
+fn blocked_at(connection: &Connection, state: &EndpointState, since: Instant) -> Option<Instant> {
+    connection.receiving().filter(|_| !state.has_answered_after(since))
 }
 
 pub(crate) fn not_responding(address: &str) -> Error {
