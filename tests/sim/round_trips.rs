@@ -40,6 +40,8 @@ enum Call {
     Update,
     /// From the call that releases a lock until the next waiter holds it.
     Handover,
+    /// A mirror catches up with a write outside its prefix, of which only a progress report tells it.
+    Sync,
 }
 
 impl Call {
@@ -47,7 +49,7 @@ impl Call {
     fn least(self, members: u64) -> Duration {
         match self {
             Call::Get(FOLLOWER) if members > 3 => TO_MEMBER + BETWEEN_MEMBERS * 2,
-            Call::Update => TO_MEMBER * 2 + BETWEEN_MEMBERS,
+            Call::Update | Call::Sync => TO_MEMBER * 2 + BETWEEN_MEMBERS,
             // The waiter's watch may be on a follower, which learns of the commit after the leader.
             Call::Handover => TO_MEMBER + BETWEEN_MEMBERS * 3 / 2,
             _ => TO_MEMBER + BETWEEN_MEMBERS,
@@ -56,7 +58,7 @@ impl Call {
 }
 
 /// Each call, with the number of callers that make it at the same time.
-const CASES: [(Call, usize); 8] = [
+const CASES: [(Call, usize); 9] = [
     (Call::Get(LEADER), 1),
     (Call::Get(LEADER), 64),
     (Call::Get(FOLLOWER), 1),
@@ -65,6 +67,7 @@ const CASES: [(Call, usize); 8] = [
     (Call::Renewal, 8),
     (Call::Update, 1),
     (Call::Handover, 8),
+    (Call::Sync, 1),
 ];
 
 pub fn tests() -> [Trial; 2] {
@@ -109,15 +112,23 @@ async fn ninth_decile(client: &Client, call: Call, callers: usize) -> Result<Dur
     let grant = Grant { id: 0, ttl: Duration::from_secs(60), session: false };
     let lease = client.grant(grant, CallOptions::default()).await?.result.id;
     let (times, released) = (RefCell::new(Vec::new()), RefCell::new(None));
+    let mirror = match call {
+        Call::Sync => Some(client.mirror("flags/").await?),
+        _ => None,
+    };
     let caller = async || {
         for _ in 0..CALLS_PER_CALLER {
             sleep(ms(random() % 60)).await;
+            if mirror.is_some() {
+                client.put("k", "v").await?;
+            }
             let began = Instant::now();
             match call {
                 Call::Get(id) => drop(client.get("k").route(Route::Member(id)).await?),
                 Call::Put => drop(client.put("k", "v").await?),
                 Call::Renewal => drop(client.keep_alive(lease, CallOptions::default()).await?),
                 Call::Update => drop(client.update("k", |_| "v").await?),
+                Call::Sync => drop(mirror.as_ref().expect("a mirror").sync().await?),
                 Call::Handover => {
                     let lock = client.lock_with(LockOptions::new("job")).await?;
                     times.borrow_mut().extend(released.replace(Some(Instant::now())).map(|at| at.elapsed()));

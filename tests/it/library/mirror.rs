@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use quorate::{CallOptions, Error, KvApi, Level, Mirror, Node, Op, Store};
+use quorate::{CallOptions, Error, KvApi, Level, LogStoreKind, Mirror, Node, Op, Store};
 use tokio::time::timeout;
 
 use super::start;
-use crate::support::{SOON, embedded, eventually};
+use crate::support::{SOON, embedded, eventually, members::Members};
 
 fn keys(mirror: &Mirror) -> Vec<String> {
     mirror.snapshot().iter().map(|pair| pair.key_text().unwrap().to_owned()).collect()
@@ -86,13 +86,20 @@ async fn syncs_with_every_write(store: impl Store, other: &Node) -> Result<(), E
 
 #[tokio::test]
 async fn sync_returns_every_acknowledged_write_without_waiting_for_a_regular_report() -> Result<(), Error> {
+    let members = Members::on_idle_time(|config| {
+        config.log_store = LogStoreKind::Memory;
+        embedded::no_elections(config);
+    })
+    .await;
+    let rounds = syncs_with_every_write(members.node(2).clone(), members.node(1));
+    timeout(Duration::from_secs(12), rounds).await.expect("far less than a second for each round")
+}
+
+/// `tests/sim/round_trips.rs` bounds the time of a client's sync.
+#[tokio::test]
+async fn sync_returns_every_acknowledged_write_to_a_client() -> Result<(), Error> {
     let cluster = embedded::start_with(3, embedded::stable_leader).await?;
-    let leader = cluster.leader().await?;
-    let both = async {
-        syncs_with_every_write(cluster.node(leader.id() % 3 + 1), &leader).await?;
-        syncs_with_every_write(embedded::client(&cluster), &leader).await
-    };
-    timeout(Duration::from_secs(25), both).await.expect("far less than a second for each round")
+    syncs_with_every_write(embedded::client(&cluster), &cluster.leader().await?).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
