@@ -26,3 +26,16 @@ skip() {
 
 # can_check CHECK TOOL: succeeds if the tool is installed, and records a skip if not.
 can_check() { has "$2" || { skip "$1" "$2" && false; }; }
+
+# If JITTER_MS is set, gives all later programs random delays. Call this after building, or the compiler gets them too.
+add_jitter() {
+    [ -n "${JITTER_MS:-}" ] || return 0
+    case $JITTER_MS in *[!0-9]* | 0*) fail "JITTER_MS is $JITTER_MS: give a positive number of milliseconds" ;; esac
+    # Some tests start members as another user, who may be unable to read the checkout.
+    library=${TMPDIR:-/tmp}/quorate-jitter-$(id -u).so
+    built=$(mktemp)
+    cc -shared -fPIC -O1 -Wall -Wextra -Werror -o "$built" scripts/test/jitter.c -ldl
+    chmod 755 "$built"
+    mv -f "$built" "$library"
+    export JITTER_MS LD_PRELOAD="$library${LD_PRELOAD:+:$LD_PRELOAD}"
+}

@@ -32,6 +32,7 @@ case "${1:-}" in
         [ -n "${QUORATE_BIN:-}${FROM_SOURCE:-}" ] || QUORATE_BIN=$(scripts/build.sh checked)
         QUORATE_BIN=$(realpath "${QUORATE_BIN:-$(target_dir)/checked/quorate}")
         export CHROMIUM QUORATE_BIN
+        add_jitter
         exec $tools/playwright test --config tests/browser "$@"
         ;;
     *)

@@ -11,4 +11,5 @@ if ! unshare --net --mount --pid --fork nft add table bridge faults 2>/dev/null;
     exit 0
 fi
 program=${QUORATE_BIN:-$(scripts/build.sh checked)}
+add_jitter
 exec python3 -B tests/hosts/run.py --quorate "$program" "$@"

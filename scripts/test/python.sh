@@ -36,6 +36,7 @@ case "${1:-}" in
         wheel=$("$python" $package/backend/quorate_build.py "$work" checked)
         rm -rf "$work/site"
         "$python" -m pip install --quiet --no-index --target "$work/site" "$wheel"
+        add_jitter
         QUORATE_TEST_WHEEL=$wheel PYTHONPATH=$work/site "$python" -m pytest -q -p no:cacheprovider $package/tests "$@"
         ;;
     *)

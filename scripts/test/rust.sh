@@ -1,7 +1,8 @@
 #!/bin/sh
 # Runs one tier of the Rust tests (docs/testing.md).
 #   scripts/test/rust.sh fast    all but the simulator and the tests in tests/slow.txt
-#   scripts/test/rust.sh slow    the tests in tests/slow.txt, and the examples in the documentation
+#   scripts/test/rust.sh slow    the tests in tests/slow.txt, the examples in the documentation, and embedding.sh
+# With JITTER_MS=N, the fast and slow tests run with random delays of up to N ms (scripts/test/jitter.c).
 #   scripts/test/rust.sh sim     the model and the simulator
 # shellcheck disable=SC2046,SC2086 # CARGO and the lists of names are split into words
 set -eu
@@ -24,6 +25,7 @@ cargo_test() {
 fast() {
     [ "$(uname)" = Linux ] || fail "the tests need Linux; \`make demo\` also runs on macOS"
     $CARGO test --locked --tests --no-run
+    add_jitter
     work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT
     trap 'exit 130' INT TERM HUP
@@ -45,6 +47,8 @@ slow() {
     QUORATE_TEST_BIN=${QUORATE_TEST_BIN:-$(scripts/build.sh checked)}
     export QUORATE_TEST_BIN
     $CARGO test --locked --doc -- --quiet
+    scripts/test/embedding.sh
+    add_jitter
     if has_nextest; then
         $CARGO nextest run --locked --test-threads $((cores + 2)) $(slow_names)
     else
