@@ -21,7 +21,8 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-const USAGE: &str = "usage: callers client TIMEOUT_SECONDS ENDPOINT,… | member DIR PEER_ADDRESS CLIENT_ADDRESS PEER,…";
+const USAGE: &str =
+    "usage: callers client TIMEOUT_SECONDS ENDPOINT,… | member DIR PEER_ADDRESS CLIENT_ADDRESS PEER,…";
 
 const PAUSE: Duration = Duration::from_millis(50);
 
