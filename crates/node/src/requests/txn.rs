@@ -16,6 +16,9 @@ use tokio::time::Instant;
 use super::pairs::{Fetched, PairReader};
 use crate::{Node, admission::ReadQueue, call::Origin};
 
+/// The answer to a transaction, with the evidence if it was served as a read.
+type Transacted = (WriteAnswer<Fetched>, Option<Evidence>);
+
 impl Node {
     /// Runs a put, a delete or a transaction. A put or a delete has one result.
     ///
@@ -26,7 +29,7 @@ impl Node {
         op: Operation,
         consistency: Consistency,
         options: CallOptions,
-    ) -> BoxFuture<'_, Result<(WriteAnswer<Fetched>, Option<Evidence>), Error>> {
+    ) -> BoxFuture<'_, Result<Transacted, Error>> {
         Box::pin(async move {
             if op.is_read_only() && options.guards.is_empty() && options.session.is_none() {
                 let (answer, evidence) = Box::pin(self.read_only(op, consistency, options)).await?;

@@ -100,6 +100,7 @@ impl QueueWatcher {
     ///
     /// # Errors
     /// Those of [`QueueWatcher::why_deleted`], once the entry is gone.
+    #[allow(clippy::should_implement_trait, reason = "it returns a future, as a stream's `next` does")]
     pub fn next(&mut self) -> BoxFuture<'_, Result<Standing, Error>> {
         Box::pin(async move {
             if let Some(wait) = &mut self.wait {
