@@ -218,7 +218,7 @@ async fn slowest(client: &Client, call: Call, member: u64, until: Instant) -> Re
             Call::Get => drop(client.get(key.clone()).await?),
             Call::EventualGet => drop(client.get(key.clone()).at(Level::Eventual).await?),
             Call::Renewal => drop(client.keep_alive(lease, CallOptions::default()).await?),
-            Call::LockAndRelease => _ = client.lock(key.clone()).await?.release().await?,
+            Call::LockAndRelease => client.lock(key.clone()).await?.release().await?,
         }
         if let Some(watch) = &mut watch {
             try_join_all(MEMBERS.map(|_| client.get(key.clone()).into_future())).await?;
