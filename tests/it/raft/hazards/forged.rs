@@ -76,7 +76,7 @@ fn forged(term: u64, index: u64) -> Vec<(Forged, &'static str)> {
         ),
         (Forged::Append(pb::AppendRequest { vote: of_another(true), ..append.clone() }), "for member 3"),
         (Forged::Append(pb::AppendRequest { commit: far, ..append.clone() }), "the maximum index"),
-        (Forged::Append(pb::AppendRequest { acknowledged: beyond, ..append }), "never acknowledged"),
+        (Forged::Append(pb::AppendRequest { acknowledged: beyond, ..append }), "lacks entries"),
         (
             Forged::Snapshot(pb::SnapshotHead { vote: vote(GREATEST, true), ..head.clone() }),
             "exceeds the maximum term",
@@ -113,6 +113,18 @@ async fn a_forged_message_is_refused_and_changes_nothing() {
         assert_eq!(members.node(to).header("").term, term, "a refused message raised the term");
         members.put(to, "k").await.expect("the member serves writes");
     }
+
+    // Only the leader of the term gets as far as the check of what a member has acknowledged.
+    let term = members.node(3).header("").term;
+    let index = members.node(3).status().await.last_log_index + 1000;
+    let leader =
+        PeerCaller { envelope: Envelope { from: 1, ..members.caller(3).envelope }, ..members.caller(3) };
+    let vote = Some(pb::Vote { term, node_id: 1, committed: true });
+    let claim =
+        pb::AppendRequest { vote, acknowledged: Some(pb::LogId { term, index }), ..Default::default() };
+    let refused = leader.forge(Forged::Append(claim)).await.expect_err("a false claim");
+    assert!(refused.message().contains("never acknowledged"), "{refused:?}");
+
     let non_member =
         PeerCaller { envelope: Envelope { from: 9, ..members.caller(1).envelope }, ..members.caller(1) };
     let vote = pb::Vote { term: 100, node_id: 9, committed: false };
