@@ -106,8 +106,11 @@ impl World {
         let ids: BTreeSet<_> = steps.keys().filter_map(|host| Some(self.store(*host)?.id)).collect();
         let newest = steps.keys().copied().max_by_key(|host| self.store(*host).map(|store| store.writes));
         let newest = newest.expect("a replica");
+        // The report of lost writes advises it too. Raft would elect `newest` here, and the other member would then make
+        // that report, but the model elects nobody whose log lacks a voter's write.
+        let has_forked = steps.keys().any(|host| self.lacks_writes_of(newest, *host));
         let voters = &self.store_mut(newest).members;
-        if voters.keys().filter(|id| ids.contains(id)).count() * 2 > voters.len() {
+        if !has_forked && voters.keys().filter(|id| ids.contains(id)).count() * 2 > voters.len() {
             return false;
         }
         self.recover(newest);

@@ -27,7 +27,9 @@ impl World {
 
         // A voter whose disk has forgotten a write can be elected by one that has never had it. Neither can know.
         let lacks_writes = |at: Host| self.store(at).is_some_and(|store| all_writes & !store.writes != 0);
-        let is_misled = |at: Host| self.leader_of(at).is_some_and(lacks_writes);
+        let can_elect =
+            |at: Host, leader: Host| self.quorum(leader).is_some_and(|voters| voters.contains(&at));
+        let is_misled = |at: Host| self.hosts().any(|leader| lacks_writes(leader) && can_elect(at, leader));
         let quorum: Vec<_> = running().filter(is_member).filter(|at| !is_misled(*at)).collect();
 
         (quorum.contains(&host) && quorum.len() * 2 > newest.members.len()).then_some(quorum)
