@@ -296,10 +296,11 @@ impl PeerClient {
     }
 
     /// Asks which process the peer finds at the address of the member `member_id`.
+    /// Fails with [`Error::Removed`] if the peer knows this member as removed.
     pub async fn locate(&mut self, member_id: NodeId) -> Result<pb::LocateReply, Error> {
         let request = self.request(pb::LocateRequest { member_id });
         let reply = self.grpc.locate(request).await;
-        self.answered(reply, RequestKind::Read).map(Response::into_inner)
+        reply.map(Response::into_inner).map_err(|status| self.note_failure(&status, RequestKind::Read))
     }
 
     pub async fn identify(&mut self, request: pb::IdentifyRequest) -> Result<pb::IdentifyReply, Error> {
@@ -353,16 +354,25 @@ impl PeerClient {
         reply.map_err(|status| self.failed(&status, kind))
     }
 
-    /// Converts the status of a failed call. Also detects whether this member has been removed from
-    /// the cluster. It then stops, and the error says so: the request that it was serving can go to another member.
+    /// Converts the status of a failed call. If this member has been removed from the cluster, the error says that it has
+    /// stopped, so that the request that it was serving can go to another member.
     pub fn failed(&self, status: &Status, kind: RequestKind) -> Error {
+        match self.note_failure(status, kind) {
+            removed if removed == Error::Removed(self.link.envelope.from) => {
+                Error::Stopped(removed.to_string())
+            }
+            error => error,
+        }
+    }
+
+    /// Notes what a failed call says about the connection and about this member, and returns the peer's error.
+    fn note_failure(&self, status: &Status, kind: RequestKind) -> Error {
         let error = from_status(status, &format!("member {}", self.link.envelope.to), kind);
         if matches!(error, Error::WrongCluster(_)) {
             self.link.mark_misdirected();
         }
         if error == Error::Removed(self.link.envelope.from) {
             self.removed.send_replace(true);
-            return Error::Stopped(error.to_string());
         }
         error
     }

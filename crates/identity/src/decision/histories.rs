@@ -29,7 +29,10 @@ impl Record {
     /// Returns a refusal if this member was removed. A fork assigns ids that this history has too, and may remove them. So
     /// no report counts while there is one.
     pub(super) fn removal(&self, data: &Data) -> Option<IdentityRefusal> {
-        let is_believed = self.is_reported_removed && self.forks(data).next().is_none();
+        let reports = |answer: &Answer| answer.reports_removal && answer.cluster_id == data.cluster_id;
+        let is_reported = self.all_answers().any(|(_, answer)| reports(answer));
+
+        let is_believed = is_reported && self.forks(data).next().is_none();
         (self.is_removed || is_believed).then_some(IdentityRefusal::Removed)
     }
 
@@ -59,7 +62,7 @@ impl Record {
 
             // A name can lead to a process that has nothing to do with it. Copies of this member have their own rules.
             let belongs_there = answer.voters.contains(address) && answer.member_id != self.settings.id;
-            let claims = has_called || answer.claims(own) || self.is_removed || self.is_reported_removed;
+            let claims = has_called || answer.claims(own) || self.is_removed || answer.reports_removal;
 
             let has_this_member = answer.voters.contains(own);
             (is_forked && belongs_there && claims).then_some(Fork {

@@ -1,7 +1,5 @@
 //! Single decisions. `tools/model` explores how they combine. Addresses have one letter each.
 
-use std::collections::BTreeMap;
-
 use super::*;
 use crate::{Answer, Call, Data, Found, Leader, Memory, Origin, Settings};
 
@@ -201,52 +199,56 @@ fn of_two_histories_the_one_with_more_voters_goes_on() {
     }
 }
 
+fn one_of_three() -> Data {
+    let members = (1..).zip(letters("abc")).collect();
+    Data { cluster_id: 7, members, voters: vec![[1, 2, 3].into()], highest_id: 3, ..Data::default() }
+}
+
 /// Returns the record of `a` in a cluster of three, whose member at `b` leads another history with these voters.
-fn beside_fork(its_voters: &str) -> Record {
+fn beside_fork(its_voters: &str, reports_removal: bool) -> Record {
     let with_ids =
         |addresses| letters(addresses).into_iter().map(|it| (u64::from(it.as_bytes()[0] - b'a') + 1, it));
-    let members = with_ids("abc").collect();
-    let data =
-        Data { cluster_id: 7, members, voters: vec![[1, 2, 3].into()], highest_id: 3, ..Data::default() };
-    let mut record = replica("a", Directory::Member(data), Memory::default());
+    let mut record = replica("a", Directory::Member(one_of_three()), Memory::default());
 
     let leader = Some(Leader { term: 9, followers: with_ids(its_voters).collect(), lacks_commits: true });
     hear_answer(
         &mut record,
         "b",
-        Answer { member_id: 2, leader, voters: letters(its_voters), ..member_of(7) },
+        Answer { member_id: 2, leader, voters: letters(its_voters), reports_removal, ..member_of(7) },
     );
     record
 }
 
 #[test]
 fn a_fork_that_calls_this_member_as_a_read_replica_wins_no_tie() {
-    let mut record = beside_fork("bd");
+    let mut record = beside_fork("bd", false);
     record.observe_contradiction(2, "b", 9);
     assert!(serves(&mut record));
 }
 
 #[test]
 fn a_fork_with_fewer_voters_removes_nobody() {
-    let mut record = beside_fork("b");
-    record.observe_reported_removal();
+    let mut record = beside_fork("b", true);
     assert!(serves(&mut record));
     hear(&mut record, "b", "-");
     assert!(serves(&mut record), "the report ends with the fork");
 
-    record.observe_reported_removal();
+    hear_answer(&mut record, "c", Answer { reports_removal: true, ..member_of(7) });
     assert_eq!(record.next_step(), Step::Stop(IdentityRefusal::Removed));
 }
 
 #[test]
 fn data_that_has_moved_away_stays_refused_at_its_old_address() {
     // While DNS changes, the members may find another process at this member's own address.
-    for (found_at, is_remembered) in [("d", true), ("a", false)] {
-        let mut record = member(false, Memory::default());
-        record.observe_found(vec![Found { address: found_at.into(), process: 2 }]);
+    for (found_at, is_remembered) in [("dd", true), ("d", false), ("aa", false)] {
+        let start = || replica("a", Directory::Member(one_of_three()), Memory::default());
+        let mut record = start();
+        record.observe_found(
+            letters(found_at).into_iter().map(|address| Found { address, process: 2 }).collect(),
+        );
         assert!(!serves(&mut record));
 
-        let mut restarted = member(false, record.memory().clone());
+        let mut restarted = start();
         restarted.recall(record.refused().cloned());
         assert_eq!(serves(&mut restarted), !is_remembered, "found at {found_at}");
     }
@@ -257,10 +259,9 @@ fn without_peers_a_drill_is_no_successor_at_an_address_that_a_voter_gets_later()
     for (in_backup, list, expected) in
         [("abd", "c", true), ("abc", "c", false), ("abd", "abc", false), ("", "c", false)]
     {
-        let members: BTreeMap<_, _> = (1..).zip(letters("abc")).collect();
-        let settings = Settings { id: 1, own: "a".into(), members: members.clone(), ..Settings::default() };
-        let data =
-            Data { cluster_id: 7, members, voters: vec![[1, 2, 3].into()], highest_id: 3, ..Data::default() };
+        let data = one_of_three();
+        let settings =
+            Settings { id: 1, own: "a".into(), members: data.members.clone(), ..Settings::default() };
         let mut record = Record::new(settings, Directory::Member(data), Memory::default());
 
         let mut origin = Origin::restored([7].into(), letters(in_backup).into_iter().collect());

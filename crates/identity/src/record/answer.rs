@@ -59,6 +59,8 @@ pub struct Answer {
     pub gives_way_to: BTreeSet<ClusterId>,
     /// Whether it has started at another address than its data had for it.
     pub has_moved: bool,
+    /// Whether it has refused a call of the asking member, because it knows that member as removed.
+    pub reports_removal: bool,
     /// Set if it is the leader of its cluster.
     pub leader: Option<Leader>,
     pub revision: Revision,

@@ -37,8 +37,6 @@ pub struct Record {
     pub(crate) contradictions: BTreeMap<String, (NodeId, u64)>,
     /// Whether this member has applied its removal.
     pub(crate) is_removed: bool,
-    /// Whether a peer has reported this member's removal since the last step.
-    pub(crate) is_reported_removed: bool,
     /// Whether the last step was to stand aside.
     stands_aside: bool,
 }
@@ -69,7 +67,6 @@ impl Record {
             calls: Calls::default(),
             contradictions: BTreeMap::new(),
             is_removed: false,
-            is_reported_removed: false,
             stands_aside: false,
         }
     }
@@ -195,11 +192,6 @@ impl Record {
     /// Notes that this member has applied its removal.
     pub fn observe_removal(&mut self) {
         self.is_removed = true;
-    }
-
-    /// Notes that a peer calls this member removed. Observe the peers' answers first, because that peer may be a fork.
-    pub fn observe_reported_removal(&mut self) {
-        self.is_reported_removed = true;
     }
 
     /// Notes that the member `id` has stopped, because it has writes up to `revision` that this cluster has lost.

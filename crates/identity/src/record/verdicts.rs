@@ -11,7 +11,7 @@ use super::{
     Answers, Record,
     memory::{Refused, RefusedCause, Rival},
 };
-use crate::{Directory, IdentityRefusal, Step};
+use crate::{Data, Directory, IdentityRefusal, Step};
 
 impl Record {
     /// Notes that the member takes `step`. Save [`Record::memory`] and [`Record::refused`] afterwards.
@@ -26,8 +26,6 @@ impl Record {
             Step::Join(_) | Step::Resume | Step::Wait(_) => {}
         }
 
-        // A report that has not stopped this member came from a fork. A true one is repeated.
-        self.is_reported_removed &= matches!(step, Step::Stop(_));
         self.observe_standing(matches!(step, Step::StandAside(_) | Step::Stop(_)));
     }
 
@@ -57,10 +55,9 @@ impl Record {
             {
                 refused(*own, RefusedCause::OldClusterRuns, BTreeSet::new())
             }
-            // While DNS changes, the members can find a copy at the original's own address. The original must serve again
-            // once that copy is gone.
+            // A process at the member's own address may be the original, which must serve again once the copy is gone.
             (Directory::Member(data), IdentityRefusal::Copy { address, .. })
-                if data.has_moved || *address != self.settings.own =>
+                if data.has_moved || self.has_moved_away(data) =>
             {
                 refused(data.cluster_id, RefusedCause::Copy, [address.clone()].into())
             }
@@ -70,6 +67,14 @@ impl Record {
             }
             _ => return,
         });
+    }
+
+    /// Whether most voters find this member at another address, and no fork can have reused its id.
+    fn has_moved_away(&self, data: &Data) -> bool {
+        let witnesses = self.found.iter().filter(|found| found.address != self.settings.own).count();
+        let is_most =
+            !data.voters.is_empty() && data.voters.iter().all(|voters| witnesses * 2 > voters.len());
+        is_most && !self.answers.keys().any(|address| self.has_other_history(address))
     }
 
     fn remember_winners(&mut self) {

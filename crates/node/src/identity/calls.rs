@@ -101,6 +101,13 @@ impl Calls {
         Some(Found { address: found.peer_addr, process: found.process })
     }
 
+    /// Asks the member `id` whether it knows this one as removed. Any call that only members may make shows that.
+    pub async fn reports_removal(&self, id: NodeId, address: &str) -> bool {
+        let located =
+            self.call(Via::Member(id), address, async |mut client| client.locate(self.me).await).await;
+        matches!(located, Err(Error::Removed(_)))
+    }
+
     /// Asks every host that a target stands for.
     pub async fn ask(&self, target: &Target) -> Replies {
         let hosts = match self.hosts(target).await {
@@ -184,6 +191,7 @@ pub fn answer(reply: IdentifyReply) -> Answer {
         is_serving: reply.is_serving.unwrap_or(reply.initialized),
         gives_way_to: reply.gives_way_to.into_iter().collect(),
         has_moved: reply.has_moved,
+        reports_removal: false,
         leader,
         revision: reply.revision,
         origin: Some(origin).filter(|origin| !origin.predecessors.is_empty()),

@@ -1,7 +1,7 @@
 //! Background tasks that complete membership changes, announce this member's addresses and detect its
 //! removal.
 
-use std::{collections::BTreeSet, convert::Infallible, future::pending, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use openraft::{ChangeMembers, async_runtime::WatchReceiver};
@@ -222,31 +222,11 @@ impl MembershipChanges {
     }
 }
 
-/// Tells the identity guard once this member has been removed from the cluster. The member learns of its
-/// removal from a peer or by applying the change itself.
+/// Tells the identity guard once this member has applied its removal. If the change never arrives here, the guard learns
+/// of it from the other members.
 pub async fn report_removal(changes: Arc<MembershipChanges>, mut ticker: Ticker) {
-    let applied = async {
-        while changes.members.status(changes.base.config.id) != MemberStatus::Removed {
-            ticker.next(COMPLETION_INTERVAL).await;
-        }
-    };
-    let reports = async {
-        let mut removal = changes.peer_clients.removal();
-        loop {
-            if *removal.borrow_and_update() {
-                changes.guard.weigh_reported_removal().await;
-                // The guard's own calls get the same report.
-                changes.base.tick(COMPLETION_INTERVAL).await;
-            }
-            if removal.changed().await.is_err() {
-                return pending().await;
-            }
-        }
-    };
-
-    tokio::select! {
-        biased;
-        () = applied => changes.guard.note_removal(),
-        () = reports => {}
+    while changes.members.status(changes.base.config.id) != MemberStatus::Removed {
+        ticker.next(COMPLETION_INTERVAL).await;
     }
+    changes.guard.note_removal();
 }

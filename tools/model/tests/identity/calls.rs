@@ -77,8 +77,8 @@ impl World {
     pub fn survey(&self, host: Host, rules: Rules) -> Record {
         let mut record = self.record(host, rules);
         let is_starting = self.machines[host].process.as_ref().is_none_or(|process| !process.has_decided);
-        if self.learns_of_removal(host, rules) {
-            record.observe_reported_removal();
+        if self.informant(host, host, rules) == Some(host) && self.knows_as_removed(host, host) {
+            record.observe_removal();
         }
         for leader in self.hosts().filter(|leader| self.sends_contradiction(*leader, host, rules)) {
             let id = self.store(leader).expect("a leader has data").id;
@@ -91,8 +91,15 @@ impl World {
                 && (!is_own_name || rules.has(Rule::OwnNameIsAsked))
             {
                 let hosts = self.hosts_behind(target.address()).into_iter();
-                let answers =
-                    hosts.map(|at| (address(at), self.answer(host, at, rules).ok_or_else(String::new)));
+                let answers = hosts.map(|at| {
+                    let named = self.hosts().find(|named| address(*named) == *target.address());
+                    let is_informant = named.and_then(|named| self.informant(host, named, rules)) == Some(at);
+                    let reports_removal = is_informant && self.knows_as_removed(at, host);
+
+                    let answer =
+                        self.answer(host, at, rules).map(|answer| Answer { reports_removal, ..answer });
+                    (address(at), answer.ok_or_else(String::new))
+                });
                 record.observe(target.address(), answers.collect());
             }
         }

@@ -98,11 +98,9 @@ impl World {
         (is_member && self.is_linked(host, at)).then_some(at)
     }
 
-    /// Whether this member, or one that it calls, knows that it was removed.
-    pub fn learns_of_removal(&self, host: Host, rules: Rules) -> bool {
-        let Some(own) = self.store(host) else { return false };
-        let listed = self.machines[host].list.iter().chain(own.members.values());
-        let mut others = listed.filter_map(|at| self.store(self.informant(host, *at, rules)?));
-        others.any(|it| own.id <= it.highest_id && !it.members.contains_key(&own.id))
+    /// Whether the member on `at` knows that the one on `host` was removed. The two may be the same.
+    pub fn knows_as_removed(&self, at: Host, host: Host) -> bool {
+        let Some((knower, own)) = self.store(at).zip(self.store(host)) else { return false };
+        knower.cluster == own.cluster && own.id <= knower.highest_id && !knower.members.contains_key(&own.id)
     }
 }

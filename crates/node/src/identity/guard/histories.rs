@@ -18,11 +18,20 @@ impl IdentityGuard {
         let before = self.log.commitment();
         let replies = self.calls.comparing(before.index()).ask(target).await;
 
+        // A fork can report a removal too, so a report counts only together with the answer that shows whose it is.
+        let was_called_removed = *self.peer_clients.removal().borrow();
+        let reports_removal = match target {
+            Target::Member(id, address) | Target::InPlaceOf(id, address) if was_called_removed => {
+                self.calls.reports_removal(*id, address).await
+            }
+            _ => false,
+        };
+
         answers(replies, |reply| {
             let log = reply.leader_log.as_ref().filter(|_| reply.cluster_id == self.base.cluster_id);
             let lacks_commits = log.is_some_and(|log| self.log.is_missing_in(log, before));
 
-            let mut answer = answer(reply);
+            let mut answer = Answer { reports_removal, ..answer(reply) };
             if let Some(leader) = &mut answer.leader {
                 leader.lacks_commits = lacks_commits;
             }

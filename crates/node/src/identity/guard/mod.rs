@@ -90,9 +90,9 @@ impl IdentityGuard {
         let founders = self.refresh(true).founders;
         self.ask_once().await;
 
-        // The peers' answers also tell a member that it was removed while it was down.
+        // A peer has called this member removed. The next answers show whether that counts.
         if *self.peer_clients.removal().borrow() {
-            self.own_identity.record.lock().observe_reported_removal();
+            self.ask_once().await;
         }
         self.act().await?;
 
@@ -117,13 +117,6 @@ impl IdentityGuard {
             return Ok(());
         }
         Err(refusal_of_requests(self.conflict().as_ref()))
-    }
-
-    /// Notes that a peer calls this member removed. The logs are compared first, because that peer may be a fork.
-    pub async fn weigh_reported_removal(&self) {
-        self.ask_once().await;
-        self.own_identity.record.lock().observe_reported_removal();
-        self.own_identity.news.notify_one();
     }
 
     /// Notes that this member has applied its removal.
