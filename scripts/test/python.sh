@@ -13,6 +13,8 @@ python=${TOOLS:-target/tools}/bin/python3
 work=$PWD/target/python
 package=crates/python
 export PYTHONPYCACHEPREFIX="$work/cache" PIP_DISABLE_PIP_VERSION_CHECK=1
+# Without a cache, each worker of a web server compiles all its imports for seconds.
+unset PYTHONDONTWRITEBYTECODE
 
 need_tools() {
     "$python" -c 'import fastapi, mypy, pytest, ruff' 2>/dev/null && return
