@@ -49,7 +49,9 @@ impl Call {
     fn least(self, members: u64) -> Duration {
         match self {
             Call::Get(FOLLOWER) if members > 3 => TO_MEMBER + BETWEEN_MEMBERS * 2,
-            Call::Update | Call::Sync => TO_MEMBER * 2 + BETWEEN_MEMBERS,
+            Call::Update => TO_MEMBER * 2 + BETWEEN_MEMBERS,
+            // The mirror reads the revision at any member, and then asks its watch for progress.
+            Call::Sync => Call::Get(FOLLOWER).least(members) + TO_MEMBER,
             // The waiter's watch may be on a follower, which learns of the commit after the leader.
             Call::Handover => TO_MEMBER + BETWEEN_MEMBERS * 3 / 2,
             _ => TO_MEMBER + BETWEEN_MEMBERS,
