@@ -68,8 +68,10 @@ async fn broken_link(stage: Arc<Stage>) {
     stage.put_until_acked(&stage.client_of(&[leader]), "k").await;
     sleep(ms(2000)).await;
 
+    // The leader's waits grow with the election timeout, which is twice as long for a wide-area network.
+    let limit = if stage.member(leader).wide { ms(6000) } else { ms(3000) };
     stage.cut(leader, cut_off).await;
-    let deadline = now() + ms(3000);
+    let deadline = now() + limit;
     for id in [cut_off, leader] {
         let client = stage.client_for(&[id], ms(200));
         while !stage.read(&client, Level::Linearizable, id).await {
