@@ -271,6 +271,11 @@ async fn partial_partition(stage: Arc<Stage>) {
     let ends = stage.others(hub);
     let client = stage.client_of(&[1, 2, 3, 4, 5]);
     stage.put_until_acked(&client, "k").await;
+
+    // The leader gives way to no member with less space. So the hub must win an election, which needs the leader's silence.
+    stage.member(hub).disk.fill_up(false);
+    tokio::time::sleep(ms(3000)).await;
+
     for (at, a) in ends.iter().enumerate() {
         for b in &ends[at + 1..] {
             stage.cut(*a, *b).await;
@@ -279,10 +284,15 @@ async fn partial_partition(stage: Arc<Stage>) {
     let until = now() + Duration::from_secs(15);
     let mut last = false;
     while now() < until {
+        if stage.member(hub).leads() {
+            stage.member(hub).disk.repair();
+        }
         last = stage.put(&client, "k", 0).await;
         stage.read(&client, Level::Linearizable, hub).await;
         tokio::time::sleep(ms(50)).await;
     }
+
+    stage.member(hub).disk.repair();
     if !last {
         stage.world().trace.violation("liveness: the fully connected member is not the leader after 15 s");
     }
