@@ -295,10 +295,13 @@ impl Operator {
         let old = facts.cluster.replace(new).expect("a cluster");
         facts.strays = [old].into();
         facts.replicas[host].list = facts.wanted.clone();
+        let list: Vec<_> = facts.wanted.iter().map(|host| super::address(*host)).collect();
         drop(facts);
+
         let path = self.fleet.dir.join(name(host)).join("identity.toml");
+        let own = super::address(host);
         let origin =
-            format!("\n[memory.origin]\npredecessors = [{old}]\naddress = \"{}\"\n", super::address(host));
+            format!("\n[memory.origin]\npredecessors = [{old}]\naddress = {own:?}\nlist = {list:?}\n");
         fs::write(&path, fs::read_to_string(&path).expect("an identity") + &origin).expect("an identity");
         self.note(sim, "recovers", name(host));
         self.start(sim, host);
