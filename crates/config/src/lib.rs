@@ -203,7 +203,8 @@ pub struct Config {
     pub snapshot_log_bytes: u64,
     /// How long earlier versions of keys stay readable. The leader compacts older ones
     /// automatically, because each takes disk space and memory on every member. 0 disables
-    /// automatic compaction. Default: 1 h.
+    /// automatic compaction. Default: 1 h. While this setting and `history_kept_min` have their defaults, a small
+    /// history is kept at any age.
     #[serde(with = "humantime_serde")]
     pub history_kept: Duration,
     /// How much history is kept even if a full index or disk then refuses writes. Older history is compacted early to
@@ -532,6 +533,12 @@ impl Config {
     pub fn history_kept_under_pressure(&self) -> Option<Duration> {
         let kept = self.history_kept_min.or((self.history_kept == HISTORY_KEPT).then_some(HISTORY_KEPT_MIN));
         kept.filter(|kept| *kept < self.history_kept || self.history_kept.is_zero())
+    }
+
+    /// Whether `history_kept` and `history_kept_min` both have their defaults.
+    #[doc(hidden)]
+    pub fn has_default_history(&self) -> bool {
+        self.history_kept == HISTORY_KEPT && self.history_kept_under_pressure() == Some(HISTORY_KEPT_MIN)
     }
 
     /// Returns where periodic backups are stored, or `None` if they are disabled.

@@ -25,7 +25,7 @@ const SMALL_VALUE_BYTES: u64 = 32 << 10;
 /// Runs until the member stops. A compaction and a rewrite take long, so the measurements go on beside them.
 pub async fn make_room(room: Arc<Room>, compactor: Compactor, mut requests: Requests) -> String {
     check_newest_snapshot(room.snapshots.clone()).await;
-    let mut planner = Planner::new(&room.base.config, room.state.view().compact_revision);
+    let mut planner = room.planner();
     let last = Reclaimed { ended: room.base.env.now(), took: Duration::ZERO, upto: None };
     let mut idle = Some(Reclaimer::new(room.clone(), compactor, last));
     let (mut was_low, mut lacked_space, log) = (false, false, LogLimit::default());
@@ -89,6 +89,24 @@ async fn compact(room: &Room, revision: Revision, cause: Cause, log: &LogLimit) 
 }
 
 impl Room {
+    /// Compacts the history if that is due, without waiting for the next plan.
+    pub async fn compact_if_due(&self) {
+        // The sizes must not be older than the samples that the planner inherits.
+        let mut planner = self.planner();
+        let sizes = self.sizes(None, false);
+
+        if let Some(Step::Compact(revision, cause)) = planner.compaction(&sizes, false) {
+            compact(self, revision, cause, &LogLimit::default()).await;
+        }
+    }
+
+    fn planner(&self) -> Planner {
+        let mut planner = Planner::new(&self.base.config, self.state.view().compact_revision);
+        let unix_ms = self.base.env.clock().since_1970().as_millis() as u64;
+        planner.inherit_ages(self.base.env.now(), unix_ms, &self.state.times());
+        planner
+    }
+
     /// Measures the free space, and logs when it runs low or recovers.
     fn measure_disk(&self, was_low: &mut bool) {
         if let Err(error) = self.space.measure() {

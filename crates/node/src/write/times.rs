@@ -1,4 +1,5 @@
-//! Records the time in the log, so that a backup can be restored to a point in time.
+//! Records the time in the log, so that a backup can be restored to a point in time, and the age of the history
+//! survives a restart.
 //!
 //! Every few seconds, the leader proposes its current time if clients have written since the last record.
 //! The state machine stores the time with the newest revision ([`quorate_store::state::RevisionTimes`]).
@@ -11,8 +12,9 @@ use quorate_types::{Error, FIRST_REVISION};
 use tokio::time::sleep;
 
 use super::Writes;
+use crate::base::IDLE_TICK;
 
-/// The minimum interval between records. A point-in-time restore can miss writes made up to one interval
+/// The interval between records. A point-in-time restore can miss writes made up to one interval
 /// before the requested time.
 const INTERVAL: Duration = Duration::from_secs(5);
 
@@ -21,24 +23,36 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Records the time periodically while this member is the leader. Runs until the member stops.
 pub async fn record_periodically(writes: Arc<Writes>) -> Infallible {
-    loop {
+    // The first interval of an empty store begins now. Any other store continues from its last record.
+    if writes.state.view().revision <= FIRST_REVISION {
         sleep(INTERVAL).await;
-        let recorded = writes.state.times().last().map_or(FIRST_REVISION, |last| last.revision);
-        if writes.leadership.leads()
-            && writes.state.view().revision > recorded
-            && let Err(error) = writes.propose_time().await
-        {
-            // The next record covers the same writes.
-            debug!(%error, "the time was not recorded");
-        }
+    }
+
+    loop {
+        writes.record_time_if_due().await;
+        writes.base.tick(IDLE_TICK).await;
     }
 }
 
 impl Writes {
-    async fn propose_time(&self) -> Result<(), Error> {
+    /// Records the time if this member leads, the last record is an interval old, and clients have written since.
+    pub async fn record_time_if_due(&self) {
+        let now = self.base.env.clock().since_1970();
+        let last = self.state.times().last();
+
+        // Ticks are not exact, and the wall clock may have gone back.
+        let age = last.map(|last| now.abs_diff(Duration::from_millis(last.unix_ms)));
+        let is_due = age.is_none_or(|age| age > INTERVAL - IDLE_TICK / 2);
+        let has_news = self.state.view().revision > last.map_or(FIRST_REVISION, |last| last.revision);
+        if !(is_due && has_news && self.leadership.leads()) {
+            return;
+        }
+
         let call = self.base.begin_internal(TIMEOUT);
-        let unix_ms = self.base.env.clock().since_1970().as_millis() as u64;
-        self.propose_internal(call.command(Operation::Time { unix_ms }), &call).await?;
-        Ok(())
+        let command = call.command(Operation::Time { unix_ms: now.as_millis() as u64 });
+        if let Err(attempt) = self.propose_internal(command, &call).await {
+            // The next record covers the same writes.
+            debug!(error = %Error::from(attempt), "the time was not recorded");
+        }
     }
 }

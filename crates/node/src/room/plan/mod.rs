@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_common::env::Moment;
 use quorate_config::Config;
-use quorate_store::state::IndexUse;
+use quorate_store::state::{IndexUse, RevisionTimes};
 use quorate_types::Revision;
 
 use super::ages::Records;
@@ -38,6 +38,11 @@ const RECLAIM_PAUSE_FACTOR: u32 = 10;
 /// History is not worth discarding if it takes less of the disk than this, or less than this fraction of the index.
 const HISTORY_FILE_BYTES_MIN: u64 = 8 << 20;
 const HISTORY_INDEX_FRACTION_MIN: u64 = 16;
+
+/// With default settings, a history below both sizes is kept at any age. A watch of an etcd client resumes at its last
+/// event, however old that is, and ends if that revision is compacted.
+const SMALL_HISTORY_BYTES: u64 = 128 << 20;
+const SMALL_HISTORY_INDEX_BYTES: u64 = 4 << 20;
 
 /// The least memory that an earlier value takes in the index.
 const INDEX_BYTES_PER_VALUE: u64 = 9;
@@ -134,11 +139,19 @@ impl Sizes {
         self.is_tight || self.log * FILES_FACTOR > self.free.saturating_sub(self.reserve)
     }
 
+    /// An upper bound on the size of the earlier values.
+    fn history_bytes(&self) -> u64 {
+        let earlier_values = self.index.history / INDEX_BYTES_PER_VALUE;
+        (self.snapshot + self.applied).min(earlier_values.saturating_mul(self.value_max))
+    }
+
+    fn is_history_small(&self) -> bool {
+        self.history_bytes() < SMALL_HISTORY_BYTES && self.index.history < SMALL_HISTORY_INDEX_BYTES
+    }
+
     /// Whether the history may take enough of the disk to end the shortage. This errs towards yes.
     fn may_history_free_disk(&self) -> bool {
-        let earlier_values = self.index.history / INDEX_BYTES_PER_VALUE;
-        let history = (self.snapshot + self.applied).min(earlier_values.saturating_mul(self.value_max));
-        history * FILES_FACTOR
+        self.history_bytes() * FILES_FACTOR
             >= self.reserve.saturating_sub(self.free).max(self.missing).max(HISTORY_FILE_BYTES_MIN)
     }
 
@@ -156,6 +169,7 @@ pub struct Planner {
     /// (`expendable`). Each is `None` if that kind of compaction is disabled.
     aged: Option<Records>,
     expendable: Option<Records>,
+    keeps_small_history: bool,
     index: Margin,
     disk: Margin,
     planned_disk_at: Option<Moment>,
@@ -169,11 +183,19 @@ impl Planner {
             snapshot_log_bytes: config.snapshot_log_bytes,
             aged: (!config.history_kept.is_zero()).then(|| Records::new(config.history_kept)),
             expendable: config.history_kept_under_pressure().map(Records::new),
+            keeps_small_history: config.has_default_history(),
             index: Margin { parts: 2, peak: None },
             // The disk needs earlier steps, because freeing its space takes time, and more space.
             disk: Margin { parts: 8, peak: None },
             planned_disk_at: None,
             snapshot_compacted: compact_revision,
+        }
+    }
+
+    /// Learns the ages of the revisions from before this member's start. `unix_ms` is the wall-clock time at `now`.
+    pub fn inherit_ages(&mut self, now: Moment, unix_ms: u64, times: &RevisionTimes) {
+        for records in self.aged.iter_mut().chain(&mut self.expendable) {
+            records.inherit(now, unix_ms, |unix_ms| Some(times.at(unix_ms)?.revision));
         }
     }
 
@@ -221,16 +243,22 @@ impl Planner {
     /// Returns the compaction that is due, if any. A shortage of index memory or disk space causes an early
     /// compaction, which discards the older half of the history, or all of it if no room is left. History that is
     /// younger than `history_kept_min` is always kept.
-    fn compaction(&mut self, sizes: &Sizes, is_disk_due: bool) -> Option<Step> {
+    pub fn compaction(&mut self, sizes: &Sizes, is_disk_due: bool) -> Option<Step> {
         let Sizes { now, revision, compact_revision, index_limit, .. } = *sizes;
         let [aged, expendable] = [&mut self.aged, &mut self.expendable]
             .map(|ages| ages.as_mut()?.sample(now, revision).filter(|old| *old > compact_revision));
         if !sizes.leads || sizes.is_compacting {
             return None;
         }
-        if let Some(revision) = aged {
+
+        let has_room = sizes.has_roomy_quorum && sizes.index.total() <= index_limit / 2;
+        let may_keep_all = self.keeps_small_history && sizes.is_history_small() && has_room;
+        if let Some(revision) = aged
+            && !may_keep_all
+        {
             return Some(Step::Compact(revision, Cause::Age));
         }
+
         let expendable = expendable.filter(|_| sizes.removed_upto >= compact_revision)?;
         let index_left = index_limit.saturating_sub(sizes.index.total());
         let may_help_disk = is_disk_due && !sizes.has_roomy_quorum && sizes.may_history_free_disk();

@@ -106,11 +106,42 @@ fn the_history_stays_if_the_keys_alone_overfill_the_index() {
     assert_eq!(compaction(with_index(65, 10, 60)), None);
 }
 
+/// Returns the first compaction within three hours, and its second.
+fn first_compaction(config: &Config, sizes: impl Fn(u64) -> Sizes) -> Option<(u64, Step)> {
+    let mut planner = Planner::new(config, 1);
+    (0..3 * 3600).find_map(|second| Some((second, planner.compaction(&sizes(second), true)?)))
+}
+
+const AFTER_AN_HOUR: Option<(u64, Step)> = Some((4500, Step::Compact(90_001, Cause::Age)));
+
 #[test]
 fn history_goes_when_it_is_an_hour_old() {
-    let mut planner = Planner::new(&Config::default(), 1);
-    let first = (0..).find_map(|second| Some((second, planner.plan(&roomy(second)).pop()?)));
-    assert_eq!(first, Some((4500, Step::Compact(90_001, Cause::Age))));
+    let many_versions = |second| with_index(1, 5, second);
+    assert_eq!(first_compaction(&Config::default(), many_versions), AFTER_AN_HOUR);
+
+    let large_values = |second| Sizes { snapshot: 100 * MIB, ..roomy(second) };
+    assert_eq!(first_compaction(&Config::default(), large_values), AFTER_AN_HOUR);
+}
+
+#[test]
+fn a_small_history_stays_unless_the_user_has_set_its_age() {
+    let of_server = |is_set| {
+        let mut config = Config::default();
+        quorate_config::machine::dedicate(&mut config, 4 << 30, |_| is_set);
+        config
+    };
+
+    assert_eq!(first_compaction(&Config::default(), roomy), None);
+    assert_eq!(first_compaction(&of_server(false), roomy), None);
+    assert_eq!(first_compaction(&of_server(true), roomy), AFTER_AN_HOUR);
+}
+
+#[test]
+fn a_small_history_goes_by_age_where_room_is_short() {
+    assert_eq!(first_compaction(&Config::default(), |second| with_index(40, 1, second)), AFTER_AN_HOUR);
+
+    let small_disks = |second| Sizes { has_roomy_quorum: false, ..roomy(second) };
+    assert_eq!(first_compaction(&Config::default(), small_disks), AFTER_AN_HOUR);
 }
 
 proptest! {
