@@ -32,6 +32,9 @@ impl Node {
             node.base.lifecycle.set_unready();
             node.snapshots.pacing().speed_up();
             node.dismiss_holders().await;
+            if node.leases.is_lone_store() && node.state.lease_count() > 0 {
+                node.leases.settle(deadline - timeout / 2).await;
+            }
             node.watches.close(Error::ShuttingDown);
             if let Err(error) = node.leadership.hand_over(None, drained_by).await {
                 info!(%error, "leadership was not handed over");

@@ -32,7 +32,7 @@ pub use self::{
     listen_guard::ListenGuard,
     process::Process,
     system::{
-        OWN_TERMINATING_SIGNALS, abstract_socket, act_as, adopt_orphans, anonymous_file_flags,
+        OWN_TERMINATING_SIGNALS, abstract_socket, act_as, adopt_orphans, anonymous_file_flags, boot_id,
         descriptor_path, disable_huge_pages, disk_flushes, is_descriptor_path, is_signal_ignored,
         open_descriptors, path_of_open_file, raise_descriptor_limit, sync_any, this_program, time_awake,
         time_since_boot, usable_memory,

@@ -48,7 +48,7 @@ pub struct Deadlines {
     backlog: Mutex<Option<Vec<(LeaseChange, Moment)>>>,
     /// When this member applied the last reading of the lease clock, in any role.
     last_reading: Mutex<Option<Moment>>,
-    resumption_requested: Notify,
+    progress_requested: Notify,
 }
 
 /// The deadlines that the leader of `term` tracks.
@@ -60,6 +60,8 @@ struct Table {
     /// The vacated leases that have yet to be considered for an early expiry.
     vacated: BTreeSet<LeaseId>,
     progress: Progress,
+    /// Whether progress has been taken, and is not committed yet.
+    is_recording: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -162,13 +164,13 @@ impl Deadlines {
         if table.progress.renew(lease, from) {
             return Ok(Some(deadline.ttl));
         }
-        self.resumption_requested.notify_one();
+        self.progress_requested.notify_one();
         Ok(None)
     }
 
-    /// Completes when a keep-alive waits for the log to resume its lease.
-    pub async fn resumption_requested(&self) {
-        self.resumption_requested.notified().await;
+    /// Completes when a keep-alive waits for the log to resume its lease, or after [`Deadlines::make_all_idle`].
+    pub async fn progress_requested(&self) {
+        self.progress_requested.notified().await;
     }
 
     /// Returns what the log should record now, if anything. The caller must get it committed in this term, and
@@ -177,16 +179,36 @@ impl Deadlines {
     pub fn take_progress(&self, now: Moment, may_mark: bool) -> Option<LeaseProgress> {
         let mut table = self.table.lock();
         let table = table.as_mut()?;
-        Some(LeaseProgress { term: table.term, ..table.progress.take(now, may_mark)? })
+        let progress = table.progress.take(now, may_mark)?;
+        table.is_recording = true;
+        Some(LeaseProgress { term: table.term, ..progress })
     }
 
     /// Records that the log has resumed these leases, so that keep-alives can renew them.
     pub fn resume(&self, leases: &[LeaseId]) {
         if let Some(table) = self.table.lock().as_mut() {
+            table.is_recording = false;
             for lease in leases {
                 table.progress.resume(*lease);
             }
         }
+    }
+
+    /// Has the log record the countdown of every lease, even if it was renewed just now.
+    pub fn make_all_idle(&self, now: Moment) {
+        if let Some(table) = self.table.lock().as_mut() {
+            table.progress.make_all_idle(now);
+        }
+        self.progress_requested.notify_one();
+    }
+
+    /// Whether the log has all the progress and all the expiries that were due at `moment`.
+    pub fn is_settled(&self, moment: Moment) -> bool {
+        let table = self.table.lock();
+        let Some(table) = table.as_ref() else { return false };
+
+        let is_recorded = !table.is_recording && table.progress.has_taken_all(moment);
+        is_recorded && table.leases.values().all(|deadline| deadline.at > moment)
     }
 
     /// The remaining time of a lease. Fails like [`Deadlines::renew`].
@@ -273,6 +295,7 @@ impl Table {
             queue,
             vacated: BTreeSet::new(),
             progress: Progress::inherit(now, clock, times),
+            is_recording: false,
         }
     }
 

@@ -121,6 +121,21 @@ impl Progress {
         Some(LeaseProgress { clock_ms, idle, resumed, ..LeaseProgress::default() })
     }
 
+    /// Makes every lease due to be marked.
+    pub fn make_all_idle(&mut self, now: Moment) {
+        for (_, lease) in std::mem::take(&mut self.unmarked) {
+            self.leases.entry(lease).and_modify(|tracked| tracked.idle_at = now);
+            self.unmarked.insert((now, lease));
+        }
+    }
+
+    /// Whether [`Progress::take`] has returned the marks that were due at `moment`, and the first reading of this term
+    /// if one is needed.
+    pub fn has_taken_all(&self, moment: Moment) -> bool {
+        let has_marks = self.unmarked.first().is_none_or(|(idle_at, _)| *idle_at > moment);
+        has_marks && (self.idle.is_empty() || self.last_reading.is_some())
+    }
+
     fn mark_next(&mut self, now: Moment) -> Option<IdleLease> {
         self.unmarked.first().filter(|(idle_at, _)| *idle_at <= now)?;
         let (_, lease) = self.unmarked.pop_first()?;

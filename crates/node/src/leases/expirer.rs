@@ -99,8 +99,26 @@ impl Leases {
         if self.applied.wait_for(confirmed.index, &call).await.is_err() || confirmed.term != term {
             return false;
         }
-        let (deadlines, state, now) = (self.deadlines.clone(), self.state.clone(), self.lease_now());
-        let starting = blocking(move || deadlines.start(term, now, || state.lease_times()));
+
+        let deadlines = self.deadlines.clone();
+        let state = self.state.clone();
+        let clock_file = self.lone_clock_file();
+        let machine_now = self.base.env.now();
+        let now = self.lease_now();
+
+        let times = move || {
+            let mut times = state.lease_times();
+            if let Some(taken_at) = clock_file.and_then(|file| file.taken_at(term, times.clock_ms)) {
+                times.clock_ms += machine_now.since(taken_at).as_millis() as u64;
+            }
+            times
+        };
+        if self.is_lone_store() {
+            // The file covers all the time since the last reading, and none of it may count twice.
+            deadlines.forget_last_reading();
+        }
+
+        let starting = blocking(move || deadlines.start(term, now, times));
         starting.await.inspect(|_| info!(term, "tracking lease deadlines")).is_ok()
     }
 
@@ -115,7 +133,7 @@ impl Leases {
             }
             tokio::select! {
                 biased;
-                () = self.deadlines.resumption_requested() => {}
+                () = self.deadlines.progress_requested() => {}
                 () = changes.changed() => {}
                 () = self.next_check(&mut ticker) => {}
             }
@@ -126,24 +144,32 @@ impl Leases {
         if self.members.log_format() < CLAIMS_FORMAT || Mutant::LeaseRestartsWithLeader.is_on() {
             return None;
         }
-        // Renewing a lease that is marked as idle takes a log entry, and that entry is never refused for lack of
-        // space. So stop marking leases while the disks still have room for those entries.
-        let has_space = self.space.check(Purpose::Keep).is_ok()
-            && self.peers.check_space(Purpose::Keep, || self.leadership.voters()).is_ok();
-        let may_mark = has_space || Mutant::RenewalNeedsSpace.is_on();
+        let may_mark = self.may_mark() || Mutant::RenewalNeedsSpace.is_on();
         // Read the index first: the deadlines then include every lease that was granted up to it.
         let applied_index = self.applied.index()?;
         Some(LeaseProgress { applied_index, ..self.deadlines.take_progress(self.lease_now(), may_mark)? })
     }
 
+    /// Whether leases may be marked as idle. Renewing a marked lease takes a log entry, and that entry is never refused
+    /// for lack of space. So marking stops while the disks still have room for those entries.
+    pub(super) fn may_mark(&self) -> bool {
+        self.members.log_format() >= CLAIMS_FORMAT
+            && self.space.check(Purpose::Keep).is_ok()
+            && self.peers.check_space(Purpose::Keep, || self.leadership.voters()).is_ok()
+    }
+
     /// Proposes the progress until it is committed or this member is no longer the leader in its term. No other
     /// progress is proposed in the meantime, so a lease is never resumed before it is marked as idle.
     async fn commit_progress(&self, progress: &LeaseProgress) {
+        let taken_at = self.base.env.now();
         while self.leadership.leading_term() == Some(progress.term) {
             let call = self.base.begin_internal(TIMEOUT);
             let command = call.command(Operation::LeaseProgress(progress.clone()));
             match self.while_leading(self.writes.commit_internal(command, &call)).await {
-                Ok(term) if term == progress.term => return self.deadlines.resume(&progress.resumed),
+                Ok(term) if term == progress.term => {
+                    self.note_reading(progress, taken_at).await;
+                    return self.deadlines.resume(&progress.resumed);
+                }
                 Ok(_) => {}
                 Err(attempt) => debug!(error = %Error::from(attempt), "cannot record the progress of leases"),
             }

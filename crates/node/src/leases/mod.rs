@@ -1,7 +1,9 @@
 //! Client leases. They are granted and revoked through the log. Only the leader tracks their
 //! deadlines, so only the leader renews them.
 
+mod clock_file;
 mod expirer;
+mod lone;
 mod pace;
 
 use std::{sync::Arc, time::Duration};
@@ -18,6 +20,7 @@ use quorate_telemetry::debug;
 use quorate_types::{Error, LeaseId, LogId, mutant::Mutant};
 use tokio::time::sleep;
 
+use self::clock_file::ClockFile;
 use crate::{
     applied::ApplyProgress,
     base::Base,
@@ -43,17 +46,28 @@ pub struct Leases {
     space: Arc<DiskSpace>,
     deadlines: Arc<Deadlines>,
     renewal_pace: pace::Pace,
+    /// Only an embedded member without addresses has this file.
+    clock_file: Option<ClockFile>,
 }
 
 impl Leases {
-    /// Builds the part, and adds its tasks.
+    /// Builds the part, and adds its tasks. `is_private` says whether the member was embedded without a peer address.
     pub fn new(
         handles: &Handles,
         leadership: &Arc<LeaderTracker>,
         reads: &Arc<Reads>,
         writes: &Arc<Writes>,
+        is_private: bool,
         tasks: &mut Tasks,
     ) -> Arc<Leases> {
+        let config = &handles.base.config;
+        let clock_file =
+            if is_private && config.listen_client.is_empty() && config.advertise_client.is_empty() {
+                ClockFile::new(handles.identity.dir().join(clock_file::PATH))
+            } else {
+                None
+            };
+
         let leases = Arc::new(Leases {
             base: handles.base.clone(),
             leadership: leadership.clone(),
@@ -66,6 +80,7 @@ impl Leases {
             space: handles.space.clone(),
             deadlines: handles.deadlines.clone(),
             renewal_pace: Default::default(),
+            clock_file,
         });
         tasks.add("lease expiry", expirer::run(leases.clone(), handles.ticker()));
         tasks.add("lease clock", expirer::count_time(leases.clone(), handles.ticker()));

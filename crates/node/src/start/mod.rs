@@ -1,6 +1,7 @@
 //! Starts a member: identity, bootstrap, recovery and Raft. `parts` lists what is built once Raft runs.
 
 mod first_release;
+mod overdue;
 mod parts;
 
 use std::{
@@ -230,6 +231,9 @@ impl Starting {
             initialize(&inner.identity, &raft, members).await?;
         }
         tasks.start(&inner.base.lifecycle);
+        if has_voted && inner.leases.is_lone_store() {
+            abandoned.run_until_cancelled(overdue::catch_up(&inner)).await;
+        }
         info!(id = inner.base.config.id, cluster_id, "member started");
         Ok(Node::trusted(inner))
     }

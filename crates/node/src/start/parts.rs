@@ -34,7 +34,8 @@ pub fn assemble(
     raft: &Raft<Applier>,
     vote_guard: Duration,
 ) -> (Arc<Inner>, Tasks) {
-    let Starting { config, env, own_identity, peer_tls, peer_connections, lifecycle, .. } = starting;
+    let Starting { config, env, own_identity, peer_tls, peer_connections, lifecycle, has_peers, .. } =
+        starting;
     let calls = Arc::new(Calls::new(&config, &env).with_members(handles.peer_clients.clone()));
     let holders = Arc::new(Holders::default());
     let mut tasks = Tasks::default();
@@ -52,7 +53,7 @@ pub fn assemble(
     let writes = Writes::new(handles, raft, &leadership, &mut tasks);
     let room = Room::new(handles, raft, &leadership, &writes, &mut tasks);
     let reads = Reads::new(handles, raft, &leadership, &writes, &mut tasks);
-    let leases = Leases::new(handles, &leadership, &reads, &writes, &mut tasks);
+    let leases = Leases::new(handles, &leadership, &reads, &writes, has_peers.is_some(), &mut tasks);
     let lock_calls = LockCalls::new(handles, &leadership, &writes, &mut tasks);
     let changes = MembershipChanges::new(handles, raft, &leadership, &reads, &guard, calls, &mut tasks);
     let monitor = Monitor::new(handles, &leadership, &mut tasks);

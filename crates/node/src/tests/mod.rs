@@ -34,6 +34,7 @@ mod index;
 mod leased_txn;
 mod liveness;
 mod log_format;
+mod short_runs;
 
 use super::{read::index::Proof, *};
 use crate::peers::NodeHandler;
@@ -133,9 +134,14 @@ impl Cluster {
 
 /// Starts a member once its previous run has unlocked the data directory, and waits until it is ready.
 async fn start_when_unlocked(stores: Arc<dyn Stores>, config: Config) -> Node {
+    repeat_until_unlocked(|| Node::start_on(stores.clone(), Env::real(), config.clone(), Default::default()))
+        .await
+}
+
+async fn repeat_until_unlocked<F: Future<Output = Result<Node, StartError>>>(start: impl Fn() -> F) -> Node {
     let starting = async {
         loop {
-            match Node::start_on(stores.clone(), Env::real(), config.clone(), Default::default()).await {
+            match start().await {
                 Err(error) if error.cause() == crate::StartCause::DataDirInUse => {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }

@@ -40,6 +40,16 @@ pub fn time_since_boot() -> Duration {
     read_clock(ClockId::Boottime)
 }
 
+/// Names the origin of [`time_since_boot`]. Two processes with the same id can compare their readings.
+pub fn boot_id() -> io::Result<String> {
+    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
+    // A time namespace shifts the clock. A kernel without such namespaces lacks the file.
+    let offsets = fs::read_to_string("/proc/self/timens_offsets").unwrap_or_default();
+
+    let words: Vec<_> = boot.split_whitespace().chain(offsets.split_whitespace()).collect();
+    Ok(words.join(" "))
+}
+
 /// The part of [`time_since_boot`] during which the machine was not suspended. `Instant` reads this clock.
 pub fn time_awake() -> Duration {
     read_clock(ClockId::Monotonic)

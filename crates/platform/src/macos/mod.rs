@@ -13,6 +13,7 @@ use std::{
         unix::{ffi::OsStringExt, net::SocketAddr},
     },
     path::{Path, PathBuf},
+    process::Command,
     ptr,
     time::Duration,
 };
@@ -49,6 +50,13 @@ pub fn act_as(_user: u32, _group: u32) -> io::Result<()> {
 /// The time since the machine was booted, including the time during which it was asleep.
 pub fn time_since_boot() -> Duration {
     read_raw_clock(libc::CLOCK_MONOTONIC_RAW)
+}
+
+/// Names the origin of [`time_since_boot`]. Two processes with the same id can compare their readings.
+pub fn boot_id() -> io::Result<String> {
+    let output = Command::new("/usr/sbin/sysctl").args(["-n", "kern.bootsessionuuid"]).output()?;
+    let id = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+    if id.is_empty() { Err(io::ErrorKind::Unsupported.into()) } else { Ok(id) }
 }
 
 /// The part of [`time_since_boot`] during which the machine was not asleep. `Instant` reads this clock.
