@@ -1,6 +1,7 @@
-//! Finds the commit that this build comes from, for `quorate --version`, `status` and the metrics.
+//! Finds the commit that this build comes from, for `quorate --version`, `status` and the metrics. Also prepares the
+//! pages of the manual that the API reference shows.
 
-use std::{env, fs, path::Path, process::Command};
+use std::{env, fs, io, path::Path, process::Command};
 
 /// Names the commit where the sources have no `.git`, as in a container build.
 const VARIABLE: &str = "QUORATE_BUILD_COMMIT";
@@ -8,7 +9,51 @@ const VARIABLE: &str = "QUORATE_BUILD_COMMIT";
 /// The number of digits that name a commit.
 const DIGITS: usize = 8;
 
-fn main() {
+/// The pages in `docs` that are modules of `quorate::manual`.
+const PAGES: [&str; 3] = ["consistency", "library", "locks"];
+
+fn main() -> io::Result<()> {
+    name_commit();
+
+    let out = env::var_os("OUT_DIR").ok_or(io::ErrorKind::NotFound)?;
+    for page in PAGES {
+        let path = format!("docs/{page}.md");
+        // A copy of the sources without the manual still builds.
+        let Ok(text) = fs::read_to_string(&path) else { continue };
+        fs::write(Path::new(&out).join(format!("{page}.md")), relink(&text))?;
+        println!("cargo::rerun-if-changed={path}");
+    }
+    Ok(())
+}
+
+/// Points the links of a page into the reference. A link to any other file becomes text that names the file.
+fn relink(page: &str) -> String {
+    let mut linked = String::new();
+    let mut rest = page;
+
+    while let Some((head, tail)) = rest.split_once("](")
+        && let Some((before, label)) = head.rsplit_once('[')
+        && let Some((target, after)) = tail.split_once(')')
+    {
+        let (file, anchor) = target.split_at(target.find('#').unwrap_or(target.len()));
+        let name = file.trim_end_matches(".md");
+        let link = if file.is_empty() || file.contains("://") {
+            format!("[{label}]({target})")
+        } else if PAGES.contains(&name) {
+            format!("[{label}](crate::manual::{name}{anchor})")
+        } else if let Some(path) = file.strip_prefix("../") {
+            format!("{label} (`{path}`)")
+        } else {
+            format!("{label} (`docs/{file}`)")
+        };
+
+        linked.extend([before, &link]);
+        rest = after;
+    }
+    linked + rest
+}
+
+fn name_commit() {
     let commit =
         env::var(VARIABLE).ok().filter(|name| !name.is_empty()).or_else(packaged).or_else(checked_out);
     let commit = commit.unwrap_or_default();

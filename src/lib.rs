@@ -24,6 +24,9 @@
 //!
 //! # Where to start
 //!
+//! [The guide](manual::library) walks through this API. Two more pages give the guarantees of
+//! [the consistency levels](manual::consistency), and of [locks and elections](manual::locks).
+//!
 //! | to do this | use |
 //! |---|---|
 //! | run a member inside a program | [`Node::start`] with [`Config::replica`] |
@@ -43,8 +46,7 @@
 //! request can be retried and whether a failed write may have been applied.
 //!
 //! This crate also builds the `quorate` binary. To omit the binary and its dependencies, set
-//! `default-features = false`. In the repository, `docs/library.md` is the manual of this API,
-//! `docs/consistency.md` defines each level, and `ARCHITECTURE.md` describes the code.
+//! `default-features = false`.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 // The hidden modules are visible to the integration tests. Only `testing` and the documented names that are
@@ -112,6 +114,19 @@ pub use self::{
 
 /// The commit of this build. Only this crate knows it, so that a new commit recompiles no other.
 const COMMIT: &str = env!("BUILD_COMMIT");
+
+/// Three pages of the manual. Paths such as `docs/replicas.md` name files in Quorate's repository.
+#[cfg(all(doc, not(doctest)))]
+pub mod manual {
+    #[doc = include_str!(concat!(env!("OUT_DIR"), "/library.md"))]
+    pub mod library {}
+
+    #[doc = include_str!(concat!(env!("OUT_DIR"), "/consistency.md"))]
+    pub mod consistency {}
+
+    #[doc = include_str!(concat!(env!("OUT_DIR"), "/locks.md"))]
+    pub mod locks {}
+}
 
 /// Compiles the examples in the manual.
 #[cfg(doctest)]
