@@ -27,6 +27,12 @@ skip() {
 # can_check CHECK TOOL: succeeds if the tool is installed, and records a skip if not.
 can_check() { has "$2" || { skip "$1" "$2" && false; }; }
 
+# sources PATHSPEC…: prints the files that the linters must read, also those that are not committed yet.
+sources() {
+    git ls-files --cached --others --exclude-standard -- "$@" | grep -vxFf scripts/check/exempt.txt |
+        while read -r file; do if [ -f "$file" ]; then echo "$file"; fi; done
+}
+
 # If JITTER_MS is set, gives all later programs random delays. Call this after building, or the compiler gets them too.
 add_jitter() {
     [ -n "${JITTER_MS:-}" ] || return 0

@@ -89,9 +89,6 @@ jobs:
           go-version: stable
           cache-dependency-path: "**/go.sum"
       - uses: Swatinem/rust-cache@v2
-      # `make check` leaves this out, because it would compile etcd's server and Kubernetes.
-      - run: go vet -C tests/etcd-robustness ./...
-      - run: go vet -C tests/kubernetes-storage . go.etcd.io/etcd/server/v3/embed
       - run: make etcd-robustness
       - name: Each check rejects a falsified response
         run: |

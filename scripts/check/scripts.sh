@@ -1,41 +1,57 @@
 #!/bin/sh
-# Lints and type-checks the scripts, and the examples in shell, Python and Go.
+# Lints and type-checks all shell, Python and Go files, except those in scripts/check/exempt.txt.
+# scripts/test/python.sh adds the stricter rules of the Python package.
+# shellcheck disable=SC2046 # the lists of files are split into words
 set -eu
 cd "$(dirname "$0")/../.."
 . scripts/lib.sh
 
-if can_check "the shell scripts" shellcheck; then
-    find scripts examples deploy -name '*.sh' -exec shellcheck {} +
-    shellcheck deploy/debian/p* .ci/run
-fi
-if can_check "the Python scripts" ruff; then ruff check --no-cache examples/torture scripts/bench/distance scripts/bench/failover scripts/bench/lib scripts/bench/light scripts/bench/pauses scripts/bench/size scripts/rig.py tests/hosts; fi
-if can_check "the Python scripts" mypy; then
-    mypy --strict --cache-dir target/mypy scripts/bench/failover scripts/bench/light scripts/bench/size scripts/rig.py
-    # The test hosts have no type annotations.
-    for folder in scripts/bench/distance scripts/bench/pauses; do
-        MYPYPATH=scripts:scripts/bench/lib:tests/hosts mypy --strict --follow-imports=silent --untyped-calls-exclude=network \
-            --cache-dir target/mypy $folder scripts/bench/lib
+folders() { xargs -n 1 dirname | sort -u; }
+
+check_shell() {
+    shellcheck $({ sources '*.sh' && git grep --untracked -lE '^#!.*[/ ](ba)?sh$' -- ':(exclude,glob)**/*.*'; } | sort -u)
+}
+
+lint_python() {
+    ruff check --no-cache --config 'lint.isort.known-first-party = ["quorate"]' $(sources '*.py' '*.pyi')
+}
+
+# Each folder is a program of its own, and two may have modules of the same name. Tests need no types.
+check_python_types() {
+    for folder in $(sources '*.py' ':!tests' ':!crates/python/tests' | folders); do
+        MYPYPATH=scripts:scripts/bench/lib:tests/hosts:crates/python mypy --config-file crates/python/pyproject.toml \
+            --follow-imports=silent --untyped-calls-exclude=network --cache-dir target/mypy --no-error-summary \
+            $(sources ":(glob)$folder/*.py")
     done
-    # aetcd has no type information.
-    mypy --strict --ignore-missing-imports --cache-dir target/mypy examples/torture
-fi
-for package in examples/go examples/torture/clientv3 tests/etcd-failover/fleet; do
-    release=$(sed -n 's/^go \([0-9]*\.[0-9]*\).*/\1/p' "${package%/fleet}/go.mod")
+}
+
+# vet FOLDER
+vet() {
+    module=$1
+    while [ ! -f "$module/go.mod" ] && [ "$module" != . ]; do module=$(dirname "$module"); done
+    # The load generators of the benchmarks have no module of their own.
+    if [ "$module" = . ]; then module=tests/etcd-failover; fi
+
+    release=$(sed -n 's/^go \([0-9]*\.[0-9]*\).*/\1/p' "$module/go.mod")
     if go list -f '{{context.ReleaseTags}}' runtime 2>/dev/null | grep -qFw "go$release"; then
-        [ -z "$(gofmt -l $package)" ] || fail "run gofmt -w $package"
-        go vet -C $package -trimpath ./...
-        if [ $package = tests/etcd-failover/fleet ]; then
-            # These load generators are built in the same module.
-            [ -z "$(gofmt -l scripts/bench)" ] || fail "run gofmt -w scripts/bench"
-            for file in scripts/bench/*/*.go; do go vet -C $package -trimpath "$PWD/$file"; done
-        fi
+        go vet -C "$module" -trimpath "$PWD/$1"/*.go
     else
-        skip $package "Go $release"
+        skip "$1" "Go $release"
     fi
-done
-# Vetting these would compile etcd's server and Kubernetes, so the nightly workflow does that.
-if can_check "the format of the outside suites" gofmt; then
-    for package in tests/etcd-robustness tests/kubernetes-storage; do
-        [ -z "$(gofmt -l $package)" ] || fail "run gofmt -w $package"
+}
+
+check_go() {
+    unformatted=$(gofmt -l $(sources '*.go'))
+    [ -z "$unformatted" ] || fail "run gofmt -w $unformatted"
+
+    # Vetting the outside suites would compile etcd's server and Kubernetes, so the scripts that run them do that.
+    for folder in $(sources '*.go' ':!tests/etcd-robustness' ':!tests/kubernetes-storage' | folders); do
+        vet "$folder"
     done
-fi
+}
+
+git rev-parse --git-dir >/dev/null || fail "the checks find their files through git: run them in a clone"
+if can_check "the shell scripts" shellcheck; then check_shell; fi
+if can_check "the Python scripts" ruff; then lint_python; fi
+if can_check "the Python scripts" mypy; then check_python_types; fi
+if can_check "the Go programs" gofmt; then check_go; fi

@@ -23,6 +23,7 @@ command -v go >/dev/null || { echo "error: go is missing: install Go" >&2; exit 
 
 OUT=$PWD/target/etcd-robustness
 mkdir -p "$OUT"
+CGO_ENABLED=0 go vet -C tests/etcd-robustness -trimpath ./...
 CGO_ENABLED=0 go build -C tests/etcd-robustness -trimpath -o "$OUT/etcd-robustness"
 exec "$OUT/etcd-robustness" --program "${QUORATE_BIN:-${CARGO_TARGET_DIR:-target}/release/quorate}" \
     --out "$OUT/$(date +%Y%m%d-%H%M%S)-$$" "$@"

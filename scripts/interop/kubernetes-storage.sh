@@ -21,4 +21,5 @@ command -v go >/dev/null || { echo "error: go is missing: install Go" >&2; exit 
 # The tests run in the directory of their package.
 QUORATE_BIN=$(realpath "${QUORATE_BIN:-${CARGO_TARGET_DIR:-target}/release/quorate}")
 export QUORATE_BIN CGO_ENABLED=0
+go vet -C tests/kubernetes-storage -trimpath . go.etcd.io/etcd/server/v3/embed
 exec go test -C tests/kubernetes-storage -trimpath -vet=off -count=1 -timeout=30m k8s.io/apiserver/pkg/storage/etcd3 "$@"

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Checks and tests the page of the console and the playground. `make deps` installs what this needs.
-#   scripts/test/browser.sh check          checks all JavaScript, also in examples/, with tsc and eslint
+# Checks and tests the pages: the console, the playground and the report. `make deps` installs what this needs.
+#   scripts/test/browser.sh check          runs tsc and eslint on all JavaScript that is not in scripts/check/exempt.txt
 #   scripts/test/browser.sh test [ARGS…]   runs tests/browser in Chromium; ARGS go to `playwright test`
 # Variables:
 #   QUORATE_BIN      the program to test [default: the one of the slow tests, which is built first]
@@ -22,8 +22,14 @@ give_up() {
 case "${1:-}" in
     check)
         [ -x $tools/tsc ] || give_up "JavaScript" "Node with the packages of tests/browser"
-        $tools/tsc --project tests/browser
-        $tools/eslint --max-warnings 0 --config tests/browser/eslint.config.js tools/console/src examples/node tests/browser
+        files=$(sources '*.js' '*.mjs' '*.cjs')
+        # tsc takes either a project or a list of files, so the list becomes a project.
+        project=tests/browser/node_modules/all-files.json
+        list=$(echo "$files" | sed 's|.*|"../../../&",|')
+        echo "{\"extends\": \"../tsconfig.json\", \"files\": [$list]}" >$project
+        $tools/tsc --project $project
+        # shellcheck disable=SC2086 # one word per file
+        $tools/eslint --max-warnings 0 --config tests/browser/eslint.config.js $files
         ;;
     test)
         shift
