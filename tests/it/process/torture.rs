@@ -230,3 +230,33 @@ fn a_cluster_serves_while_a_member_is_sick() {
     done.expect(0);
     assert!(answer["faults_by_kind"]["disk-hang"][1].as_u64() >= Some(1), "{answer:#}");
 }
+
+#[test]
+fn a_run_that_cannot_mount_plans_no_full_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    // Without a PATH, mounting fails for root too.
+    let run_with = |nemeses| {
+        let mut command = cli::command();
+        command.args([
+            "torture",
+            "--duration",
+            "8s",
+            "--seed",
+            "1",
+            "--workload",
+            "cas",
+            "--nemesis",
+            nemeses,
+        ]);
+        command.arg("--out").arg(dir.path().join("run")).env("PATH", dir.path());
+        cli::finish(command)
+    };
+
+    let refused = run_with("disk-full").expect(2);
+    assert!(refused.stderr.contains("disk-full needs root"), "{}", refused.stderr);
+
+    let done = run_with("disk-full,pause");
+    assert!(done.stderr.contains("skipped a fault: disk-full"), "{}", done.stderr);
+    let faults = history(dir.path()).faults;
+    assert!(!faults.is_empty() && faults.iter().all(|fault| fault.kind != FaultKind::DiskFull), "{faults:?}");
+}

@@ -60,7 +60,7 @@ pub(crate) struct Subject {
     pub with_auth: bool,
     /// The user for an existing cluster.
     pub credentials: Option<Credentials>,
-    /// Says which faults and workloads were left out because they do not apply to the store.
+    /// Says which faults and workloads were left out because they do not apply to the store, or need root.
     pub skipped: Option<String>,
     /// The user's program, if it replaces the built-in clients.
     pub client: Option<Program>,

@@ -23,7 +23,7 @@ use self::{client::ClientArgs, deployment::DeploymentArgs};
 use super::{duration_from, wrap};
 use crate::torture::{
     self, Conclusion, Drill, LiveStats, Nemesis, Options, Phase, Script, Store, Subject, Summary,
-    TortureError, etcd, external::LockCounts,
+    TortureError, cluster::SmallDisk, etcd, external::LockCounts,
 };
 
 #[derive(Debug, Args)]
@@ -181,6 +181,7 @@ impl TortureArgs {
             let named = [&self.nemesis[..], &self.workload[..]].concat();
             etcd::restrict(&mut options, &mut subject, &named).map_err(Failure::usage)?;
         }
+        leave_out_impossible_faults(&mut options, &mut subject)?;
         Ok((options, subject))
     }
 
@@ -206,6 +207,22 @@ impl TortureArgs {
         }
         Ok((nemeses, drills))
     }
+}
+
+/// Removes the faults that this process lacks the rights to inject, so that others get their time.
+fn leave_out_impossible_faults(options: &mut Options, subject: &mut Subject) -> Result<(), Failure> {
+    if !options.nemeses.contains(&Nemesis::DiskFull) || SmallDisk::can_mount() {
+        return Ok(());
+    }
+
+    let why = "disk-full needs root, to mount a small disk";
+    options.nemeses.retain(|nemesis| *nemesis != Nemesis::DiskFull);
+    if options.nemeses.is_empty() && subject.drills.is_empty() && subject.client.is_none() {
+        return Err(Failure::usage(format!("{why}: run as root, or choose another fault")));
+    }
+
+    subject.skipped = Some(format!("skipped a fault: {why}"));
+    Ok(())
 }
 
 pub(super) async fn torture(

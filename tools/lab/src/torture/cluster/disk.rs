@@ -26,6 +26,11 @@ impl SmallDisk {
         mounted.is_ok_and(|output| output.status.success()).then(|| SmallDisk(path.to_owned()))
     }
 
+    /// Whether this process can mount a disk. In a container, even root may be unable to.
+    pub(crate) fn can_mount() -> bool {
+        tempfile::tempdir().is_ok_and(|dir| SmallDisk::mount(dir.path()).is_some())
+    }
+
     fn free_bytes(&self) -> io::Result<u64> {
         let stat = statvfs(&self.0)?;
         Ok(stat.f_bavail * stat.f_frsize)
