@@ -79,6 +79,13 @@ def test_the_first_example_of_the_manual_runs(python, cluster, client):
     assert (output, errors, client.get("balance").text) == ("b'100' lease\n", "", "150")
 
 
+def test_the_example_of_the_readme_runs(python, cluster, tmp_path):
+    example = re.search(r"```python\n(.*?)```", (ROOT / "README.md").read_text("utf-8"), re.DOTALL)[1]
+    program = python(example, cluster.env, cwd=tmp_path)
+    output, errors = program.communicate()
+    assert (output, program.returncode) == ("150\n", 0), errors
+
+
 FORK_ON_SIGNAL = """
 import os, sys
 def fork(*_):
