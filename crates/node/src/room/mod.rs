@@ -97,6 +97,12 @@ impl Room {
             || self.leadership.leads() && !self.peers.has_roomy_quorum(&self.leadership.voters(), true)
     }
 
+    /// Whether the records of the last compaction are gone. Measuring the state instead would pause their removal.
+    #[cfg(test)]
+    pub fn has_removed_history(&self) -> bool {
+        self.removed_upto.load(Relaxed) >= self.state.view().compact_revision
+    }
+
     fn is_index_half_full(&self) -> bool {
         self.state.index_bytes() > self.peers.summary().index_limit.bytes / 2
     }

@@ -240,8 +240,8 @@ async fn a_log_of_deleted_data_is_purged_when_only_a_small_snapshot_fits() {
     put_values(node, 20, 1 << 20).await;
     delete(node).await.expect("a delete");
     KvApi::compact(node, node.inner.state.view().revision, within(SOON)).await.expect("a compaction");
-    let is_small = || node.inner.state.snapshot_size().ok().filter(|size| *size < 2 << 20);
-    eventually("the compaction ends", is_small).await;
+    eventually("the compaction ends", || node.inner.room.has_removed_history().then_some(())).await;
+    assert!(node.inner.state.snapshot_size().is_ok_and(|size| size < 2 << 20));
     set_measured(&cluster, mib(20));
     eventually("the log is purged", || node.inner.raft.metrics().borrow_watched().purged).await;
 }
@@ -263,7 +263,8 @@ async fn a_snapshot_of_deleted_data_is_replaced_when_space_is_low() {
     KvApi::compact(node, node.inner.state.view().revision, within(SOON)).await.expect("compaction succeeds");
     // Space runs low only after the compaction, because a snapshot taken during it keeps some of the versions.
     let is_small = |size: &u64| *size < 10 << 20;
-    eventually("the compaction ends", || node.inner.state.snapshot_size().ok().filter(is_small)).await;
+    eventually("the compaction ends", || node.inner.room.has_removed_history().then_some(())).await;
+    assert!(node.inner.state.snapshot_size().is_ok_and(|size| is_small(&size)));
     assert!(size() > Some(28 << 20), "control: with enough space, the snapshot stays");
     set_measured(&cluster, mib(100));
     eventually("a small snapshot", || size().filter(is_small)).await;

@@ -53,7 +53,7 @@ async fn a_leader_campaigns_again_if_its_successors_vote_requests_are_lost() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_membership_change_waits_for_a_short_one_and_is_refused_behind_a_long_one() {
-    let cluster = Cluster::start(3, |_| ()).await;
+    let cluster = Cluster::start(3, no_elections).await;
     let (leader, others) = cluster.roles().await;
     let demote = |time| leader.change_members(MemberChange::Demote(others[0].id()), false, within(time));
     let in_progress = leader.inner.members.queue_change().await;
@@ -68,7 +68,7 @@ async fn a_membership_change_waits_for_a_short_one_and_is_refused_behind_a_long_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_completed_its_own_demotion_hands_over() {
-    let cluster = Cluster::start(3, |_| ()).await;
+    let cluster = Cluster::start(3, no_elections).await;
     let (leader, others) = cluster.roles().await;
     let peer = Peer { peer_addr: leader.config().advertised().peer, is_replica: true, ..Peer::default() };
     let demotion = ChangeMembers::Batch(vec![

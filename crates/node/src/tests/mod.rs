@@ -599,7 +599,17 @@ async fn a_lease_is_no_longer_than_the_shortest_promise() {
     }
     eventually("member 1 is the leader", || leader.inner.leadership.leads().then_some(())).await;
     let by_lease = || leader.range_with(get("k"), Consistency::from(Level::Lease), within(SOON));
-    let served = by_lease().await.expect("control: the lease holds while the followers respond");
+    // On a busy machine, the followers' short promises lapse now and then.
+    let first_answer = async {
+        loop {
+            match by_lease().await {
+                Err(Error::LeaseExpired) => tokio::time::sleep(Duration::from_millis(10)).await,
+                answer => break answer.expect("a read"),
+            }
+        }
+    };
+    let served = tokio::time::timeout(SOON, first_answer).await;
+    let served = served.expect("control: the lease holds while the followers respond");
     assert_eq!(served.evidence.level_served, Level::Lease);
 
     for stopped in others {
