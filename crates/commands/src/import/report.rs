@@ -94,6 +94,7 @@ impl Report {
     pub fn end_copy(&mut self) {
         let Report { copied, deleted, kept, .. } = *self;
         self.note(match deleted {
+            0 if copied == 0 => "copied 0 keys; data of etcd's v2 API is not imported".to_owned(),
             0 => format!("copied {copied} keys"),
             _ => format!("copied {copied} keys, and deleted {deleted} that etcd does not have"),
         });
