@@ -7,7 +7,8 @@
 //!
 //! [`Rules`]: quorate_store::state::Rules
 
-use quorate_store::state::{AuthUpdate, Operation};
+use quorate_store::state::{AuthUpdate, EtcdOp, EtcdTxn, Operation};
+use quorate_types::{Op, Txn};
 
 use super::types::Peer;
 
@@ -24,6 +25,12 @@ pub const CLAIMS_FORMAT: u32 = 3;
 /// would apply the entries by their own rules.
 pub const FENCED_FORMAT: u32 = 3;
 
+/// The most compares and operations that all versions can decode in a transaction, beside its guards.
+const SHORT_TXN_PARTS_MAX: usize = (32 << 10) - 32;
+
+/// The first log format whose versions all replicate longer transactions.
+const LONG_TXN_FORMAT: u32 = 4;
+
 /// Returns the log format of a cluster with these members.
 pub fn of_cluster<'a>(members: impl IntoIterator<Item = &'a Peer>) -> u32 {
     // The first release did not record a format.
@@ -33,6 +40,8 @@ pub fn of_cluster<'a>(members: impl IntoIterator<Item = &'a Peer>) -> u32 {
 /// Returns the first log format that supports `operation`.
 pub fn first_format(operation: &Operation) -> u32 {
     match operation {
+        Operation::Txn(txn) if parts(txn) > SHORT_TXN_PARTS_MAX => LONG_TXN_FORMAT,
+        Operation::EtcdTxn(txn) if etcd_parts(txn) > SHORT_TXN_PARTS_MAX => LONG_TXN_FORMAT,
         Operation::Put(_)
         | Operation::Delete(_)
         | Operation::Txn(_)
@@ -48,5 +57,26 @@ pub fn first_format(operation: &Operation) -> u32 {
         | Operation::Withdraw(_)
         | Operation::Import(_)
         | Operation::Auth(_) => 3,
+    }
+}
+
+fn parts(txn: &Txn) -> usize {
+    let of = |op: &Op| if let Op::Txn(nested) = op { 1 + parts(nested) } else { 1 };
+    txn.compares.len() + txn.then_ops.iter().chain(&txn.else_ops).map(of).sum::<usize>()
+}
+
+fn etcd_parts(txn: &EtcdTxn) -> usize {
+    let of = |op: &EtcdOp| if let EtcdOp::Txn(nested) = op { 1 + etcd_parts(nested) } else { 1 };
+    txn.compares.len() + txn.ops().map(of).sum::<usize>()
+}
+
+#[test]
+fn a_long_transaction_needs_members_that_can_all_decode_it() {
+    for (count, formats) in [(SHORT_TXN_PARTS_MAX - 1, [1, 2]), (SHORT_TXN_PARTS_MAX, [4, 4])] {
+        let nested = Txn { then_ops: vec![Op::get("k"); count], ..Txn::default() };
+        let native = Operation::Txn(Txn { else_ops: vec![Op::Txn(nested)], ..Txn::default() });
+        let nested = EtcdTxn { else_ops: vec![EtcdOp::Txn(EtcdTxn::default()); count], ..EtcdTxn::default() };
+        let etcd = Operation::EtcdTxn(EtcdTxn::only(EtcdOp::Txn(nested)));
+        assert_eq!([&native, &etcd].map(first_format), formats);
     }
 }

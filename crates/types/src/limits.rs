@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// The maximum number of parts in one message: calls, operations, compares, guards and log entries. Limiting
 /// the message's size is not enough, because an empty part takes two bytes on the wire but 150 in memory.
-pub const MESSAGE_PARTS_MAX: usize = 32 << 10;
+pub const MESSAGE_PARTS_MAX: usize = 64 << 10;
 
 /// The names that [`Error::TooLarge`](crate::Error::TooLarge) reports for the limits on the work of one
 /// write. These limits are not configurable, because all members must refuse the same writes.
@@ -55,7 +55,7 @@ pub struct Limits {
     pub range_bytes_max: usize,
     /// The maximum number of writes in flight on one member. The member lowers the limit while write latency
     /// is high. Above the limit, writes fail with [`Error::Overloaded`](crate::Error::Overloaded), unless
-    /// their client is using less than its fair share. Default: 4,096.
+    /// their client is using less than its fair share. Those of etcd's clients wait instead. Default: 4,096.
     pub inflight_writes_max: usize,
     /// The maximum number of reads in flight on one member. Works like
     /// [`inflight_writes_max`](Limits::inflight_writes_max). Default: 8,192.

@@ -11,7 +11,6 @@ use prost::{
 use prost_reflect::{
     DeserializeOptions, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
-use quorate_types::MESSAGE_PARTS_MAX;
 use serde::{
     de::IgnoredAny,
     ser::{Error as _, Serialize, SerializeMap, Serializer},
@@ -28,16 +27,19 @@ const WRITE_OPTIONS: SerializeOptions = SerializeOptions::new().use_proto_field_
 /// even if its text is only a few bytes long.
 const VALUE_BYTES: usize = 768;
 
+/// The maximum number of JSON values in a request, which bounds the memory for parsing it.
+const VALUES_MAX: usize = 32 << 10;
+
 /// Messages up to this size are decoded whole. Larger ones are decoded one nested message at a time.
 const WHOLE_BYTES_MAX: usize = 4 << 10;
 
 /// Estimates the memory that [`parse`] needs for the values of a request. Fails if the request has more than
-/// [`MESSAGE_PARTS_MAX`] values.
+/// [`VALUES_MAX`] values.
 pub fn parsed_bytes(body: &[u8]) -> Result<usize, Status> {
     // Every field and every list element follows one of these characters. Base64 contains none of them.
     let values = body.iter().filter(|byte| matches!(**byte, b'{' | b'[' | b',')).count();
-    if values > MESSAGE_PARTS_MAX {
-        let why = format!("the request has {values} values: the limit is {MESSAGE_PARTS_MAX}");
+    if values > VALUES_MAX {
+        let why = format!("the request has {values} values: the limit is {VALUES_MAX}");
         return Err(Status::invalid_argument(why));
     }
     Ok(values * VALUE_BYTES)
@@ -227,7 +229,7 @@ mod tests {
     fn a_request_with_too_many_values_is_refused_before_it_is_parsed() {
         for value in ["{}", "0,"] {
             assert_eq!(parsed_bytes(value.repeat(9).as_bytes()).expect("within the limit"), 9 * VALUE_BYTES);
-            let refused = parsed_bytes(value.repeat(MESSAGE_PARTS_MAX + 1).as_bytes()).expect_err("too many");
+            let refused = parsed_bytes(value.repeat(VALUES_MAX + 1).as_bytes()).expect_err("too many");
             assert!(refused.message().contains("32769 values"), "{refused}");
         }
     }
