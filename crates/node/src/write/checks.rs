@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_common::env::blocking;
 use quorate_raft::{
     codec::caller_bytes,
+    peer_clients::MESSAGE_BYTES_MAX,
     space::{InFlight, Purpose},
     types::{Proposal, Retained},
 };
@@ -20,6 +21,11 @@ const UNCOUNTED_TOMBSTONE_BYTES: usize = 10 << 20;
 /// The ends of a command's ranges do not count as part of the request up to this size.
 const UNCOUNTED_END_BYTES: usize = 2 << 20;
 
+/// The largest request in a cluster of several members. A larger entry might not fit into a message between them,
+/// together with the ends of its ranges and the rest of its batch, and would then block the log.
+const REPLICATED_BYTES_MAX: usize = 28 << 20;
+const _: () = assert!(REPLICATED_BYTES_MAX + 2 * UNCOUNTED_END_BYTES <= MESSAGE_BYTES_MAX);
+
 /// When to repeat a put that has found the index full. The leader plans a compaction at least this often.
 const INDEX_RETRY_AFTER: Duration = Duration::from_millis(100);
 
@@ -28,7 +34,12 @@ impl Writes {
     /// end repeats it. Those ends do not count, or a long key could be put but not deleted. Nor does the caller,
     /// which the client has not sent.
     pub(super) fn check_size(&self, proposal: &Proposal) -> Result<(), Error> {
-        let (bytes, bytes_max) = (proposal.size(), self.base.config.limits.request_bytes_max);
+        let bytes = proposal.size();
+        let mut bytes_max = self.base.config.limits.request_bytes_max;
+        if bytes > REPLICATED_BYTES_MAX && self.leadership.membership().nodes().count() > 1 {
+            bytes_max = bytes_max.min(REPLICATED_BYTES_MAX);
+        }
+
         if bytes <= bytes_max {
             return Ok(());
         }
