@@ -78,6 +78,13 @@ fn a_request_limit_that_suited_the_first_release_is_still_valid() {
 }
 
 #[test]
+fn values_grow_with_requests_unless_their_limit_is_set() {
+    let value_kib = |flags: &[&str]| load(flags).expect("loads").limits.value_bytes_max >> 10;
+    assert_eq!(value_kib(&["--request-bytes-max", "10MiB"]), 9728);
+    assert_eq!(value_kib(&["--request-bytes-max", "10MiB", "--value-bytes-max", "1536KiB"]), 1536);
+}
+
+#[test]
 fn sizes_may_have_units() {
     let config = load(&["--snapshot-log-bytes", "64MiB", "--key-bytes-max", "9KiB"]).expect("loads");
     assert_eq!((config.snapshot_log_bytes, config.limits.key_bytes_max), (64 << 20, 9 << 10));
