@@ -5,23 +5,29 @@ use std::{future::Future, io, pin::pin, sync::Arc, time::Duration};
 use futures::Stream;
 use quorate_api::{Calls, ClientPort};
 use quorate_config::machine;
-use quorate_transport::{Acceptor, Connections};
-use tokio::io::{AsyncRead, AsyncWrite};
+use quorate_transport::{Acceptor, CallLimits, Connections, Pauses, Settings};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    time::{sleep, timeout},
+};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
 use super::resources;
 use crate::node::Node;
 
-/// Maximum number of concurrent calls on a connection; HTTP/2 delays further ones. The node's
-/// admission control limits the total over all connections.
-const CALLS_PER_CONNECTION_MAX: u32 = 1024;
-
 /// How long a client can be silent before it is pinged.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Time to wait for the response to a ping before the connection is closed.
+/// Time to wait for the response to a ping before the connection gives way to other clients.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a silent client can keep its connection. etcd sends its first ping after this time.
+const PAUSE_MAX: Duration = Duration::from_secs(2 * 3600);
+
+/// Once the member has stopped, its connections are closed if this many checks in a row see no data move.
+const QUIET_CHECKS: u32 = 10;
+const QUIET_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Serves client connections of any transport until `shutdown` resolves. The simulator uses this.
 pub async fn serve_clients<IO>(
@@ -69,15 +75,32 @@ fn port_with(node: &Node, connections: Arc<Connections>, tls: Option<Arc<Accepto
     }
 }
 
-/// Returns the settings for the connections of clients.
-pub(super) fn settings(message_bytes_max: usize, tls: Option<Arc<Acceptor>>) -> quorate_transport::Settings {
-    quorate_transport::Settings {
-        calls_max: CALLS_PER_CONNECTION_MAX,
-        message_bytes_max,
+/// Returns the settings for a port that takes no gRPC messages.
+pub(super) fn plain_settings(calls_max: u32) -> Settings {
+    Settings {
+        calls_max,
+        message_bytes_max: 0,
         ping_interval: PING_INTERVAL,
         ping_timeout: PING_TIMEOUT,
+        pauses: None,
         http1: true,
-        tls,
+        tls: None,
+    }
+}
+
+/// Returns the settings for the connections of clients.
+fn settings(node: &Node, port: &ClientPort) -> Settings {
+    // A refused watch is final for etcd's clients, so silent clients must make room well before the limit.
+    let member = node.inner.clone();
+    let needs_watches = Arc::new(move || member.watch_count() > member.limits().watches_max / 2);
+
+    let calls_max = CallLimits::within(port.connections.memory().bytes_max()).calls;
+    Settings {
+        message_bytes_max: quorate_api::message_bytes_max(node.limits()),
+        pauses: Some(Pauses { time_max: PAUSE_MAX, needs_watches }),
+        tls: port.tls.clone(),
+        // A connection has no more stream ids than this.
+        ..plain_settings(calls_max.min(i32::MAX as usize) as u32)
     }
 }
 
@@ -94,7 +117,7 @@ pub(super) async fn serve_port<IO>(
     IO: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
 {
     let (config, connections) = (node.config(), port.connections.clone());
-    let settings = settings(quorate_api::message_bytes_max(&config.limits), port.tls.clone());
+    let settings = settings(&node, &port);
     let (services, health) = quorate_api::services(&node.inner, port).await;
     let follow = health.clone().follow(node.readiness(), node.inner.sickness_changes());
     let stop = CancellationToken::new();
@@ -107,8 +130,27 @@ pub(super) async fn serve_port<IO>(
     }
     health.set(false).await;
     stop.cancel();
-    let (served, ()) = tokio::join!(tokio::time::timeout(config.shutdown_timeout, serving), health.close());
+    let drained = async {
+        tokio::select! {
+            () = serving => {}
+            () = last_answers_sent(&node, &connections) => {}
+        }
+    };
+    let (served, ()) = tokio::join!(timeout(config.shutdown_timeout, drained), health.close());
     if served.is_err() {
         tracing::warn!(open = connections.count(), "shutdown timed out; closing the remaining connections");
+    }
+}
+
+/// Resolves when the member has stopped, and no client is still receiving. A paused client never closes its
+/// connection, and waiting for it would keep the data directory from the next process.
+async fn last_answers_sent(node: &Node, connections: &Connections) {
+    node.inner.stopping().cancelled().await;
+
+    let mut quiet_checks = 0;
+    while quiet_checks < QUIET_CHECKS {
+        let moved = connections.moved();
+        sleep(QUIET_CHECK_INTERVAL).await;
+        quiet_checks = if connections.moved() == moved { quiet_checks + 1 } else { 0 };
     }
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use quorate_api::ProbePages;
 use quorate_config::Config;
-use quorate_transport::{Connections, Limits, Settings};
+use quorate_transport::{Connections, Limits};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{ServerError, listen};
@@ -35,7 +35,7 @@ impl ProbePort {
             bytes_name: "the memory for probes",
             bytes_max: BYTES_MAX,
         };
-        let settings = Settings { calls_max: CALLS_PER_CONNECTION_MAX, ..super::clients::settings(0, None) };
+        let settings = super::clients::plain_settings(CALLS_PER_CONNECTION_MAX);
         let (address, pages, never) = (listener.address, ProbePages::default(), CancellationToken::new());
         let serving =
             quorate_transport::serve(Connections::new(&limits), settings, pages.clone(), listener, never);

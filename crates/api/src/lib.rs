@@ -71,7 +71,7 @@ use quorate_common::pb::{
         watch_server::{self, WatchServer},
     },
 };
-use quorate_node::Node;
+use quorate_node::{Node, Origin};
 use quorate_transport::Connections;
 use quorate_types::Limits;
 use tonic::{Status, service::Routes};
@@ -121,7 +121,12 @@ pub struct Handlers {
 impl Handlers {
     /// Returns a node handle that acts on behalf of the client that sent `call`.
     fn node(&self, call: &RpcContext) -> Node {
-        self.node.on_behalf_of(call.origin(), call.caller().clone()).audited_as(call.audited())
+        let origin = call.origin();
+        self.node_for(if call.memory().is_in_burst() { Origin::Burst(origin.client()) } else { origin }, call)
+    }
+
+    fn node_for(&self, origin: Origin, call: &RpcContext) -> Node {
+        self.node.on_behalf_of(origin, call.caller().clone()).audited_as(call.audited())
     }
 }
 
@@ -135,6 +140,11 @@ type Messages<T> = BoxStream<'static, Result<T, Status>>;
 /// because a pipeline message carries many requests.
 pub fn message_bytes_max(limits: &Limits) -> usize {
     limits.request_bytes_max.max(native::pipeline::REQUEST_BYTES_MIN)
+}
+
+/// Returns the size of the largest JSON request. Escapes and base64 need more room than protobuf.
+fn json_bytes_max(limits: &Limits) -> usize {
+    limits.request_bytes_max.saturating_mul(2)
 }
 
 /// Creates the services that `node` exposes on `port`: all [`SERVICES`], the etcd API,

@@ -173,12 +173,13 @@ where
             let refusal = refusal_for(request.uri().path(), error, call.id()).into_http();
             return Box::pin(future::ready(Ok(finish(refusal, call.id(), counted))));
         }
+        let is_etcd = etcd::serves(request.uri().path());
         let end = match etcd::waits(request.uri().path()) {
             true => call.own_deadline().unwrap_or(call.deadline() + WAITING_MAX),
+            false if is_etcd => call.patient_deadline(),
             false => call.deadline(),
         };
         let (id, end) = (call.id().to_owned(), end + BACKSTOP);
-        let is_etcd = etcd::serves(request.uri().path());
         let margin = call.margin().filter(|_| is_etcd);
         // The method is copied only if it will be logged.
         let log =

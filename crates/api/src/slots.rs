@@ -1,11 +1,15 @@
-//! Which calls a connection may make while the client port is at its limit.
+//! What a call needs from its connection: a slot on the client port, and room to last.
 
+use std::sync::LazyLock;
+
+use quorate_common::log_limit::LogLimit;
+use quorate_transport::Lasting;
 use quorate_types::Error;
 
 use crate::context::RpcContext;
 
 /// Fails if the call would make its client depend on a connection that has no slot. Protects the slot of a connection
-/// that renews a lease.
+/// that renews a lease. Also fails if a lasting call would take the room of short ones.
 pub fn claim(path: &str, call: &RpcContext) -> Result<(), Error> {
     let connection = call.memory().connection();
     match path.rsplit_once('/') {
@@ -14,5 +18,26 @@ pub fn claim(path: &str, call: &RpcContext) -> Result<(), Error> {
         | Some(("/quorate.v1.LeasedKv", _)) => connection.claim_slot()?,
         _ => {}
     }
-    Ok(())
+    lasting(path).map_or(Ok(()), |kind| claim_room(kind, call))
+}
+
+fn claim_room(kind: Lasting, call: &RpcContext) -> Result<(), Error> {
+    static LOG: LazyLock<LogLimit> = LazyLock::new(LogLimit::default);
+    let claimed = call.memory().claim(kind);
+    // etcd's error does not name the limit, and some libraries retry without reporting it.
+    if let Err(error) = &claimed
+        && LOG.allows()
+    {
+        quorate_telemetry::warn!(%error, "a client has too many streams: raise the limit, or watch prefixes");
+    }
+    claimed
+}
+
+fn lasting(path: &str) -> Option<Lasting> {
+    match path.rsplit_once('/')?.1 {
+        "Watch" | "Observe" => Some(Lasting::Watch),
+        "Acquire" | "Lock" | "Campaign" => Some(Lasting::Waiter),
+        "KeepAlive" | "LeaseKeepAlive" | "Pipeline" => Some(Lasting::Requests),
+        _ => None,
+    }
 }

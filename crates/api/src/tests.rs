@@ -66,6 +66,7 @@ async fn channel() -> Channel {
         message_bytes_max: BYTES_MAX,
         ping_interval: time,
         ping_timeout: time,
+        pauses: None,
         http1: false,
         tls: None,
     };

@@ -42,13 +42,15 @@ pub fn check_consistency(consistency: Consistency) -> Result<(), Error> {
 }
 
 /// The sender of a request.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Origin {
     /// The program that embeds the node, or the member itself.
     #[default]
     Program,
     /// The client on the connection with this number.
     Client(u64),
+    /// Like `Client`, for a call that has arrived behind very many others on its connection.
+    Burst(u64),
     /// The etcd client on the connection with this number. Its writes return only once this member has
     /// applied them: etcd clients expect to read their own writes from the same member.
     EtcdClient(u64),
@@ -57,9 +59,19 @@ pub enum Origin {
 }
 
 impl Origin {
+    /// Whether its calls wait at an overloaded member, instead of being refused. etcd's clients do not retry a refusal.
+    /// Other gRPC clients expect the rest of a burst to wait, as it does behind HTTP/2's limit on calls.
+    fn is_patient(self) -> bool {
+        matches!(self, Origin::EtcdClient(_) | Origin::Burst(_))
+    }
+
     /// The number of the client's connection to this member, or 0 if there is none.
     pub fn client(self) -> u64 {
-        if let Origin::Client(number) | Origin::EtcdClient(number) = self { number } else { 0 }
+        if let Origin::Client(number) | Origin::Burst(number) | Origin::EtcdClient(number) = self {
+            number
+        } else {
+            0
+        }
     }
 }
 
@@ -73,6 +85,9 @@ pub struct Call {
     pub caller: Caller,
     /// Whether the caller would ask another member if this one refused a read.
     pub can_move: bool,
+    /// How long the call waits at an overloaded member. Without this, it is refused at once. It is later than
+    /// `deadline` if the caller has set no timeout.
+    pub patient_until: Option<Instant>,
     /// The write permit. Raft holds it until the write is done, even if the caller stops waiting.
     pub permit: Option<Retained>,
 }
@@ -80,13 +95,16 @@ pub struct Call {
 impl Call {
     pub fn begin(options: CallOptions, origin: Origin, config: &Config, env: &Env) -> Call {
         let timeout = options.timeout.unwrap_or(config.default_timeout).min(config.timeout_max);
+        let patience = if options.timeout.is_some() { timeout } else { config.timeout_max };
+        let now = Instant::now();
         Call {
             request_id: options.request_id.unwrap_or_else(|| env.request_id()),
             began: env.now(),
-            deadline: Instant::now() + timeout,
+            deadline: now + timeout,
             origin,
             caller: Caller::Trusted,
             can_move: false,
+            patient_until: origin.is_patient().then(|| now + patience),
             permit: None,
         }
     }
@@ -94,6 +112,13 @@ impl Call {
     /// The time until the deadline.
     pub fn left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
+    }
+
+    /// Gives a patient call its `timeout` again after it has waited, as far as its patience reaches.
+    pub fn restart_timeout(&mut self, timeout: Duration) {
+        if let Some(until) = self.patient_until {
+            self.deadline = until.min(Instant::now() + timeout);
+        }
     }
 
     /// Fails if the deadline has passed. Call this before expensive work whose result would be discarded.

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use h2::{Ping, PingPong, RecvStream, server::SendResponse};
+use h2::{RecvStream, server::SendResponse};
 use http::{Request, Response};
 use quorate_common::env::BoxIo;
 use tokio::{
@@ -30,6 +30,7 @@ use super::{
     http1,
     memory::CallMemory,
     request::RequestBody,
+    silence::silence,
 };
 
 /// The start of the HTTP/2 connection preface. No HTTP/1.1 request starts with these bytes.
@@ -78,7 +79,7 @@ fn http2(settings: &Settings) -> h2::server::Builder {
         .max_concurrent_streams(settings.calls_max)
         .max_header_list_size(HEADER_BYTES_MAX)
         .data_frame_budget(SMALL_FRAMES_BYTES_MAX)
-        .max_pending_accept_reset_streams(CANCELLED_CALLS_MAX)
+        .max_pending_accept_reset_streams(CANCELLED_CALLS_MAX.max(settings.calls_max as usize))
         .max_concurrent_reset_streams(REFUSED_CALLS_MAX)
         .reset_stream_duration(REFUSED_CALLS_TIME)
         // This limit counts resets over the connection's whole lifetime, so it could eventually close a
@@ -194,31 +195,6 @@ fn begin<S>(
     let mut request = request.map(|stream| Body::new(RequestBody::new(stream, memory.clone(), bytes_max)));
     request.extensions_mut().insert(memory.clone());
     tokio::spawn(answer(service.call(request), reply, memory));
-}
-
-/// Resolves when the client has been silent for too long and does not respond to a ping.
-async fn silence(pings: Option<PingPong>, connection: &Connection, settings: &Settings) {
-    let Some(mut pings) = pings else { return std::future::pending().await };
-    loop {
-        let received = connection.received();
-        sleep(settings.ping_interval).await;
-        if connection.received() == received && !is_alive(&mut pings, connection, settings).await {
-            return;
-        }
-    }
-}
-
-/// Pings the client. The timeout is extended for as long as other data keeps arriving.
-async fn is_alive(pings: &mut PingPong, connection: &Connection, settings: &Settings) -> bool {
-    let mut response = pin!(pings.ping(Ping::opaque()));
-    loop {
-        let received = connection.received();
-        match timeout(settings.ping_timeout, &mut response).await {
-            Ok(response) => return response.is_ok(),
-            Err(_) if connection.received() == received => return false,
-            Err(_) => {}
-        }
-    }
 }
 
 /// Counts the bytes that are received and sent.

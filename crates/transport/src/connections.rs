@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     inbox::Inboxes,
+    lasting::OpenCalls,
     memory::{Memory, Share},
 };
 
@@ -86,6 +87,7 @@ pub struct Connection {
     pub certified: OnceLock<Caller>,
     /// The memory held by this connection's calls.
     pub share: Share,
+    pub(super) calls: OpenCalls,
     /// The request bodies that are still arriving.
     pub inboxes: Inboxes,
     received: AtomicU64,
@@ -94,6 +96,8 @@ pub struct Connection {
     /// when the connection was accepted.
     used_at_ms: AtomicU64,
     has_renewed: AtomicBool,
+    /// Whether the client has missed a ping, and sent nothing since.
+    is_silent: AtomicBool,
     port: Weak<Connections>,
     close: CancellationToken,
 }
@@ -105,11 +109,13 @@ impl Connection {
             address,
             certified: OnceLock::new(),
             share: Share::new(memory),
+            calls: OpenCalls::default(),
             inboxes: Inboxes::default(),
             received: AtomicU64::new(0),
             sent: AtomicU64::new(0),
             used_at_ms: AtomicU64::new(0),
             has_renewed: AtomicBool::new(false),
+            is_silent: AtomicBool::new(false),
             port: Weak::new(),
             close: CancellationToken::new(),
         }
@@ -119,6 +125,14 @@ impl Connection {
     /// store cannot race.
     pub fn record_received(&self, bytes: usize) {
         self.received.store(self.received() + bytes as u64, Relaxed);
+        if bytes > 0 {
+            self.is_silent.store(false, Relaxed);
+        }
+    }
+
+    /// Records that the client has missed a ping. Until it sends something, a newcomer can take its slot.
+    pub(super) fn record_silence(&self) {
+        self.is_silent.store(true, Relaxed);
     }
 
     /// Returns the number of bytes received.
@@ -166,10 +180,11 @@ impl Connection {
 
     fn is_unused(&self, now_ms: u64) -> bool {
         let recent = if self.has_renewed.load(Relaxed) { RECENT_RENEWAL_MS } else { RECENT_USE_MS };
-        !self.is_busy() && now_ms >= self.used_at_ms.load(Relaxed) + recent
+        let is_idle = !self.is_busy() && now_ms >= self.used_at_ms.load(Relaxed) + recent;
+        is_idle || self.is_silent.load(Relaxed)
     }
 
-    fn is_busy(&self) -> bool {
+    pub(super) fn is_busy(&self) -> bool {
         self.share.held() > 0
     }
 }
@@ -197,6 +212,11 @@ impl Connections {
     /// The number of open connections.
     pub fn count(&self) -> usize {
         self.open.lock().by_id.len()
+    }
+
+    /// The number of bytes that the open connections have sent and received.
+    pub fn moved(&self) -> u64 {
+        self.open.lock().by_id.values().map(|connection| connection.moved()).sum()
     }
 
     /// The maximum number of connections.

@@ -11,7 +11,8 @@
 //! ```
 //!
 //! - *Connections.* At the connection limit, idle connections are evicted (`connections`). A new
-//!   connection must complete its handshake within seconds and, over HTTP/2, answer pings from then on.
+//!   connection must complete its handshake within seconds. One that misses a ping gives way to others (`silence`).
+//! - *Calls that last*, such as watches, leave room for short ones (`lasting`).
 //! - *Memory.* Requests are charged from their first byte until their call ends, and answers until they are
 //!   sent (`memory`). Beyond the limit, new calls are refused, and stalled calls are aborted on the
 //!   connections that hold the most memory. Idle calls with large buffers are aborted too (`buffers`).
@@ -32,8 +33,10 @@ mod connections;
 mod gzip;
 mod http1;
 mod inbox;
+mod lasting;
 mod memory;
 mod request;
+mod silence;
 mod stall;
 #[cfg(test)]
 mod tests;
@@ -59,8 +62,10 @@ use tower::Service;
 pub use self::{
     connections::{Connections, Limits},
     gzip::decompress,
+    lasting::{BURST_CALLS_MAX, CallLimits, Lasting},
     memory::{CallMemory, Memory},
     request::HEADER_BYTES,
+    silence::Pauses,
     tls::Acceptor,
 };
 
@@ -78,8 +83,10 @@ pub struct Settings {
     pub message_bytes_max: usize,
     /// How long a client can be silent before it is pinged.
     pub ping_interval: Duration,
-    /// How long to wait for a ping response before closing the connection.
+    /// How long to wait for a ping response before the client counts as silent.
     pub ping_timeout: Duration,
+    /// Without this, the connection of a silent client is closed at once.
+    pub pauses: Option<Pauses>,
     /// Whether HTTP/1.1 is accepted in addition to HTTP/2.
     pub http1: bool,
     /// Encrypts the connections. Without it, clients speak plain HTTP.

@@ -19,7 +19,12 @@ use quorate_types::Error;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{buffers::Buffers, connections::Connection, stall};
+use super::{
+    buffers::Buffers,
+    connections::Connection,
+    lasting::{BURST_CALLS_MAX, CallLimits, Lasting},
+    stall,
+};
 
 /// The fixed charge for each open call, covering its task, buffers and headers. Messages up to this
 /// size are not charged separately.
@@ -61,6 +66,8 @@ pub struct Memory {
     /// any order, so the total can briefly be negative.
     blocks: AtomicIsize,
     connections: AtomicUsize,
+    /// The number of watch streams on all connections.
+    watches: AtomicUsize,
     /// Demand from calls that were refused because they did not fit in the shared pool.
     demand: Demand,
 }
@@ -72,6 +79,7 @@ impl Memory {
             bytes_max,
             blocks: AtomicIsize::new(0),
             connections: AtomicUsize::new(0),
+            watches: AtomicUsize::new(0),
             demand: Demand::default(),
         }
     }
@@ -86,8 +94,14 @@ impl Memory {
     }
 
     /// Whether the shared pool is used up, or still has no room for a call that it refused.
-    fn is_short(&self) -> bool {
+    pub(super) fn is_short(&self) -> bool {
         self.held() + self.demand.bytes() > self.shared_bytes_max()
+    }
+
+    /// Whether so many watch streams are open that a new connection could not get its full number.
+    pub(super) fn is_short_of_watches(&self) -> bool {
+        let limits = CallLimits::within(self.bytes_max);
+        self.watches.load(Relaxed) + limits.watches > limits.port_watches
     }
 
     fn shared_bytes_max(&self) -> usize {
@@ -120,6 +134,10 @@ impl Share {
     pub fn new(memory: Arc<Memory>) -> Share {
         memory.connections.fetch_add(1, Relaxed);
         Share { memory, held: AtomicUsize::new(0), demand: Demand::default() }
+    }
+
+    pub(super) fn memory(&self) -> &Memory {
+        &self.memory
     }
 
     /// The bytes that the connection's calls hold. 0 means that no call is open.
@@ -179,14 +197,18 @@ pub struct CallMemory {
     pub(super) buffers: Buffers,
     is_paged: AtomicBool,
     is_write: AtomicBool,
+    /// Whether the call counts as each kind of [`Lasting`]. An HTTP request can make several gRPC calls.
+    claimed: [AtomicBool; Lasting::ALL.len()],
 }
 
 impl CallMemory {
     /// Charges a new call to the budget, even if the budget is exhausted. It is up to the service to check
     /// the budget and refuse the call.
     pub fn new(connection: Arc<Connection>) -> Arc<CallMemory> {
-        let (held, is_paged, is_write) = Default::default();
-        let memory = CallMemory { connection, held, buffers: Buffers::default(), is_paged, is_write };
+        connection.calls.all.fetch_add(1, Relaxed);
+        let (held, is_paged, is_write, claimed) = Default::default();
+        let memory =
+            CallMemory { connection, held, buffers: Buffers::default(), is_paged, is_write, claimed };
         memory.hold(CALL_BYTES);
         Arc::new(memory)
     }
@@ -200,6 +222,51 @@ impl CallMemory {
     pub fn limited(bytes_max: usize) -> Arc<CallMemory> {
         let memory = Arc::new(Memory::new("limits.test", bytes_max));
         CallMemory::new(Arc::new(Connection::new(memory, None)))
+    }
+
+    /// Counts the call as a lasting one until it ends.
+    ///
+    /// # Errors
+    /// `Overloaded` if that would leave too little room for short calls.
+    pub fn claim(&self, kind: Lasting) -> Result<(), Error> {
+        let claimed = &self.claimed[kind as usize];
+        if claimed.load(Relaxed) {
+            return Ok(());
+        }
+        if !self.has_room_for(kind) {
+            return Err(self.exhausted());
+        }
+
+        if !claimed.swap(true, Relaxed) {
+            for count in self.counts_of(kind) {
+                count.fetch_add(1, Relaxed);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether this is a short call, on a connection that has more of them than [`BURST_CALLS_MAX`].
+    pub fn is_in_burst(&self) -> bool {
+        self.connection.calls.short() > BURST_CALLS_MAX && !self.claimed.iter().any(|kind| kind.load(Relaxed))
+    }
+
+    fn has_room_for(&self, kind: Lasting) -> bool {
+        let Connection { calls, share, .. } = &*self.connection;
+        let limits = CallLimits::within(share.memory.bytes_max);
+        if kind != Lasting::Watch {
+            return calls.lasting() < limits.lasting;
+        }
+
+        // Whatever the others watch, a connection can use half of its own reserve.
+        let fits_port =
+            share.memory.watches.load(Relaxed) < limits.port_watches || share.fits_reserve(share.held());
+        fits_port && calls.lasting() < limits.watches
+    }
+
+    /// Returns the counters that include a call of this kind.
+    fn counts_of(&self, kind: Lasting) -> impl Iterator<Item = &AtomicUsize> {
+        let of_port = (kind == Lasting::Watch).then_some(&self.connection.share.memory.watches);
+        of_port.into_iter().chain([self.connection.calls.of(kind)])
     }
 
     /// Returns the bytes that are charged to the call.
@@ -321,6 +388,12 @@ impl CallMemory {
 impl Drop for CallMemory {
     fn drop(&mut self) {
         self.connection.share.release(*self.held.get_mut());
+        self.connection.calls.all.fetch_sub(1, Relaxed);
+
+        let claimed = Lasting::ALL.into_iter().filter(|kind| self.claimed[*kind as usize].load(Relaxed));
+        for count in claimed.flat_map(|kind| self.counts_of(kind)) {
+            count.fetch_sub(1, Relaxed);
+        }
     }
 }
 
@@ -363,6 +436,25 @@ mod tests {
         assert!(calls[0].must_yield() && !calls[2].must_yield());
         drop(calls);
         assert_eq!(memory.held(), 0);
+    }
+
+    #[test]
+    fn lasting_calls_leave_room_for_short_ones_and_return_their_own() {
+        let memory = Arc::new(Memory::new("limits.test", 128 * MIB));
+        let connections = connections(&memory, 16);
+        let fill = |connection: &Arc<Connection>, kind| -> Vec<_> {
+            let calls = std::iter::repeat_with(|| CallMemory::new(connection.clone()));
+            calls.take_while(|call| call.claim(kind).is_ok()).collect()
+        };
+        for _ in 0..2 {
+            let watches: Vec<_> = connections.iter().map(|one| fill(one, Lasting::Watch)).collect();
+            let waiters = fill(&connections[0], Lasting::Waiter);
+            assert_eq!(
+                [&watches[0], &watches[1], &watches[15], &waiters].map(Vec::len),
+                [4096, 4096, 128, 512]
+            );
+            assert!(connections.iter().all(|one| CallMemory::new(one.clone()).check(2 * MIB).is_ok()));
+        }
     }
 
     #[test]

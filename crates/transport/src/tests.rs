@@ -24,6 +24,7 @@ pub(super) const SETTINGS: Settings = Settings {
     message_bytes_max: 4 * MIB,
     ping_interval: Duration::from_secs(10),
     ping_timeout: Duration::from_secs(5),
+    pauses: None,
     http1: true,
     tls: None,
 };

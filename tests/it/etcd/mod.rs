@@ -6,6 +6,7 @@
 mod compaction;
 mod gateway;
 mod import;
+mod limits;
 mod metadata;
 mod operators;
 pub mod text;

@@ -26,23 +26,23 @@ use crate::{
     support::{self, SOON, embedded, eventually},
 };
 
-const PUT: &str = "/etcdserverpb.KV/Put";
-const RANGE: &str = "/etcdserverpb.KV/Range";
+pub const PUT: &str = "/etcdserverpb.KV/Put";
+pub const RANGE: &str = "/etcdserverpb.KV/Range";
 
 /// A client that sends the same metadata with every call.
 #[derive(Clone)]
-struct Caller {
+pub struct Caller {
     grpc: Grpc<Channel>,
     metadata: MetadataMap,
 }
 
 impl Caller {
-    async fn connect(address: &str) -> Caller {
+    pub async fn connect(address: &str) -> Caller {
         let endpoint = Channel::from_shared(format!("http://{address}")).expect("a uri");
         Caller { grpc: Grpc::new(endpoint.connect().await.expect("connected")), metadata: MetadataMap::new() }
     }
 
-    fn with(&self, name: &'static str, value: &[u8]) -> Caller {
+    pub fn with(&self, name: &'static str, value: &[u8]) -> Caller {
         let mut caller = self.clone();
         caller.metadata.insert(name, AsciiMetadataValue::try_from(value).expect("a header value"));
         caller
@@ -55,7 +55,7 @@ impl Caller {
     }
 
     /// Makes a unary call, and ignores the fields of its answer.
-    async fn call(&self, path: &'static str, message: impl Message + 'static) -> Result<(), Status> {
+    pub async fn call(&self, path: &'static str, message: impl Message + 'static) -> Result<(), Status> {
         let (mut grpc, request) = self.prepare(message).await;
         grpc.unary(request, PathAndQuery::from_static(path), ProstCodec::<_, ()>::default()).await.map(drop)
     }
@@ -75,7 +75,7 @@ impl Caller {
             .into_inner())
     }
 
-    async fn watch(&self, keys: &[&str]) -> Result<Streaming<pb::WatchResponse>, Status> {
+    pub async fn watch(&self, keys: &[&str]) -> Result<Streaming<pb::WatchResponse>, Status> {
         let create = |key: &&str| {
             let key = key.as_bytes().to_vec().into();
             let create = pb::WatchCreateRequest { key, progress_notify: true, ..Default::default() };
@@ -85,7 +85,7 @@ impl Caller {
     }
 }
 
-fn put(bytes: usize) -> pb::PutRequest {
+pub fn put(bytes: usize) -> pb::PutRequest {
     pb::PutRequest { key: "a".into(), value: vec![b'v'; bytes].into(), ..Default::default() }
 }
 
@@ -100,7 +100,7 @@ async fn end_of<T>(mut messages: Streaming<T>) -> Status {
 }
 
 #[track_caller]
-fn assert_error(status: Status, code: Code, text: &str) {
+pub fn assert_error(status: Status, code: Code, text: &str) {
     assert_eq!((status.code(), status.message()), (code, text));
 }
 

@@ -67,14 +67,16 @@ impl EtcdCall {
         self.consistency.unwrap_or(level.into())
     }
 
-    /// Returns the options for a read.
+    /// Returns the options for a read. They have no timeout unless the client has set one, so that the node
+    /// starts the default timeout only once the call has had its turn.
     pub fn options(&self) -> Result<CallOptions, Error> {
-        self.context.options()
+        let options = self.context.patient_options()?;
+        Ok(CallOptions { timeout: self.context.own_deadline().and(options.timeout), ..options })
     }
 
     /// Returns the options for a write, with the session and the guards.
     pub fn write_options(&self) -> Result<CallOptions, Error> {
-        let options = self.context.options()?;
+        let options = self.options()?;
         self.context.memory().note_write();
         Ok(CallOptions { session: self.session, guards: self.guards.clone(), ..options })
     }

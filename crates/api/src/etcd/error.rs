@@ -36,7 +36,7 @@ pub const DUPLICATE_KEY: EtcdError =
     refusal(InvalidArgument, "etcdserver: duplicate key given in txn request");
 pub const TOO_MANY_OPS: EtcdError =
     refusal(InvalidArgument, "etcdserver: too many operations in txn request");
-pub const TOO_LARGE: EtcdError = refusal(InvalidArgument, "etcdserver: request is too large");
+const TOO_LARGE: EtcdError = refusal(InvalidArgument, "etcdserver: request is too large");
 pub const SORT_OPTION: EtcdError = refusal(InvalidArgument, "etcdserver: invalid sort option");
 pub const COMPARE_OPTION: EtcdError = refusal(InvalidArgument, "etcdserver: invalid compare option");
 pub const ALARM_OPTION: EtcdError = refusal(InvalidArgument, "etcdserver: invalid alarm option");

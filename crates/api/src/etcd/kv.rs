@@ -16,7 +16,7 @@ use super::{
     Etcd,
     call::{EtcdCall, with_deduplication, with_evidence},
     convert,
-    error::{COMPACTED, EtcdError, STREAM_FILTERS, STREAM_ORDER, TOO_LARGE},
+    error::{COMPACTED, EtcdError, STREAM_FILTERS, STREAM_ORDER},
     header, mvccpb,
     pb::{self, range_request::SortOrder},
     txn,
@@ -25,9 +25,6 @@ use crate::large::{
     self,
     memory::{MemoryNeed, admit_written, bytes, check_written, read_in_turn},
 };
-
-/// The maximum size of a write. etcd has the same limit.
-const REQUEST_BYTES_MAX: usize = 1536 << 10;
 
 impl Etcd {
     async fn read(
@@ -56,7 +53,7 @@ impl Etcd {
         let node = self.node(call);
         let read = || async { node.range_with(range.clone(), consistency, call.options()?).await };
         let need = |answer: &RangeAnswer| MemoryNeed::of_pairs(&answer.result.kvs);
-        let answer = read_in_turn(&call.context, call.context.deadline(), read, need).await?;
+        let answer = read_in_turn(&call.context, call.context.patient_deadline(), read, need).await?;
         Ok(with_evidence(range_response(&answer.header, answer.result), &answer.evidence))
     }
 
@@ -68,7 +65,7 @@ impl Etcd {
         call: &EtcdCall,
         build: impl FnOnce(&Header, TxnResult) -> Result<M, Error>,
     ) -> Result<Response<M>, Error> {
-        let read = || async { node.transact(op.clone(), consistency, call.context.patient_options()?).await };
+        let read = || async { node.transact(op.clone(), consistency, call.options()?).await };
         let need = |(answer, _): &(WriteAnswer<Fetched>, _)| MemoryNeed::of(&answer.result);
         let (answer, evidence) =
             read_in_turn(&call.context, call.context.patient_deadline(), read, need).await?;
@@ -184,7 +181,6 @@ impl Etcd {
         call: &EtcdCall,
     ) -> Result<Response<pb::PutResponse>, EtcdError> {
         convert::check_put(&put)?;
-        check_size(&put)?;
         let WriteAnswer { header: at, result: prev_kv, write } = if put.ignore_value || put.ignore_lease {
             Box::pin(self.amend(put, call)).await?
         } else {
@@ -235,7 +231,7 @@ impl Etcd {
         request: pb::TxnRequest,
         call: &EtcdCall,
     ) -> Result<Response<pb::TxnResponse>, EtcdError> {
-        let (size, consistency) = (check_size(&request), call.consistency(txn::is_serializable(&request)));
+        let consistency = call.consistency(txn::is_serializable(&request));
         let op = txn::txn(request, self.node.limits().txn_ops_max).map(Operation::EtcdTxn);
         let options = call.write_options()?;
         let build = |at: &Header, result| Ok(txn::response(result, header(at), at.revision));
@@ -244,7 +240,7 @@ impl Etcd {
                 // etcd's clients retry a range at another member, but never a transaction.
                 Ok(Self::evaluate(self.node(call).without_failover(), op, consistency, call, build).await?)
             }
-            op => Ok(self.commit(size.and(op)?, options, call, build).await?),
+            op => Ok(self.commit(op?, options, call, build).await?),
         }
     }
 
@@ -279,10 +275,6 @@ fn respond<M: Message + Default>(
 
 fn range_response(at: &Header, RangeResult { kvs, count, more }: RangeResult) -> pb::RangeResponse {
     pb::RangeResponse { header: Some(header(at)), kvs: convert::pairs(kvs), more, count: count as i64 }
-}
-
-fn check_size(request: &impl Message) -> Result<(), EtcdError> {
-    if request.encoded_len() > REQUEST_BYTES_MAX { Err(TOO_LARGE) } else { Ok(()) }
 }
 
 #[tonic::async_trait]

@@ -193,7 +193,7 @@ mod tests {
         let service = RequestService::new(node.config(), pb::lease_server::LeaseServer::new(Etcd::new(node)));
         let (memory, body) = (CallMemory::unlimited(), Body::new(r#"{"ID":7,"keys":true}"#.to_owned()));
         let request = http::Request::post(path).extension(memory.clone()).body(body).unwrap();
-        assert_eq!(gateway::answer(service, request).await.status(), http::StatusCode::OK);
+        assert_eq!(gateway::answer(service, request, usize::MAX).await.status(), http::StatusCode::OK);
         memory.charged_bytes()
     }
 

@@ -77,7 +77,9 @@ impl Handlers {
         request: v1::LeasedTxnRequest,
         call: &RpcContext,
     ) -> Result<v1::TxnResponse, Error> {
-        let (grant, node) = (convert::required("grant", request.grant)?, self.node(call));
+        // These writes do not wait with a burst, because the transaction could then overtake the grant.
+        let node = self.node_for(call.origin(), call);
+        let grant = convert::required("grant", request.grant)?;
         let (txn, options) = self.txn_of(convert::required("txn", request.txn)?, call)?;
         let grant_options = call.write_options(grant.write_options.clone())?;
         let answer = node.grant_and_txn(grant.into(), grant_options, txn, options).await?;

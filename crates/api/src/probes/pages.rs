@@ -60,7 +60,8 @@ where
         }
         let is_page = matches!(*request.method(), Method::HEAD | Method::OPTIONS);
         if !is_page && gateway::is_route(request.uri().path()) {
-            return Either::Right(gateway::answer(self.grpc.clone(), request).map(Ok).boxed());
+            let bytes_max = crate::json_bytes_max(self.node.limits());
+            return Either::Right(gateway::answer(self.grpc.clone(), request, bytes_max).map(Ok).boxed());
         }
         if request.method() == Method::POST && request.version() == Version::HTTP_2 {
             return Either::Left(self.grpc.call(request));

@@ -14,9 +14,6 @@ use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use tokio::time::timeout;
 use tonic::body::Body;
 
-/// The size of a body, as a multiple of `limits.request_bytes_max`. Escapes and base64 need the room.
-const BODY_FACTOR: usize = 2;
-
 /// A request is in memory as text, as arguments and as a message.
 const COPIES: usize = 3;
 
@@ -38,7 +35,7 @@ impl<'a> Input<'a> {
         let query = head.uri.query().unwrap_or_default();
         let headers: usize = head.headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         memory.try_hold_buffer(headers + COPIES * (head.uri.path().len() + query.len()))?;
-        let body = receive(body, memory, config.limits.request_bytes_max.saturating_mul(BODY_FACTOR));
+        let body = receive(body, memory, crate::json_bytes_max(&config.limits));
         let body =
             timeout(config.timeout_max, body).await.map_err(|_| Error::deadline("the request body"))??;
         check_headers(head)?;

@@ -19,6 +19,9 @@ const ANSWERS_MIN: u32 = 16;
 /// requests.
 const TIME_MIN: Duration = Duration::from_millis(50);
 
+/// A lowered limit is lifted once the load has stayed below it for this long.
+const CALM_TIME: Duration = Duration::from_secs(1);
+
 /// Bounds on the retry delay suggested to rejected clients.
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(4);
@@ -39,11 +42,12 @@ pub struct AdaptiveLimit {
     current: usize,
     /// The retry time given to the most recently rejected client.
     last_retry: Instant,
+    /// When the limit was last reached or lowered.
+    strained_at: Instant,
     /// The start of the current sampling window. Requests that began earlier reflect an older limit.
     since: Instant,
     peak: usize,
     answers: u32,
-    refusals: u32,
     took: Duration,
     wanted: Duration,
 }
@@ -55,10 +59,10 @@ impl AdaptiveLimit {
             max,
             current: max,
             last_retry: Instant::now(),
+            strained_at: Instant::now(),
             since: Instant::now(),
             peak: 0,
             answers: 0,
-            refusals: 0,
             took: Duration::ZERO,
             wanted: Duration::ZERO,
         }
@@ -69,6 +73,16 @@ impl AdaptiveLimit {
         self.current
     }
 
+    /// Records the number of requests in progress, before it changes. Lifts the limit if an overload is over, which
+    /// it is not while rejected clients have yet to retry.
+    pub fn record_load(&mut self, in_progress: usize, now: Instant) {
+        if in_progress >= self.current {
+            self.strained_at = now;
+        } else if now >= self.strained_at.max(self.last_retry) + CALM_TIME {
+            self.current = self.max;
+        }
+    }
+
     /// Records that a request was admitted. `in_progress` includes it.
     pub fn record_admitted(&mut self, in_progress: usize) {
         self.peak = self.peak.max(in_progress);
@@ -77,7 +91,6 @@ impl AdaptiveLimit {
     /// Records a rejection and returns the retry delay. Each retry is scheduled slightly after the
     /// previous one, so the delay grows with the number of waiting clients.
     pub fn record_refused(&mut self) -> Duration {
-        self.refusals = self.refusals.saturating_add(1);
         let now = Instant::now();
         self.last_retry = (self.last_retry + RETRY_GAP).clamp(now + RETRY_AFTER_MIN, now + RETRY_AFTER_MAX);
         self.last_retry - now
@@ -93,8 +106,8 @@ impl AdaptiveLimit {
         self.wanted += (budget / 5).max(TIME_MIN);
         if now - self.since >= INTERVAL && self.answers >= ANSWERS_MIN {
             self.adapt();
-            let AdaptiveLimit { max, current, last_retry, .. } = *self;
-            *self = AdaptiveLimit { max, current, last_retry, ..AdaptiveLimit::new(max) };
+            let AdaptiveLimit { max, current, last_retry, strained_at, .. } = *self;
+            *self = AdaptiveLimit { max, current, last_retry, strained_at, ..AdaptiveLimit::new(max) };
         }
     }
 
@@ -105,7 +118,8 @@ impl AdaptiveLimit {
         let min = LIMIT_MIN.min(self.max);
         if gradient < 1.0 && self.peak > min {
             self.current = scale(self.peak).clamp(min, self.current.max(min));
-        } else if gradient > 1.0 && self.refusals > 0 {
+            self.strained_at = Instant::now();
+        } else if gradient > 1.0 && self.peak >= self.current {
             self.current = scale(self.current).min(self.max);
         }
     }

@@ -1,5 +1,6 @@
 //! Admission control: decides which requests run and rejects the rest before any work is done for them.
 //!
+//! - At the concurrency limit, a request is refused, or waits if its client would not retry ([`gate`], [`queue`]).
 //! - The concurrency limit adapts to request latency ([`limit`]).
 //! - A client with less than its fair share of in-flight requests is always admitted, regardless of other
 //!   clients ([`shares`]). Lease keep-alives are always admitted too.
@@ -8,25 +9,19 @@
 //!
 //! A request holds its permit until its work is done, even if the client has stopped waiting.
 
+mod gate;
 mod lease_shares;
 mod limit;
+mod queue;
 mod shares;
 mod turns;
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use futures::FutureExt;
-use parking_lot::Mutex;
 use quorate_common::env::blocking;
 use quorate_platform::usable_memory;
-use quorate_raft::types::Retained;
-use quorate_telemetry::stages::{Buckets, Histogram};
+use quorate_telemetry::stages::Buckets;
 use quorate_types::{Error, Limits};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, oneshot},
@@ -35,12 +30,10 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-pub use self::turns::{Queued, Turns};
-use self::{
-    lease_shares::LeaseShares,
-    limit::AdaptiveLimit,
-    shares::{Sender, Shares},
-    turns::Turn,
+use self::{gate::Gate, lease_shares::LeaseShares, shares::Sender, turns::Turn};
+pub use self::{
+    gate::Permit,
+    turns::{Queued, Turns},
 };
 use crate::call::Call;
 
@@ -70,7 +63,7 @@ const SLOW_WRITES_PER_ORIGIN_MAX: usize = 8;
 /// when it is sent.
 const KEPT_PAGES_BYTES_MAX: usize = 256 << 20;
 
-/// Admission control for one member. If too many requests are in flight, new ones fail with
+/// Admission control for one member. If too many requests are in flight, new ones wait or fail with
 /// [`Error::Overloaded`].
 pub struct Admission {
     reads: Arc<Gate>,
@@ -109,14 +102,6 @@ impl ReadQueue {
     }
 }
 
-/// Admits requests of one kind.
-struct Gate {
-    limit_name: &'static str,
-    requests: Mutex<Requests>,
-    refused: AtomicU64,
-    times: Histogram,
-}
-
 /// Load statistics for one kind of request since the member started.
 #[derive(Debug)]
 pub struct Load {
@@ -139,36 +124,6 @@ pub struct QueueLoad {
     pub max: usize,
     /// The requests that are queued.
     pub waiting: usize,
-}
-
-/// The requests in progress.
-struct Requests {
-    limit: AdaptiveLimit,
-    count: usize,
-    shares: Shares,
-    is_closed: bool,
-}
-
-/// Permission to run a request. Dropping the last clone releases it.
-#[derive(Clone)]
-pub struct Permit(Arc<Admitted>);
-
-impl Permit {
-    /// Returns a guard that holds the permit until it is dropped.
-    pub fn held(&self) -> Retained {
-        self.0.clone()
-    }
-}
-
-struct Admitted {
-    gate: Arc<Gate>,
-    sender: Sender,
-    began: Instant,
-    /// How long the caller is willing to wait.
-    budget: Duration,
-    /// Large requests do not affect the limit, because their latency reflects their size rather than the
-    /// load.
-    is_large: AtomicBool,
 }
 
 impl Admission {
@@ -194,6 +149,11 @@ impl Admission {
         self.reads.admit(call, false)
     }
 
+    /// Like [`Admission::read`], but a patient call waits for its turn.
+    pub fn read_in_turn(&self, call: &mut Call) -> impl Future<Output = Result<Permit, Error>> {
+        self.reads.admit_in_turn(call)
+    }
+
     /// Admits the next part of a stream. If the member is overloaded, the stream waits until the
     /// deadline instead of failing.
     pub async fn next_read(&self, call: &Call) -> Result<Permit, Error> {
@@ -209,6 +169,11 @@ impl Admission {
 
     pub fn write(&self, call: &Call) -> Result<Permit, Error> {
         self.writes.admit(call, false)
+    }
+
+    /// Like [`Admission::write`], but a patient call waits for its turn.
+    pub fn write_in_turn(&self, call: &mut Call) -> impl Future<Output = Result<Permit, Error>> {
+        self.writes.admit_in_turn(call)
     }
 
     /// Admits a lease renewal regardless of the limit. Otherwise, load from other clients could cost this
@@ -250,9 +215,9 @@ impl Admission {
             ReadQueue::Large => self.large_reads.clone(),
             ReadQueue::Point => self.point_reads.clone(),
         };
-        permit.0.is_large.store(true, Ordering::Relaxed);
+        permit.mark_large();
         let starting = AbortOnDropHandle::new(tokio::spawn(async move {
-            let turn = timeout_at(deadline, turns.next(permit.0.sender)).await;
+            let turn = timeout_at(deadline, turns.next(permit.sender())).await;
             let turn = turn.map_err(|_| Error::deadline("other large reads to finish"))?;
             let began = Instant::now();
             let reading = blocking(move || {
@@ -276,7 +241,7 @@ impl Admission {
     /// cancelled, so hashes must not occupy every large-read slot. Hold the returned turn until the work
     /// finishes.
     pub async fn hash(&self, permit: &Permit, call: &Call) -> Result<Turn, Error> {
-        permit.0.is_large.store(true, Ordering::Relaxed);
+        permit.mark_large();
         call.within("other state hashes to finish", self.hashes.next(Sender::of(call))).await
     }
 
@@ -304,12 +269,12 @@ impl Admission {
 
     /// Refuses new requests. Running ones may finish.
     pub fn close(&self) {
-        self.reads.requests.lock().is_closed = true;
-        self.writes.requests.lock().is_closed = true;
+        self.reads.close();
+        self.writes.close();
     }
 
     pub fn is_closed(&self) -> bool {
-        self.writes.requests.lock().is_closed
+        self.writes.is_closed()
     }
 
     /// Returns the read load and the write load, in that order.
@@ -319,82 +284,20 @@ impl Admission {
 
     /// Whether no request is running.
     pub fn is_idle(&self) -> bool {
-        [&self.reads, &self.writes].iter().all(|gate| gate.requests.lock().count == 0)
-    }
-}
-
-impl Gate {
-    fn new(limit_name: &'static str, max: usize) -> Arc<Gate> {
-        let limit = AdaptiveLimit::new(max);
-        let requests = Requests { limit, count: 0, shares: Shares::default(), is_closed: false };
-        let (requests, refused) = (Mutex::new(requests), AtomicU64::new(0));
-        Arc::new(Gate { limit_name, requests, refused, times: Histogram::default() })
-    }
-
-    fn load(&self) -> Load {
-        let (refused, times) = (self.refused.load(Ordering::Relaxed), self.times.buckets());
-        let requests = self.requests.lock();
-        Load { in_progress: requests.count, limit: requests.limit.current(), refused, times }
-    }
-
-    fn admit(self: &Arc<Self>, call: &Call, is_urgent: bool) -> Result<Permit, Error> {
-        let sender = Sender::of(call);
-        let mut requests = self.requests.lock();
-        if requests.is_closed {
-            return Err(Error::ShuttingDown);
-        }
-        if !is_urgent && !requests.has_room_for(sender) {
-            let retry_after = requests.limit.record_refused();
-            self.refused.fetch_add(1, Ordering::Relaxed);
-            let (what, limit) = (self.limit_name.to_owned(), requests.limit.current() as u64);
-            return Err(Error::Overloaded { what, limit, retry_after });
-        }
-        requests.begin(sender);
-        let (began, budget) = (Instant::now(), call.left());
-        let is_large = AtomicBool::new(false);
-        Ok(Permit(Arc::new(Admitted { gate: self.clone(), sender, began, budget, is_large })))
-    }
-}
-
-impl Requests {
-    /// Whether a request can be admitted: either the limit has not been reached, or its sender is using less than
-    /// its fair share. The number of requests in flight can therefore exceed the limit.
-    fn has_room_for(&self, sender: Sender) -> bool {
-        self.count < self.limit.current() || self.shares.is_below_share(sender, self.limit.current())
-    }
-
-    fn begin(&mut self, sender: Sender) {
-        self.count += 1;
-        self.shares.begin(sender);
-        self.limit.record_admitted(self.count);
-    }
-
-    fn end(&mut self, sender: Sender) {
-        self.count -= 1;
-        self.shares.end(sender);
-    }
-}
-
-impl Drop for Admitted {
-    fn drop(&mut self) {
-        let now = Instant::now();
-        self.gate.times.record((now - self.began).as_micros() as u64);
-        let mut requests = self.gate.requests.lock();
-        requests.end(self.sender);
-        if !*self.is_large.get_mut() {
-            requests.limit.record_completed(self.began, now, self.budget);
-        }
+        self.reads.is_idle() && self.writes.is_idle()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
     use quorate_common::env::Moment;
 
     use super::*;
     use crate::call::Origin;
 
-    fn call(client: u64) -> Call {
+    pub fn call(client: u64) -> Call {
         Call {
             request_id: "id".to_owned(),
             began: Moment::from_origin(Duration::ZERO),
@@ -402,6 +305,7 @@ mod tests {
             origin: Origin::Client(client),
             caller: quorate_store::state::Caller::Trusted,
             can_move: true,
+            patient_until: None,
             permit: None,
         }
     }

@@ -7,7 +7,7 @@ use super::turns::Queued;
 use crate::call::{Call, Origin};
 
 /// The sender of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sender {
     origin: Origin,
     /// See [`Caller::share`](quorate_store::state::Caller::share). It is 0 if there is no user.
@@ -16,7 +16,12 @@ pub struct Sender {
 
 impl Sender {
     pub fn of(call: &Call) -> Sender {
-        Sender { origin: call.origin, user: call.caller.share() }
+        // A burst gives its connection no second share.
+        let origin = match call.origin {
+            Origin::Burst(connection) => Origin::Client(connection),
+            origin => origin,
+        };
+        Sender { origin, user: call.caller.share() }
     }
 }
 
@@ -54,6 +59,12 @@ impl Shares {
             (None, Some(own)) if sender.user == 0 => *own < limit / parties,
             _ => limit > parties,
         }
+    }
+
+    /// The number of requests that `sender` has in progress.
+    pub fn count_of(&self, sender: Sender) -> usize {
+        let by_origin = self.by_user.get(&sender.user).map_or(&self.without_user, |user| &user.by_origin);
+        by_origin.0.get(&sender.origin).copied().unwrap_or(0)
     }
 
     pub fn begin(&mut self, sender: Sender) {

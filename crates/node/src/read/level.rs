@@ -180,8 +180,9 @@ impl Reads {
 
     /// Waits until this member has applied everything that was committed when the call began.
     pub async fn catch_up_with_leader(&self, call: &Call) -> Result<(), Error> {
-        let _permit = self.admission.read(call)?;
-        self.prove_level(Level::Linearizable.into(), call).await.map(drop)
+        let mut call = call.clone();
+        let _permit = self.admission.read_in_turn(&mut call).await?;
+        self.prove_level(Level::Linearizable.into(), &call).await.map(drop)
     }
 
     /// Checks on the leader that a call comes from root. The member that has forwarded it may be so far behind

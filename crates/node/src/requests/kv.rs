@@ -23,10 +23,10 @@ impl KvApi for Node {
     ) -> impl AsyncResult<RangeAnswer> {
         boxed(async move {
             let node = &self.inner;
-            let call = self.enter(options).await?;
+            let mut call = self.enter(options).await?;
             state::validate_range(&range, self.limits())?;
             self.authorize(Need::Read(&range.keys), call.deadline).await?;
-            let permit = node.admission.read(&call)?;
+            let permit = node.admission.read_in_turn(&mut call).await?;
             let proof = node.reads.prove_level(consistency, &call).await?;
             let at_revision = range.revision != 0;
             let (result, view) = node.reads.read_range(&range, &permit, &call).await?;

@@ -60,8 +60,8 @@ impl LeaseApi for Node {
     ) -> impl AsyncResult<LeaseInfo> {
         boxed(async move {
             let node = &self.inner;
-            let call = self.enter(options).await?;
-            let _permit = node.admission.read(&call)?;
+            let mut call = self.enter(options).await?;
+            let _permit = node.admission.read_in_turn(&mut call).await?;
             node.leadership.check_is_fit_to_read(&call)?;
             let LeaseTime { read_index, remaining } =
                 node.leases.lease_time(LeaseRequest { lease, renew: false }, &call).await?;
@@ -86,8 +86,8 @@ impl LeaseApi for Node {
     fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> impl AsyncResult<LeaseList> {
         boxed(async move {
             let node = &self.inner;
-            let call = self.enter(options).await?;
-            let _permit = node.admission.read(&call)?;
+            let mut call = self.enter(options).await?;
+            let _permit = node.admission.read_in_turn(&mut call).await?;
             node.reads.prove_level(Level::Linearizable.into(), &call).await?;
             let limit = if limit == 0 { LIST_MAX } else { limit.min(LIST_MAX) } as usize;
             let (mut records, view) = self.visible_leases(after, limit + 1).await?;

@@ -35,10 +35,10 @@ impl Node {
     pub fn state_hash(&self, revision: Revision) -> BoxFuture<'_, Result<StateHash, Error>> {
         Box::pin(async move {
             let node = &self.inner;
-            let call = self.enter(CallOptions::default()).await?;
+            let mut call = self.enter(CallOptions::default()).await?;
             node.reads.require_first_catch_up(&call).await?;
             self.check(Need::Root)?;
-            let permit = node.admission.read(&call)?;
+            let permit = node.admission.read_in_turn(&mut call).await?;
             let state = node.state.clone();
             let turn = node.admission.hash(&permit, &call).await?;
             let hash = move || {

@@ -29,9 +29,9 @@ impl Node {
     ) -> BoxFuture<'_, Result<ScanAnswer, Error>> {
         Box::pin(async move {
             let node = &self.inner;
-            let call = self.enter(options).await?;
+            let mut call = self.enter(options).await?;
             let page_timeout = call.left();
-            let permit = node.admission.read(&call)?;
+            let permit = node.admission.read_in_turn(&mut call).await?;
             state::validate_range(&Range::new(scan.keys.clone()), &node.base.config.limits)?;
             self.authorize(Need::Read(&scan.keys), call.deadline).await?;
             let proof = node.reads.prove_level(consistency, &call).await?;

@@ -49,6 +49,11 @@ impl WatchApi for Node {
 }
 
 impl Node {
+    /// The number of open watches on this member.
+    pub fn watch_count(&self) -> usize {
+        self.inner.watches.count()
+    }
+
     /// Starts a watch that reports its progress whenever `prompt` is notified.
     pub(crate) fn start_prompted_watch(
         &self,

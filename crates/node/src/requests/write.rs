@@ -3,10 +3,11 @@
 use std::mem;
 
 use quorate_audit::Line;
+use quorate_raft::types::Proposal;
 use quorate_store::state::{self, Applied, Command, Need, Operation, Outcome};
 use quorate_telemetry::stages::Stage;
 use quorate_types::{CallOptions, Error, Header, WriteAnswer, WriteEvidence};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::exactly_once::needs_session;
 use crate::{
@@ -51,7 +52,7 @@ impl Node {
         let command =
             Command { request_id: call.request_id.clone(), session, guards, caller: self.caller.clone(), op };
         state::validate_command(&command, self.limits())?;
-        call.permit = Some(node.admission.write(&call)?.held());
+        call.permit = Some(node.admission.write_in_turn(&mut call).await?.held());
         let mut line = self.audited.as_ref().and_then(|audited| audited.command(&command));
         if let Some(line) = &mut line {
             Box::pin(self.foresee_effect(line, &command, &call)).await?;
@@ -61,7 +62,7 @@ impl Node {
         let proposed = match needs_session(&command, &call) {
             // Boxed so that it does not inflate the future of every client's write.
             true => Box::pin(self.propose_once(command, &call)).await,
-            false => node.writes.propose(command, &call).await,
+            false => self.propose_patiently(command, &mut call).await,
         };
         pending.end(&proposed);
         if let Some(mut line) = line {
@@ -90,6 +91,28 @@ impl Node {
             result: outcome,
             write: WriteEvidence { log_index, log_term, deduplicated },
         })
+    }
+
+    /// Proposes a command. A patient call tries again while the leader is overloaded, which is safe because the
+    /// leader refuses before it appends.
+    async fn propose_patiently(&self, command: Command, call: &mut Call) -> Result<Applied, Error> {
+        let proposal = Proposal::new(command)?;
+        let timeout = call.left();
+        loop {
+            let pause = match self.inner.writes.propose_encoded(&proposal, call).await {
+                Err(Error::Overloaded { retry_after, .. })
+                    if call.patient_until.is_some_and(|until| Instant::now() + retry_after < until) =>
+                {
+                    retry_after
+                }
+                proposed => return proposed,
+            };
+            sleep(pause).await;
+            if self.inner.admission.is_closed() {
+                return Err(Error::ShuttingDown);
+            }
+            call.restart_timeout(timeout);
+        }
     }
 
     /// Tells the audit log whether a command can change anything. A forbidden command is still proposed, because

@@ -251,6 +251,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
             message_bytes_max: MESSAGE_BYTES_MAX,
             ping_interval: keepalive,
             ping_timeout: keepalive,
+            pauses: None,
             http1: false,
             tls: self.tls.clone(),
         };

@@ -33,9 +33,6 @@ pub use self::{
 };
 use crate::large::Answer;
 
-/// The maximum size of a request. Keys and values are in base64, which takes a third more space.
-const REQUEST_BYTES_MAX: usize = 3 << 20;
-
 /// The timeout for receiving a request body.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
 
@@ -46,8 +43,8 @@ const INLINE_BYTES_MAX: usize = 64 << 10;
 /// The approximate memory needed to format a response as JSON, as a multiple of its protobuf size.
 const FORMAT_FACTOR: usize = 4;
 
-/// Answers a request by calling `services`.
-pub async fn answer<S>(services: S, request: Request<Body>) -> Response<Body>
+/// Answers a request of up to `bytes_max` by calling `services`.
+pub async fn answer<S>(services: S, request: Request<Body>, bytes_max: usize) -> Response<Body>
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
 {
@@ -65,7 +62,7 @@ where
     if let Err(error) = memory.try_hold_buffer(header_bytes) {
         return failure(&refused(error));
     }
-    let answered = match timeout(REQUEST_TIME_MAX, read(&memory, body)).await {
+    let answered = match timeout(REQUEST_TIME_MAX, read(&memory, body, bytes_max)).await {
         Ok(Ok(body)) => call(services, memory, head, body, method).await,
         Ok(Err(status)) => Err(status),
         Err(_) => Err(Status::deadline_exceeded(format!(
@@ -157,11 +154,11 @@ fn refused(error: Error) -> Status {
 }
 
 /// Reads a request body and charges it to the call's memory budget until the call completes.
-async fn read(memory: &CallMemory, mut body: Body) -> Result<Bytes, Status> {
+async fn read(memory: &CallMemory, mut body: Body, bytes_max: usize) -> Result<Bytes, Status> {
     let mut read = BytesMut::new();
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame?.into_data() else { continue };
-        if read.len() + data.len() > REQUEST_BYTES_MAX {
+        if read.len() + data.len() > bytes_max {
             return Err(Status::invalid_argument("etcdserver: request is too large"));
         }
         memory.try_hold_buffer(data.len()).map_err(refused)?;

@@ -1,0 +1,70 @@
+//! Counts open calls, so that those which last cannot use up the room for short ones.
+//!
+//! At HTTP/2's limit on concurrent calls, a client waits for one to end, and gets no error. That suits a burst of
+//! short calls. Lasting calls might never end, so they are refused well below that limit.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use super::memory::CALL_BYTES;
+
+/// The number of short calls of one connection that are worth running at once. The rest of a burst should wait.
+pub const BURST_CALLS_MAX: usize = 1024;
+
+/// A kind of call that can stay open indefinitely.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lasting {
+    /// A stream of changes.
+    Watch,
+    /// A call that waits for a lock. Other clients may be queued behind it.
+    Waiter,
+    /// A stream of short requests, such as renewals.
+    Requests,
+}
+
+impl Lasting {
+    pub(super) const ALL: [Lasting; 3] = [Lasting::Watch, Lasting::Waiter, Lasting::Requests];
+}
+
+/// The limits on calls that follow from a port's memory budget.
+#[derive(Clone, Copy, Debug)]
+pub struct CallLimits {
+    /// Watch streams on all connections. They take half of the budget.
+    pub port_watches: usize,
+    /// Watch streams on one connection. They take half of the memory that it may use.
+    pub watches: usize,
+    /// Lasting calls on one connection. This leaves room for locks and renewals beside the watches.
+    pub lasting: usize,
+    /// All calls on one connection. The rest of its memory is for large messages.
+    pub calls: usize,
+}
+
+impl CallLimits {
+    pub fn within(bytes_max: usize) -> CallLimits {
+        let port_watches = bytes_max / 2 / CALL_BYTES;
+        let watches = port_watches / 2;
+        let calls = (watches + watches / 4).max(BURST_CALLS_MAX);
+        CallLimits { port_watches, watches, lasting: watches + watches / 8, calls }
+    }
+}
+
+/// The number of open calls on a connection.
+#[derive(Debug, Default)]
+pub struct OpenCalls {
+    pub(super) all: AtomicUsize,
+    by_kind: [AtomicUsize; Lasting::ALL.len()],
+}
+
+impl OpenCalls {
+    pub(super) fn of(&self, kind: Lasting) -> &AtomicUsize {
+        &self.by_kind[kind as usize]
+    }
+
+    pub(super) fn lasting(&self) -> usize {
+        self.by_kind.iter().map(|count| count.load(Relaxed)).sum()
+    }
+
+    /// Returns the number of calls that are not [`Lasting`].
+    pub(super) fn short(&self) -> usize {
+        self.all.load(Relaxed).saturating_sub(self.lasting())
+    }
+}

@@ -1,0 +1,121 @@
+//! Tests that what works on a default etcd does not run into Quorate's limits.
+
+use futures::future::try_join_all;
+use quorate_client::pb::v1;
+use quorate_etcd_proto::{
+    etcdserverpb::{self as pb, request_op},
+    v3lockpb::LockRequest,
+};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+    time::timeout,
+};
+use tonic::Code;
+
+use super::wire::{Caller, PUT, RANGE, assert_error, put};
+use crate::support::{
+    SOON,
+    cluster::{Cluster, Spec},
+    http,
+};
+
+/// Starts a member with these flags, and connects to it.
+async fn member(flags: &str) -> (Cluster, Caller) {
+    let flags = flags.split(' ').map(str::to_owned).collect();
+    let cluster = Cluster::start(Spec { members: 1, flags, ..Spec::default() }).await;
+    let caller = Caller::connect(cluster.client_addr(1)).await;
+    (cluster, caller.with("grpc-timeout", b"60S"))
+}
+
+fn get() -> pb::RangeRequest {
+    pb::RangeRequest { key: "a".into(), ..Default::default() }
+}
+
+/// The writes of followers must also pass the leader's limit.
+#[tokio::test(flavor = "multi_thread")]
+async fn bursts_beyond_the_concurrency_limits_wait_on_every_member() {
+    let flags = ["--inflight-writes-max", "2", "--inflight-reads-max", "2"].map(str::to_owned).to_vec();
+    let cluster = Cluster::start(Spec { flags, ..Spec::default() }).await;
+    let burst = async |id| {
+        let caller = Caller::connect(cluster.client_addr(id)).await;
+        try_join_all((0..30).map(|_| caller.call(PUT, put(1)))).await?;
+        try_join_all((0..30).map(|_| caller.call(RANGE, get()))).await
+    };
+    try_join_all([1, 2, 3].map(burst)).await.expect("no call is refused");
+
+    let read = quorate::Client::connect([cluster.client_addr(1)]).expect("a client").get("a").await;
+    assert_eq!(read.expect("a read").kv.expect("the key").version, 90, "each put is applied once");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_of_native_calls_on_one_connection_waits_too() {
+    let (_cluster, caller) = member("--inflight-writes-max 1100").await;
+    let put = v1::PutRequest { key: "a".into(), ..Default::default() };
+    let puts = (0..2500).map(|_| caller.call("/quorate.v1.Kv/Put", put.clone()));
+    try_join_all(puts).await.expect("no call is refused");
+}
+
+/// Regression: jetcd opens a stream for each watch, and all its calls hung after 1,024 of them.
+#[tokio::test(flavor = "multi_thread")]
+async fn watch_streams_end_in_an_error_and_leave_room_for_other_calls() {
+    let (_cluster, caller) = member("--client-bytes-max 36MiB").await;
+    let watches = try_join_all((0..1152).map(|_| caller.watch(&["quiet"])));
+    let _watches = timeout(SOON, watches).await.expect("no watch hangs").expect("no watch is refused");
+
+    let refused = caller.watch(&["quiet"]).await.expect_err("the limit is reached");
+    assert_error(refused, Code::Unavailable, "etcdserver: too many requests");
+    caller.call(PUT, put(1 << 20)).await.expect("a put");
+    caller.call(RANGE, get()).await.expect("a get");
+    caller.call("/v3lockpb.Lock/Lock", LockRequest { name: "job".into(), lease: 0 }).await.expect("a lock");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_size_settings_apply_to_grpc_and_the_gateway() {
+    let (cluster, caller) = member("--request-bytes-max 4MiB --value-bytes-max 3MiB").await;
+    caller.call(PUT, put(3 << 20)).await.expect("the largest value");
+    let refused = caller.call(PUT, put((3 << 20) + 1)).await.expect_err("one byte more");
+    assert_error(refused, Code::InvalidArgument, "etcdserver: request is too large");
+
+    let body = format!(r#"{{"key":"YQ==","value":"{}"}}"#, "YWFh".repeat(1 << 20));
+    let (status, text) = http::gateway(cluster.client_addr(1), "kv/put", &body).await.expect("an answer");
+    assert_eq!(status, 200, "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_cannot_be_replicated_stays_out_of_the_log() {
+    let mut spec = Spec { members: 2, ..Spec::stable_leader() };
+    spec.flags.extend(["--request-bytes-max", "100MiB", "--value-bytes-max", "99MiB"].map(str::to_owned));
+    let cluster = Cluster::start(spec).await;
+    let caller =
+        Caller::connect(cluster.client_addr(cluster.leader().await)).await.with("grpc-timeout", b"30S");
+
+    let huge = v1::PutRequest { key: "a".into(), value: vec![0; 33 << 20].into(), ..Default::default() };
+    let refused = caller.call("/quorate.v1.Kv/Put", huge).await.expect_err("too large");
+    assert!(refused.message().contains("request_bytes_max"), "{refused}");
+    caller.call(PUT, put(1)).await.expect("the next write");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_can_fill_all_three_lists_at_the_limit_that_lnd_needs() {
+    let (_cluster, caller) = member("--txn-ops-max 16384").await;
+    let keys = || (0..16_384).map(|n| bytes::Bytes::from(n.to_string()));
+    let compare = keys().map(|key| pb::Compare { key, ..Default::default() }).collect();
+    let puts = keys().map(|key| request_op::Request::RequestPut(pb::PutRequest { key, ..put(1) }));
+    let puts: Vec<_> = puts.map(|put| pb::RequestOp { request: Some(put) }).collect();
+
+    let txn = pb::TxnRequest { compare, success: puts.clone(), failure: puts };
+    caller.call("/etcdserverpb.KV/Txn", txn).await.expect("a transaction");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_client_does_not_delay_a_shutdown() {
+    let (mut cluster, _) = member("--shutdown-timeout 10s").await;
+    let mut paused = TcpStream::connect(cluster.client_addr(1)).await.expect("a connection");
+    paused.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.expect("a preface");
+    paused.read_u8().await.expect("the member's settings");
+
+    assert_eq!(cluster.stop(1), Some(0));
+    let log = cluster.log(1);
+    assert!(log.contains("member has stopped") && !log.contains("shutdown timed out"), "{log}");
+}
