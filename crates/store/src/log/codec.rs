@@ -13,15 +13,19 @@ const ENTRY_HEADER_BYTES: usize = 20;
 /// Splits a run of entries into packs of at most `bytes_max`. A larger entry gets its own pack.
 pub(super) fn split_into_packs(records: &[Record], bytes_max: usize) -> Vec<&[Record]> {
     let mut packs = Vec::new();
-    let (mut start, mut bytes) = (0, 0);
+    let mut start = 0;
+    let mut bytes = 0;
+
     for (i, record) in records.iter().enumerate() {
         let size = ENTRY_HEADER_BYTES + record.payload.len();
         if i > start && bytes + size > bytes_max {
             packs.push(&records[start..i]);
-            (start, bytes) = (i, 0);
+            start = i;
+            bytes = 0;
         }
         bytes += size;
     }
+
     if start < records.len() {
         packs.push(&records[start..]);
     }
@@ -35,12 +39,15 @@ pub(super) fn split_into_packs(records: &[Record], bytes_max: usize) -> Vec<&[Re
 pub(super) fn encode_pack(records: &[Record]) -> io::Result<Vec<u8>> {
     let size = records.iter().map(|record| ENTRY_HEADER_BYTES + record.payload.len()).sum::<usize>();
     let mut bytes = Vec::with_capacity(4 + size);
+
+    // Leave room for the CRC, which is known only at the end.
     bytes.extend_from_slice(&[0; 4]);
     for Record { at, payload } in records {
         bytes.extend_from_slice(&log_id(*at));
         bytes.extend_from_slice(&length(payload)?);
         bytes.extend_from_slice(payload);
     }
+
     let crc = crc32fast::hash(&bytes[4..]);
     bytes[..4].copy_from_slice(&crc.to_be_bytes());
     Ok(bytes)
@@ -53,6 +60,7 @@ pub(super) fn decode_pack(bytes: Bytes) -> io::Result<Vec<Record>> {
     if crc != crc32fast::hash(&reader.bytes) {
         return Err(damaged("a pack of entries has the wrong checksum".into()));
     }
+
     let mut records = Vec::new();
     while !reader.is_empty() {
         records.push(reader.record()?);

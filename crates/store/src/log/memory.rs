@@ -95,7 +95,9 @@ impl Backend for Disk {
         let mut image = self.image();
         let failure = image.failure;
         if matches!(failure, None | Some(WriteFault::Written)) {
-            ops.iter().for_each(|op| image.apply(op));
+            for op in ops {
+                image.apply(op);
+            }
         }
         failure.map_or(Ok(()), |failure| Err(failure.error()))
     }

@@ -225,10 +225,10 @@ trait Backend: Send + Sync + 'static {
 
 /// Refuses a log that belongs to another member.
 fn check_owner(found: Owner, expected: Owner) -> io::Result<()> {
-    match found == expected {
-        true => Ok(()),
-        false => Err(damaged(format!("it belongs to {found}, not to {expected}"))),
+    if found != expected {
+        return Err(damaged(format!("it belongs to {found}, not to {expected}")));
     }
+    Ok(())
 }
 
 /// The error returned by every call after [`RaftLog::close`].

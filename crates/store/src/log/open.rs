@@ -93,6 +93,7 @@ pub fn open(kind: Kind, dir: &Path, owner: Owner) -> Result<Arc<dyn RaftLog>, Op
         Kind::Wal => |dir, owner| wal::open(dir, owner, wal::SIZES),
         Kind::Sled => sled_store::open,
     };
+
     match kind_of(dir, kind).map_err(log_error)? {
         None => return Err(OpenError::Foreign { dir: dir.to_owned() }),
         Some(found) if found != kind => {
@@ -100,9 +101,11 @@ pub fn open(kind: Kind, dir: &Path, owner: Owner) -> Result<Arc<dyn RaftLog>, Op
         }
         Some(_) => {}
     }
+
     let log_dir = dir.join(kind.name());
-    let opened = create_dir(&log_dir).and_then(|()| open(&log_dir, owner));
-    Ok(Arc::new(opened.map_err(log_error)?))
+    create_dir(&log_dir).map_err(log_error)?;
+    let log = open(&log_dir, owner).map_err(log_error)?;
+    Ok(Arc::new(log))
 }
 
 /// Whether `dir` holds a log for which no sync is recorded, without opening the log. This is true of every log
@@ -116,6 +119,7 @@ pub fn lacks_watermark(kind: Kind, dir: &Path) -> bool {
 /// initialized as the `asked` kind.
 fn kind_of(dir: &Path, asked: Kind) -> io::Result<Option<Kind>> {
     create_dir(dir)?;
+
     match fs::read_to_string(dir.join(KIND_FILE)) {
         Ok(found) => {
             let kind = [Kind::Wal, Kind::Sled].into_iter().find(|kind| kind.name() == found.trim());
@@ -127,6 +131,7 @@ fn kind_of(dir: &Path, asked: Kind) -> io::Result<Option<Kind>> {
             if files.iter().any(|file| KIND_FILE_TEMPORARY.iter().all(|name| file.file_name() != *name)) {
                 return Ok(None);
             }
+
             atomic_file::write(&dir.join(KIND_FILE), format!("{asked}\n").as_bytes())?;
             Ok(Some(asked))
         }

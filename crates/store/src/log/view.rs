@@ -99,6 +99,7 @@ impl View {
             }
             LogOp::Vote(_) | LogOp::Committed(_) => {}
         }
+
         self.state.apply(op);
     }
 
@@ -123,12 +124,22 @@ impl View {
             );
             return Err(io::Error::new(io::ErrorKind::NotFound, text));
         }
+
+        // The backend may still hold entries that a queued truncation removes, so the pending ones take precedence.
         let start = range.start.max(self.first);
-        let split = self.pending.front().map_or(self.next(), |(_, record)| record.at.index);
-        let stored = start..end.min(split).max(start);
-        let skip = stored.end.max(split) - split;
-        let pending = self.pending.iter().map(|(_, record)| record).skip(skip as usize);
-        let pending = pending.take_while(|record| record.at.index < end).cloned().collect();
+        let first_pending = self.pending.front().map_or(self.next(), |(_, record)| record.at.index);
+        let stored = start..end.min(first_pending).max(start);
+
+        let skip = stored.end.saturating_sub(first_pending);
+        let pending = self
+            .pending
+            .iter()
+            .map(|(_, record)| record)
+            .skip(skip as usize)
+            .take_while(|record| record.at.index < end)
+            .cloned()
+            .collect();
+
         Ok(ReadPlan { stored, pending })
     }
 
@@ -167,6 +178,7 @@ impl View {
     fn check_truncate(&self, last: Option<LogId>) -> io::Result<()> {
         let keep = last.map(|last| last.index);
         let LogState { purged, committed, .. } = self.state;
+
         let is_before = |keep: u64| match purged {
             Some(purged) if keep == purged.index => last != Some(purged),
             _ => keep < self.first,
@@ -174,6 +186,7 @@ impl View {
         if keep.is_some_and(is_before) {
             return Err(refused(format!("cannot truncate after {last:?}: the log begins at {}", self.first)));
         }
+
         if !self.is_empty() && keep.max(purged.map(|at| at.index)) < committed.map(|at| at.index) {
             return Err(refused(format!("cannot truncate after {last:?}: {committed:?} is committed")));
         }

@@ -48,6 +48,7 @@ impl Watermark {
     pub fn open(dir: &Path) -> io::Result<Watermark> {
         let path = dir.join(FILE);
         let file = File::options().create(true).truncate(false).read(true).write(true).open(path)?;
+
         let mut bytes = [0; BYTES];
         let found = file.read_exact_at(&mut bytes, 0).ok().and_then(|()| decode(&bytes));
         Ok(Watermark { file, found, failed: AtomicBool::new(false) })
@@ -96,6 +97,7 @@ fn encode(synced: Synced) -> [u8; BYTES] {
     // No entry has index `u64::MAX`, so that value stands for an empty log.
     let last = synced.last.unwrap_or(LogId { term: 0, index: u64::MAX });
     bytes[8..24].copy_from_slice(&codec::log_id(last));
+
     let crc = crc32fast::hash(&bytes[..24]);
     bytes[24..].copy_from_slice(&crc.to_be_bytes());
     bytes
@@ -103,9 +105,13 @@ fn encode(synced: Synced) -> [u8; BYTES] {
 
 fn decode(bytes: &[u8; BYTES]) -> Option<Synced> {
     let (body, crc) = bytes.split_at(BYTES - 4);
-    (crc == crc32fast::hash(body).to_be_bytes()).then_some(())?;
+    if crc != crc32fast::hash(body).to_be_bytes() {
+        return None;
+    }
+
     let mut reader = codec::Reader::new(body.to_vec().into());
-    let (records, last) = (reader.u64().ok()?, reader.log_id().ok()?);
+    let records = reader.u64().ok()?;
+    let last = reader.log_id().ok()?;
     Some(Synced { records, last: Some(last).filter(|last| last.index != u64::MAX) })
 }
 

@@ -84,8 +84,13 @@ impl Queue {
     pub(super) fn new(backend: Box<dyn Backend>, state: LogState, first: Option<u64>) -> Arc<Self> {
         let view = View::new(state, first);
         let inner = Inner { view, items: VecDeque::new(), bytes: 0, queued: 0, taken: 0, end: None };
-        let (work, space) = (Condvar::new(), Condvar::new());
-        Arc::new(Queue { backend, inner: Mutex::new(inner), work, space, stopwatch: OnceLock::new() })
+        Arc::new(Queue {
+            backend,
+            inner: Mutex::new(inner),
+            work: Condvar::new(),
+            space: Condvar::new(),
+            stopwatch: OnceLock::new(),
+        })
     }
 
     /// The size of each queued operation, as [`Self::crash`] counts it: the number of entries for an append,
@@ -112,10 +117,12 @@ impl Queue {
     ///
     /// To simulate a slow sync, pass the number of operations that were queued when the sync began.
     pub fn pump(&self, ops_max: usize) {
-        let (group, failure) = {
-            let mut inner = self.inner.lock();
-            (inner.take(ops_max), inner.failure())
-        };
+        let mut inner = self.inner.lock();
+        let group = inner.take(ops_max);
+        let failure = inner.failure();
+        drop(inner);
+
+        // Write without the lock, so that the next group builds up during the sync.
         let result = match failure {
             Some(end) => Err(end.error()),
             // The group contains only completions, so everything before them is already on disk.
@@ -123,12 +130,15 @@ impl Queue {
             None => catch_panic(|| self.commit(&group.ops)),
         };
         let mut outcome = self.finish(&group, result);
+
+        // Completions run last and without the lock, because they may call the log again.
         for done in group.completions {
             let result = outcome.as_ref().copied().map_err(End::error);
             let called = catch_panic(|| {
                 done(result);
                 Ok(())
             });
+
             // Fail the log. An uncaught panic would kill the writer, and later calls would wait forever.
             if let Err(error) = called {
                 outcome = Err(self.inner.lock().fail(&error));
@@ -138,6 +148,7 @@ impl Queue {
 
     fn commit(&self, ops: &[LogOp]) -> io::Result<()> {
         let Some(stopwatch) = self.stopwatch.get() else { return self.backend.commit(ops) };
+
         let mut result = None;
         stopwatch(&mut || result = Some(self.backend.commit(ops)));
         result.expect("a stopwatch runs its work")
@@ -148,6 +159,7 @@ impl Queue {
         let mut inner = self.inner.lock();
         inner.bytes -= group.ops.iter().map(payload_bytes).sum::<usize>();
         self.space.notify_all();
+
         match result {
             Ok(()) => {
                 inner.view.stored(group.last_op);
@@ -161,54 +173,63 @@ impl Queue {
     /// each appended entry as one change. The completions and all later calls fail. Reopen the disk
     /// afterwards.
     pub fn crash(&self, keep: usize) -> io::Result<()> {
-        let (group, end) = {
-            let mut inner = self.inner.lock();
-            (inner.take(usize::MAX), inner.fail(&io::Error::new(io::ErrorKind::ConnectionAborted, "crashed")))
-        };
+        let mut inner = self.inner.lock();
+        let group = inner.take(usize::MAX);
+        let end = inner.fail(&io::Error::new(io::ErrorKind::ConnectionAborted, "crashed"));
+        drop(inner);
+
         let survivors: Vec<LogOp> = group.ops.into_iter().flat_map(split).take(keep).collect();
         let result = catch_panic(|| self.backend.commit(&survivors));
-        group.completions.into_iter().for_each(|done| done(Err(end.error())));
+
+        for done in group.completions {
+            done(Err(end.error()));
+        }
         result
     }
 
     /// Checks an operation, applies it to the view, and queues it with its completion. If the
     /// operation is refused, the completion gets the error too.
     fn submit(&self, op: Option<LogOp>, done: Option<Completion>) -> io::Result<()> {
+        // Wait for space. An empty queue takes an operation of any size, which would otherwise wait forever.
         let bytes = op.as_ref().map_or(0, payload_bytes);
         let is_full = |inner: &mut Inner| inner.bytes > 0 && inner.bytes + bytes > QUEUE_BYTES_MAX;
         let mut inner = self.inner.lock();
         self.space.wait_while(&mut inner, |inner| inner.end.is_none() && is_full(inner));
-        match inner.accept(op) {
-            Ok(()) => {
-                inner.items.extend(done.map(Item::Done));
-                let has_work = inner.has_work();
-                // Unlock first, or the writer wakes up only to wait for the lock.
-                drop(inner);
-                if has_work {
-                    self.work.notify_one();
-                }
-                Ok(())
+
+        if let Err(error) = inner.accept(op) {
+            // Unlock first, because the completion may call the log again.
+            drop(inner);
+            if let Some(done) = done {
+                done(Err(io::Error::new(error.kind(), error.to_string())));
             }
-            Err(error) => {
-                drop(inner);
-                if let Some(done) = done {
-                    done(Err(io::Error::new(error.kind(), error.to_string())));
-                }
-                Err(error)
-            }
+            return Err(error);
         }
+        if let Some(done) = done {
+            inner.items.push_back(Item::Done(done));
+        }
+
+        // Unlock first, or the writer wakes up only to wait for the lock.
+        let has_work = inner.has_work();
+        drop(inner);
+        if has_work {
+            self.work.notify_one();
+        }
+        Ok(())
     }
 
     fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Record>> {
-        let (plan, removals) = {
-            let inner = self.inner.lock();
-            (inner.plan(range.clone())?, inner.view.removals())
-        };
+        let inner = self.inner.lock();
+        let plan = inner.plan(range.clone())?;
+        let removals = inner.view.removals();
+        drop(inner);
+
+        // Read without the lock, so that a slow disk does not block appends.
         let result = self.fetch(plan, bytes_max);
         let inner = self.inner.lock();
         if inner.view.removals() == removals {
             return result;
         }
+
         // Entries were truncated or purged during the read. Retry with the lock held, which blocks changes.
         let plan = inner.plan(range)?;
         self.fetch(plan, bytes_max)
@@ -216,6 +237,7 @@ impl Queue {
 
     /// Reads the stored part of a plan, and then the pending part.
     fn fetch(&self, ReadPlan { stored, pending }: ReadPlan, bytes_max: usize) -> io::Result<Vec<Record>> {
+        // The backend returns an entry together with its neighbours, so one read serves several indexes.
         let mut chunk = Vec::new().into_iter();
         let stored = stored.map(|index| {
             if chunk.len() == 0 {
@@ -225,7 +247,9 @@ impl Queue {
             let found = found.filter(|record| record.at.index == index);
             found.ok_or_else(|| damaged(format!("entry {index} is missing")))
         });
-        let (mut records, mut bytes) = (Vec::new(), 0);
+
+        let mut records = Vec::new();
+        let mut bytes = 0;
         for record in stored.chain(pending.into_iter().map(Ok)) {
             let record = record?;
             bytes += record.payload.len();
@@ -267,6 +291,7 @@ impl Inner {
         if let Some(end) = &self.end {
             return Err(end.error());
         }
+
         if let Some(op) = op
             && self.view.check(&op)?
         {
@@ -277,14 +302,16 @@ impl Inner {
 
     fn enqueue(&mut self, op: LogOp) {
         self.bytes += payload_bytes(&op);
+
         // A newer committed position replaces a queued one, so that positions do not pile up between appends.
-        if let (LogOp::Committed(_), Some(Item::Op(last @ LogOp::Committed(_)))) =
-            (&op, self.items.back_mut())
+        if let LogOp::Committed(_) = op
+            && let Some(Item::Op(last @ LogOp::Committed(_))) = self.items.back_mut()
         {
             self.view.apply(self.queued, &op);
             *last = op;
             return;
         }
+
         self.queued += 1;
         self.view.apply(self.queued, &op);
         self.items.push_back(Item::Op(op));
@@ -292,7 +319,8 @@ impl Inner {
 
     /// Dequeues up to `ops_max` operations, and every completion that precedes the first operation left.
     fn take(&mut self, ops_max: usize) -> Group {
-        let (mut ops, mut completions) = (Vec::new(), Vec::new());
+        let mut ops = Vec::new();
+        let mut completions = Vec::new();
         while let Some(item) = self.items.pop_front() {
             match item {
                 Item::Done(done) => completions.push(done),
@@ -303,6 +331,7 @@ impl Inner {
                 }
             }
         }
+
         self.taken += ops.len() as u64;
         Group { ops, completions, last_op: self.taken }
     }
@@ -416,6 +445,7 @@ impl RaftLog for QueuedLog {
         // If the log has ended, `sync` reports that.
         let _ = inner.accept(vote.map(LogOp::Vote));
         drop(inner);
+
         self.sync(done)
     }
 
@@ -438,16 +468,23 @@ impl RaftLog for QueuedLog {
     fn close(&self) -> io::Result<()> {
         {
             let mut inner = self.queue.inner.lock();
-            if let Some(end) = &inner.end {
-                return if let End::Failed(..) = end { Err(end.error()) } else { Ok(()) };
+            match &inner.end {
+                Some(End::Closed) => return Ok(()),
+                Some(failed) => return Err(failed.error()),
+                None => {}
             }
+
             // A trailing completion forces the writer to commit, even if only a committed position is queued.
             inner.items.push_back(Item::Done(Box::new(|_| ())));
             inner.end = Some(End::Closed);
         }
+
+        // Wake the writer to commit the rest, and the blocked appends to fail.
         self.queue.work.notify_all();
         self.queue.space.notify_all();
         self.drain();
+
+        // Close the files even if the last group has failed, but report that failure first.
         let failure = self.queue.inner.lock().failure();
         let closed = catch_panic(|| self.queue.backend.close());
         failure.map_or(closed, |end| Err(end.error()))

@@ -62,21 +62,31 @@ pub(super) fn open(dir: &Path, owner: Owner) -> io::Result<QueuedLog> {
 fn open_store(dir: &Path, owner: Owner) -> io::Result<QueuedLog> {
     let db = open_db(dir)?;
     let file = File::open(dir.join("db"))?;
+
     // The last writes of a killed process may exist only in the page cache.
     db.flush().map_err(io_error)?;
     file.sync_data()?;
+
+    // Check the format first, so that a newer one is not reported as damage.
     refuse_newer(&db)?;
     let watermark = Watermark::open(dir)?;
     let (written, first) = recover(&db)?;
     watermark.check(Synced { records: written.groups, last: written.state.last })?;
+
     match get(&db, b"o", Reader::owner)? {
         Some(found) => check_owner(found, owner)?,
         None => drop(db.insert(b"o", codec::owner(owner).to_vec()).map_err(io_error)?),
     }
+
     let state = written.state;
     let is_of_first_release = written.groups == 0 && state.vote.is_some();
-    let (db, written) = (RwLock::new(Some(db)), Mutex::new(written));
-    let store = SledStore { db, file, watermark, written, is_of_first_release };
+    let store = SledStore {
+        db: RwLock::new(Some(db)),
+        file,
+        watermark,
+        written: Mutex::new(written),
+        is_of_first_release,
+    };
     QueuedLog::threaded(Queue::new(Box::new(store), state, first))
 }
 
@@ -126,7 +136,9 @@ struct Written {
 /// first entry that is not purged, if any.
 fn recover(db: &sled::Db) -> io::Result<(Written, Option<u64>)> {
     let purged = get(db, b"p", Reader::log_id)?;
-    let (mut first, mut last): (_, Option<LogId>) = (None, None);
+
+    let mut first = None;
+    let mut last: Option<LogId> = None;
     let mut pack = None;
     for key in db.scan_prefix(b"e").keys() {
         let start = first_entry(&key.map_err(io_error)?)?;
@@ -134,18 +146,22 @@ fn recover(db: &sled::Db) -> io::Result<(Written, Option<u64>)> {
             // Another chunk of the same pack.
             continue;
         }
+
         // The first pack can begin with purged entries.
         let before = last.or(purged.filter(|purged| purged.index < start));
         if let Some(before) = before.filter(|before| before.index + 1 != start) {
             return Err(damaged(format!("entries {} to {} are missing", before.index + 1, start - 1)));
         }
+
         first.get_or_insert(purged.map_or(start, |purged| start.max(purged.index + 1)));
         last = read_pack(db, start)?.last().map(|record| record.at);
     }
+
     let vote = get(db, b"v", Reader::vote)?;
     let committed = get(db, b"c", Reader::log_id)?;
     let state = LogState { vote, committed, purged, last: last.or(purged) };
-    Ok((Written { state, groups: get(db, b"n", Reader::u64)?.unwrap_or(0) }, first))
+    let groups = get(db, b"n", Reader::u64)?.unwrap_or(0);
+    Ok((Written { state, groups }, first))
 }
 
 impl SledStore {
@@ -158,9 +174,11 @@ impl SledStore {
     fn truncate(&self, db: &sled::Db, next: u64) -> io::Result<()> {
         // No reader may see a pack while its chunks are being replaced.
         let _exclusive = self.db.write();
+
         let first = pack_of(db, next)?;
         let mut kept = if first < next { read_pack(db, first)? } else { Vec::new() };
         kept.retain(|record| record.at.index < next);
+
         let mut batch = sled::Batch::default();
         remove_packs(db, &mut batch, first..u64::MAX)?;
         put_pack(&mut batch, &kept)?;
@@ -172,7 +190,10 @@ impl Backend for SledStore {
     fn commit(&self, ops: &[LogOp]) -> io::Result<()> {
         let db = self.db()?;
         let mut written = self.written.lock();
-        let (mut batch, mut records) = (sled::Batch::default(), Vec::new());
+
+        // A truncation or a purge looks up packs in the database, so everything before it is written first.
+        let mut batch = sled::Batch::default();
+        let mut records = Vec::new();
         for op in ops {
             match op {
                 LogOp::Append(appended) => records.extend_from_slice(appended),
@@ -192,9 +213,12 @@ impl Backend for SledStore {
             }
             written.state.apply(op);
         }
+
         written.groups += 1;
         batch.insert(b"n", &written.groups.to_be_bytes());
         write(&db, &mut batch, &mut records)?;
+
+        // `flush` only starts the write-back. Raise the watermark last, so that it is never ahead of the disk.
         db.flush().map_err(io_error)?;
         self.file.sync_data()?;
         self.watermark.raise(Synced { records: written.groups, last: written.state.last });
@@ -276,6 +300,7 @@ fn read_pack(db: &sled::Db, first: u64) -> io::Result<Vec<Record>> {
         bytes.extend_from_slice(&chunk.map_err(io_error)?);
     }
     let records = codec::decode_pack(bytes.into())?;
+
     if records.is_empty() {
         return Err(damaged(format!("the pack that starts at entry {first} is empty")));
     }

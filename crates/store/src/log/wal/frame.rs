@@ -51,7 +51,10 @@ impl FrameHeader {
     pub fn decode(bytes: &[u8]) -> Option<FrameHeader> {
         let bytes = bytes.get(..HEADER_BYTES)?;
         let (fields, crc) = bytes.split_at(HEADER_BYTES - 4);
-        (crc == crc32fast::hash(fields).to_be_bytes()).then_some(())?;
+        if crc != crc32fast::hash(fields).to_be_bytes() {
+            return None;
+        }
+
         let mut reader = Reader::new(Bytes::copy_from_slice(fields));
         Some(FrameHeader {
             number: reader.u64().ok()?,
@@ -83,13 +86,16 @@ pub fn size(body: usize) -> usize {
 /// `InvalidInput`: the body is 4 GiB or larger.
 pub fn encode(out: &mut Vec<u8>, number: u64, group: u64, body: &[u8]) -> io::Result<()> {
     let length = codec::length(body)?;
-    let (start, end) = (out.len(), out.len() + size(body.len()));
+    let start = out.len();
+    let end = start + size(body.len());
+
     out.extend_from_slice(&number.to_be_bytes());
     out.extend_from_slice(&group.to_be_bytes());
     out.extend_from_slice(&length);
     out.extend_from_slice(&crc32fast::hash(body).to_be_bytes());
     let crc = crc32fast::hash(&out[start..]);
     out.extend_from_slice(&crc.to_be_bytes());
+
     out.extend_from_slice(body);
     out.resize(end, PADDING);
     Ok(())
@@ -138,6 +144,7 @@ pub fn put_op(body: &mut Vec<u8>, op: &LogOp) -> io::Result<()> {
         body.push(kind);
         body.extend_from_slice(fields);
     };
+
     match op {
         LogOp::Append(records) => return records.iter().try_for_each(|record| put_entry(body, record)),
         LogOp::Vote(vote) => put(VOTE, &codec::vote(*vote)),
@@ -158,6 +165,7 @@ pub fn segment_header(SegmentHeader { segment, owner, state }: &SegmentHeader) -
     body.extend_from_slice(&format.to_be_bytes());
     body.extend_from_slice(&segment.to_be_bytes());
     body.extend(owner.map(codec::owner).into_iter().flatten());
+
     put_option(&mut body, state.vote.map(codec::vote));
     for at in [state.committed, state.purged, state.last] {
         put_option(&mut body, at.map(codec::log_id));
@@ -208,11 +216,14 @@ fn read_format(reader: &mut Reader) -> io::Result<u32> {
 }
 
 fn read_segment_header(reader: &mut Reader) -> io::Result<SegmentHeader> {
-    let (format, segment) = (read_format(reader)?, reader.u64()?);
+    let format = read_format(reader)?;
+    let segment = reader.u64()?;
     let owner = if format == FORMAT_WITHOUT_OWNER { None } else { Some(reader.owner()?) };
+
     let vote = read_option(reader, Reader::vote)?;
     let mut log_id = || read_option(reader, Reader::log_id);
     let state = LogState { vote, committed: log_id()?, purged: log_id()?, last: log_id()? };
+
     Ok(SegmentHeader { segment, owner, state })
 }
 

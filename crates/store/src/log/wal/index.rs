@@ -63,7 +63,9 @@ impl Index {
                 return Err(damaged(format!("entry {expected} is missing: found {} instead", next.first)));
             }
         }
-        let (first, last) = (self.frames.front(), self.frames.back());
+
+        let first = self.frames.front();
+        let last = self.frames.back();
         Ok(first.zip(last).map(|(first, last)| (first.first, last.last)))
     }
 
@@ -82,11 +84,13 @@ impl FrameLocation {
     pub fn read(&self) -> io::Result<Vec<Record>> {
         let mut bytes = vec![0; HEADER_BYTES + self.length];
         self.file.read_exact_at(&mut bytes, self.offset as u64)?;
+
         let header = FrameHeader::decode(&bytes);
         let body = bytes::Bytes::from(bytes).slice(HEADER_BYTES..);
         if !header.is_some_and(|header| header.matches(&body)) {
             return Err(damaged(format!("entries {} to {} are damaged", self.first, self.last)));
         }
+
         let entry = |item| match item {
             Item::Entry(record) if record.at.index <= self.last => Some(record),
             _ => None,

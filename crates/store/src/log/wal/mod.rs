@@ -73,15 +73,25 @@ pub(super) fn open(dir: &Path, owner: Owner, sizes: Sizes) -> io::Result<QueuedL
 /// Opens the backend. Returns it with the state of the log and the index of the first entry, if
 /// any.
 fn open_wal(dir: &Path, owner: Owner, sizes: Sizes) -> io::Result<(Wal, LogState, Option<u64>)> {
-    let (lock, watermark) = (lock(dir)?, Watermark::open(dir)?);
+    // Lock first, because recovery rewrites the end of the log.
+    let lock = lock(dir)?;
+
+    let watermark = Watermark::open(dir)?;
     let recovered = recover::recover(dir, owner, &watermark)?;
     let Recovered { state, index, segments: mut older, next_frame, lacks_owner, .. } = recovered;
+
     // Later versions continue a segment of the first release, but they also raise the watermark.
     let is_of_first_release = lacks_owner && watermark.is_unset();
-    let first = index.first().map(|frame| frame.first.max(state.purged.map_or(0, |at| at.index + 1)));
-    let newest = older.pop_back();
-    let is_new = newest.is_none();
-    let current = newest.map_or_else(|| Segment::create(dir, FIRST_SEGMENT, sizes.first), Ok)?;
+    // The oldest frame can begin with purged entries.
+    let first_unpurged = state.purged.map_or(0, |at| at.index + 1);
+    let first = index.first().map(|frame| frame.first.max(first_unpurged));
+
+    // Continue in the newest segment. A new log has none yet.
+    let is_new = older.is_empty();
+    let current = match older.pop_back() {
+        Some(newest) => newest,
+        None => Segment::create(dir, FIRST_SEGMENT, sizes.first)?,
+    };
     let mut writer = Writer {
         owner,
         segments: Segments { dir: dir.to_owned(), sizes, older, current, syncs: 0, next: None },
@@ -94,12 +104,14 @@ fn open_wal(dir: &Path, owner: Owner, sizes: Sizes) -> io::Result<(Wal, LogState
     if is_new {
         writer.begin_segment()?;
     }
+
     if state.purged.is_some() {
         // Finish removing purged segments, in case a crash interrupted the removal. A log that was never
         // purged must keep its first segment even if it has no entries: recovery uses it as proof that no
         // segment is missing.
         writer.segments.remove_purged(&index);
     }
+
     let bytes = AtomicU64::new(writer.segments.used());
     let writer = Mutex::new(Some((writer, lock)));
     let wal = Wal { writer, index: RwLock::new(index), bytes, is_of_first_release };
@@ -195,7 +207,8 @@ impl OpenFrame {
 
     fn add_entry(&mut self, record: &Record) -> io::Result<()> {
         let index = record.at.index;
-        self.entries = Some((self.entries.map_or(index, |(first, _)| first), index));
+        let first = self.entries.map_or(index, |(first, _)| first);
+        self.entries = Some((first, index));
         self.state.last = Some(record.at);
         frame::put_entry(&mut self.body, record)
     }
@@ -217,11 +230,15 @@ impl Writer {
                 }
             }
         }
+
         self.close_frame(index)?;
         self.sync()?;
+
+        // Remove segments only now that the purge is durable. Otherwise recovery would miss their entries.
         if ops.iter().any(|op| matches!(op, LogOp::Purge(_))) {
             self.segments.remove_purged(&index.read());
         }
+
         self.segments.prepare_next();
         Ok(())
     }
@@ -241,29 +258,47 @@ impl Writer {
         if self.frame.body.is_empty() {
             return Ok(());
         }
+
+        // Sync a segment before leaving it, because recovery accepts a torn write only in the newest one.
         let size = frame::size(self.frame.body.len());
         if self.segments.current.free() < self.unwritten.len() + size {
             self.sync()?;
             self.segments.advance(size)?;
             self.begin_segment()?;
         }
+
         let offset = self.segments.current.used + self.unwritten.len();
         frame::encode(&mut self.unwritten, self.next_frame, self.group, &self.frame.body)?;
         self.next_frame += 1;
+
+        // The index may point to an unwritten frame: readers get its entries from the queue until the group is synced.
         if let Some((first, last)) = self.frame.entries.take() {
-            let Segment { number: segment, file, .. } = &self.segments.current;
-            let (segment, file, length) = (*segment, file.clone(), self.frame.body.len());
-            index.write().push(FrameLocation { first, last, segment, file, offset, length });
+            let current = &self.segments.current;
+            let location = FrameLocation {
+                first,
+                last,
+                segment: current.number,
+                file: current.file.clone(),
+                offset,
+                length: self.frame.body.len(),
+            };
+            index.write().push(location);
         }
+
         self.frame.body.clear();
         self.frame.before = self.frame.state;
-        if self.unwritten.len() >= WRITE_BYTES { self.write() } else { Ok(()) }
+
+        if self.unwritten.len() >= WRITE_BYTES {
+            self.write()?;
+        }
+        Ok(())
     }
 
     fn begin_segment(&mut self) -> io::Result<()> {
         let segment = self.segments.current.number;
         let header = SegmentHeader { segment, owner: Some(self.owner), state: self.frame.before };
         let body = frame::segment_header(&header);
+
         frame::encode(&mut self.unwritten, self.next_frame, self.group, &body)?;
         self.next_frame += 1;
         Ok(())
@@ -272,6 +307,7 @@ impl Writer {
     fn write(&mut self) -> io::Result<()> {
         self.segments.current.write(&self.unwritten)?;
         self.unwritten.clear();
+
         // Free the memory that an unusually large entry needed.
         self.unwritten.shrink_to(2 * WRITE_BYTES);
         self.frame.body.shrink_to(WRITE_BYTES);
@@ -280,13 +316,17 @@ impl Writer {
 
     /// Writes the closed frames, and waits until they are on disk.
     fn sync(&mut self) -> io::Result<()> {
-        if self.group < self.next_frame {
-            self.write()?;
-            self.segments.current.file.sync_data()?;
-            self.segments.syncs += 1;
-            self.group = self.next_frame;
-            self.watermark.raise(Synced { records: self.next_frame, last: self.frame.before.last });
+        if self.group >= self.next_frame {
+            return Ok(());
         }
+
+        self.write()?;
+        self.segments.current.file.sync_data()?;
+        self.segments.syncs += 1;
+        self.group = self.next_frame;
+
+        // Raise the watermark last. If it were ahead of the disk, a crash would look like a loss of entries.
+        self.watermark.raise(Synced { records: self.next_frame, last: self.frame.before.last });
         Ok(())
     }
 }
@@ -321,11 +361,15 @@ impl Segments {
             }
             prepared => prepared,
         };
-        let create = || {
-            Segment::create(&self.dir, self.current.number + 1, self.sizes.next(self.current.size, needed))
+
+        let number = self.current.number + 1;
+        let next = match prepared {
+            Some(prepared) => prepared,
+            None => Segment::create(&self.dir, number, self.sizes.next(self.current.size, needed))?,
         };
-        let next = prepared.map_or_else(create, Ok)?;
-        self.older.push_back(mem::replace(&mut self.current, next));
+
+        let full = mem::replace(&mut self.current, next);
+        self.older.push_back(full);
         self.syncs = 0;
         Ok(())
     }
@@ -335,11 +379,14 @@ impl Segments {
         if self.next.is_some() || self.current.free() > self.current.size / 2 {
             return;
         }
-        let (dir, number) = (self.dir.clone(), self.current.number + 1);
+
+        let dir = self.dir.clone();
+        let number = self.current.number + 1;
         let size = self.sizes.next(self.current.size, 0);
         let has_large_groups = self.syncs > 1 && self.current.used / self.syncs >= LARGE_GROUP_BYTES;
         let create = if has_large_groups { Segment::reserve } else { Segment::create };
         let create = move || create(&dir, number, size);
+
         // If no thread can be started, `advance` creates the segment.
         self.next = thread::Builder::new().name("raft-log-next".into()).spawn(create).ok();
     }
@@ -364,7 +411,8 @@ impl Segments {
         let needed = index.first().map_or(self.current.number, |frame| frame.segment);
         while let Some(purged) = self.older.front().filter(|segment| segment.number < needed) {
             if let Err(error) = purged.remove() {
-                return tracing::warn!(segment = purged.name(), %error, "cannot remove a purged segment");
+                tracing::warn!(segment = purged.name(), %error, "cannot remove a purged segment");
+                return;
             }
             self.older.pop_front();
         }

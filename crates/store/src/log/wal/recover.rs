@@ -60,20 +60,27 @@ struct Tail {
 /// # Errors
 /// `InvalidData`: the log is damaged. `Unsupported`: it has a newer format. No file was changed.
 pub fn recover(dir: &Path, owner: Owner, watermark: &Watermark) -> io::Result<Recovered> {
-    let mut recovered = Recovered { owner, ..Recovered::default() };
     let numbers = segment::numbers(dir, &[LOCK_FILE, watermark::FILE])?;
     let mut segments =
         numbers.iter().map(|number| Segment::open(dir, *number)).collect::<io::Result<VecDeque<_>>>()?;
+
     // A newer version may have changed more than the segments that it began.
-    segments.iter().try_for_each(|segment| frame::refuse_newer(&segment.first_sector()?))?;
+    for segment in &segments {
+        frame::refuse_newer(&segment.first_sector()?)?;
+    }
+
+    // Replay the segments, oldest first. The newest is unused too if its first write was torn.
+    let mut recovered = Recovered { owner, ..Recovered::default() };
     let mut unused = take_unused(&mut segments)?;
     while let Some(mut segment) = segments.pop_front() {
-        segment.used = recovered.read_segment(&segment, segment.read()?.into(), segments.is_empty())?;
+        let is_newest = segments.is_empty();
+        segment.used = recovered.read_segment(&segment, segment.read()?.into(), is_newest)?;
         match segment.used {
             0 => unused.push(segment),
             _ => recovered.segments.push_back(segment),
         }
     }
+
     // A purge removes segments only after the header of a later segment is durable. So if the first segment
     // is gone, at least one segment must contain data.
     if recovered.segments.is_empty() && numbers.first().is_some_and(|oldest| *oldest != FIRST_SEGMENT) {
@@ -81,11 +88,15 @@ pub fn recover(dir: &Path, owner: Owner, watermark: &Watermark) -> io::Result<Re
     }
     recovered.check_complete()?;
     watermark.check(Synced { records: recovered.next_frame, last: recovered.state.last })?;
+
+    // Change files only after all checks have passed, so that a damaged log stays as it was found.
     recovered.rewrite_tail()?;
+
     // Remove the newest first, so that a crash partway through leaves no gap in the segment numbers.
     for segment in unused {
         segment.remove()?;
     }
+
     Ok(recovered)
 }
 
@@ -111,7 +122,9 @@ impl Recovered {
     /// Applies the frames of a segment. Returns their total size.
     fn read_segment(&mut self, segment: &Segment, bytes: Bytes, is_newest: bool) -> io::Result<usize> {
         let end = trimmed_len(&bytes);
-        let (mut used, mut group) = (0, 0);
+        let mut used = 0;
+        let mut group_offset = 0;
+
         while used < end {
             let rest = bytes.slice(used..);
             let Some((header, body)) = self.intact_frame(&rest, used == 0) else {
@@ -122,19 +135,23 @@ impl Recovered {
                 }
                 return Err(damaged(format!("{} is damaged at byte {used}", segment.name())));
             };
+
             self.apply_frame(segment, used, body)
                 .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", segment.name())))?;
+
             if header.group == header.number {
-                group = used;
+                group_offset = used;
             }
-            (self.next_frame, self.group) = (header.number + 1, header.group);
+            self.next_frame = header.number + 1;
+            self.group = header.group;
             used += header.frame_size();
         }
+
         if used == 0 && !is_newest {
             return Err(damaged(format!("{} is empty, but a later segment is not", segment.name())));
         }
         if used > 0 {
-            self.tail = Tail { offset: group, bytes: bytes.slice(group..used) };
+            self.tail = Tail { offset: group_offset, bytes: bytes.slice(group_offset..used) };
         }
         Ok(used)
     }
@@ -155,9 +172,12 @@ impl Recovered {
     /// The first frame of the oldest segment may have any number.
     fn intact_frame(&self, rest: &Bytes, begins_segment: bool) -> Option<(FrameHeader, Bytes)> {
         let header = FrameHeader::decode(rest)?;
+        if header.frame_size() > rest.len() {
+            return None;
+        }
+        let body = rest.slice(HEADER_BYTES..HEADER_BYTES + header.length as usize);
+
         let is_oldest = begins_segment && self.segments.is_empty();
-        let end = HEADER_BYTES + header.length as usize;
-        let body = (header.frame_size() <= rest.len()).then(|| rest.slice(HEADER_BYTES..end))?;
         let number_matches = header.number == self.next_frame || is_oldest;
         let group_matches = header.group == header.number || (header.group == self.group && !begins_segment);
         (number_matches && group_matches && header.matches(&body)).then_some((header, body))
@@ -169,28 +189,36 @@ impl Recovered {
         let header = FrameHeader::decode(rest).filter(|header| header.number == self.next_frame);
         // Without a readable header, only the first sector is known to belong to the frame.
         let extent = header.map_or(SECTOR, |header| header.frame_size()).min(rest.len());
-        let is_unwritten = |sector: &[u8]| sector.iter().all(|byte| *byte == 0);
+
         // A value can contain bytes that look like a header. Ignore headers whose frame number is too high
         // for this segment.
         let highest = self.next_frame + (rest.len() / SECTOR) as u64;
-        let following = rest[extent..].chunks(SECTOR).filter_map(FrameHeader::decode);
-        let mut following =
-            following.filter(|header| header.number > self.next_frame && header.number <= highest);
-        let has_later_group = following.any(|header| header.group > self.next_frame);
+        let has_later_group = rest[extent..]
+            .chunks(SECTOR)
+            .filter_map(FrameHeader::decode)
+            .filter(|header| header.number > self.next_frame && header.number <= highest)
+            .any(|header| header.group > self.next_frame);
+
+        let is_unwritten = |sector: &[u8]| sector.iter().all(|byte| *byte == 0);
         !has_later_group && rest[..extent].chunks(SECTOR).any(is_unwritten)
     }
 
     fn apply_frame(&mut self, segment: &Segment, offset: usize, body: Bytes) -> io::Result<()> {
         let length = body.len();
         let mut entries: Option<(u64, u64)> = None;
+
         for (position, item) in frame::decode(body)?.into_iter().enumerate() {
-            if matches!(item, Item::Segment(_)) != (position == 0 && offset == 0) {
+            let is_header = matches!(item, Item::Segment(_));
+            let begins_file = position == 0 && offset == 0;
+            if is_header != begins_file {
                 return Err(damaged("the segment header is not at the beginning of the file".into()));
             }
+
             match item {
                 Item::Segment(header) => self.apply_segment_header(segment, header)?,
                 Item::Entry(Record { at, .. }) => {
-                    entries = Some((entries.map_or(at.index, |(first, _)| first), at.index));
+                    let first = entries.map_or(at.index, |(first, _)| first);
+                    entries = Some((first, at.index));
                     self.state.last = Some(at);
                 }
                 Item::Op(op) => {
@@ -199,6 +227,7 @@ impl Recovered {
                 }
             }
         }
+
         if let Some((first, last)) = entries {
             let file = segment.file.clone();
             self.index.push(FrameLocation { first, last, segment: segment.number, file, offset, length });
@@ -209,12 +238,16 @@ impl Recovered {
     /// Applies a segment header. The oldest header sets the log's initial state, and each later one must
     /// match the state recovered so far.
     fn apply_segment_header(&mut self, segment: &Segment, header: SegmentHeader) -> io::Result<()> {
-        header.owner.map_or(Ok(()), |owner| check_owner(owner, self.owner))?;
+        if let Some(owner) = header.owner {
+            check_owner(owner, self.owner)?;
+        }
         self.lacks_owner = header.owner.is_none();
+
         let is_oldest = self.segments.is_empty();
         if header.segment != segment.number || !(is_oldest || header.state == self.state) {
             return Err(damaged("the segment header does not match the rest of the log".into()));
         }
+
         self.state = header.state;
         Ok(())
     }
@@ -225,11 +258,13 @@ impl Recovered {
         if self.state.is_empty() {
             return Ok(());
         }
+
         let bounds = self.index.bounds()?;
         // No segment was ever removed if the first one is still there.
         let has_all = self.segments.front().is_some_and(|oldest| oldest.number == FIRST_SEGMENT);
         let begins = |first: u64| has_all || purged.is_some_and(|at| first <= at.index.saturating_add(1));
         let ends = |end: u64| last.is_some_and(|last| last.index == end);
+
         if !bounds.is_some_and(|(first, end)| begins(first) && ends(end)) {
             let expected = purged.map_or(0, |purged| purged.index + 1);
             let last = last.map_or(0, |last| last.index);

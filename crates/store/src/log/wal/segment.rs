@@ -76,10 +76,14 @@ impl Segment {
     ) -> io::Result<Segment> {
         let path = dir.join(name(number));
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
-        fill(&file, size).and_then(|()| sync_parent(&path)).inspect_err(|_| {
+
+        let filled = fill(&file, size).and_then(|()| sync_parent(&path));
+        if let Err(error) = filled {
             // The disk may be full: free what was written. The file holds no data.
             let _ = fs::remove_file(&path);
-        })?;
+            return Err(error);
+        }
+
         Ok(Segment { number, used: 0, size, file: Arc::new(file), path })
     }
 
@@ -171,6 +175,7 @@ pub fn numbers(dir: &Path, others: &[&str]) -> io::Result<Vec<u64>> {
             }
         }
     }
+
     numbers.sort_unstable();
     match numbers.windows(2).find(|pair| pair[0] + 1 != pair[1]) {
         Some(pair) => Err(damaged(format!("a segment is missing: {}", name(pair[0] + 1)))),
