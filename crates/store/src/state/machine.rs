@@ -11,6 +11,7 @@ use super::{
     core::{Core, Published, SharedCore},
     format::{
         block::{BLOCK_BYTES, Packer, Record},
+        digest::SetDigest,
         head::{self, ContentDigest, Head},
     },
     index::cache::RecordCache,
@@ -121,53 +122,79 @@ impl StateMachine {
     /// Writes a batch to the engine atomically, then makes all of it visible to readers at once. Do not use
     /// the machine after an error.
     pub fn commit(&mut self, batch: ApplyBatch) -> Result<Committed, Corruption> {
+        // A batch is valid only on top of the state on which it began.
         let core = self.shared.core();
         let Published { head: old, mut added, .. } = *core.published.read();
         if !Arc::ptr_eq(&batch.core, &core) || batch.base != old {
             return Err(Corruption::StaleBatch { begun: batch.base.applied, applied: old.applied });
         }
-        batch.changes.iter().for_each(|record| added.add(record.meta.id()));
-        batch.sweeps.iter().flat_map(Sweep::ids).for_each(|id| added.add(id));
-        let mut writes = encode(&batch, &mut self.journal);
+
+        // Write to the engine first, because a reader fetches a record from there once the index has it.
+        for record in &batch.changes {
+            added.add(record.meta.id());
+        }
+        for id in batch.sweeps.iter().flat_map(Sweep::ids) {
+            added.add(id);
+        }
+        self.write_to_engine(&batch, added)?;
+
+        // Index the records. Readers do not see them yet, because they read at the head's revision or below.
+        let mut left_leases = Vec::new();
+        let mut published = add_to_index(&core, &batch, &mut left_leases)?;
+
+        // A lease that was granted for one key's time to live is vacated if no key is left on it.
+        left_leases.retain(|&lease| {
+            batch.leases.is_live(lease)
+                && batch.leases.get(lease).is_some_and(|it| ttl_lease::agrees_with(lease, it.ttl_ms))
+                && published.index.leased.count(lease) == 0
+        });
+
+        // Publish the head and the rest under one lock, so that a reader sees all of the batch or none of it.
+        let has_auth_changes = batch.lease_ops.iter().any(|op| matches!(op, LeaseOp::Auth(_)));
+        if has_auth_changes {
+            self.shared.is_auth_enabled.store(batch.leases.auth.is_enabled(), Ordering::Release);
+        }
+        published.keys = published.index.live();
+        published.head = batch.head;
+        published.added = added;
+        if batch.membership.is_some() {
+            published.membership = batch.membership;
+        }
+        published.leases = batch.leases;
+        published.times = batch.times;
+        published.remember_repeated_compactions(batch.repeated_compactions);
+        drop(published);
+
+        // Build the report without the lock, so that readers do not wait for it.
+        let events = batch.sweeps.is_empty().then(|| batch.changes.into_iter().map(Event::new).collect());
+        let vacated = left_leases.into_iter().map(|lease| LeaseChange::Vacated { lease });
+        let leases = batch.lease_ops.iter().filter_map(LeaseChange::from_op).chain(vacated).collect();
+        Ok(Committed { events, leases, has_auth_changes })
+    }
+
+    /// Writes a batch to the engine. `added` is the digest of all records ever added, including those of the batch.
+    fn write_to_engine(&mut self, batch: &ApplyBatch, added: SetDigest) -> Result<(), Corruption> {
+        let core = &batch.core;
+
+        // Encoding advances the journal, so read its checksum afterwards.
+        let mut writes = encode(batch, &mut self.journal);
         let content = ContentDigest { added, journal: self.journal.last_checksum };
+
         if Mutant::AppliedPositionSeparate.is_on() {
             let mut early = writes.clone();
-            Head { applied: old.applied, ..batch.head }.put(&mut early, content);
+            Head { applied: batch.base.applied, ..batch.head }.put(&mut early, content);
             core.engine.write(&early)?;
         }
+
         if batch.times != core.published.read().times {
             batch.times.put(&mut writes);
         }
+
+        // The head has the applied position. It shares one atomic write with the changes, or a restart after a crash
+        // could apply an entry twice.
         batch.head.put(&mut writes, content);
         core.engine.write(&writes)?;
-        let has_auth_changes = batch.lease_ops.iter().any(|op| matches!(op, LeaseOp::Auth(_)));
-        let mut left_leases = Vec::new();
-        {
-            let mut published = add_to_index(&core, &batch, &mut left_leases)?;
-            left_leases.retain(|&lease| {
-                batch.leases.is_live(lease)
-                    && batch.leases.get(lease).is_some_and(|it| ttl_lease::agrees_with(lease, it.ttl_ms))
-                    && published.index.leased.count(lease) == 0
-            });
-            if has_auth_changes {
-                self.shared.is_auth_enabled.store(batch.leases.auth.is_enabled(), Ordering::Release);
-            }
-            published.keys = published.index.live();
-            published.head = batch.head;
-            published.added = added;
-            if batch.membership.is_some() {
-                published.membership = batch.membership;
-            }
-            published.leases = batch.leases;
-            published.times = batch.times;
-            published.remember_repeated_compactions(batch.repeated_compactions);
-        }
-        let vacated = left_leases.into_iter().map(|lease| LeaseChange::Vacated { lease });
-        Ok(Committed {
-            events: batch.sweeps.is_empty().then(|| batch.changes.into_iter().map(Event::new).collect()),
-            leases: batch.lease_ops.iter().filter_map(LeaseChange::from_op).chain(vacated).collect(),
-            has_auth_changes,
-        })
+        Ok(())
     }
 
     /// Pins the committed state for a snapshot. Pinning is cheap and does not block apply, but compaction
@@ -192,11 +219,12 @@ impl StateMachine {
     pub fn replace(&mut self, new: StateMachine) -> RetiredState {
         new.set_cache_bytes(self.shared.core().published.read().cache.bytes_max);
         self.journal = new.journal;
+
         let mut core = self.shared.core.write();
-        self.shared
-            .is_auth_enabled
-            .store(new.shared.is_auth_enabled.load(Ordering::Acquire), Ordering::Release);
-        RetiredState { _core: std::mem::replace(&mut *core, new.shared.core()) }
+        let is_auth_enabled = new.shared.is_auth_enabled.load(Ordering::Acquire);
+        self.shared.is_auth_enabled.store(is_auth_enabled, Ordering::Release);
+        let retired = std::mem::replace(&mut *core, new.shared.core());
+        RetiredState { _core: retired }
     }
 }
 
@@ -205,8 +233,8 @@ fn runs(batch: &ApplyBatch) -> impl Iterator<Item = (&[Record], Option<&Sweep>)>
     let mut rest = &batch.changes[..];
     batch.sweeps.iter().map(Some).chain([None]).map(move |sweep| {
         let count = rest.partition_point(|record| sweep.is_none_or(|sweep| record.meta.id() < sweep.first));
-        let records;
-        (records, rest) = rest.split_at(count);
+        let (records, later) = rest.split_at(count);
+        rest = later;
         (records, sweep)
     })
 }
@@ -220,8 +248,11 @@ fn add_to_index<'a>(
     batch: &ApplyBatch,
     left_leases: &mut Vec<LeaseId>,
 ) -> Result<RwLockWriteGuard<'a, Published>, Corruption> {
+    // Copy the values before taking the lock, so that readers do not wait for that.
     let mut copies = batch.changes.iter().map(RecordCache::copy).collect::<Vec<_>>().into_iter();
-    let (mut published, mut added) = (core.published.write(), 0);
+    let mut published = core.published.write();
+
+    let mut added = 0;
     let mut add = |record: &Record, copy| {
         let hint = published.cache.hint(&record.key);
         let (slot, former_lease) = published.index.replace(&record.key, record.meta, hint);
@@ -229,15 +260,21 @@ fn add_to_index<'a>(
             left_leases.push(former_lease);
         }
         published.cache.set(&record.key, copy, slot);
+
         added += 1;
         if added % INDEX_CHUNK_RECORDS == 0 {
             RwLockWriteGuard::bump(&mut published);
         }
     };
+
     for (records, sweep) in runs(batch) {
-        records.iter().for_each(|record| add(record, copies.next().flatten()));
+        for record in records {
+            add(record, copies.next().flatten());
+        }
         for block in sweep.iter().flat_map(|sweep| &sweep.blocks) {
-            block.records()?.iter().for_each(|tombstone| add(tombstone, None));
+            for tombstone in &block.records()? {
+                add(tombstone, None);
+            }
         }
     }
     Ok(published)
@@ -247,12 +284,21 @@ fn add_to_index<'a>(
 fn encode(batch: &ApplyBatch, journal: &mut Journal) -> Batch {
     let mut packer = Packer::new(BLOCK_BYTES);
     let mut writes = Batch::default();
+
+    // A sweep brings its own blocks. Close the open block before it, so that no two blocks overlap.
     for (records, sweep) in runs(batch) {
-        records.iter().for_each(|record| packer.push(record));
+        for record in records {
+            packer.push(record);
+        }
         packer.close();
-        sweep.iter().flat_map(|sweep| &sweep.blocks).for_each(|block| block.clone().put(&mut writes));
+        for block in sweep.iter().flat_map(|sweep| &sweep.blocks) {
+            block.clone().put(&mut writes);
+        }
     }
-    packer.finish().into_iter().for_each(|block| block.put(&mut writes));
+    for block in packer.finish() {
+        block.put(&mut writes);
+    }
+
     journal.commit(&batch.lease_ops, &batch.leases, &mut writes);
     if let Some((at, bytes)) = &batch.membership {
         head::put_membership(&mut writes, *at, bytes);

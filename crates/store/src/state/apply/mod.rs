@@ -57,11 +57,13 @@ impl From<Rejection> for Abort {
 /// Applies the command in log entry `at`.
 pub(crate) fn apply(batch: &mut ApplyBatch, at: LogId, command: &Command) -> Result<Applied, Corruption> {
     let Some(request) = &command.session else { return apply_new(batch, at, command) };
+
     // This refusal is not stored, so the client can log in and repeat the request. A retry is not judged again:
     // it gets the first answer even if the permission is gone, or its client would take it for a failed write.
     if let Err(refusal) = rules::check_session(&batch.leases, &command.caller, request.id) {
         return Ok(applied(batch, at, Outcome::Refused(refusal)));
     }
+
     match batch.leases.look_up(request) {
         Ok(Some(stored)) => Ok(stored),
         Ok(None) => apply_and_store(batch, at, command, request),
@@ -73,8 +75,10 @@ pub(crate) fn apply(batch: &mut ApplyBatch, at: LogId, command: &Command) -> Res
 /// Applies a command that is not a retry. If it is refused, the batch is unchanged.
 fn apply_new(batch: &mut ApplyBatch, at: LogId, command: &Command) -> Result<Applied, Corruption> {
     let savepoint = batch.savepoint();
-    let (budget, answer) = (Budget::of(batch.rules, &command.op), AnswerBudget::of(batch.rules, &command.op));
+    let budget = Budget::of(batch.rules, &command.op);
+    let answer = AnswerBudget::of(batch.rules, &command.op);
     let mut execution = Execution { batch, changes: 0, budget, answer };
+
     let outcome = match execution.command(at, command) {
         Ok(outcome) => outcome,
         Err(Abort::Refused(refusal)) => {
@@ -104,11 +108,14 @@ fn apply_and_store(
     if is_v1 && let Err(refusal) = batch.leases.check_request_v1(request) {
         return Ok(applied(batch, at, Outcome::Refused(refusal)));
     }
+
     let savepoint = batch.savepoint();
     let answer = apply_new(batch, at, command)?;
     if matches!(answer.outcome, Outcome::Refused(Rejection::TooMany { .. })) {
         return Ok(answer);
     }
+
+    // The size of the response is known only now. A write whose response is not stored could be applied twice.
     let response = answer.encode();
     if !is_v1
         && let Err(refusal) = batch.leases.check_response(request, &response)
@@ -117,6 +124,7 @@ fn apply_and_store(
         batch.roll_back(savepoint);
         return Ok(applied(batch, at, Outcome::Refused(refusal)));
     }
+
     // The lease table is copy-on-write. Drop the savepoint's reference first, so that storing the response
     // copies less.
     drop(savepoint);
@@ -146,11 +154,16 @@ pub(crate) struct Execution<'a> {
 impl Execution<'_> {
     /// Executes the command, and advances the store's revision if any key has changed.
     fn command(&mut self, at: LogId, command: &Command) -> Result<Outcome, Abort> {
+        // Check permissions first, so that a failed guard reveals nothing to a caller who lacks them.
         rules::check(self.batch, &command.caller, Need::Run(command)).map_err(Rejection::from)?;
         guards::check(self.batch, &command.guards, &command.caller)?;
         self.check_alarms(&command.op)?;
+
         let outcome = self.operation(at, command)?;
-        self.batch.head.revision += u64::from(self.changes > 0);
+
+        if self.changes > 0 {
+            self.batch.head.revision += 1;
+        }
         Ok(self.answer.finish(outcome))
     }
 
@@ -178,10 +191,6 @@ impl Execution<'_> {
     /// Refuses operations that a raised alarm blocks. Markers, recorded times, the countdown and expiry of
     /// leases, and changes to alarms and users are always allowed: clearing an alarm may need a login.
     fn check_alarms(&self, op: &Operation) -> Result<(), Rejection> {
-        let refuse = |alarm, forbidden: bool| match forbidden && self.batch.leases.is_raised(alarm) {
-            true => Err(Rejection::Alarm(alarm)),
-            false => Ok(()),
-        };
         let is_exempt = matches!(
             op,
             Operation::Marker
@@ -191,8 +200,14 @@ impl Execution<'_> {
                 | Operation::SetAlarm(_)
                 | Operation::Auth(_)
         );
-        refuse(Alarm::Corrupt, !is_exempt)?;
-        refuse(Alarm::NoSpace, op.adds_data())
+        if !is_exempt && self.batch.leases.is_raised(Alarm::Corrupt) {
+            return Err(Rejection::Alarm(Alarm::Corrupt));
+        }
+
+        if op.adds_data() && self.batch.leases.is_raised(Alarm::NoSpace) {
+            return Err(Rejection::Alarm(Alarm::NoSpace));
+        }
+        Ok(())
     }
 
     fn set_alarm(&mut self, set: SetAlarm) -> Result<Outcome, Abort> {
@@ -203,11 +218,13 @@ impl Execution<'_> {
 
     pub(crate) fn put(&mut self, put: &Put) -> Result<Option<KeyValue>, Abort> {
         self.check_lease(put.lease)?;
+
         let previous = self.batch.find(&put.key);
         let answer = match &previous {
             Some(found) if put.prev_kv => self.previous_pairs(std::slice::from_ref(found))?.pop(),
             _ => None,
         };
+
         let RecordId { main, sub } = self.next_id();
         let (create, version) = match &previous {
             Some(found) => (found.meta.create, found.meta.version + 1),
@@ -257,6 +274,7 @@ impl Execution<'_> {
         } else {
             self.charge_just_deleted(budget, keys)?;
         }
+
         Ok(self.batch.range(keys, revision).map(move |found| -> Result<FoundKey, Abort> {
             if !prepaid {
                 budget.visit(1)?;
@@ -290,13 +308,15 @@ impl Execution<'_> {
     /// current compact revision again is allowed.
     fn compact(&mut self, at: LogId, requested: Revision) -> Result<Outcome, Abort> {
         let head = &mut self.batch.head;
-        let (current, compacted) = (head.revision, head.compact_revision);
+        let current = head.revision;
+        let compacted = head.compact_revision;
         if requested > current {
             return Err(Abort::Refused(Rejection::FutureRevision { requested, current }));
         }
         if requested < compacted {
             return Err(Abort::Refused(Rejection::Compacted { requested, compacted }));
         }
+
         head.compact_revision = requested;
         if requested == compacted {
             self.batch.repeated_compactions.push(at.index);

@@ -104,9 +104,14 @@ impl WriteBuffer {
     /// # Errors
     /// Fails if the writer thread cannot be started.
     pub fn new(engine: Arc<dyn Engine>) -> Result<WriteBuffer, EngineError> {
-        let (buffer, changed, writing) = (Mutex::default(), Condvar::new(), Mutex::default());
-        let shared =
-            Arc::new(Shared { engine, buffer, changed, writing, is_overfull: AtomicBool::new(false) });
+        let shared = Arc::new(Shared {
+            engine,
+            buffer: Mutex::default(),
+            changed: Condvar::new(),
+            writing: Mutex::default(),
+            is_overfull: AtomicBool::new(false),
+        });
+
         let worker = shared.clone();
         let writer = thread::Builder::new().name("state-writer".into()).spawn(move || worker.run());
         let writer = writer.map_err(failed("start the state writer"))?;
@@ -138,6 +143,7 @@ impl Shared {
                 }
                 buffer.stop
             };
+
             match catch_unwind(AssertUnwindSafe(|| self.drain(None))) {
                 Ok(Ok(())) if !stop => {}
                 Ok(_) => return,
@@ -155,16 +161,22 @@ impl Shared {
             buffer.freeze_active();
             buffer.immutable.clone()
         };
+
         for memtable in queued {
             let mut batch = Batch::default();
-            memtable.pairs.iter().for_each(|(key, value)| batch.put(key.clone(), value.clone()));
+            for (key, value) in &memtable.pairs {
+                batch.put(key.clone(), value.clone());
+            }
             self.write_to_engine(&batch)?;
+
+            // Drop the memtable only now that the engine has its pairs, so that readers always find them.
             let mut buffer = self.buffer.lock();
             buffer.immutable.pop_front();
             buffer.bytes -= memtable.bytes;
             self.is_overfull.store(buffer.bytes > BUFFER_BYTES_MAX, Relaxed);
             self.changed.notify_all();
         }
+
         direct.map_or(Ok(()), |batch| self.write_to_engine(batch))
     }
 
@@ -223,10 +235,13 @@ impl Engine for WriteBuffer {
 
     fn write(&self, batch: &Batch) -> Result<(), EngineError> {
         let Some(bytes) = size_of(batch) else { return self.shared.drain(Some(batch)) };
+
+        // Wait for space. An empty buffer takes a batch of any size, which would otherwise wait forever.
         let is_full = |buffer: &mut Buffer| buffer.bytes > 0 && buffer.bytes + bytes > BUFFER_BYTES_MAX;
         let mut buffer = self.shared.buffer.lock();
         self.shared.changed.wait_while(&mut buffer, |buffer| buffer.failure.is_none() && is_full(buffer));
         buffer.check()?;
+
         let was_empty = buffer.bytes == 0;
         buffer.bytes += bytes;
         self.shared.is_overfull.store(buffer.bytes > BUFFER_BYTES_MAX, Relaxed);
@@ -234,6 +249,8 @@ impl Engine for WriteBuffer {
         for (key, value) in batch.ops() {
             buffer.active.pairs.extend(value.clone().map(|value| (key.clone(), value)));
         }
+
+        // The writer has to wake for a full memtable, and for the first batch, which starts its delay.
         let is_full = buffer.active.bytes >= MEMTABLE_BYTES;
         if is_full {
             buffer.freeze_active();
@@ -273,7 +290,9 @@ impl Engine for WriteBuffer {
 /// Merges buffered and stored pairs in key order. A buffered pair replaces the stored one with the
 /// same key.
 fn merge(buffered: BTreeMap<Bytes, Bytes>, stored: Pairs<'_>) -> Pairs<'_> {
-    let (mut buffered, mut stored) = (buffered.into_iter().peekable(), stored.peekable());
+    let mut buffered = buffered.into_iter().peekable();
+    let mut stored = stored.peekable();
+
     Box::new(iter::from_fn(move || {
         let Some((next, _)) = buffered.peek() else { return stored.next() };
         match stored.peek() {
