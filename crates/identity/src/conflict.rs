@@ -86,6 +86,7 @@ impl Conflict {
             }
             None => "None of them may serve".to_owned(),
         };
+
         let here = if is_serving { "serves" } else { "keeps its data, but does not serve" };
         let text = format!(
             "several clusters answer where there should be one: {}. {verdict}. This member of cluster {own} {here}. \
@@ -93,6 +94,7 @@ impl Conflict {
             describe(sides),
             advice(sides, settings)
         );
+
         let clusters = sides.iter().map(|side| (side.cluster_id, side.revision > 0)).collect();
         Conflict { cause: ConflictCause::OtherCluster, is_serving, clusters, text }
     }

@@ -21,6 +21,7 @@ impl Record {
         if sides.iter().any(|side| Some(side.cluster_id) == enrolled_in) {
             return Step::Resume;
         }
+
         let is_minority = !sides.iter().any(|side| side.has_majority()) && self.silent().is_empty();
         if sides.is_empty() || (Mutant::LossHidden.is_on() && is_minority) {
             return self.step_without_cluster(left);
@@ -32,15 +33,20 @@ impl Record {
         }
         let Some((side, _)) = winner(&sides) else { return Step::Wait(Wait::SeveralClusters(sides)) };
         let members: Vec<_> = side.addresses.iter().cloned().collect();
+
         // If no member listed this replica, the listed ones could lose their disks and bootstrap a second cluster. And
         // a mistyped address could lead it into a foreign cluster.
         let answers = || members.iter().flat_map(|address| self.answers_at(address));
+
         // A process that is not ready beside members that are may have been removed, and its list is then outdated.
         let is_any_serving = answers().any(|answer| answer.is_serving);
-        match answers().any(|it| it.is_serving == is_any_serving && it.peers.contains(&self.settings.own)) {
-            true => Step::Join(members),
-            false => Step::Wait(Wait::Unlisted(members)),
+        let lists_this_replica =
+            |it: &Answer| it.is_serving == is_any_serving && it.peers.contains(&self.settings.own);
+        if !answers().any(lists_this_replica) {
+            return Step::Wait(Wait::Unlisted(members));
         }
+
+        Step::Join(members)
     }
 
     /// A cluster is new only if every listed replica says that it has never had data, and that it has the same list.
@@ -49,6 +55,8 @@ impl Record {
         if let Some(wait) = self.shared_name().or(left.map(Wait::HasLeft)) {
             return Step::Wait(wait);
         }
+
+        // A silent replica may have the data of a cluster, and one that was removed shows that there is a cluster.
         let silent = self.silent();
         if !silent.is_empty() && !Mutant::SilenceIsEmpty.is_on() {
             return Step::Wait(Wait::Silent(silent));
@@ -56,6 +64,7 @@ impl Record {
         if let Some((address, left)) = self.answers_of_others().find_map(|(at, it)| Some((at, it.left?))) {
             return Step::Wait(Wait::OtherHasLeft(address.clone(), left));
         }
+
         let agrees =
             |it: &Answer| it.is_vacant && it.peers == settings.peers && it.founders == settings.founders;
         let others = self.answers_of_others().filter(|(_, answer)| !agrees(answer));
@@ -63,6 +72,8 @@ impl Record {
         if !others.is_empty() && !Mutant::LossHidden.is_on() {
             return Step::Wait(Wait::OtherList(others));
         }
+
+        // All replicas have the same sorted list, so they agree on the one that bootstraps.
         match settings.peers.first().filter(|first| **first != settings.own) {
             Some(first) => Step::Wait(Wait::NotFirst(first.clone())),
             None => Step::Bootstrap(None),
@@ -107,23 +118,27 @@ impl Record {
         let settings = &self.settings;
         let is_founder = settings.join.is_empty() && settings.members.keys().next() == Some(&settings.id);
         let answers = || self.answers_of_others().map(|(_, answer)| answer);
+
         // The others start Raft only when the founder asks for their votes. So if one of them has, the founder has
         // too, and stopped before it could record that.
         if own.is_some() && (!is_founder || answers().any(|answer| answer.cluster() == own)) {
             return Step::Resume;
         }
+
         if let Some(answer) = answers().find(|answer| answer.has_data) {
-            let (member, cluster_id) = (answer.member_id, answer.cluster_id);
             return Step::Stop(IdentityRefusal::ClusterExists {
-                member,
-                cluster_id,
+                member: answer.member_id,
+                cluster_id: answer.cluster_id,
                 is_prepared: own.is_some(),
             });
         }
+
         let silent = self.silent();
         if !silent.is_empty() || !is_founder {
             return Step::Wait(Wait::Founders(silent));
         }
+
+        // An interrupted attempt may have enrolled some members already. Continue with its cluster id.
         let enrolments = answers().map(|answer| answer.cluster_id).filter(|id| *id != 0);
         let clusters: BTreeSet<_> = enrolments.chain(own).collect();
         match clusters.len() {
@@ -175,6 +190,7 @@ impl Record {
         if voters.is_empty() {
             voters.extend(&self.settings.peers);
         }
+
         Wait::NoLeader(voters.into_iter().filter(|voter| !addresses.contains(voter)).cloned().collect())
     }
 }

@@ -64,13 +64,10 @@ impl Record {
             let belongs_there = answer.voters.contains(address) && answer.member_id != self.settings.id;
             let claims = has_called || answer.claims(own) || self.is_removed || answer.reports_removal;
 
-            let has_this_member = answer.voters.contains(own);
-            (is_forked && belongs_there && claims).then_some(Fork {
-                address,
-                answer,
-                leader,
-                has_this_member,
-            })
+            if !(is_forked && belongs_there && claims) {
+                return None;
+            }
+            Some(Fork { address, answer, leader, has_this_member: answer.voters.contains(own) })
         })
     }
 

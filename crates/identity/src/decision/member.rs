@@ -45,12 +45,17 @@ impl Record {
         if !data.is_starting || Mutant::MemberListIgnored.is_on() {
             return None;
         }
+
         let was_always_alone = data.founders.iter().eq([&data.highest_id]);
         let why = self.unexplained_entries(data).find_map(|entry| {
-            let (setting, address) = (entry.setting, entry.address);
+            let setting = entry.setting;
+            let address = entry.address;
             let clusters: BTreeSet<_> = self.answers_at(address).filter_map(|it| it.cluster()).collect();
+            if clusters.contains(&data.cluster_id) {
+                return None;
+            }
+
             match (clusters.first(), entry.id) {
-                _ if clusters.contains(&data.cluster_id) => None,
                 (Some(other), _) => {
                     Some(format!("`{setting}` names {address}, where a member of cluster {other} answers"))
                 }
@@ -63,6 +68,7 @@ impl Record {
                 (None, _) => None,
             }
         })?;
+
         let members = data.members.keys().copied().collect();
         Some(IdentityRefusal::OtherSettings { cluster_id: data.cluster_id, members, why })
     }
@@ -82,8 +88,10 @@ impl Record {
         if self.settings.is_replica() || data.has_been_ready || data.is_sole_voter(self.settings.id) {
             return None;
         }
+
         let mut sides = self.sides_of_voters().into_iter();
         let other = sides.find(|side| side.has_majority() && side.cluster_id != data.cluster_id)?;
+
         // The settings need not list those addresses, so an operator could not lift a remembered verdict.
         let answers_now = other.addresses.iter().all(|address| self.answers_at(address).next().is_some());
         answers_now.then_some(IdentityRefusal::Replaced { cluster_id: data.cluster_id, by: other.cluster_id })

@@ -51,6 +51,7 @@ impl Record {
         if let Err(refusal) = self.check_move(data, change) {
             return MoveStep::Refuse(refusal);
         }
+
         let stays = |id: NodeId| {
             id == self.settings.id || change.witnesses.iter().any(|it| it.id == id && it.stays(data))
         };
@@ -62,31 +63,39 @@ impl Record {
     pub fn check_leader(&self, id: NodeId, address: &str) -> Result<(), IdentityRefusal> {
         let known = self.data().and_then(|data| data.members.get(&id));
         let has_moved = known.is_some_and(|known| known != address);
-        match self.settings.is_replica() && has_moved && !self.settings.lists(address) {
-            true => Err(IdentityRefusal::UnlistedLeader { id, new: address.to_owned() }),
-            false => Ok(()),
+        if self.settings.is_replica() && has_moved && !self.settings.lists(address) {
+            return Err(IdentityRefusal::UnlistedLeader { id, new: address.to_owned() });
         }
+        Ok(())
     }
 
     fn check_move(&self, data: &Data, change: &Move) -> Result<(), IdentityRefusal> {
-        let (id, new) = (change.id, change.new.clone());
+        let id = change.id;
+        let new = change.new.clone();
         let copy_of = |address: &String| Err(IdentityRefusal::Copy { id, address: address.clone() });
+
         let process = process_of(data, id, &change.at_new).ok_or_else(|| change.unreachable())?;
         let original = process_of(data, id, &change.at_old);
         // With `peer_dial`, both addresses lead to the same process, which need not be the announcer.
         if [original, change.announcer].into_iter().flatten().any(|other| other != process) {
             return copy_of(&change.old);
         }
+
         if self.settings.is_replica() && !self.is_listed_by_a_member(data, change) {
             return Err(IdentityRefusal::UnlistedMove { id, new });
         }
+
+        // If the same process answers at both addresses, it is the original.
         if original.is_some() || Mutant::MoveUnchecked.is_on() {
             return Ok(());
         }
+
+        // Another member may reach an original that this one cannot.
         let mut found = change.witnesses.iter().filter_map(|witness| witness.finds.as_ref());
         if let Some(found) = found.find(|found| found.process != process) {
             return copy_of(&found.address);
         }
+
         // An original that is down now can be started again.
         let may_be_with_original = |voter: NodeId| {
             voter == id
@@ -122,9 +131,10 @@ impl Record {
     /// that has been there for longer confirms nothing, because settings become outdated.
     fn is_confirmed(&self, change: &Move) -> bool {
         let settings = &self.settings;
-        let replaces_old = match settings.is_replica() {
-            true => settings.lists(&change.new) && !settings.lists(&change.old),
-            false => settings.members.get(&change.id) == Some(&change.new),
+        let replaces_old = if settings.is_replica() {
+            settings.lists(&change.new) && !settings.lists(&change.old)
+        } else {
+            settings.members.get(&change.id) == Some(&change.new)
         };
         replaces_old && !self.memory.settled.contains(&change.new)
     }
@@ -145,5 +155,7 @@ impl Witness {
 
 /// Returns the process that has answered, if it is the member `id` of this cluster.
 fn process_of(data: &Data, id: NodeId, answer: &Option<Answer>) -> Option<u64> {
-    answer.as_ref().filter(|it| (it.cluster_id, it.member_id) == (data.cluster_id, id)).map(|it| it.process)
+    let answer = answer.as_ref()?;
+    let is_that_member = answer.cluster_id == data.cluster_id && answer.member_id == id;
+    is_that_member.then_some(answer.process)
 }

@@ -169,8 +169,10 @@ impl Record {
         if is_for_another || Mutant::WipedFounderServes.is_on() || Mutant::LossHidden.is_on() {
             return false;
         }
+
         let Calls { last, from_leader, repeated } = &mut self.calls;
-        if last.replace(call).is_some_and(|earlier| earlier.cluster_id == call.cluster_id) {
+        let earlier = last.replace(call);
+        if earlier.is_some_and(|earlier| earlier.cluster_id == call.cluster_id) {
             repeated.get_or_insert(call);
         }
         if call.is_from_leader {
@@ -263,11 +265,17 @@ impl Record {
     /// Returns the addresses at which another cluster answers that is no rival, each with that cluster.
     pub fn strangers(&self) -> BTreeSet<(String, ClusterId)> {
         let Some(data) = self.data() else { return BTreeSet::new() };
-        let is_rival = |id: ClusterId| self.rivals_and_own(data).iter().any(|side| side.cluster_id == id);
+        let mut foreign: BTreeSet<_> = self
+            .all_answers()
+            .filter(|(address, answer)| self.is_foreign(address, answer))
+            .map(|(address, answer)| (address.clone(), answer.cluster_id))
+            .collect();
 
-        let foreign = self.all_answers().filter(|(address, answer)| self.is_foreign(address, answer));
-        let strangers = foreign.filter(|(_, answer)| !is_rival(answer.cluster_id));
-        strangers.map(|(address, answer)| (address.clone(), answer.cluster_id)).collect()
+        if !foreign.is_empty() {
+            let sides = self.rivals_and_own(data);
+            foreign.retain(|(_, id)| sides.iter().all(|side| side.cluster_id != *id));
+        }
+        foreign
     }
 
     /// Whether there is another cluster or another history, so that any answer may change the verdict.

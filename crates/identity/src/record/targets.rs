@@ -23,16 +23,18 @@ impl Record {
     pub fn targets(&self) -> Vec<Target> {
         let mut targets = Vec::new();
         if self.asks_peers() {
-            targets.extend(self.settings.peers.iter().map(|address| match *address == self.settings.own {
-                true => Target::OwnName(address.clone()),
-                false => Target::Listed(address.clone()),
-            }));
+            for address in &self.settings.peers {
+                let target = if *address == self.settings.own { Target::OwnName } else { Target::Listed };
+                targets.push(target(address.clone()));
+            }
         }
-        match &self.directory {
-            Directory::Member(data) => targets.extend(self.member_targets(data)),
-            _ if self.asks_peers() => {}
-            _ => targets.extend(self.entries().map(Entry::target)),
+
+        if let Some(data) = self.data() {
+            targets.extend(self.member_targets(data));
+        } else if !self.asks_peers() {
+            targets.extend(self.entries().map(Entry::target));
         }
+
         // Of several targets with one address, the last one is the most specific.
         let by_address: BTreeMap<_, _> = targets.into_iter().map(|it| (it.address().clone(), it)).collect();
         by_address.into_values().collect()

@@ -43,7 +43,7 @@ impl Record {
         let member_id = self.settings.id;
         let refused = |cluster_id, cause, found_at| Refused { cluster_id, member_id, cause, found_at };
 
-        self.refused = Some(match (&self.directory, refusal) {
+        let lasting = match (&self.directory, refusal) {
             // Restored data can displace only the cluster that it came from.
             (Directory::Restored(own), IdentityRefusal::StillAnswers(old))
                 if self.memory.descends_from(old.cluster_id) =>
@@ -66,7 +66,8 @@ impl Record {
                 refused(data.cluster_id, RefusedCause::LostWrites, BTreeSet::new())
             }
             _ => return,
-        });
+        };
+        self.refused = Some(lasting);
     }
 
     /// Whether most voters find this member at another address, and no fork can have reused its id.
