@@ -150,39 +150,52 @@ impl Applier {
     pub async fn begin_rewrite(&self) -> io::Result<impl FnOnce(CheckSpace) -> io::Result<Rewrite> + use<>> {
         let generations = self.generations.clone();
         let fresh = on_disk(move || generations.create_fresh().map_err(io::Error::other)).await?;
-        let (pinned, log) = (self.writer.lock().machine.pin(), self.log.clone());
+
+        let pinned = self.writer.lock().machine.pin();
+        let log = self.log.clone();
         Ok(move |check_space: CheckSpace| Rewrite::copy(&pinned, fresh, log, check_space))
     }
 
     /// Applies the last entries to the copy, and replaces the state with it. After an error, the old files remain
     /// in use. Returns the old state, which can be slow to drop.
     pub async fn finish_rewrite(&mut self, rewrite: Rewrite) -> io::Result<RetiredState> {
-        let (applied, generations) = (self.writer.lock().machine.applied(), self.generations.clone());
+        let applied = self.writer.lock().machine.applied();
+        let generations = self.generations.clone();
         let rewritten = on_disk(move || rewrite.adopt(applied, &*generations)).await?;
+
         Ok(self.writer.lock().machine.replace_with_copy(rewritten))
     }
 
     async fn apply_chunk(&mut self, chunk: Chunk) -> io::Result<()> {
         let Some((last, _)) = chunk.last() else { return Ok(()) };
         self.log.record_commit(last.log_id().index());
+
+        // A quorum has these entries on disk, but this member may not. Its state must not get ahead of its own log.
         if !Mutant::ApplyBeforeDurable.is_on() {
             self.log.wait_durable(last.log_id()).await?;
         }
+
         let state = self.writer.lock().machine.reader();
-        let (mut entries, mut is_any_slow) = (chunk.into_iter(), false);
+        let mut entries = chunk.into_iter();
+        let mut is_any_slow = false;
         while !entries.as_slice().is_empty() {
-            // The last batch may have filled a range of a later entry.
+            // Check before each batch, because the last one may have added many keys to a later entry's range.
             is_any_slow =
                 is_any_slow || entries.as_slice().iter().any(|(entry, _)| is_slow(&state, &entry.payload));
+
             let _lap = self.batches.begin(0);
             self.wait_for_capacity().await?;
-            let responses;
-            (responses, entries) = if is_any_slow {
+
+            // A slow batch runs on a blocking thread, so that it does not delay heartbeats.
+            let (responses, rest) = if is_any_slow {
                 let writer = self.writer.clone();
                 on_disk(move || writer.lock().apply_batch(entries)).await?
             } else {
                 self.writer.lock().apply_batch(entries)?
             };
+            entries = rest;
+
+            // Answer only now that the batch is visible, so that a writer can read its own write.
             for (responder, response) in responses {
                 responder.send(response);
             }
@@ -203,9 +216,12 @@ impl Applier {
     /// ensures that no snapshot or state is ever ahead of the log on disk. Recovery relies on this:
     /// it treats a snapshot or state that is ahead of the log as proof that the log has lost entries.
     async fn publish_received(&self, snapshot: SnapshotFile, last: RaftLogId) -> io::Result<SnapshotFile> {
-        let (snapshots, at) = (self.snapshots.clone(), log_id(last));
+        let at = log_id(last);
+        let snapshots = self.snapshots.clone();
         let stored = on_disk(move || snapshots.store_received(snapshot.path(), at)).await?;
+
         self.log.continue_after(last).await?;
+
         let snapshots = self.snapshots.clone();
         on_disk(move || snapshots.publish(&stored, at)).await
     }
@@ -217,6 +233,7 @@ impl Writer {
     fn replace(&mut self, loaded: StateMachine) -> io::Result<RetiredState> {
         self.members.replace(loaded.membership()).map_err(io::Error::other)?;
         let former = self.machine.replace(loaded);
+
         let view = self.machine.reader().view();
         self.sink.replaced(&view);
         self.progress.send_replace(view);
@@ -232,6 +249,7 @@ impl Writer {
         let mut command_bytes = 0;
         // The spans end when the batch is visible.
         let mut spans = Vec::new();
+
         for (entry, responder) in entries.by_ref() {
             spans.extend(entry_span(&self.tracer, "apply", &entry));
             if let EntryPayload::Normal(proposal) = &entry.payload {
@@ -239,16 +257,24 @@ impl Writer {
                 debug!(request_id = %proposal.command().request_id, index, "applying");
                 command_bytes += proposal.size();
             }
+
             let response = apply_entry(&self.members, &mut batch, entry)?;
-            responses.extend(responder.map(|responder| (responder, response)));
+            if let Some(responder) = responder {
+                responses.push((responder, response));
+            }
+
             if began.elapsed() >= BATCH_TIME {
                 break;
             }
         }
+
         let committed = self.machine.commit(batch).map_err(io::Error::other)?;
+
         // A command that copies values writes more than its own size.
         let value_bytes: usize = committed.events.iter().flatten().map(|event| event.kv.value.len()).sum();
         self.applied_bytes.fetch_add(value_bytes.max(command_bytes) as u64, Ordering::Relaxed);
+
+        // Tell the sink first, so that it has the changes when a task wakes up for the new position.
         let view = self.machine.reader().view();
         self.sink.committed(committed, &view, began);
         self.progress.send_replace(view);
@@ -259,7 +285,9 @@ impl Writer {
 /// Applies one entry.
 pub fn apply_entry(members: &Members, batch: &mut ApplyBatch, entry: Entry) -> io::Result<Response> {
     let at = log_id(entry.log_id);
-    batch.set_rules(members.rules().ok_or_else(|| io::Error::other(CodecError::Newer("log format")))?);
+    let rules = members.rules().ok_or_else(|| io::Error::other(CodecError::Newer("log format")))?;
+    batch.set_rules(rules);
+
     let applied = match entry.payload {
         EntryPayload::Blank => batch.apply_blank(at).map(|()| Response::Internal),
         EntryPayload::Membership(membership) => {
@@ -314,11 +342,13 @@ impl RaftStateMachine<TypeConfig> for Applier {
                     bytes += proposal.size();
                 }
                 chunk.push((entry, responder));
+
                 if bytes >= CHUNK_BYTES {
                     self.apply_chunk(mem::take(&mut chunk)).await?;
                     bytes = 0;
                 }
             }
+
             self.apply_chunk(chunk).await?;
         }
         Ok(())
@@ -334,13 +364,18 @@ impl RaftStateMachine<TypeConfig> for Applier {
     /// snapshot is newer than its state.
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotFile) -> io::Result<()> {
         let Some(last) = meta.last_log_id else { return Ok(()) };
+
+        // This member's own snapshot is published already. One from the leader is not.
         let file = match snapshot.position() {
             Some(_) => snapshot,
             None => self.publish_received(snapshot, last).await?,
         };
+
         let generations = self.generations.clone();
         let loaded = on_disk(move || file.load(&*generations)).await?;
         let former = self.writer.lock().replace(loaded)?;
+
+        // Dropping the old state can close and remove its files, which is slow.
         blocking(move || drop(former)).await.map_err(io::Error::other)?;
         info!(last = %log_id(last), "installed a snapshot");
         Ok(())
@@ -355,6 +390,7 @@ impl RaftStateMachine<TypeConfig> for Applier {
                 read => return Ok(Some(Snapshot { meta: read?, snapshot: file })),
             }
         }
+
         if !self.snapshots.needs_replacement() || self.writer.lock().machine.applied().is_none() {
             return Ok(None);
         }
@@ -376,6 +412,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let header = pinned.header();
         let last = header.applied.ok_or_else(|| io::Error::other("there is nothing to snapshot yet"))?;
         let meta = meta(header.applied, header.membership.clone())?;
+
         let snapshots = self.snapshots.clone();
         let file = on_disk(move || snapshots.write(&pinned, last)).await?;
         info!(%last, bytes = file.size(), "took a snapshot");

@@ -34,6 +34,7 @@ impl EntryCache {
             self.bytes += weight(&entry);
             self.entries.push_back(entry);
         }
+
         while self.entries.len() > ENTRIES_MAX || (self.bytes > self.bytes_max && self.entries.len() > 1) {
             self.pop_front();
         }
@@ -61,6 +62,7 @@ impl EntryCache {
         if skip >= self.entries.len() as u64 {
             return None;
         }
+
         let mut bytes = 0;
         let mut found = Vec::new();
         for entry in self.entries.iter().skip(skip as usize) {

@@ -41,6 +41,7 @@ impl Unsynced {
         self.last += 1;
         let number = self.last;
         self.appends.push_back((first, number));
+
         let progress = self.progress.clone();
         Box::new(move |result| {
             progress.send_modify(|progress| match &result {
@@ -64,11 +65,13 @@ impl Unsynced {
         self.forget_synced();
         let append = self.appends.iter().rev().find(|(first, _)| *first <= index);
         let waiting = append.map(|(_, number)| (*number, self.progress.subscribe()));
+
         async move {
             let Some((number, mut progress)) = waiting else { return Ok(()) };
             let settled = |progress: &Progress| progress.failed.is_some() || progress.synced >= number;
             let ended = |_| io::Error::other("the log was closed before the entry was durable");
             let progress = progress.wait_for(settled).await.map_err(ended)?;
+
             match &progress.failed {
                 Some((kind, why)) if progress.synced < number => Err(io::Error::new(*kind, why.to_string())),
                 _ => Ok(()),

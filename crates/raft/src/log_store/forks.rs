@@ -103,17 +103,20 @@ impl LogStore {
     /// before the description is requested, because the description need not include later commits.
     pub fn is_missing_in(&self, leader: &LeaderLog, before: Commitment) -> bool {
         let Some(vote) = leader.vote.map(|vote| log_vote(vote.into())) else { return false };
+
         let is_shorter = |committed: LogId| leader.last.is_none_or(|last| last.index < committed.index);
         let has_forked = |own: LogId| {
             let is_later_term = |other: &pb::LogId| other.term > own.term && other.index <= own.index;
             leader.milestones.iter().any(is_later_term)
                 || leader.committed.is_some_and(|at| self.contradicts(own, at.into()))
         };
+
         // Even an outdated leader has every entry of its own term, because it has created them.
         let lacks_own_entry = |last: pb::LogId| {
             before.index().is_some_and(|committed| last.index < committed)
                 && self.id_at(last.index + 1).is_some_and(|next| next.term == vote.term)
         };
+
         before.has_other_leader_than(vote)
             || before.known_to(vote).is_some_and(is_shorter)
             || leader.last.is_some_and(lacks_own_entry)
@@ -123,12 +126,15 @@ impl LogStore {
 
     /// Whether an append shows that its sender lacks an entry that this member has committed.
     pub fn is_contradicted_by(&self, append: &AppendEntriesRequest) -> bool {
-        let (own, leader) = (self.commitment(), log_vote(append.vote));
+        let own = self.commitment();
+        let leader = log_vote(append.vote);
         let Some(committed) = own.known_to(leader) else { return false };
+
         let mut positions =
             append.prev_log_id.into_iter().chain(append.entries.iter().map(|entry| entry.log_id));
         // If two logs agree on an entry, they agree on all earlier ones.
         let position = positions.rfind(|at| at.index() <= committed.index);
+
         own.has_other_leader_than(leader)
             || position.is_some_and(|at| self.contradicts(committed, log_id(at)))
     }

@@ -3,9 +3,9 @@
 //! This layer encodes and decodes entries, caches recent ones in decoded form, and tracks which
 //! entries are durable, because the state must never be ahead of the log on disk (hazard H3 in ADR 0002).
 //!
-//! Old entries are read from disk on the calling task, at most [`READ_BYTES_MAX`] at a time. There
-//! are no retries or fallbacks: a read error or a gap in the log is returned as an error, never as a
-//! shorter list, and stops the member.
+//! Old entries are read from disk on the calling task. Replication and apply read about [`READ_BYTES_MAX`] at a time.
+//! There are no retries: a read error, or a gap between two entries, is returned as an error and stops the member.
+//! Entries that were truncated or purged are no gap. Replication gets an empty list for them (hazard H12 in ADR 0002).
 
 mod cache;
 mod durable;
@@ -193,6 +193,7 @@ impl LogStore {
         let mut recent = self.recent.lock();
         self.log.purge(log_id(upto))?;
         recent.cache.purge(upto.index());
+
         // A snapshot covers these appends, so their commit time is unknown.
         while recent.uncommitted.pop_front_if(|(last, _)| *last <= upto.index()).is_some() {}
         Ok(())
@@ -282,6 +283,7 @@ impl LogStore {
         if let Some(entries) = self.recent.lock().cache.read(&range, bytes_max) {
             return Ok(entries);
         }
+
         let undecodable = |error| io::Error::new(io::ErrorKind::InvalidData, error);
         let records = self.log.read(range, bytes_max)?;
         records.into_iter().map(codec::from_record).collect::<Result<_, _>>().map_err(undecodable)
@@ -296,10 +298,12 @@ impl RaftLogReader<TypeConfig> for LogStore {
         // At startup, openraft replays the log with these calls and never yields to the runtime. Yield here, so that
         // the member can still answer probes.
         consume_budget().await;
+
         let purged = self.log.state().purged;
         let mut range = half_open(&range);
         // openraft also asks for purged entries here. They are skipped.
         range.start = range.start.max(purged.map_or(0, |purged| purged.index + 1));
+
         if range.is_empty() { Ok(Vec::new()) } else { self.read(range, usize::MAX) }
     }
 
@@ -312,6 +316,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         if start >= end {
             return Ok(Vec::new());
         }
+
         let is_purged = || self.log.state().purged.is_some_and(|purged| start <= purged.index);
         match self.read(start..end, READ_BYTES_MAX) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && is_purged() => Ok(Vec::new()),
@@ -333,11 +338,9 @@ impl RaftLogReader<TypeConfig> for LogStore {
             let next = next_chunk(&reader, range);
             async move { next }
         });
-        Box::pin(
-            chunks
-                .map_ok(|entries| stream::iter(entries.into_iter().map(blank_if_large).map(Ok)))
-                .try_flatten(),
-        )
+
+        let entries = chunks.map_ok(|chunk| stream::iter(chunk.into_iter().map(blank_if_large).map(Ok)));
+        Box::pin(entries.try_flatten())
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -357,6 +360,7 @@ fn next_chunk(reader: &LogStore, range: Range<u64>) -> io::Result<Option<(Vec<En
     if range.is_empty() {
         return Ok(None);
     }
+
     let entries = reader.read(range.clone(), READ_BYTES_MAX)?;
     let Some(last) = entries.last() else { return Ok(None) };
     let rest = last.log_id.index() + 1..range.end;
@@ -379,12 +383,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        // Void the lease first, because the vote may let another member lead.
         self.void_lease(Cause::Vote);
+
         let _laps = (self.syncs.begin(0), self.votes.begin(0));
-        match Mutant::VoteNotPersisted.is_on() {
-            true => self.log.save_vote(log_vote(*vote), Box::new(drop))?,
-            false => completed(|done| self.log.save_vote(log_vote(*vote), done)).await?,
+        if Mutant::VoteNotPersisted.is_on() {
+            self.log.save_vote(log_vote(*vote), Box::new(drop))?;
+        } else {
+            completed(|done| self.log.save_vote(log_vote(*vote), done)).await?;
         }
+
         self.on_vote.as_ref().map_or(Ok(()), |on_vote| on_vote())
     }
 
@@ -404,17 +412,22 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
+        // A membership takes effect when it is appended, and its voters may have promised nothing.
         let entries: Vec<Entry> = entries.into_iter().collect();
         if entries.iter().any(|entry| matches!(entry.payload, EntryPayload::Membership(_))) {
             self.void_lease(Cause::Membership);
         }
+
         let mut callback = Some(callback);
         if Mutant::AcknowledgedBeforeDurable.is_on()
             && let Some(callback) = callback.take()
         {
             callback.io_completed(Ok(()));
         }
-        let (began, stages) = (Instant::now(), self.stages.clone());
+
+        // The log calls `done` after the sync. Only then does openraft count this member towards the quorum.
+        let began = Instant::now();
+        let stages = self.stages.clone();
         let spans: Vec<_> =
             entries.iter().filter_map(|entry| entry_span(&self.tracer, "sync log", entry)).collect();
         let records: Vec<_> = entries.iter().map(codec::to_record).collect();
@@ -428,10 +441,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 callback.io_completed(result);
             }
         };
+
+        // An empty append still completes after the earlier ones.
         let Some(first) = entries.first().map(|entry| entry.log_id.index()) else {
             return self.log.sync(Box::new(done));
         };
         let last = first + entries.len() as u64 - 1;
+
+        // Queue the entries under the lock, so that the log, the cache and the unsynced appends change together.
         let mut recent = self.recent.lock();
         let done = recent.unsynced.append(first, done);
         self.log.append(records, done)?;
@@ -443,6 +460,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn truncate_after(&mut self, last: Option<RaftLogId>) -> io::Result<()> {
         let mut recent = self.recent.lock();
         self.log.truncate_after(last.map(log_id))?;
+
         let last = last.map(|last| last.index());
         recent.cache.truncate_after(last);
         recent.unsynced.truncate_after(last);

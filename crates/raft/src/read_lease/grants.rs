@@ -60,8 +60,9 @@ impl ReadGrants {
     /// wait from `began` until its read lease expired.
     fn record_stalls(&mut self, position: Position, began: Moment) {
         for (member, follower) in self.followers.iter_mut().filter(|(_, f)| f.received < position) {
-            if follower.grant.is_some_and(|grant| began < grant.ends) && follower.outwaited != follower.grant
-            {
+            let has_delayed = follower.grant.is_some_and(|grant| began < grant.ends);
+            let is_counted = follower.outwaited == follower.grant;
+            if has_delayed && !is_counted {
                 follower.outwaited = follower.grant;
                 self.stalls += 1;
                 warn!(member, "writes have waited until the read lease of a silent member ended");
@@ -75,25 +76,30 @@ impl ReadLeases {
     pub async fn pass_gate(&self, member: NodeId, position: Position) {
         // The receipt is recorded first, because another member's acknowledgement may be waiting for it.
         self.record_receipt(member, position);
+
         let began = self.env.now();
         self.wait(|grants, now| {
+            // A position that has passed once stays open, because the floor of every later grant covers it.
             let is_open = position <= grants.passed || Mutant::GateOpen.is_on();
-            let closed_until = grants.last_end(now, |follower| !is_open && follower.received < position);
-            if closed_until.is_none() {
-                if !is_open {
-                    grants.record_stalls(position, began);
+            if !is_open {
+                let closed_until = grants.last_end(now, |follower| follower.received < position);
+                if closed_until.is_some() {
+                    return closed_until;
                 }
-                grants.passed = grants.passed.max(position);
-                self.report(Event::Passed(position));
+                grants.record_stalls(position, began);
             }
-            closed_until
+
+            grants.passed = grants.passed.max(position);
+            self.report(Event::Passed(position));
+            None
         })
         .await;
     }
 
     /// How many members hold a grant of this one, so that writes wait for them.
     pub fn borrowers(&self) -> usize {
-        let (now, grants) = (self.env.now(), self.grants.lock());
+        let now = self.env.now();
+        let grants = self.grants.lock();
         grants.followers.values().filter(|f| f.grant.is_some_and(|grant| now < grant.ends)).count()
     }
 
@@ -108,6 +114,7 @@ impl ReadLeases {
         let follower = grants.followers.entry(member).or_default();
         follower.received = follower.received.max(position);
         drop(grants);
+
         self.grants_changed.notify_waiters();
     }
 
@@ -120,6 +127,7 @@ impl ReadLeases {
         if !Mutant::LaggardRenewed.is_on() {
             timeout(self.lag_max, self.caught_up(member)).await.ok()?;
         }
+
         // The lock keeps acknowledgements from passing the gate between choosing the floor and recording the grant.
         // It also ensures that if the leader gives up its own lease now, the recall sees this grant.
         let mut grants = self.grants.lock();
@@ -129,9 +137,13 @@ impl ReadLeases {
         if !own.terms.is_lendable || own.terms.floor.term != term || floor.term != term {
             return None;
         }
+
+        // A renewal never shortens the grant: if its answer is lost, the member goes on using the earlier one.
         let grant = &mut grants.followers.get_mut(&member)?.grant;
         let earlier = grant.unwrap_or(ReadGrant { ends: now, renewals: 0 });
         *grant = Some(ReadGrant { ends: earlier.ends.max(own.ends()), renewals: earlier.renewals + 1 });
+
+        // The member's clock may run slower than this one, so it gets less time than the gate waits for.
         let duration = own.ends().since(now).mul_f64(1.0 - self.clock_drift_max);
         let lease = Lease { floor, duration, is_lendable: false };
         self.report(Event::Granted(member, lease));
@@ -142,6 +154,7 @@ impl ReadLeases {
     async fn caught_up(&self, member: NodeId) {
         let due = self.grants.lock().highest_received();
         loop {
+            // Subscribe before checking, so that no change in between is missed.
             let changed = self.grants_changed.notified();
             if self.grants.lock().followers.get(&member).is_some_and(|follower| follower.received >= due) {
                 return;
@@ -152,22 +165,26 @@ impl ReadLeases {
 
     /// Voids this leader's lease, and waits until each grant that it has made is given up or has ended.
     pub async fn recall(&self, clients: &PeerClients) {
+        // Void first, so that no grant is made after the list below is taken.
         self.void(Cause::Transfer);
         if Mutant::TransferWithoutRecall.is_on() {
             return;
         }
+
         let granted = |(member, follower): (&NodeId, &Follower)| Some((*member, follower.grant?));
         let grants: Vec<_> = self.grants.lock().followers.iter().filter_map(granted).collect();
         join_all(grants.into_iter().map(|(member, grant)| self.recall_from(member, grant, clients))).await;
     }
 
     async fn recall_from(&self, member: NodeId, grant: ReadGrant, clients: &PeerClients) {
+        // A failed call proves nothing about the member, so the grant then has to run out.
         let given_up = async {
             let Ok(mut client) = clients.to(member, "") else { return pending().await };
             if client.recall_lease().await.is_err() {
                 pending().await
             }
         };
+
         tokio::select! {
             biased;
             () = self.wait(|_, now| Some(grant.ends).filter(|ends| now < *ends)) => {}
@@ -182,6 +199,7 @@ impl ReadLeases {
             self.report(Event::Recalled(member));
         }
         drop(grants);
+
         self.grants_changed.notify_waiters();
     }
 
@@ -202,8 +220,11 @@ impl ReadLeases {
     /// that it last returned is reached.
     async fn wait(&self, mut blocked_until: impl FnMut(&mut ReadGrants, Moment) -> Option<Moment>) {
         loop {
-            let (changed, now) = (self.grants_changed.notified(), self.env.now());
+            // Subscribe before checking, so that no change in between is missed.
+            let changed = self.grants_changed.notified();
+            let now = self.env.now();
             let Some(until) = blocked_until(&mut self.grants.lock(), now) else { return };
+
             let _ = timeout(to_machine_time(until.since(now)), changed).await;
         }
     }

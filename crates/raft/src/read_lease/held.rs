@@ -72,11 +72,17 @@ impl ReadLeases {
     pub fn read_index(&self, is_applied: impl FnOnce(u64) -> bool) -> Option<u64> {
         let now = self.env.now();
         let held = self.held.read();
-        let (lease, exposed) = (held.valid_at(now)?, held.exposed);
+        let lease = held.valid_at(now)?;
+        let exposed = held.exposed;
         drop(held);
+
+        // A position from a later term belongs to a newer leader, whose commits this lease does not cover.
         let Position { term, index } = lease.terms.floor.max(exposed);
-        let is_served = term == lease.terms.floor.term && is_applied(index);
-        is_served.then(|| self.report(Event::Read(lease.source, index)))?;
+        if term != lease.terms.floor.term || !is_applied(index) {
+            return None;
+        }
+
+        self.report(Event::Read(lease.source, index));
         Some(index)
     }
 
@@ -98,6 +104,7 @@ impl ReadLeases {
     /// Gives up the lease, and any that is on its way. Call this before the cause takes effect.
     pub fn void(&self, cause: Cause) {
         self.report(Event::Voided(cause));
+
         let is_ignored = match cause {
             Cause::Vote => Mutant::LeaseSurvivesVote.is_on(),
             Cause::Membership => Mutant::LeaseSurvivesMembership.is_on(),
@@ -107,9 +114,11 @@ impl ReadLeases {
         if cause == Cause::Vote && Mutant::GrantsForgotten.is_on() {
             *self.grants.lock() = Default::default();
         }
+
         if !is_ignored {
             let mut held = self.held.write();
-            (held.lease, held.voidings) = (None, held.voidings + 1);
+            held.lease = None;
+            held.voidings += 1;
         }
     }
 
