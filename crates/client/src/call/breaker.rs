@@ -79,8 +79,11 @@ impl Breaker {
     pub async fn pass(self: Arc<Self>, endpoint: &str, deadline: Instant) -> Result<Pass, AttemptError> {
         let arrived = Instant::now();
         let wait = (deadline.saturating_duration_since(arrived) / 2).min(WAIT_MAX);
+
+        // Create the pass before waiting, so that its drop takes a refused or cancelled call out of the count.
         self.0.lock().calls += 1;
         let mut pass = Pass { breaker: self.clone(), sent: None, slot: None };
+
         while pass.slot.is_none()
             && let Some(slots) = self.slots()
         {
@@ -91,6 +94,7 @@ impl Breaker {
                 slot = slots.acquire_owned() => pass.slot = slot.ok(),
             }
         }
+
         pass.sent = Some((Instant::now(), self.0.lock().responses));
         Ok(pass)
     }

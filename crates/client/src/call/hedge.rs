@@ -145,14 +145,14 @@ impl Client {
         }
     }
 
-    /// Runs beside the attempt `id`, and asks for a hedge once its member is silent.
+    /// Runs beside the attempt `id`, and asks for a hedge once its member is silent. Only a slow attempt calls `awaited`.
     pub(super) async fn supervise(
         &self,
         plan: &Plan,
         rpc: &dyn Rpc,
         race: &Race,
         id: u64,
-        mut awaited: Awaited,
+        awaited: impl FnOnce() -> Awaited,
     ) -> Infallible {
         let is_repeatable = plan.kind != Kind::Write || Mutant::HedgedWithoutSession.is_on();
         if !plan.may_hedge || !is_repeatable || self.inner.settings.retry_budget == Some(0) {
@@ -161,6 +161,8 @@ impl Client {
 
         // Nearly every attempt ends during this wait, and so costs only a timer.
         wait_awake(PATIENCE_MIN).await;
+
+        let mut awaited = awaited();
         while !self.has_room_for_hedge(plan, race) {
             sleep(awaited.since.elapsed()).await;
         }

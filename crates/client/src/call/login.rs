@@ -49,11 +49,14 @@ pub(crate) struct Token {
 
 impl Token {
     fn new(generation: u64, token: &Secret) -> Result<Token, Error> {
-        let value = format!("{BEARER}{}", token.expose()).parse::<AsciiMetadataValue>().ok();
-        let value = value.filter(|_| token.expose().bytes().all(|byte| byte.is_ascii_graphic()));
-        let why = "a token must be non-empty printable ASCII without spaces";
-        let value = value.filter(|_| !token.expose().is_empty()).ok_or_else(|| Error::Invalid(why.into()))?;
+        let text = token.expose();
+        let invalid = || Error::Invalid("a token must be non-empty printable ASCII without spaces".into());
+        if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(invalid());
+        }
+
         // Not marked as sensitive: header compression then sends it once per connection, not once per call.
+        let value = format!("{BEARER}{text}").parse().map_err(|_| invalid())?;
         Ok(Token { generation, value })
     }
 
@@ -136,6 +139,7 @@ impl Tokens {
             }
             None => Some(Current { token: Token::new(0, &credentials.secret)?, life: None }),
         };
+
         let account = Account {
             credentials,
             current,
@@ -157,13 +161,14 @@ impl Tokens {
     /// Returns whether a new attempt may succeed.
     pub fn discard_after(&self, error: &Error, endpoint: &str, token: Option<&Token>) -> bool {
         let (Tokens::Renewed(account), Some(token)) = (self, token) else { return false };
-        let can_overcome = self.can_overcome(error);
-        if can_overcome {
-            let mut account = account.lock();
-            account.refused_by = Some(endpoint.to_owned());
-            account.current.take_if(|current| current.token.generation == token.generation);
+        if !self.can_overcome(error) {
+            return false;
         }
-        can_overcome
+
+        let mut account = account.lock();
+        account.refused_by = Some(endpoint.to_owned());
+        account.current.take_if(|current| current.token.generation == token.generation);
+        true
     }
 
     /// Uses `password` from now on, if `user` is the client's own.
@@ -171,8 +176,9 @@ impl Tokens {
         let Tokens::Renewed(account) = self else { return };
         let mut account = account.lock();
         if account.credentials.user.as_deref() == Some(user) {
-            (account.credentials.secret, account.current, account.paused_until) =
-                (password.clone(), None, None);
+            account.credentials.secret = password.clone();
+            account.current = None;
+            account.paused_until = None;
         }
     }
 
@@ -188,11 +194,13 @@ impl Account {
     fn record(&mut self, login: Result<Issued, Error>) -> Result<Token, Error> {
         self.pending = None;
         self.logins += 1;
+
         let current = login.and_then(|login| match login {
             Some((token, life)) => Ok(Current { token: Token::new(self.logins, &token)?, life }),
             None => Ok(Current { token: Token::placeholder(self.logins), life: None }),
         });
         let current = current.inspect_err(|error| self.record_failure(error))?;
+
         self.refused = None;
         Ok(self.current.insert(current).token.clone())
     }
@@ -202,8 +210,13 @@ impl Account {
         if let Some(life) = self.current.as_mut().and_then(|current| current.life.as_mut()) {
             life.renewal = later;
         }
-        if error.refusal().is_some() && self.refused.replace(error.clone()).is_some() {
-            self.paused_until = Some(later);
+
+        // Only a repeated refusal pauses the logins.
+        if error.refusal().is_some() {
+            if self.refused.is_some() {
+                self.paused_until = Some(later);
+            }
+            self.refused = Some(error.clone());
         }
     }
 }
@@ -243,7 +256,9 @@ impl Client {
                 self.login(&mut account)?
             }
         };
-        timeout_at(deadline, login).await.map_err(|_| Error::deadline("a login"))?.map(Some)
+
+        let token = timeout_at(deadline, login).await.map_err(|_| Error::deadline("a login"))??;
+        Ok(Some(token))
     }
 
     /// Like [`Client::token_by`], but continues without a token if the cluster cannot serve a login. A member without
@@ -258,7 +273,9 @@ impl Client {
     /// The current token, unless it has expired. Starts its renewal when that is due.
     fn lasting_token(&self, account: &mut Account) -> Option<Token> {
         let Current { token, life } = account.current.as_ref()?;
-        let (token, Some(life)) = (token.clone(), *life) else { return Some(token.clone()) };
+        let token = token.clone();
+        let Some(life) = *life else { return Some(token) };
+
         let now = Instant::now();
         if now >= life.renewal {
             // The login continues in the background. This call still uses the current token.
@@ -273,10 +290,12 @@ impl Client {
         if let Some(refusal) = account.refused.as_ref().filter(|_| is_paused) {
             return Err(refusal.clone());
         }
+
         // A login whose runtime has shut down could not remove itself, so a finished one is ignored.
         if let Some(pending) = account.pending.as_ref().filter(|pending| pending.peek().is_none()) {
             return Ok(pending.clone());
         }
+
         let task = tokio::spawn(self.clone().run_login());
         let login = task.map(|ended| ended.unwrap_or_else(|_| Err(Error::deadline("a login"))));
         Ok(account.pending.insert(login.boxed().shared()).clone())
@@ -298,18 +317,22 @@ impl Client {
         let credentials = account.lock().credentials.clone();
         let reload =
             || timeout(self.login_time(), credentials.reloaded()).map(|secret| secret.ok().flatten());
+
         let Some(user) = &credentials.user else {
             // Another member may still accept the same token.
             let token = reload().await.unwrap_or_else(|| credentials.secret.clone());
             account.lock().credentials.secret = token.clone();
             return Ok(Some((token, None)));
         };
+
         let last = account.lock().current.as_ref().map(|current| current.token.clone());
         let first = account.lock().refused_by.take();
         let refusal = match self.request_token(user, &credentials.secret, last, first.clone()).await {
             Err(error) if error.refusal() == Some(Refusal::LoginFailed) => error,
             issued => return issued,
         };
+
+        // The password may have changed. Keep the reloaded one only after it has worked.
         let password = reload().await.ok_or(refusal)?;
         let issued = self.request_token(user, &password, None, first).await?;
         account.lock().credentials.secret = password;
@@ -329,6 +352,7 @@ impl Client {
         let sent = Instant::now();
         let options = CallOptions { timeout: Some(self.login_time()), ..CallOptions::default() };
         let plan = self.plan(Kind::Read, Route::Any, options)?.for_login(first_endpoint);
+
         let send = |to: Transport, mut request| {
             attach(last.as_ref(), &mut request);
             async move { services::auth(to.channel).login(request).await }
@@ -340,8 +364,11 @@ impl Client {
             Err(Error::Protocol(_)) => return Ok(None),
             Err(error) => return Err(error),
         };
+
         let v1::LoginResponse { header, token, ttl_ms } = answered.message;
         self.learn_term(&answered.endpoint, &answer::header(header)?)?;
+
+        // Count the token's life from before the request, because the answer may have been delayed.
         let ttl = Duration::from_millis(ttl_ms).min(retry::TIMEOUT_MAX);
         Ok(Some((token.into(), Some(Life { renewal: sent + ttl / 2, end: sent + ttl }))))
     }

@@ -105,6 +105,7 @@ impl Client {
         let request_id = options.request_id.unwrap_or_else(|| self.inner.settings.env.request_id());
         let deadline = Instant::now() + timeout.min(retry::TIMEOUT_MAX);
         let request_id = parse_request_id(&request_id)?;
+
         Ok(Plan {
             kind,
             route,
@@ -167,7 +168,7 @@ impl Client {
                 }
             };
 
-            let endpoint = connection.address.clone();
+            let endpoint = &connection.address;
             let began = Instant::now();
             // The attempt leaves part of the remaining time for the untried endpoints, but only for those that are
             // likely to work.
@@ -177,7 +178,7 @@ impl Client {
             let to = Transport { is_hedge, ..self.transport(&connection, began + time, token.as_ref()) };
 
             let id = race.begin(&connection);
-            let awaited = Awaited {
+            let awaited = || Awaited {
                 connection: connection.clone(),
                 token: token.clone(),
                 work: plan.work,
@@ -193,31 +194,32 @@ impl Client {
 
             let failure = match answer {
                 Ok(message) => {
-                    self.view().learn_answer(&endpoint, plan.work, began, Instant::now());
+                    self.view().learn_answer(endpoint, plan.work, began, Instant::now());
                     self.inner.budget.refund();
                     self.refresh_if_old();
-                    return Ok(Answered { endpoint, message });
+                    return Ok(Answered { endpoint: endpoint.clone(), message });
                 }
                 Err(failure) => failure,
             };
+
             // A refused token and a connection that had closed say nothing about the member, and the attempt had no
             // effect. It is therefore repeated without counting as a retry.
-            if self.inner.tokens.discard_after(failure.error(), &endpoint, token.as_ref())
+            if self.inner.tokens.discard_after(failure.error(), endpoint, token.as_ref())
                 && attempts.refused_tokens < LOGINS_MAX
             {
                 attempts.refused_tokens += 1;
-                attempts.tried.remove(&endpoint);
+                attempts.tried.remove(endpoint);
                 continue;
             }
             if connection.had_closed_before(failure.error())
                 && attempts.closed_connections < CLOSED_CONNECTIONS_MAX
             {
                 attempts.closed_connections += 1;
-                attempts.tried.remove(&endpoint);
+                attempts.tried.remove(endpoint);
                 continue;
             }
 
-            let failure = self.learn_from_failure(&endpoint, failure, began.elapsed(), time);
+            let failure = self.learn_from_failure(endpoint, failure, began.elapsed(), time);
             if is_hedge && race.is_idle() {
                 return Err(failure.into());
             }
@@ -254,25 +256,34 @@ impl Client {
     ) -> Result<(Arc<Connection>, Option<Token>), Error> {
         let token = if plan.is_login { Ok(None) } else { self.token_by(plan.deadline).await };
         // A failed login has already tried every endpoint, so they all count as tried in this round.
-        let token = token.inspect_err(|_| attempts.tried.extend(self.addresses(|_| true)))?;
-        Ok((self.reach(plan, attempts, token.as_ref()).await?, token))
+        if token.is_err() {
+            attempts.tried.extend(self.addresses(|_| true));
+        }
+        let token = token?;
+
+        let connection = self.reach(plan, attempts, token.as_ref()).await?;
+        Ok((connection, token))
     }
 
     /// Implements [`Client::call_member`].
     async fn run_at(&self, plan: &Plan, endpoint: &str, rpc: &dyn Rpc) -> Result<AnyAnswer, Error> {
         let mut token = self.token_if_available(Instant::now() + plan.remaining() / 2).await?;
-        let (mut may_reconnect, mut may_log_in) = (true, true);
+        let mut may_reconnect = true;
+        let mut may_log_in = true;
+
         loop {
             let connection = timeout_at(plan.deadline, self.dial(endpoint, token.as_ref()).outcome).await;
             let connection =
                 connection.map_err(|_| not_connected(endpoint, "no answer before the timeout"))??;
+
             let to = self.transport(&connection, plan.deadline, token.as_ref());
             match self.attempt(plan, &connection, to, rpc).await.map_err(Error::from) {
                 Err(error) if may_reconnect && connection.had_closed_before(&error) => may_reconnect = false,
                 Err(error)
                     if may_log_in && self.inner.tokens.discard_after(&error, endpoint, token.as_ref()) =>
                 {
-                    (token, may_log_in) = (self.token_by(plan.deadline).await?, false);
+                    token = self.token_by(plan.deadline).await?;
+                    may_log_in = false;
                 }
                 answer => return answer,
             }
@@ -320,19 +331,19 @@ impl Client {
             Ok(result) => result.map_err(|status| AttemptError::from_status(&status, endpoint, plan.kind)),
             Err(_) => Err(AttemptError::Silence(late(ANSWER_FROM, endpoint, plan.kind != Kind::Read))),
         };
+
         if let Err(failure) = &result {
             self.review_call(connection, plan, began, failure);
         }
-        match &result {
-            Err(AttemptError::Other(Error::Connection { .. }) | AttemptError::Silence(_)) => {}
-            _ => {
-                self.record(
-                    endpoint,
-                    if result.is_ok() { Observation::Served } else { Observation::Responded },
-                );
-                if let Some(pass) = pass {
-                    pass.record_response();
-                }
+
+        // A refusal is a response too: it shows that the member is alive.
+        let is_unanswered =
+            matches!(result, Err(AttemptError::Other(Error::Connection { .. }) | AttemptError::Silence(_)));
+        if !is_unanswered {
+            let observation = if result.is_ok() { Observation::Served } else { Observation::Responded };
+            self.record(endpoint, observation);
+            if let Some(pass) = pass {
+                pass.record_response();
             }
         }
         result
@@ -345,8 +356,11 @@ impl Client {
         plan: &Plan,
         attempts: &mut Attempts,
     ) -> Result<(String, Option<Arc<Connection>>), Error> {
-        let (now, mut view, tried) = (Instant::now(), self.view(), &mut attempts.tried);
+        let now = Instant::now();
+        let mut view = self.view();
+        let tried = &mut attempts.tried;
         let first = plan.first_endpoint.as_ref().filter(|_| attempts.failure.is_none());
+
         // The member list may have arrived since the last attempt.
         let mut excluded = plan.left_out(&view);
         excluded.extend(attempts.busy.iter().cloned());
@@ -354,6 +368,7 @@ impl Client {
         if first.is_none() && view.untried(plan.route, tried).next().is_none() {
             *tried = excluded;
         }
+
         let found = match first {
             Some(address) => Some(&*view.endpoint(address)),
             None => view.pick(plan.route, tried, now),
@@ -363,7 +378,9 @@ impl Client {
             return Err(no_endpoint(plan.route, attempts.failure.take().map(Error::from), &members));
         };
         tried.insert(endpoint.address.clone());
-        let (address, connection) = (endpoint.address.clone(), endpoint.connection().cloned());
+
+        let address = endpoint.address.clone();
+        let connection = endpoint.connection().cloned();
         // If neither this member nor the client knows a leader, another member may know one by now.
         let must_search =
             endpoint.state.is_leaderless(now) && plan.is_patient() && view.of_leader().next().is_none();
@@ -398,7 +415,9 @@ impl Client {
         attempts.tried.extend(plan.left_out(&self.view()));
         let others = self.view().untried(plan.route, &attempts.tried).count();
         attempts.last_round |= decision == Retry::EachMemberOnce;
-        let pause = match decision {
+
+        // Go straight to another member if one is left in this round. Otherwise back off, or give up.
+        let mut pause = match decision {
             Retry::OtherMember | Retry::EachMemberOnce if others > 0 => Duration::ZERO,
             Retry::After(minimum) => attempts.next_pause(self.jitter()).max(minimum),
             Retry::OtherMember if !attempts.last_round => {
@@ -409,18 +428,22 @@ impl Client {
             }
             _ => return Err(attempts.most_informative(failure).into()),
         };
-        let pause = match self.inner.budget.take() {
-            true => Some(pause),
-            false if self.inner.settings.retry_budget.is_some() => None,
-            false if plan.is_urgent => Some(pause),
-            false => Some(pause.max(retry::pause_without_budget(failure.error(), self.jitter()))),
-        };
+
+        // A spent budget ends the call if the application has set it. The default budget only slows the call down.
+        if !self.inner.budget.take() {
+            if self.inner.settings.retry_budget.is_some() {
+                return Err(attempts.most_informative(failure).into());
+            }
+            if !plan.is_urgent {
+                pause = pause.max(retry::pause_without_budget(failure.error(), self.jitter()));
+            }
+        }
+
         let failure = attempts.most_informative(failure);
-        let Some(pause) =
-            pause.filter(|pause| retry::has_time_for_another(plan.kind, *pause, plan.remaining()))
-        else {
+        if !retry::has_time_for_another(plan.kind, pause, plan.remaining()) {
             return Err(failure.into());
-        };
+        }
+
         tracing::debug!(request_id = ?plan.request_id, error = %failure.error(), ?pause, "retrying");
         attempts.failure = Some(failure);
         sleep(pause).await;

@@ -36,8 +36,11 @@ impl Client {
             if measured.is_some_and(|at| at.elapsed() < MEASURE_INTERVAL) {
                 return;
             }
-            measured.replace(Instant::now()).is_none()
+            let is_first = measured.is_none();
+            *measured = Some(Instant::now());
+            is_first
         };
+
         let has_result = CancellationToken::new();
         tokio::spawn(self.clone().measure(has_result.clone()));
         if is_first {
@@ -53,11 +56,14 @@ impl Client {
             // The nearest member may be a read replica that is not a configured endpoint. If the member list
             // is unavailable, only the known members are measured.
             let _ = self.members(probe_options()).await;
+
             let addresses = self.addresses(|_| true);
             let measure = async |address: String| {
                 let round_trip = self.round_trip(&address).await;
                 self.record(&address, Observation::RoundTrip(round_trip));
-                round_trip.inspect(|_| has_result.cancel());
+                if round_trip.is_some() {
+                    has_result.cancel();
+                }
             };
             join_all(addresses.into_iter().map(measure)).await;
             has_result.cancel();
@@ -71,6 +77,7 @@ impl Client {
         let plan = self.plan(Kind::Read, Route::Any, probe_options()).ok()?;
         let send =
             |to: Transport, request| async move { services::cluster(to.channel).members(request).await };
+
         let mut shortest = Duration::MAX;
         for _ in 0..PROBES {
             let sent = Instant::now();

@@ -98,17 +98,24 @@ impl Session {
     /// close it.
     fn end_if_unused(&self) -> bool {
         let mut state = self.state.lock();
-        state.open.is_empty() && !std::mem::replace(&mut state.ended, true)
+        if state.ended || !state.open.is_empty() {
+            return false;
+        }
+
+        state.ended = true;
+        true
     }
 
     /// Allocates `count` sequence numbers, and returns the first. `None` if the window is full or the session has ended.
     fn next_number(self: &Arc<Self>, count: u64) -> Option<SequenceNumber> {
         let mut state = self.state.lock();
-        let (seq, last) = (state.last + 1, state.last + count);
+        let seq = state.last + 1;
+        let last = state.last + count;
         let oldest = state.open.first().copied().unwrap_or(seq);
         if state.ended || last - oldest >= WINDOW {
             return None;
         }
+
         state.last = last;
         state.open.insert(seq);
         state.used = true;
@@ -152,6 +159,7 @@ impl Sessions {
     ) -> Result<SequenceNumber, Error> {
         loop {
             let session = self.current(owner, deadline).await?;
+
             // Register for notifications before checking the window, so that a write that finishes right
             // after the check still wakes this task.
             let closed = session.closed.notified();
@@ -163,6 +171,7 @@ impl Sessions {
             if !session.is_usable() {
                 continue;
             }
+
             let full = |_| Error::Overloaded {
                 what: "writes in progress in this client's session".to_owned(),
                 limit: WINDOW,
@@ -178,6 +187,7 @@ impl Sessions {
         if let Some(session) = current.as_ref().filter(|session| session.is_usable()) {
             return Ok(session.clone());
         }
+
         let session = Session::new(owner.open_session(deadline).await?);
         tokio::spawn(keep_alive(owner.upgrader(), session.clone()));
         *current = Some(session.clone());
@@ -206,9 +216,11 @@ impl Client {
         let timeout = Some(deadline.saturating_duration_since(Instant::now()));
         let options = CallOptions { timeout, ..CallOptions::default() };
         let plan = self.plan(Kind::IdempotentWrite, Route::Leader, options)?;
+
         let request = || v1::SessionOpenRequest { ttl_ms: TTL.as_millis() as u64 };
         let send = |to: Transport, request| async move { SessionClient::new(to.channel).open(request).await };
         let answered = self.call(&plan, request, send).await;
+
         match answered.and_then(|answered| lease::opened(answered.message)) {
             Ok(granted) => Ok(granted.id),
             // The outcome of opening the session is unknown, but the write itself was not sent.
@@ -238,6 +250,7 @@ impl Client {
         boxed(async move {
             let session = self.inner.sessions.0.lock().await.take();
             let Some(session) = session.filter(|session| session.is_usable()) else { return Ok(()) };
+
             session.end();
             match self.request_close(session.id, CallOptions::default()).await {
                 Ok(()) | Err(Error::LeaseNotFound(_)) => Ok(()),
@@ -260,15 +273,19 @@ impl Client {
 async fn keep_alive<O: SessionOwner>(owner: impl Fn() -> Option<O>, session: Arc<Session>) {
     let mut idle = 0;
     let options = CallOptions { timeout: Some(TTL / 6), ..CallOptions::default() };
+
     while session.is_usable() {
         sleep(TTL / 3).await;
         let Some(owner) = owner() else { return };
+
         let used = std::mem::take(&mut session.state.lock().used);
         idle = if used { 0 } else { idle + 1 };
         if idle >= IDLE_KEEP_ALIVES_MAX && session.end_if_unused() {
             let closed = owner.end_session(session.id, options).await;
-            return debug!(?closed, session = session.id, "closed an idle session");
+            debug!(?closed, session = session.id, "closed an idle session");
+            return;
         }
+
         match owner.keep_alive(session.id, options.clone()).await {
             Err(Error::LeaseNotFound(_)) => session.end(),
             Err(error) => debug!(%error, session = session.id, "cannot keep the session alive"),

@@ -80,8 +80,12 @@ impl Client {
     /// Resolves if `connection` is still being checked, and does not pass the check before the call's deadline.
     pub(super) async fn failed_check(&self, plan: &Plan, connection: &Connection) -> Error {
         let address = &connection.address;
-        let dial = plan.keeps_to_endpoints.then(|| self.view().endpoint(address).dial.clone());
-        let Some(dial) = dial.flatten() else { return pending().await };
+        if !plan.keeps_to_endpoints {
+            return pending().await;
+        }
+        let dial = self.view().endpoint(address).dial.clone();
+        let Some(dial) = dial else { return pending().await };
+
         match Box::pin(timeout_at(plan.deadline, dial.outcome)).await {
             Ok(Ok(_)) => pending().await,
             Ok(Err(error)) => error,
@@ -109,10 +113,12 @@ impl Client {
             asked: Instant::now(),
             fallback: None,
         };
+
         loop {
             let now = Instant::now();
             let observe = |target: &Target| target.observe(self.view().endpoint(&target.address), now);
             let states: Vec<_> = targets.iter().map(observe).collect();
+
             match decide(&search, &states, now) {
                 Step::Dial(index) => {
                     let target = &mut targets[index];
@@ -149,12 +155,19 @@ impl Client {
     async fn ask_for_leader(&self, targets: &[Target], states: &[TargetState], token: Option<&Token>) {
         let mut asked = stream::FuturesUnordered::new();
         for (target, state) in targets.iter().zip(states) {
-            if let (Some(Ok(connection)), true) = (target.outcome(), state.is_leaderless) {
+            if let Some(Ok(connection)) = target.outcome()
+                && state.is_leaderless
+            {
                 asked.push(async move { self.identify(connection, token).await.map(|()| &target.address) });
             }
         }
+
         let has_leader = |address: &str| !self.view().endpoint(address).state.is_leaderless(Instant::now());
-        while asked.next().await.is_some_and(|address| !address.is_ok_and(|address| has_leader(address))) {}
+        while let Some(answered) = asked.next().await {
+            if answered.is_ok_and(|address| has_leader(address)) {
+                return;
+            }
+        }
     }
 
     /// Returns the endpoints that suit the call: `best`, then the untried ones by rank, then the others.
@@ -162,6 +175,7 @@ impl Client {
         let ranked = self.view().ranked(plan.route, Instant::now());
         let target = |address| Target { is_tried: attempts.tried.contains(&address), address, dial: None };
         let mut targets: Vec<_> = ranked.into_iter().filter(|other| *other != best).map(target).collect();
+
         targets.retain(|target| !(attempts.last_round && target.is_tried));
         targets.retain(|target| !attempts.busy.contains(&target.address));
         targets.sort_by_key(|target| target.is_tried);
@@ -179,6 +193,7 @@ impl Client {
                 None if has_timed_out => self.view().endpoint(address).timeout_error(),
                 _ => continue,
             };
+
             let error = self.unless_stray(address, error);
             attempts.record_connect_error(&error);
             if !matches!(reported, Some(Error::WrongCluster(_))) {
@@ -208,12 +223,14 @@ impl Client {
         failure: &AttemptError,
     ) {
         let AttemptError::Silence(_) = failure else { return self.review(connection, failure.error()) };
+
         let mut view = self.view();
         let endpoint = view.endpoint(&connection.address);
         let now = Instant::now();
         // Reconnecting costs more than turning to another member, so it takes a longer silence.
         let is_silent =
             now - sent >= endpoint.state.patience_to_leave() * 2 && endpoint.state.silence(now) >= now - sent;
+
         // After a network outage, TCP's retransmission backoff can stall the old connection for seconds. A keep-alive
         // cannot wait that long, so it reconnects.
         if is_silent && (plan.is_urgent || endpoint.may_be_balancer()) {
@@ -242,6 +259,7 @@ impl Client {
             | Error::Deadline { .. } => true,
             _ => false,
         };
+
         let is_old = connection.opened.elapsed() >= CONNECTION_AGE_MIN;
         if is_unfit && is_old && self.view().endpoint(&connection.address).may_be_balancer() {
             self.disconnect(connection);

@@ -174,6 +174,7 @@ impl ClusterView {
         if let Some(index) = self.endpoints.iter().position(|endpoint| endpoint.address == address) {
             return &mut self.endpoints[index];
         }
+
         if self.endpoints.len() - self.listed().count() >= UNLISTED_MAX {
             self.endpoints.extract_if(.., |endpoint| endpoint.origin == Origin::Unlisted).next();
         }
@@ -213,9 +214,12 @@ impl ClusterView {
 
     /// How well the role of an endpoint's member suits `route`. 0 is best, and `None` means not at all.
     fn tier(&self, route: Route, endpoint: &Endpoint) -> Option<u8> {
+        if endpoint.origin == Origin::Unlisted {
+            return None;
+        }
+
         let is_leader = endpoint.member.is_some() && endpoint.member == self.leader;
         match (route, endpoint.member) {
-            _ if endpoint.origin == Origin::Unlisted => None,
             (Route::Any | Route::Nearest, _) => Some(0),
             (Route::Leader, _) => Some(u8::from(!is_leader)),
             (Route::Follower, None) => Some(1),
@@ -227,9 +231,13 @@ impl ClusterView {
 
     /// Ranks an endpoint. The lowest rank is tried first, and `None` means never.
     fn rank(&self, route: Route, index: usize, now: Instant) -> Option<Rank> {
-        let (endpoint @ Endpoint { state, .. }, count) = (&self.endpoints[index], self.endpoints.len());
-        let (is_for_leader, is_avoided) = (route == Route::Leader, state.is_avoided(now));
+        let count = self.endpoints.len();
+        let endpoint = &self.endpoints[index];
+        let state = &endpoint.state;
         let tier = self.tier(route, endpoint)?;
+
+        let is_for_leader = route == Route::Leader;
+        let is_avoided = state.is_avoided(now);
         let doubt = state.doubt(now);
         // A detour gains nothing if the leader responds.
         let is_detour_useful = is_for_leader && (tier > 0 || doubt == Doubt::Missing);
@@ -273,20 +281,24 @@ impl ClusterView {
     /// # Errors
     /// `WrongCluster`.
     pub fn learn_members(&mut self, address: &str, list: &v1::MembersResponse) -> Result<(), Error> {
+        // Check the cluster first, so that nothing is learned from the list of another one.
         let header = list.header.clone().unwrap_or_default();
         self.learn_cluster(address, header.cluster_id)?;
         self.learn_member(address, header.member_id);
+
         let owners = list.members.iter().filter(|member| member.client_addr == address);
         self.endpoint(address).is_direct = owners.map(|member| member.id).eq([header.member_id]);
         for member in list.members.iter().filter(|member| member.client_addr != address) {
             self.learn_advertised(member.id, &member.client_addr);
         }
+
         let is_member = |id| list.members.iter().any(|member| member.id == id);
         // Forget members only if the list is from the newest known term and includes its sender. A member
         // that has just joined, or has been removed, may have an outdated list.
         if is_member(header.member_id) && header.term >= self.term {
             self.unlist_advertised(|id| !is_member(id));
         }
+
         let leader = list.members.iter().find(|member| member.is_leader);
         self.learn_leader(header.term, leader.map(|member| member.id));
         Ok(())
@@ -301,10 +313,12 @@ impl ClusterView {
         if cluster == 0 {
             return Ok(());
         }
+
         let known = *self.cluster.get_or_insert(cluster);
         if cluster == known {
             return Ok(());
         }
+
         let why = format!("{address} belongs to cluster {cluster}, but this client uses cluster {known}");
         Err(Error::WrongCluster(why))
     }
@@ -333,6 +347,7 @@ impl ClusterView {
         if address.is_empty() || member == 0 {
             return;
         }
+
         // Earlier releases stored addresses as they were typed.
         let address = &*quorate_types::input::Address::tidy(address);
         if self.listed().all(|endpoint| endpoint.address != address) {
@@ -342,12 +357,14 @@ impl ClusterView {
             if self.listed().any(|endpoint| endpoint.member == Some(member) && works(endpoint)) {
                 return;
             }
+
             self.unlist_advertised(|id| id == member);
             if self.listed().filter(|endpoint| endpoint.is_advertised()).count() >= ADVERTISED_MAX {
                 return;
             }
             self.endpoint(address).origin = Origin::Advertised;
         }
+
         self.endpoint(address).member = Some(member);
     }
 
@@ -393,6 +410,7 @@ impl ClusterView {
             Error::Overloaded { retry_after, .. } => self.learn_backoff(*retry_after, now),
             _ => {}
         }
+
         // Discard the round-trip time after a retryable error. A partitioned or overloaded member responds to
         // probes quickly, and would otherwise remain the nearest even though it cannot serve reads.
         if retry::decide(Kind::Read, error) != Retry::Never {

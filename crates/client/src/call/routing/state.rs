@@ -180,8 +180,9 @@ impl EndpointState {
 
     fn go_down(&mut self, cause: Error, has_never_worked: bool, now: Instant) {
         let is_useless = has_never_worked || matches!(cause, Error::WrongCluster(_));
-        self.availability =
-            Availability::Down { until: now + if is_useless { USELESS_FOR } else { DOWN_FOR }, cause };
+        let period = if is_useless { USELESS_FOR } else { DOWN_FOR };
+
+        self.availability = Availability::Down { until: now + period, cause };
         self.round_trip = None;
         self.missing_since = None;
     }

@@ -85,6 +85,7 @@ pub(super) fn decide(search: &Search, targets: &[TargetState], now: Instant) -> 
 fn find_any(search: &Search, targets: &[TargetState], now: Instant) -> Step {
     let head_start = search.patience.min(search.deadline.duration_since(search.began) / 4);
     let has_alternative = targets[1..].iter().any(|it| it.has_connection && it.is_healthy && !it.is_tried);
+
     let mut is_pending = false;
     for (index, target) in targets.iter().enumerate() {
         match target.progress {
@@ -103,6 +104,7 @@ fn find_any(search: &Search, targets: &[TargetState], now: Instant) -> Step {
             Progress::Failed => {}
         }
     }
+
     // An endpoint that has refused the connection may come back before a pending dial completes. The search therefore
     // ends early, so that the call's next attempt dials that endpoint again.
     let has_failure = targets.iter().any(|target| target.progress == Progress::Failed);
@@ -121,7 +123,10 @@ fn time_for_healthy(search: &Search, now: Instant) -> Duration {
 
 /// Returns `None` if no healthy member can be expected before `until`.
 fn find_healthy(search: &Search, targets: &[TargetState], until: Instant, now: Instant) -> Option<Step> {
-    let (mut is_pending, mut leaderless, mut is_election) = (false, 0, search.is_patient);
+    let mut is_pending = false;
+    let mut leaderless = 0;
+    let mut is_election = search.is_patient;
+
     for (index, target) in targets.iter().enumerate().filter(|(_, it)| it.is_configured && !it.is_tried) {
         match target.progress {
             Progress::NotDialled if target.is_healthy => return Some(Step::Dial(index)),
@@ -135,13 +140,18 @@ fn find_healthy(search: &Search, targets: &[TargetState], until: Instant, now: I
             _ => is_election &= !target.has_connection || target.last_failed,
         }
     }
-    let next_ask = search.asked + ((search.asked - search.began) / 4).clamp(ASK_PAUSE_MIN, PAUSE_MAX);
-    match is_election && leaderless > 1 {
-        _ if now >= until => None,
-        true if now >= next_ask => Some(Step::Ask(until)),
-        true => Some(Step::Wait(next_ask.min(until))),
-        false => is_pending.then_some(Step::Wait(until)),
+
+    if now >= until {
+        return None;
     }
+    if !is_election || leaderless <= 1 {
+        return is_pending.then_some(Step::Wait(until));
+    }
+
+    // Several members have no leader, as in an election. Poll them, at growing intervals.
+    let pause = ((search.asked - search.began) / 4).clamp(ASK_PAUSE_MIN, PAUSE_MAX);
+    let next_ask = search.asked + pause;
+    if now >= next_ask { Some(Step::Ask(until)) } else { Some(Step::Wait(next_ask.min(until))) }
 }
 
 #[cfg(test)]
