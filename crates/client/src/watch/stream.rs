@@ -24,7 +24,7 @@ use crate::{
         Attempts,
         login::{Token, request_with},
         retry::Kind,
-        silence::{Awaited, Suspicion, Work, not_responding},
+        silence::{Awaited, Work, not_responding},
     },
     connection::{Connection, not_connected},
     pb::{
@@ -119,25 +119,18 @@ impl Client {
         token: Option<Token>,
     ) -> Result<Arc<MemberStream>, Error> {
         let limit = self.inner.settings.connect_timeout;
-        let (endpoint, cluster) = (&connection.address, self.view().cluster());
+        let endpoint = &connection.address;
+        let cluster = self.view().cluster();
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
         let mut service =
             WatchClient::new(connection.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX);
         let request = request_with(token.as_ref(), cluster, ReceiverStream::new(requests));
 
-        let awaited = Awaited {
-            connection: connection.clone(),
-            token: token.clone(),
-            work: Work::Watch,
-            since: Instant::now(),
-        };
+        let silence = self.until_watch_is_silent(connection, token.as_ref(), Instant::now());
         let opened = tokio::select! {
             biased;
             opened = timeout(limit, service.watch(request)) => opened,
-            suspicion = self.until_silent(awaited), if self.inner.has_several_endpoints => {
-                if let Some(suspicion) = suspicion {
-                    self.confirm_silence(suspicion);
-                }
+            () = silence, if self.inner.has_several_endpoints => {
                 self.disconnect(connection);
                 return Err(not_responding(endpoint));
             }
@@ -154,17 +147,31 @@ impl Client {
             self.disconnect(connection);
         }
         let responses = opened?.into_inner();
-        let (connection, opened) = (connection.clone(), Instant::now());
+
         let stream = Arc::new(MemberStream {
-            connection,
+            connection: connection.clone(),
             token,
-            opened,
+            opened: Instant::now(),
             requests: sender,
             watches: Mutex::default(),
             asked: Notify::new(),
         });
         tokio::spawn(receive(Arc::downgrade(&self.inner), stream.clone(), responses));
         Ok(stream)
+    }
+
+    /// Resolves when a member that has owed a watch stream a response `since` that time is silent, and records that.
+    async fn until_watch_is_silent(
+        &self,
+        connection: &Arc<Connection>,
+        token: Option<&Token>,
+        since: Instant,
+    ) {
+        let awaited =
+            Awaited { connection: connection.clone(), token: token.cloned(), work: Work::Watch, since };
+        if let Some(suspicion) = self.until_silent(awaited).await {
+            self.confirm_silence(suspicion);
+        }
     }
 }
 
@@ -181,12 +188,7 @@ async fn receive(
             biased;
             received = timeout(IDLE_INTERVAL, responses.message()) => received,
             () = &mut overtaken => return stream.end(&not_responding(&stream.connection.address)),
-            (client, suspicion) = stream.until_unanswered(&client) => {
-                if let Some(suspicion) = suspicion {
-                    client.confirm_silence(suspicion);
-                }
-                return stream.end(&not_responding(&stream.connection.address));
-            }
+            () = stream.until_unanswered(&client) => return stream.end(&not_responding(&stream.connection.address)),
         };
 
         match received {
@@ -242,7 +244,7 @@ impl MemberStream {
     }
 
     /// Resolves when the member owes this stream a response, and is silent.
-    async fn until_unanswered(&self, client: &Weak<Inner>) -> (Client, Option<Suspicion>) {
+    async fn until_unanswered(&self, client: &Weak<Inner>) {
         let since = loop {
             if let Some(asked_at) = self.watches.lock().asked_at {
                 break asked_at;
@@ -251,14 +253,7 @@ impl MemberStream {
         };
         let Some(client) = with_choice(client) else { return pending().await };
 
-        let awaited = Awaited {
-            connection: self.connection.clone(),
-            token: self.token.clone(),
-            work: Work::Watch,
-            since,
-        };
-        let suspicion = client.until_silent(awaited).await;
-        (client, suspicion)
+        client.until_watch_is_silent(&self.connection, self.token.as_ref(), since).await;
     }
 
     fn expect_response(&self) {

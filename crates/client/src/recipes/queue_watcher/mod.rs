@@ -18,13 +18,14 @@ mod wait;
 use bytes::Bytes;
 use futures::{StreamExt, TryFutureExt, future::BoxFuture};
 use quorate_types::{
-    CallOptions, Error, Header, KeyRange, LeaseId, LockKey, LockMode, Revision, Watch, mutant::Mutant,
+    CallOptions, Error, Guard, Header, KeyRange, LeaseId, LockKey, LockMode, Revision, Watch, mutant::Mutant,
 };
 use tokio::time::{Duration, Instant};
 
 use self::wait::{Behind, Next, Wait, Woken};
 use super::{
     backoff::{Backoff, retry},
+    holding::lock_lost,
     queue::{self, Awaited, Blocker, Entry, NEWEST_ENTRIES, Query, Queue},
 };
 use crate::{
@@ -214,11 +215,9 @@ impl QueueWatcher {
         Box::pin(async move {
             let lease = || self.api.time_to_live(self.entry.lease, None, CallOptions::default());
             match retry(&self.api, lease).await {
-                Ok(_) => Error::LockLost {
-                    owner_key: self.entry.key.clone(),
-                    token: self.entry.token,
-                    current_token: 0,
-                },
+                Ok(_) => {
+                    lock_lost(Guard { owner_key: self.entry.key.clone(), fencing_token: self.entry.token })
+                }
                 Err(error) => error,
             }
         })
