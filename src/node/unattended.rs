@@ -25,9 +25,15 @@ pub(super) fn spawn(work: impl Future<Output = ()> + Send + 'static, runtime: &H
 /// background, and its result is dropped.
 pub(super) async fn complete<T: Send + 'static>(work: BoxFuture<'static, T>) -> Option<T> {
     let mut running = Running { task: None, runtime: Handle::current() };
-    let ended = running.task.insert(tokio::spawn(work.in_current_span())).await;
+    let task = running.task.insert(tokio::spawn(work.in_current_span()));
+    let ended = task.await;
     running.task = None;
-    ended.map_err(|error| error.try_into_panic().map(resume_unwind)).ok()
+
+    match ended {
+        Ok(result) => Some(result),
+        Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+        Err(_) => None,
+    }
 }
 
 struct Running<T: Send + 'static> {

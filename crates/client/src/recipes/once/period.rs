@@ -44,7 +44,10 @@ impl Period {
 
     /// The length in months, if it is a sum of years and months.
     fn months(self) -> Option<i64> {
-        let (length, year, month) = (i64::from(self.seconds), YEAR.as_secs() as i64, MONTH.as_secs() as i64);
+        let length = i64::from(self.seconds);
+        let year = YEAR.as_secs() as i64;
+        let month = MONTH.as_secs() as i64;
+
         let years = (0..=length / year).find(|years| (length - years * year) % month == 0)?;
         Some(years * 12 + (length - years * year) / month)
     }
@@ -62,11 +65,17 @@ impl Period {
     /// The time from `time` until its period ends, rounded up to seconds. It is searched for, because months and
     /// local days differ in length.
     pub fn rest_after(self, time: DateTime<FixedOffset>) -> Duration {
-        let (mut inside, mut outside) = (0_i64, 2 * i64::from(self.seconds));
+        let mut inside = 0_i64;
+        let mut outside = 2 * i64::from(self.seconds);
+
         while outside - inside > 1 {
             let middle = inside.midpoint(outside);
             let later = (time + TimeDelta::seconds(middle)).with_timezone(&Local).fixed_offset();
-            *(if self.number_of(later) > self.number_of(time) { &mut outside } else { &mut inside }) = middle;
+            if self.number_of(later) > self.number_of(time) {
+                outside = middle;
+            } else {
+                inside = middle;
+            }
         }
         Duration::from_secs(outside.unsigned_abs())
     }
