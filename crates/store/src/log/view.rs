@@ -101,6 +101,12 @@ impl View {
         }
 
         self.state.apply(op);
+        debug_assert!(
+            self.pending
+                .back()
+                .is_none_or(|(_, newest)| Some(newest.at.index) == self.state.last.map(|at| at.index)),
+            "the pending entries must be the end of the log"
+        );
     }
 
     /// Drops the pending entries of all operations up to `number`, which the backend has committed.

@@ -128,6 +128,7 @@ impl StateMachine {
         if !Arc::ptr_eq(&batch.core, &core) || batch.base != old {
             return Err(Corruption::StaleBatch { begun: batch.base.applied, applied: old.applied });
         }
+        debug_assert_revisions(&batch);
 
         // Write to the engine first, because a reader fetches a record from there once the index has it.
         for record in &batch.changes {
@@ -226,6 +227,18 @@ impl StateMachine {
         let retired = std::mem::replace(&mut *core, new.shared.core());
         RetiredState { _core: retired }
     }
+}
+
+/// Asserts the order of revisions, on which reads of the past, watches and fencing tokens rely.
+fn debug_assert_revisions(batch: &ApplyBatch) {
+    let ApplyBatch { base, head, changes, .. } = batch;
+    debug_assert!(head.revision >= base.revision, "the revision must not decrease");
+    debug_assert!(head.compact_revision >= base.compact_revision, "a compaction must not be undone");
+    debug_assert!(head.compact_revision <= head.revision, "the newest revision must stay readable");
+
+    let is_new = |record: &Record| base.revision < record.meta.main && record.meta.main <= head.revision;
+    debug_assert!(changes.iter().all(is_new), "each record must have a revision of its batch");
+    debug_assert!(changes.is_sorted_by(|a, b| a.meta.id() < b.meta.id()), "record ids must increase");
 }
 
 /// Splits the changes of a batch at its sweeps. Yields each run of records with the sweep that follows it.

@@ -158,6 +158,7 @@ impl Queue {
     fn finish(&self, group: &Group, result: io::Result<()>) -> Result<(), End> {
         let mut inner = self.inner.lock();
         inner.bytes -= group.ops.iter().map(payload_bytes).sum::<usize>();
+        debug_assert!(inner.failure().is_some() || inner.is_balanced(), "the counters must match the queue");
         self.space.notify_all();
 
         match result {
@@ -267,6 +268,16 @@ impl Inner {
     /// sync, so it waits for the next group.
     fn has_work(&self) -> bool {
         self.items.iter().any(|item| !matches!(item, Item::Op(LogOp::Committed(_))))
+    }
+
+    /// Whether the counters describe exactly the queued operations. They do while no group is being committed.
+    fn is_balanced(&self) -> bool {
+        let ops = self.items.iter().filter_map(|item| match item {
+            Item::Op(op) => Some(op),
+            Item::Done(_) => None,
+        });
+        let bytes: usize = ops.clone().map(payload_bytes).sum();
+        self.bytes == bytes && self.queued == self.taken + ops.count() as u64
     }
 
     fn failure(&self) -> Option<End> {

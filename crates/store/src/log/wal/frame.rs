@@ -95,6 +95,7 @@ pub fn encode(out: &mut Vec<u8>, number: u64, group: u64, body: &[u8]) -> io::Re
     out.extend_from_slice(&crc32fast::hash(body).to_be_bytes());
     let crc = crc32fast::hash(&out[start..]);
     out.extend_from_slice(&crc.to_be_bytes());
+    debug_assert_eq!(out.len() - start, HEADER_BYTES);
 
     out.extend_from_slice(body);
     out.resize(end, PADDING);

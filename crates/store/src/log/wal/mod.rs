@@ -207,6 +207,12 @@ impl OpenFrame {
 
     fn add_entry(&mut self, record: &Record) -> io::Result<()> {
         let index = record.at.index;
+        debug_assert!(
+            self.state.last.is_none_or(|last| last.index + 1 == index),
+            "entry {index} does not follow {:?}",
+            self.state.last
+        );
+
         let first = self.entries.map_or(index, |(first, _)| first);
         self.entries = Some((first, index));
         self.state.last = Some(record.at);
@@ -233,6 +239,8 @@ impl Writer {
 
         self.close_frame(index)?;
         self.sync()?;
+        debug_assert!(self.unwritten.is_empty(), "a sync must leave no frame unwritten");
+        debug_assert_eq!(self.frame.before, self.frame.state, "every operation must be in a closed frame");
 
         // Remove segments only now that the purge is durable. Otherwise recovery would miss their entries.
         if ops.iter().any(|op| matches!(op, LogOp::Purge(_))) {
@@ -295,6 +303,9 @@ impl Writer {
     }
 
     fn begin_segment(&mut self) -> io::Result<()> {
+        debug_assert_eq!(self.segments.current.used, 0, "the header must be the first frame of its segment");
+        debug_assert_eq!(self.group, self.next_frame, "the frames of earlier segments must be synced");
+
         let segment = self.segments.current.number;
         let header = SegmentHeader { segment, owner: Some(self.owner), state: self.frame.before };
         let body = frame::segment_header(&header);
@@ -367,6 +378,7 @@ impl Segments {
             Some(prepared) => prepared,
             None => Segment::create(&self.dir, number, self.sizes.next(self.current.size, needed))?,
         };
+        debug_assert_eq!(next.number, number, "segments must be consecutive");
 
         let full = mem::replace(&mut self.current, next);
         self.older.push_back(full);

@@ -116,6 +116,12 @@ impl Segment {
     }
 
     pub fn write(&mut self, frames: &[u8]) -> io::Result<()> {
+        debug_assert!(
+            self.used.is_multiple_of(SECTOR),
+            "a write must not touch the sector of an earlier frame"
+        );
+        debug_assert!(frames.len() <= self.free(), "a segment must not grow");
+
         self.file.write_all_at(frames, self.used as u64)?;
         self.used += frames.len();
         Ok(())

@@ -93,6 +93,11 @@ impl Buffer {
         }
     }
 
+    /// Whether `bytes` is the size of all memtables.
+    fn is_balanced(&self) -> bool {
+        self.bytes == self.oldest_first().map(|memtable| memtable.bytes).sum::<usize>()
+    }
+
     fn check(&self) -> Result<(), EngineError> {
         self.failure.as_ref().map_or(Ok(()), |failure| Err(failure.duplicate()))
     }
@@ -171,8 +176,10 @@ impl Shared {
 
             // Drop the memtable only now that the engine has its pairs, so that readers always find them.
             let mut buffer = self.buffer.lock();
+            debug_assert!(Arc::ptr_eq(&buffer.immutable[0], &memtable), "memtables must be written in order");
             buffer.immutable.pop_front();
             buffer.bytes -= memtable.bytes;
+            debug_assert!(buffer.is_balanced());
             self.is_overfull.store(buffer.bytes > BUFFER_BYTES_MAX, Relaxed);
             self.changed.notify_all();
         }
@@ -249,6 +256,7 @@ impl Engine for WriteBuffer {
         for (key, value) in batch.ops() {
             buffer.active.pairs.extend(value.clone().map(|value| (key.clone(), value)));
         }
+        debug_assert!(buffer.is_balanced());
 
         // The writer has to wake for a full memtable, and for the first batch, which starts its delay.
         let is_full = buffer.active.bytes >= MEMTABLE_BYTES;
