@@ -45,6 +45,7 @@ impl EntryCache {
         while self.entries.back().is_some_and(|entry| Some(entry.log_id.index()) > last) {
             self.bytes -= self.entries.pop_back().as_ref().map_or(0, weight);
         }
+        debug_assert_eq!(self.entries.is_empty(), self.bytes == 0, "the size must match the entries");
     }
 
     /// Removes the entries up to and including `upto`.
@@ -69,6 +70,7 @@ impl EntryCache {
             if entry.log_id.index() >= range.end || (bytes >= bytes_max && !found.is_empty()) {
                 break;
             }
+            debug_assert_eq!(entry.log_id.index(), range.start + found.len() as u64, "the cache has a gap");
             bytes += weight(entry);
             found.push(entry.clone());
         }
@@ -77,6 +79,7 @@ impl EntryCache {
 
     fn pop_front(&mut self) {
         self.bytes -= self.entries.pop_front().as_ref().map_or(0, weight);
+        debug_assert_eq!(self.entries.is_empty(), self.bytes == 0, "the size must match the entries");
     }
 
     fn clear(&mut self) {

@@ -44,6 +44,10 @@ impl Unsynced {
 
         let progress = self.progress.clone();
         Box::new(move |result| {
+            debug_assert!(
+                result.is_err() || progress.borrow().synced < number,
+                "appends must be synced in order"
+            );
             progress.send_modify(|progress| match &result {
                 Ok(()) => progress.synced = number,
                 Err(error) => progress.failed = Some((error.kind(), error.to_string().into())),

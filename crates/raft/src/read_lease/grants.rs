@@ -224,6 +224,7 @@ impl ReadLeases {
             let changed = self.grants_changed.notified();
             let now = self.env.now();
             let Some(until) = blocked_until(&mut self.grants.lock(), now) else { return };
+            debug_assert!(now < until, "a grant that has ended must not block");
 
             let _ = timeout(to_machine_time(until.since(now)), changed).await;
         }

@@ -94,6 +94,11 @@ impl ReadLeases {
 
     /// Holds the lease that answers a request, unless leases were voided in the meantime.
     pub fn hold(&self, Request { source, began, voidings }: Request, terms: Lease) {
+        debug_assert!(
+            source == LeaseOrigin::Quorum || !terms.is_lendable,
+            "a borrowed lease must not be lent on"
+        );
+
         let mut held = self.held.write();
         self.report(Event::Answered(source, terms));
         if held.voidings == voidings {
