@@ -129,6 +129,10 @@ impl SequenceNumber {
     /// some of them.
     pub fn for_attempt(&self) -> SessionSeq {
         let oldest = self.session.state.lock().open.first().copied();
+        debug_assert!(
+            oldest.is_some_and(|oldest| oldest <= self.seq),
+            "a write in flight must not be acknowledged"
+        );
         SessionSeq { id: self.session.id, seq: self.seq, ack_below: oldest.unwrap_or(self.seq) }
     }
 

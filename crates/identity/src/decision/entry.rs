@@ -149,6 +149,8 @@ impl Record {
 
     /// The settings may not list the members that have joined later. Those keep calling, though.
     fn bootstrap_unless_called(&self, cluster_id: Option<ClusterId>) -> Step {
+        debug_assert!(self.data().is_none(), "a member with data must never found a cluster");
+
         let refusal = match self.directory {
             Directory::Vacant { enrolled_in: None, .. } => self.calls.last.map(IdentityRefusal::LostData),
             // Restored data expects calls from the remains of its former cluster.

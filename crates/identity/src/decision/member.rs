@@ -14,6 +14,10 @@ impl Record {
         }
 
         let sides = self.rivals_and_own(data);
+        debug_assert!(
+            sides.iter().any(|side| side.cluster_id == data.cluster_id),
+            "without its own side, a member would overlook a single rival"
+        );
         if sides.len() <= 1 {
             return Step::Serve(self.other_history(data));
         }

@@ -92,6 +92,11 @@ impl Side {
 
 /// Returns the cluster that outranks all others, and the strongest reason for that. A single cluster needs no reason.
 pub fn winner(sides: &[Side]) -> Option<(&Side, Option<Precedence>)> {
+    debug_assert!(
+        sides.is_sorted_by(|a, b| a.cluster_id < b.cluster_id),
+        "each cluster must appear once, in the order of the ids"
+    );
+
     sides.iter().find_map(|side| {
         let others = sides.iter().filter(|other| other.cluster_id != side.cluster_id);
         let reasons: Option<Vec<_>> = others.map(|other| side.outranks(other)).collect();
