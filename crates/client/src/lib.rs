@@ -163,6 +163,7 @@ pub struct ClientBuilder {
     connect_timeout: Duration,
     retry_budget: Option<u32>,
     sessions: bool,
+    is_confined: bool,
     pipeline_above: usize,
     tls: Option<Tls>,
     credentials: Option<Credentials>,
@@ -186,6 +187,7 @@ impl ClientBuilder {
             connect_timeout: Duration::from_secs(1),
             retry_budget: None,
             sessions: true,
+            is_confined: false,
             pipeline_above: 32,
             tls: None,
             credentials: None,
@@ -282,6 +284,14 @@ impl ClientBuilder {
         self
     }
 
+    /// Tells the client that it can reach only the member at its one endpoint. The Python package uses this for the
+    /// workers that share a member.
+    #[doc(hidden)]
+    pub fn confined(mut self) -> ClientBuilder {
+        self.is_confined = true;
+        self
+    }
+
     /// Builds the client. It connects when it is first used.
     ///
     /// # Errors
@@ -323,7 +333,7 @@ impl ClientBuilder {
             kv_calls: Arc::default(),
             has_several_endpoints: unique.len() > 1,
             found_silent: Arc::default(),
-            view: Mutex::new(ClusterView::new(unique, start)),
+            view: Mutex::new(ClusterView::new(unique, start).confined(self.is_confined)),
             refreshed: Mutex::new(Instant::now()),
             measured: Mutex::default(),
             settings: self,

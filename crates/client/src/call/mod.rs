@@ -20,7 +20,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use quorate_types::{CallOptions, Consistency, Error, NodeId, Route};
+use quorate_types::{CallOptions, Consistency, Error, Level, NodeId, Route};
 use tokio::{
     task::coop::cooperative,
     time::{Instant, sleep, timeout_at},
@@ -62,6 +62,8 @@ pub(super) struct Plan {
     is_login: bool,
     /// Whether the call leaves out advertised addresses while a configured endpoint responds.
     pub keeps_to_endpoints: bool,
+    /// Whether the call ends if its member has the wrong role, because the client can reach no other member.
+    ends_at_wrong_role: bool,
     /// If set, the first attempt goes to this endpoint, whatever the route is.
     first_endpoint: Option<String>,
     request_id: AsciiMetadataValue,
@@ -115,6 +117,7 @@ impl Client {
             is_urgent: false,
             is_login: false,
             keeps_to_endpoints: false,
+            ends_at_wrong_role: false,
             first_endpoint: None,
             request_id,
         })
@@ -127,7 +130,9 @@ impl Client {
         is_large: bool,
         options: CallOptions,
     ) -> Result<Plan, Error> {
+        let needs_role = consistency.route != Route::Any || consistency.level == Level::LeaderLocal;
         Ok(Plan {
+            ends_at_wrong_role: needs_role && self.inner.settings.is_confined,
             work: Work::of_read(consistency.level, is_large),
             may_hedge: consistency.route == Route::Any && self.inner.has_several_endpoints,
             ..self.plan(Kind::Read, route_of_read(consistency), options)?
@@ -411,6 +416,14 @@ impl Client {
         failure: AttemptError,
         waited: Duration,
     ) -> Result<(), Error> {
+        // A member that knows no leader may be about to become one.
+        if let Error::NotLeader { leader: Some(_) } | Error::WrongRoute { leader: Some(_), .. } =
+            failure.error()
+            && plan.ends_at_wrong_role
+        {
+            return Err(failure.into());
+        }
+
         let decision = failure.retry(plan.kind);
         attempts.tried.extend(plan.left_out(&self.view()));
         let others = self.view().untried(plan.route, &attempts.tried).count();

@@ -68,6 +68,8 @@ struct Rank {
 #[derive(Debug, Default)]
 pub(crate) struct ClusterView {
     endpoints: Vec<Endpoint>,
+    /// Whether advertised addresses are ignored, because the client cannot use them.
+    is_confined: bool,
     /// The index of the next endpoint in round-robin order.
     next: usize,
     /// The newest revision in any response.
@@ -94,6 +96,10 @@ impl ClusterView {
         let configured = |address| Endpoint { address, origin: Origin::Configured, ..Endpoint::default() };
         let endpoints = addresses.into_iter().map(configured).collect();
         ClusterView { endpoints, next: start, ..ClusterView::default() }
+    }
+
+    pub fn confined(self, is_confined: bool) -> ClusterView {
+        ClusterView { is_confined, ..self }
     }
 
     pub fn revision(&self) -> u64 {
@@ -344,7 +350,7 @@ impl ClusterView {
 
     /// Records the client address that `member` advertises.
     fn learn_advertised(&mut self, member: NodeId, address: &str) {
-        if address.is_empty() || member == 0 {
+        if self.is_confined || address.is_empty() || member == 0 {
             return;
         }
 
