@@ -24,8 +24,10 @@ impl Reads {
     ///
     /// A read that would have to wait asks the leader instead: the entry that it lacks may never be committed.
     pub fn local_read_index(&self, level: Level) -> Option<u64> {
-        let trusts_clocks = matches!(level, Level::Lease | Level::LeaseOrIndex);
-        trusts_clocks.then(|| self.read_leases.read_index(|index| self.applied.has(index)))?
+        if !matches!(level, Level::Lease | Level::LeaseOrIndex) {
+            return None;
+        }
+        self.read_leases.read_index(|index| self.applied.has(index))
     }
 
     /// Returns the lease that follows from a round, if this member is the leader that the round has confirmed.
@@ -35,13 +37,19 @@ impl Reads {
         let current = self.raft.with_raft_state(|state| {
             (*state.vote_ref(), state.membership_state.effective().membership().get_joint_config().clone())
         });
-        let ((vote, voters), me) = (current.await.ok()?, self.base.config.id);
+        let (vote, voters) = current.await.ok()?;
+        let me = self.base.config.id;
+
         // As in `confirm_by_lease`, a leader that is losing its vote has no lease.
         let keeps_vote = voters.iter().all(|voters| voters.contains(&me));
+        if vote != Vote::new_committed(confirmed.term, me) || !keeps_vote {
+            return None;
+        }
+
         // Lend the lease only outside joint consensus, and only if there are several voters. A sole voter commits
         // without waiting for the borrowers of its lease, and joint consensus may end with a sole voter.
         let is_lendable = matches!(&voters[..], [only] if only.len() > 1 || Mutant::SoleVoterGrants.is_on());
-        (vote == Vote::new_committed(confirmed.term, me) && keeps_vote).then(|| Lease {
+        Some(Lease {
             floor: Position { term: confirmed.term, index: confirmed.index },
             duration: self.read_index.lease.duration(&self.base.config),
             is_lendable,
@@ -51,18 +59,21 @@ impl Reads {
     /// Asks the leader for a grant. If there is none, for example because the leader runs a release without local
     /// reads, this member's reads ask the leader.
     async fn borrow_from(&self, leader: NodeId, peer: &Peer) -> Option<()> {
+        // Begin the request before reading the vote, so that any later vote voids the grant.
         let request = self.read_leases.ask(LeaseOrigin::Leader);
         let term = self.log.term_of_vote_for(leader)?;
+
         let mut client = self.peer_clients.to(leader, &peer.peer_addr).ok()?;
         let asked = async { Ok(client.borrow_lease(BorrowRequest { term }).await) };
         let answer =
             timeout(self.base.config.election_timeout_max, self.leadership.await_leader(leader, asked)).await;
         let grant = answer.ok()?.ok().filter(|grant| grant.duration_us > 0)?;
+
         // The leader may still count acknowledgements from before this member restarted. All of them are in the log.
         let index = grant.floor.max(self.log.last().map_or(0, |last| last.index));
         let duration = Duration::from_micros(grant.duration_us).min(self.base.config.election_timeout_max);
-        self.read_leases
-            .hold(request, Lease { floor: Position { term, index }, duration, is_lendable: false });
+        let lease = Lease { floor: Position { term, index }, duration, is_lendable: false };
+        self.read_leases.hold(request, lease);
         Some(())
     }
 
@@ -86,6 +97,7 @@ pub async fn keep_lease(reads: Arc<Reads>) -> Infallible {
             Leader::Other(id, peer) => _ = reads.borrow_from(id, &peer).await,
             Leader::Unknown => {}
         }
+
         // The leader's timeouts, and so its lease, may be much shorter than this member's.
         let in_time =
             reads.read_leases.borrowed_for().map_or(Duration::MAX, |rest| (rest / 3).max(PAUSE_MIN));

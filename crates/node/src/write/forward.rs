@@ -24,8 +24,10 @@ impl Writes {
     pub async fn propose_forwarded(&self, encoded: Bytes, mut call: Call) -> Result<Applied, Error> {
         let proposal = Proposal::forwarded(&encoded)?;
         state::validate_command(proposal.command(), &self.base.config.limits)?;
+
         call.caller = proposal.command().caller.clone();
         call.permit = Some(self.admission.write(&call)?.held());
+
         self.leadership.check_is_leader()?;
         call.check_time("the write to be proposed")?;
         Ok(self.propose_here(proposal, &call).await?)
@@ -41,17 +43,20 @@ impl Writes {
     ) -> Result<Applied, Attempt> {
         let client = self.peer_clients.to(id, &peer.peer_addr);
         let mut client = client.map_err(|why| Attempt::NotAppended(Error::Protocol(why)))?;
+
         debug!(request_id = %call.request_id, leader = id, "forwarding to the leader");
         let request = ProposeRequest { command: proposal.encoded(), client: call.origin.client() };
         let mut span = self.base.tracer.child("forward");
         span.set_kind(Kind::Client);
         span.set("quorate.leader", id);
         let sent = trace::within(span.context(), client.propose(request, &call.request_id, call.left()));
+
         let is_quick =
             proposal.size() <= SMALL_WRITE_BYTES && !self.state.is_expensive(&proposal.command().op);
         // A slow write may still get its answer. Giving that up costs nothing if a session lets the caller repeat it.
         let has_session = proposal.command().session.is_some();
         let may_abandon = is_quick || has_session;
+
         // A leader that hands over still answers the writes that it has. One that is paused or cut off does not.
         let abandoned = async {
             let timeouts = self.leadership.timeouts();
@@ -59,12 +64,16 @@ impl Writes {
             self.leadership.not_led_by(id).await;
             sleep(self.base.config.heartbeat).await;
         };
+
         let reply = tokio::select! {
             biased;
             reply = call.outcome("the leader's answer", sent) => reply.map_err(Attempt::Final)?,
             () = abandoned, if may_abandon => return Err(unknown(format!("member {id} was replaced as the leader before it answered"))),
         };
-        reply.inspect_err(|error| span.fail(error.reason())).map_err(|error| forward_failed(id, error))
+        if let Err(error) = &reply {
+            span.fail(error.reason());
+        }
+        reply.map_err(|error| forward_failed(id, error))
     }
 }
 

@@ -21,7 +21,7 @@ use quorate_raft::{
     peers::Peers,
     space::DiskSpace,
     state_machine::Applier,
-    types::{Proposal, Raft, Responder, Response, TypeConfig},
+    types::{Proposal, Raft, Responder, Response, Retained, TypeConfig},
 };
 use quorate_store::state::{Applied, Command, Operation, Outcome, StateReader};
 use quorate_telemetry::{debug, stages::Stage};
@@ -104,6 +104,37 @@ impl From<Attempt> for Error {
     }
 }
 
+/// What a proposal holds until Raft is done with it, even if its caller stops waiting. The fields are released from top
+/// to bottom, which is the reverse of the order in which they are taken.
+struct Held {
+    /// Tells the renewals and expiries of leases that the command is not applied yet.
+    tracked: Option<Tracked>,
+    /// The permit of a slow write or of a compaction.
+    slow_permit: Option<Retained>,
+    /// The permit with which the call was admitted.
+    write_permit: Option<Retained>,
+}
+
+impl Held {
+    /// Returns a second handle to the permits. They are released when both handles are gone.
+    fn permits(&self) -> Option<Retained> {
+        let permits = Held {
+            tracked: None,
+            slow_permit: self.slow_permit.clone(),
+            write_permit: self.write_permit.clone(),
+        };
+        permits.into_retained()
+    }
+
+    /// Converts this for Raft's responder. A plain write holds only its permit, and needs no allocation.
+    fn into_retained(self) -> Option<Retained> {
+        if self.tracked.is_none() && self.slow_permit.is_none() {
+            return self.write_permit;
+        }
+        Some(Arc::new(self))
+    }
+}
+
 impl Writes {
     /// Proposes a command at the leader, wherever it is. Waits for a new leader if there is none.
     pub async fn propose(&self, command: Command, call: &Call) -> Result<Applied, Error> {
@@ -113,6 +144,7 @@ impl Writes {
     /// Proposes a command at the leader. Tries again only while the command is certainly in no log.
     pub async fn propose_encoded(&self, proposal: &Proposal, call: &Call) -> Result<Applied, Error> {
         self.check_size(proposal)?;
+
         let mut search = self.leadership.search_leader(call);
         loop {
             call.check_time("the write to be proposed")?;
@@ -122,6 +154,7 @@ impl Writes {
                 Leader::Other(id, peer) => Box::pin(self.forward(id, &peer, proposal, call)).await,
                 Leader::Unknown => Err(Attempt::NotAppended(Error::NoLeader)),
             };
+
             match attempt {
                 Ok(applied) => return Ok(applied),
                 Err(Attempt::Final(error)) => return Err(error),
@@ -138,53 +171,66 @@ impl Writes {
 
     /// Proposes a command if this member is the leader.
     pub async fn propose_here(&self, proposal: Proposal, call: &Call) -> Result<Applied, Attempt> {
-        let mut held = call.permit.clone();
+        let mut held = Held { tracked: None, slow_permit: None, write_permit: call.permit.clone() };
         let op = &proposal.command().op;
-        let (is_expensive, mut tombstone_bytes) = (self.state.is_expensive(op), 0);
+
+        // Slow writes and compactions wait for a permit of their own, so that they cannot pile up in the log. The rare
+        // steps are boxed, so that they do not inflate the future of every write.
+        let is_expensive = self.state.is_expensive(op);
         if is_expensive || self.state.may_read_slowly(op) {
-            // The rare steps are boxed, so that they do not inflate the future of every write.
             let permit = Box::pin(self.admission.slow_write(call)).await.map_err(Attempt::Final)?;
-            held = Some(Arc::new((permit, held)));
-            if is_expensive {
-                tombstone_bytes = self.check_work(&proposal, held.clone()).await.map_err(Attempt::Final)?;
-                call.check_time("the write to be checked").map_err(Attempt::Final)?;
-            }
+            held.slow_permit = Some(Arc::new(permit));
         } else if matches!(op, Operation::Compact(_)) {
             let permit = Box::pin(self.admission.compaction(call)).await.map_err(Attempt::Final)?;
-            held = Some(Arc::new((permit, held)));
+            held.slow_permit = Some(Arc::new(permit));
         }
-        if let Some(tracked) = self.deadlines.unapplied.track(op) {
-            Box::pin(self.await_expiries(&tracked, call)).await.map_err(Attempt::Final)?;
-            held = Some(Arc::new((tracked, held)));
+
+        // Checking an expensive command is slow too, so it happens under that permit.
+        let mut tombstone_bytes = 0;
+        if is_expensive {
+            tombstone_bytes = self.check_work(&proposal, held.permits()).await.map_err(Attempt::Final)?;
+            call.check_time("the write to be checked").map_err(Attempt::Final)?;
         }
+
+        // Renewals and expiries of leases must know about some commands until those are applied.
+        held.tracked = self.deadlines.unapplied.track(op);
+        if let Some(tracked) = &held.tracked {
+            Box::pin(self.await_expiries(tracked, call)).await.map_err(Attempt::Final)?;
+        }
+
+        // Reserve disk space after those waits, so that a queued write does not keep it from others.
         let space = self.accept(&proposal, tombstone_bytes).map_err(Attempt::Final)?;
         let revoked = if let Operation::Revoke(lease) = proposal.command().op { Some(lease) } else { None };
+
+        // Once Raft has the proposal, it may be committed even if this call fails.
         debug!(request_id = %call.request_id, "proposing");
         let began = Instant::now();
         let span = self.base.tracer.child("propose");
         let proposal = proposal.traced(span.context());
-        let (responder, result) = Responder::new(held, space);
+        let (responder, result) = Responder::new(held.into_retained(), space);
         self.submit(proposal, responder, call).await?;
-        match self.await_result(result, call).await?.data {
-            Response::Applied(applied) => {
-                self.base.stages.record(Stage::Propose, began.elapsed());
-                if let Some(lease) = revoked {
-                    let ended = call.outcome("the lease's keys to be deleted", self.lease_ended(lease));
-                    Box::pin(ended).await.map_err(Attempt::Final)?;
-                }
-                Ok(applied)
-            }
-            Response::Internal => Err(Attempt::Final(Error::Protocol("a command returned no result".into()))),
+
+        let Response::Applied(applied) = self.await_result(result, call).await?.data else {
+            return Err(Attempt::Final(Error::Protocol("a command returned no result".into())));
+        };
+        self.base.stages.record(Stage::Propose, began.elapsed());
+
+        // The keys of a large lease are deleted in steps. Its revocation is answered only after the last one.
+        if let Some(lease) = revoked {
+            let ended = call.outcome("the lease's keys to be deleted", self.lease_ended(lease));
+            Box::pin(ended).await.map_err(Attempt::Final)?;
         }
+        Ok(applied)
     }
 
     /// Proposes a small internal command if this member is the leader. Returns the entry's term as soon as it is
     /// committed, even if a large command before it is still being applied.
     pub async fn commit_internal(&self, command: Command, call: &Call) -> Result<u64, Attempt> {
         let proposal = Proposal::new(command).map_err(|error| Attempt::Final(error.into()))?;
-        let (mut responder, result) =
-            Responder::new(None, self.accept(&proposal, 0).map_err(Attempt::NotAppended)?);
+        let space = self.accept(&proposal, 0).map_err(Attempt::NotAppended)?;
+        let (mut responder, result) = Responder::new(None, space);
         let committed = responder.committed();
+
         self.submit(proposal, responder, call).await?;
         tokio::select! {
             biased;
@@ -205,6 +251,7 @@ impl Writes {
             // After a refusal, the write would be repeated only a heartbeat later.
             Box::pin(self.leadership.first_quorum(self.base.config.heartbeat.min(call.left() / 2))).await;
         }
+
         let sent =
             call.within("Raft to accept the write", self.raft.client_write_ff(proposal, Some(responder)));
         sent.await.map_err(Attempt::Final)?.map_err(unknown)
@@ -216,10 +263,12 @@ impl Writes {
         result: oneshot::Receiver<Written>,
         call: &Call,
     ) -> Result<ClientWriteResponse<TypeConfig>, Attempt> {
-        let written = call.outcome("the write to be committed", self.health.unless_stuck(result)).await;
-        let written =
-            written.map_err(Attempt::Final)?.ok_or_else(|| unknown(self.leadership.sick_error()))?;
-        written.map_err(|_| unknown("Raft has stopped"))?.map_err(refused)
+        let waited = call.outcome("the write to be committed", self.health.unless_stuck(result)).await;
+        match waited.map_err(Attempt::Final)? {
+            Some(Ok(written)) => written.map_err(refused),
+            Some(Err(_)) => Err(unknown("Raft has stopped")),
+            None => Err(unknown(self.leadership.sick_error())),
+        }
     }
 
     /// Waits while a lease is ending. Whichever member leads deletes its keys in steps.

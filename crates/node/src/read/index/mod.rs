@@ -63,6 +63,7 @@ impl Reads {
             Proof::Quorum => (&self.read_index.by_quorum, "a quorum to confirm the leader"),
             Proof::Lease => (&self.read_index.by_lease, "the leader's lease"),
         };
+
         let mut search = self.leadership.search_leader(call);
         loop {
             match call.within(what, batcher.join(&call.request_id)).await? {
@@ -100,12 +101,14 @@ impl Reads {
         if !request_id.is_empty() {
             debug!(%request_id, leader, ?proof, "asking the leader for a read index");
         }
+
         let client = self.peer_clients.to(leader, &peer.peer_addr).map_err(Error::Protocol)?;
         let request = ReadIndexRequest {
             by_lease: proof == Proof::Lease,
             voted_term: self.log.term_of_vote_for(leader).unwrap_or(0),
             request_id: request_id.to_owned(),
         };
+
         let call = self.base.begin_internal(self.leadership.timeouts().give_up());
         let asked = call.within("the leader's read index", client.read_index(stream, request));
         match self.leadership.await_leader(leader, asked).await {
@@ -128,10 +131,12 @@ impl Reads {
         if !request_id.is_empty() {
             debug!(%request_id, by_lease, from, "received a read index request");
         }
+
         self.leadership.check_is_leader()?;
         if by_lease {
             return self.confirm_by_lease().await;
         }
+
         // When `from` sent the request, its latest vote was for this member, in `voted_term`. If the two
         // members form a quorum, no newer leader could have been elected by then, because a new leader needs
         // a vote from one of them. The request therefore proves as much as a round of heartbeats,
@@ -141,11 +146,13 @@ impl Reads {
             // openraft answers without waiting if it has heard from a quorum within the lease period, which
             // is almost always the case.
             let at_once = LinearizerOption::new(None, false).with_wait_timeout(Duration::ZERO);
-            match self.ask_raft(at_once, Error::NoQuorum).await {
-                Ok(read_index) if read_index.term == voted_term => return Ok(read_index),
-                _ => {}
+            if let Ok(read_index) = self.ask_raft(at_once, Error::NoQuorum).await
+                && read_index.term == voted_term
+            {
+                return Ok(read_index);
             }
         }
+
         self.read_index.by_quorum.join(&request_id).await
     }
 
@@ -166,10 +173,10 @@ impl Reads {
     /// Fails if this leader has not heard from a quorum for too long. Without this check, every read on a partitioned
     /// leader would wait until its deadline.
     fn check_not_cut_off(&self) -> Result<(), Error> {
-        match self.leadership.is_cut_off_for(self.leadership.timeouts().give_up()) {
-            true => Err(Error::NoQuorum),
-            false => Ok(()),
+        if self.leadership.is_cut_off_for(self.leadership.timeouts().give_up()) {
+            return Err(Error::NoQuorum);
         }
+        Ok(())
     }
 
     /// Confirms leadership from the lease, without sending any messages.
@@ -178,11 +185,14 @@ impl Reads {
         if lease.is_zero() {
             return Err(Error::LeaseExpired);
         }
+
         let within_lease = LinearizerOption::new(Some(lease), false).with_wait_timeout(Duration::ZERO);
         let id = self.ask_raft(within_lease, Error::LeaseExpired).await?;
+
         // A leader that is being demoted or removed must not use its lease. If only one voter remains, that
         // voter elects itself immediately, without waiting for the lease to expire.
         let keeps_vote = self.leadership.voters().iter().all(|voters| voters.contains(&self.base.config.id));
+
         // Check the duration again. While openraft was answering, it may have counted an acknowledgement that
         // carried a shorter promise, which shortens the lease.
         let still_valid = keeps_vote
