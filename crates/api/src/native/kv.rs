@@ -30,6 +30,7 @@ impl Handlers {
     ) -> Result<v1::RangeResponse, Error> {
         let range = Range::try_from(convert::required("query", request.query)?)?;
         let consistency = convert::consistency(request.consistency)?;
+
         let read = || async { self.node(call).range_with(range.clone(), consistency, call.options()?).await };
         let need = |answer: &RangeAnswer| MemoryNeed::of_pairs(&answer.result.kvs);
         Ok(read_in_turn(call, call.deadline(), read, need).await?.into())
@@ -66,6 +67,7 @@ impl Handlers {
         if txn.is_read_only() && options.session.is_none() {
             return self.read_only_txn(txn, options, call).await;
         }
+
         let answer = self.node(call).txn_with(txn, options).await?;
         check_written(call, txn_bytes(&answer.result))?;
         Ok(answer.into())
@@ -82,6 +84,7 @@ impl Handlers {
         let grant = convert::required("grant", request.grant)?;
         let (txn, options) = self.txn_of(convert::required("txn", request.txn)?, call)?;
         let grant_options = call.write_options(grant.write_options.clone())?;
+
         let answer = node.grant_and_txn(grant.into(), grant_options, txn, options).await?;
         check_written(call, txn_bytes(&answer.result))?;
         Ok(answer.into())
@@ -117,6 +120,7 @@ impl Handlers {
         let (WriteAnswer { header, result, write }, _) =
             self.node(call).transact(op, Consistency::default(), options).await?;
         admit_written(call, call.deadline(), MemoryNeed::of(&result)).await?;
+
         let build = |result| Ok(WriteAnswer { header, result: extract(result)?, write }.into());
         large::respond::<v1::KeyValue, _, _>(result, build, || {
             let call = call.clone();
@@ -154,13 +158,16 @@ impl Handlers {
         let keys = convert::required("keys", request.keys)?.try_into()?;
         let scan = Scan { keys, revision: request.revision, keys_only: request.keys_only };
         let consistency = convert::consistency(request.consistency)?;
+
         let ScanAnswer { header, evidence, chunks: mut pairs } =
             self.node(&call).scan(scan, consistency, call.options()?).await?;
+
         // The node has already read the first chunk, so charge it to the budget until the client takes it.
         let first = pairs.try_next().await?.unwrap_or_default();
         let waiting = bytes(&first);
         call.memory().try_hold(waiting)?;
         let pairs = stream::once(future::ready(Ok(first))).chain(pairs).boxed();
+
         let response = v1::ScanResponse { header: Some(header.into()), kvs: Vec::new(), evidence: None };
         let head = v1::ScanResponse { evidence: Some(evidence.into()), ..response.clone() };
         let chunks = stream::try_unfold((pairs, call, waiting), move |(mut pairs, call, waiting)| {

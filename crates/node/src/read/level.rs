@@ -24,12 +24,18 @@ impl Reads {
         check_consistency(consistency)?;
         self.check_route(consistency.route)?;
         let level = consistency.level;
-        let local_index = self.local_read_index(level);
-        if local_index.is_none() && !matches!(level, Level::Eventual | Level::LeaderLocal) {
+
+        // A read under this member's own lease has nothing to wait for: its read index is applied already.
+        if let Some(index) = self.local_read_index(level) {
+            return Ok(self.partial_evidence(level, Level::Lease, Mechanism::LeaderLease, Some(index)));
+        }
+
+        let needs_proof = !matches!(level, Level::Eventual | Level::LeaderLocal);
+        if needs_proof {
             self.leadership.check_is_fit_to_read(call)?;
         }
+
         let (level_served, mechanism, read_index) = match level {
-            _ if local_index.is_some() => (Level::Lease, Mechanism::LeaderLease, local_index),
             Level::Linearizable => {
                 let index = self.wait_for_read_index(Proof::Quorum, call).await?;
                 (level, Mechanism::ReadIndex, Some(index))
@@ -71,25 +77,35 @@ impl Reads {
                 (level, Mechanism::Local, None)
             }
         };
-        let role = self.leadership.role();
-        let waited = match level {
-            // These levels never wait, and reading the clock would double their cost.
-            Level::Eventual | Level::LeaderLocal => Waited::default(),
-            _ if local_index.is_some() => Waited::default(),
-            _ => self.catch_up(mechanism, read_index, call).await?,
-        };
-        Ok(Evidence {
-            level_asked: level,
+        let mut evidence = self.partial_evidence(level, level_served, mechanism, read_index);
+
+        // The levels without a proof have nothing to catch up with, and reading the clock would double their cost.
+        if needs_proof {
+            evidence.waited = self.catch_up(mechanism, read_index, call).await?;
+        }
+        Ok(evidence)
+    }
+
+    /// Returns the evidence of a proof, without the waits and without what is known only after the read.
+    fn partial_evidence(
+        &self,
+        level_asked: Level,
+        level_served: Level,
+        mechanism: Mechanism,
+        read_index: Option<u64>,
+    ) -> Evidence {
+        Evidence {
+            level_asked,
             level_served,
             mechanism,
             served_by: self.base.config.id,
-            role,
+            role: self.leadership.role(),
             leader_id: None,
             read_index,
             staleness_bound: None,
             leader_contact_age: None,
-            waited,
-        })
+            waited: Waited::default(),
+        }
     }
 
     /// Waits until the entry at `read_index` is applied, if there is one. Returns how long the call
@@ -110,6 +126,7 @@ impl Reads {
             // to obtain a read index, so report at least a microsecond.
             waited.quorum = waited.quorum.max(Duration::from_micros(1));
         }
+
         if let Some(index) = read_index {
             if !self.applied.has(index) {
                 let applied = Box::pin(self.health.unless_stuck(self.applied.wait_for(index, call))).await;
@@ -125,13 +142,17 @@ impl Reads {
     /// claims no staleness bound.
     pub fn evidence(&self, proof: Evidence, view: &View, at_revision: bool, call: &Call) -> Evidence {
         self.record_read(&proof, call);
-        let staleness_bound = match proof.read_index {
-            _ if at_revision => None,
-            Some(_) => Some(self.base.env.now().since(call.began)),
-            None => self.staleness(view),
+
+        let staleness_bound = if at_revision {
+            None
+        } else if proof.read_index.is_some() {
+            Some(self.base.env.now().since(call.began))
+        } else {
+            self.staleness(view)
         };
-        let (leader_id, leader_contact_age) =
-            (self.leadership.leader_id(), self.leadership.leader_contact_age());
+
+        let leader_id = self.leadership.leader_id();
+        let leader_contact_age = self.leadership.leader_contact_age();
         Evidence { leader_id, staleness_bound, leader_contact_age, ..proof }
     }
 
@@ -141,6 +162,7 @@ impl Reads {
         if self.staleness(&self.state.view()).is_some_and(|age| age <= max_age) {
             return Ok(());
         }
+
         let until = Instant::now() + self.base.config.staleness_interval.max(max_age).min(call.left());
         let refresh = async {
             let index = self.wait_for_read_index(Proof::Quorum, call).await?;
@@ -148,6 +170,7 @@ impl Reads {
         };
         // Ignore errors: the check below fails if the bound is still too old.
         let _ = timeout_at(until, refresh).await;
+
         match self.staleness(&self.state.view()) {
             Some(age) if age <= max_age => Ok(()),
             have => Err(Error::TooStale { have, want: max_age }),
@@ -170,6 +193,7 @@ impl Reads {
         if served {
             return Ok(());
         }
+
         Err(Error::WrongRoute {
             asked: route.to_string(),
             member: self.base.config.id,
@@ -201,6 +225,7 @@ impl Reads {
         if let Some(level) = Level::ALL.iter().position(is_asked) {
             self.base.measures.reads[level].record_time(took);
         }
+
         let mut span = self.base.tracer.child("read");
         span.backdate(took);
         span.set("quorate.level", proof.level_asked.name());

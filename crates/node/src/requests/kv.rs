@@ -27,10 +27,15 @@ impl KvApi for Node {
             state::validate_range(&range, self.limits())?;
             self.authorize(Need::Read(&range.keys), call.deadline).await?;
             let permit = node.admission.read_in_turn(&mut call).await?;
+
+            // Prove first, then read: the state only moves forward, so it is at least as new as the proof requires.
             let proof = node.reads.prove_level(consistency, &call).await?;
-            let at_revision = range.revision != 0;
             let (result, view) = node.reads.read_range(&range, &permit, &call).await?;
+
+            // The entries that were applied meanwhile may have revoked the permission.
             self.check(Need::Read(&range.keys))?;
+
+            let at_revision = range.revision != 0;
             let evidence = node.reads.evidence(proof, &view, at_revision, &call);
             Ok(RangeAnswer { header: node.header(call.request_id, &view), result, evidence })
         })

@@ -47,29 +47,39 @@ impl Node {
         mut options: CallOptions,
     ) -> Result<WriteAnswer<Outcome>, Error> {
         let node = &self.inner;
-        let (session, guards) = (options.session, mem::take(&mut options.guards));
+        let session = options.session;
+        let guards = mem::take(&mut options.guards);
         let mut call = self.enter(options).await?;
         let command =
             Command { request_id: call.request_id.clone(), session, guards, caller: self.caller.clone(), op };
+
+        // Validate first, so that an invalid request takes no permit.
         state::validate_command(&command, self.limits())?;
         call.permit = Some(node.admission.write_in_turn(&mut call).await?.held());
+
         let mut line = self.audited.as_ref().and_then(|audited| audited.command(&command));
         if let Some(line) = &mut line {
             Box::pin(self.foresee_effect(line, &command, &call)).await?;
         }
+
         let began = Instant::now();
         let pending = node.base.measures.begin_proposal();
-        let proposed = match needs_session(&command, &call) {
+        let proposed = if needs_session(&command, &call) {
             // Boxed so that it does not inflate the future of every client's write.
-            true => Box::pin(self.propose_once(command, &call)).await,
-            false => self.propose_patiently(command, &mut call).await,
+            Box::pin(self.propose_once(command, &call)).await
+        } else {
+            self.propose_patiently(command, &mut call).await
         };
         pending.end(&proposed);
+
+        // The audit log records a failure too, so it comes before the error is returned.
         if let Some(mut line) = line {
             line.applied(&proposed);
         }
         let Applied { outcome, revision, log_index, log_term, deduplicated } = proposed?;
         node.applied.record_acknowledged(revision);
+
+        // A client of etcd expects that the member which answers a write has applied it.
         if matches!(call.origin, Origin::EtcdClient(_))
             && !node.applied.has(log_index)
             && !node.health.is_sick()
@@ -78,6 +88,7 @@ impl Node {
             let _ = Box::pin(node.health.unless_stuck(node.applied.wait_for(log_index, &call))).await;
         }
         node.base.stages.record(Stage::Write, began.elapsed());
+
         if let Outcome::Refused(refusal) = outcome {
             return Err(refusal.into());
         }
@@ -125,6 +136,7 @@ impl Node {
         if may_change() {
             return Ok(());
         }
+
         line.set_may_change(false);
         let caught_up = self.inner.reads.catch_up_with_leader(call).await;
         match caught_up {

@@ -43,6 +43,7 @@ impl Writes {
         if bytes <= bytes_max {
             return Ok(());
         }
+
         let bytes = bytes - caller_bytes(&proposal.command().caller);
         if bytes <= bytes_max + proposal.command().op.end_bytes().min(UNCOUNTED_END_BYTES) {
             return Ok(());
@@ -68,13 +69,16 @@ impl Writes {
             // this check would reveal how many keys the ranges have.
             return Ok(0);
         }
+
         let may_refuse = command.session.is_none() && self.leadership.has_applied_earlier_terms();
-        let (state, proposal, rules) =
-            (self.state.clone(), proposal.clone(), self.members.rules().unwrap_or_default());
+        let state = self.state.clone();
+        let proposal = proposal.clone();
+        let rules = self.members.rules().unwrap_or_default();
         let checking = blocking(move || {
             let _held = held;
             state.forecast(rules, &proposal.command().op)
         });
+
         match checking.await.map_err(|panic| Error::Stopped(panic.to_string()))? {
             Forecast { refusal: Some(refusal), .. } if may_refuse => Err(refusal.into()),
             Forecast { tombstone_bytes, .. } => Ok(tombstone_bytes),
@@ -89,8 +93,10 @@ impl Writes {
         if op.puts_keys() {
             self.check_index()?;
         }
+
         let purpose = Purpose::of(proposal, || self.state.view());
         self.peers.check_space(purpose, || self.leadership.voters())?;
+
         // Entries that are still in flight may change the values that this command copies, so assume that
         // each value has the maximum size.
         let copied_bytes = op.copied_values().saturating_mul(self.base.config.limits.value_bytes_max);
