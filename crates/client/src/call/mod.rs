@@ -149,7 +149,8 @@ impl Client {
         }
     }
 
-    /// Makes one attempt after another. A hedge does so only while another attempt of the call is in flight.
+    /// Repeats a call until it succeeds, fails permanently or runs out of time. A hedge is a parallel run of this loop,
+    /// started when a member is silent. It retries only while another attempt of the call is in flight.
     async fn retry(
         &self,
         plan: &Plan,
@@ -189,6 +190,9 @@ impl Client {
                 work: plan.work,
                 since: began,
             };
+
+            // `failed_check` ends the attempt if the check of a new connection fails. `supervise` never returns: it
+            // only asks for a hedge if the member is silent.
             let answer = tokio::select! {
                 biased;
                 error = self.failed_check(plan, &connection) => Err(error.into()),

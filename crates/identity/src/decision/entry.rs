@@ -11,7 +11,8 @@ use super::{
 use crate::{Answer, Directory, IdentityRefusal, Record, Refused, Wait};
 
 impl Record {
-    /// A replica without data joins the cluster that serves on its list. Only if there is none does it found one.
+    /// Decides the next step of a replica without data. It joins the cluster that answers at the addresses in `peers`,
+    /// and may bootstrap one only if there is none. Each cluster that answers is a [`Side`].
     pub(super) fn step_of_vacant_replica(
         &self,
         enrolled_in: Option<ClusterId>,
@@ -27,18 +28,19 @@ impl Record {
             return self.step_without_cluster(left);
         }
 
-        // A stranger on the list does not keep this replica from the cluster that expects it.
+        // If a cluster expects a member at this replica's address, ignore the clusters that do not, unless they have
+        // a majority of `peers`.
         if sides.iter().any(Side::claims_this_member) {
             sides.retain(|side| side.claims_this_member() || side.has_majority());
         }
         let Some((side, _)) = winner(&sides) else { return Step::Wait(Wait::SeveralClusters(sides)) };
         let members: Vec<_> = side.addresses.iter().cloned().collect();
 
-        // If no member listed this replica, the listed ones could lose their disks and bootstrap a second cluster. And
-        // a mistyped address could lead it into a foreign cluster.
+        // Join only if a member has this replica in its own `peers`. Otherwise the members could lose their disks and
+        // bootstrap a second cluster without asking this replica, or a mistyped address could lead to a foreign cluster.
         let answers = || members.iter().flat_map(|address| self.answers_at(address));
 
-        // A process that is not ready beside members that are may have been removed, and its list is then outdated.
+        // If any member serves, trust only the lists of serving members. The others may have been removed.
         let is_any_serving = answers().any(|answer| answer.is_serving);
         let lists_this_replica =
             |it: &Answer| it.is_serving == is_any_serving && it.peers.contains(&self.settings.own);

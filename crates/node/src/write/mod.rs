@@ -185,14 +185,16 @@ impl Writes {
             held.slow_permit = Some(Arc::new(permit));
         }
 
-        // Checking an expensive command is slow too, so it happens under that permit.
+        // Refuse a command that is too much work before it reaches the log, and estimate the size of its tombstones.
+        // This check is slow too, so it runs under the permit.
         let mut tombstone_bytes = 0;
         if is_expensive {
             tombstone_bytes = self.check_work(&proposal, held.permits()).await.map_err(Attempt::Final)?;
             call.check_time("the write to be checked").map_err(Attempt::Final)?;
         }
 
-        // Renewals and expiries of leases must know about some commands until those are applied.
+        // A revocation, a change of permissions or a put on a lease can race with a lease's renewal or expiry. Track
+        // such a command until it is applied, and let an expiry that has already begun finish first.
         held.tracked = self.deadlines.unapplied.track(op);
         if let Some(tracked) = &held.tracked {
             Box::pin(self.await_expiries(tracked, call)).await.map_err(Attempt::Final)?;

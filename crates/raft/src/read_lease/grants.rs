@@ -79,7 +79,8 @@ impl ReadLeases {
 
         let began = self.env.now();
         self.wait(|grants, now| {
-            // A position that has passed once stays open, because the floor of every later grant covers it.
+            // The gate stays open for a position that has passed once. A follower that gets a grant later must apply
+            // that position before it serves a read.
             let is_open = position <= grants.passed || Mutant::GateOpen.is_on();
             if !is_open {
                 let closed_until = grants.last_end(now, |follower| follower.received < position);
@@ -134,11 +135,13 @@ impl ReadLeases {
         let now = self.env.now();
         let own = self.held.read().valid_at(now)?;
         let floor = own.terms.floor.max(grants.passed);
+
+        // `own.terms` are the conditions of the lease, and `term` is a Raft term. A lease is lent only within its term.
         if !own.terms.is_lendable || own.terms.floor.term != term || floor.term != term {
             return None;
         }
 
-        // A renewal never shortens the grant: if its answer is lost, the member goes on using the earlier one.
+        // A renewal never shortens the grant: if its answer is lost, the member continues to use the earlier one.
         let grant = &mut grants.followers.get_mut(&member)?.grant;
         let earlier = grant.unwrap_or(ReadGrant { ends: now, renewals: 0 });
         *grant = Some(ReadGrant { ends: earlier.ends.max(own.ends()), renewals: earlier.renewals + 1 });

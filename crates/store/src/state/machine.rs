@@ -130,20 +130,24 @@ impl StateMachine {
         }
         debug_assert_revisions(&batch);
 
-        // Write to the engine first, because a reader fetches a record from there once the index has it.
+        // `added` is a digest of all record ids, with which a restart detects lost records. It includes the
+        // tombstones of sweeps, which are large deletes.
         for record in &batch.changes {
             added.add(record.meta.id());
         }
         for id in batch.sweeps.iter().flat_map(Sweep::ids) {
             added.add(id);
         }
+
+        // Write to the engine first, because a reader fetches a record from there once the index has it.
         self.write_to_engine(&batch, added)?;
 
         // Index the records. Readers do not see them yet, because they read at the head's revision or below.
         let mut left_leases = Vec::new();
         let mut published = add_to_index(&core, &batch, &mut left_leases)?;
 
-        // A lease that was granted for one key's time to live is vacated if no key is left on it.
+        // A key with a time to live has a lease of its own. Of the leases that such keys have left, keep those that
+        // are now empty. They are reported as vacated.
         left_leases.retain(|&lease| {
             batch.leases.is_live(lease)
                 && batch.leases.get(lease).is_some_and(|it| ttl_lease::agrees_with(lease, it.ttl_ms))
@@ -166,7 +170,7 @@ impl StateMachine {
         published.remember_repeated_compactions(batch.repeated_compactions);
         drop(published);
 
-        // Build the report without the lock, so that readers do not wait for it.
+        // Build the result without the lock, so that readers do not wait for it. A sweep has too many events to list.
         let events = batch.sweeps.is_empty().then(|| batch.changes.into_iter().map(Event::new).collect());
         let vacated = left_leases.into_iter().map(|lease| LeaseChange::Vacated { lease });
         let leases = batch.lease_ops.iter().filter_map(LeaseChange::from_op).chain(vacated).collect();

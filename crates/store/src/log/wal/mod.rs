@@ -80,8 +80,10 @@ fn open_wal(dir: &Path, owner: Owner, sizes: Sizes) -> io::Result<(Wal, LogState
     let recovered = recover::recover(dir, owner, &watermark)?;
     let Recovered { state, index, segments: mut older, next_frame, lacks_owner, .. } = recovered;
 
-    // Later versions continue a segment of the first release, but they also raise the watermark.
+    // Quorate's first release wrote neither an owner nor a watermark. Check both, because a later release may have
+    // appended to a segment whose header has no owner.
     let is_of_first_release = lacks_owner && watermark.is_unset();
+
     // The oldest frame can begin with purged entries.
     let first_unpurged = state.purged.map_or(0, |at| at.index + 1);
     let first = index.first().map(|frame| frame.first.max(first_unpurged));
@@ -251,6 +253,7 @@ impl Writer {
         Ok(())
     }
 
+    /// Adds entries to the open frame, and begins a new frame when one does not fit. They are durable only after a sync.
     fn append(&mut self, records: &[Record], index: &RwLock<Index>) -> io::Result<()> {
         for record in records {
             if !self.frame.fits(record) {
@@ -327,7 +330,8 @@ impl Writer {
 
     /// Writes the closed frames, and waits until they are on disk.
     fn sync(&mut self) -> io::Result<()> {
-        if self.group >= self.next_frame {
+        let is_all_synced = self.group >= self.next_frame;
+        if is_all_synced {
             return Ok(());
         }
 

@@ -64,12 +64,14 @@ pub fn recover(dir: &Path, owner: Owner, watermark: &Watermark) -> io::Result<Re
     let mut segments =
         numbers.iter().map(|number| Segment::open(dir, *number)).collect::<io::Result<VecDeque<_>>>()?;
 
-    // A newer version may have changed more than the segments that it began.
+    // Check the format of every segment before replaying any. A newer release may also have written to older segments,
+    // and that must not be reported as damage.
     for segment in &segments {
         frame::refuse_newer(&segment.first_sector()?)?;
     }
 
-    // Replay the segments, oldest first. The newest is unused too if its first write was torn.
+    // Set aside the segments that were prepared but never written, and replay the rest, oldest first. If the first
+    // write to the newest one was torn, that segment also counts as unused.
     let mut recovered = Recovered { owner, ..Recovered::default() };
     let mut unused = take_unused(&mut segments)?;
     while let Some(mut segment) = segments.pop_front() {
