@@ -16,6 +16,7 @@ mod linux;
 mod listen_guard;
 #[cfg(target_os = "macos")]
 mod macos;
+mod owner;
 pub mod ports;
 mod process;
 
@@ -29,11 +30,12 @@ use self::linux as system;
 use self::macos as system;
 pub use self::{
     ctrl_c::CtrlC,
-    listen_guard::ListenGuard,
+    listen_guard::{InheritedPorts, ListenGuard},
+    owner::foreign_owner,
     process::Process,
     system::{
-        OWN_TERMINATING_SIGNALS, abstract_socket, act_as, adopt_orphans, anonymous_file_flags, boot_id,
-        descriptor_path, disable_huge_pages, disk_flushes, is_descriptor_path, is_signal_ignored,
+        OWN_TERMINATING_SIGNALS, Shortcut, abstract_socket, act_as, adopt_orphans, anonymous_file_flags,
+        boot_id, descriptor_path, disable_huge_pages, disk_flushes, is_descriptor_path, is_signal_ignored,
         open_descriptors, path_of_open_file, raise_descriptor_limit, sync_any, this_program, time_awake,
         time_since_boot, usable_memory,
     },

@@ -4,17 +4,23 @@
 //! meanwhile would leave its port in use, with nobody to answer.
 
 use std::{
-    io,
-    net::{Shutdown, TcpStream},
-    os::fd::AsFd,
+    io, mem,
+    net::{Shutdown, SocketAddr, TcpStream},
+    os::fd::{AsFd, BorrowedFd},
     process,
+    sync::{Mutex, PoisonError},
 };
+
+/// The addresses of this process's guarded listeners. Unlike that of `parking_lot`, this mutex has no global state that a
+/// fork could leave locked.
+static GUARDED: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());
 
 /// Makes a socket stop listening in all processes when it is dropped.
 #[derive(Debug)]
 pub struct ListenGuard {
     /// The standard library offers `shutdown` only on streams.
     socket: TcpStream,
+    address: SocketAddr,
     owner_pid: u32,
 }
 
@@ -24,7 +30,10 @@ impl ListenGuard {
     /// # Errors
     /// The process has no descriptor left.
     pub fn new(listener: &impl AsFd) -> io::Result<ListenGuard> {
-        Ok(ListenGuard { socket: listener.as_fd().try_clone_to_owned()?.into(), owner_pid: process::id() })
+        let socket = TcpStream::from(listener.as_fd().try_clone_to_owned()?);
+        let address = socket.local_addr()?;
+        GUARDED.lock().unwrap_or_else(PoisonError::into_inner).push(address);
+        Ok(ListenGuard { socket, address, owner_pid: process::id() })
     }
 }
 
@@ -32,9 +41,33 @@ impl Drop for ListenGuard {
     fn drop(&mut self) {
         // A forked child must not close its parent's port.
         if self.owner_pid == process::id() {
+            GUARDED.lock().unwrap_or_else(PoisonError::into_inner).retain(|other| *other != self.address);
             // If the system refuses, the port is free once every process has closed the socket.
             let _ = self.socket.shutdown(Shutdown::Read);
         }
+    }
+}
+
+/// The addresses on which the parent of a forked child had guarded listeners.
+#[derive(Debug)]
+pub struct InheritedPorts(Vec<SocketAddr>);
+
+impl InheritedPorts {
+    /// Returns the addresses to the first caller after a fork. There are none if the parent was just changing them.
+    pub fn take() -> InheritedPorts {
+        InheritedPorts(GUARDED.try_lock().map(|mut guarded| mem::take(&mut *guarded)).unwrap_or_default())
+    }
+
+    /// Whether `open` is one of these listeners, or a connection that one has accepted.
+    pub fn contains(&self, open: BorrowedFd<'_>) -> bool {
+        let Ok(socket) = open.try_clone_to_owned().map(TcpStream::from) else { return false };
+        // Only a TCP socket has the option `TCP_NODELAY`.
+        let (Ok(local), Ok(_)) = (socket.local_addr(), socket.nodelay()) else { return false };
+
+        self.0.iter().any(|bound| {
+            let is_wildcard = bound.ip().is_unspecified() && bound.is_ipv4() == local.is_ipv4();
+            bound.port() == local.port() && (is_wildcard || bound.ip() == local.ip())
+        })
     }
 }
 

@@ -75,3 +75,17 @@ fn a_descriptor_can_be_opened_by_its_path() -> io::Result<()> {
     assert!(open_descriptors() >= Some(5));
     Ok(())
 }
+
+#[test]
+fn a_shortcut_leads_to_a_socket_in_a_long_directory() {
+    use std::os::unix::net::{UnixListener, UnixStream};
+
+    let long = std::env::temp_dir().join(format!("{}-{}", "long".repeat(30), std::process::id()));
+    std::fs::create_dir(&long).unwrap();
+    let _listener = UnixListener::bind(Shortcut::to(&long).unwrap().path().join("socket")).unwrap();
+
+    let shortcut = Shortcut::to(&long).unwrap();
+    UnixStream::connect(shortcut.path().join("socket")).unwrap();
+    assert!(Shortcut::matches(&shortcut.path()) && !Shortcut::matches(&long));
+    std::fs::remove_dir_all(long).unwrap();
+}

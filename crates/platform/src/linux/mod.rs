@@ -2,6 +2,7 @@
 
 mod memory;
 mod process;
+mod shortcut;
 mod user;
 
 use std::{
@@ -24,6 +25,7 @@ use rustix::{
 
 pub use self::{
     memory::{disable_huge_pages, usable_memory},
+    shortcut::Shortcut,
     user::act_as,
 };
 use crate::read_clock;

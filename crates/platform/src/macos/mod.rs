@@ -1,6 +1,7 @@
 //! macOS.
 
 mod process;
+mod shortcut;
 
 use std::{
     env,
@@ -25,6 +26,8 @@ use rustix::{
     process::{Resource, Rlimit, Signal, getrlimit, setrlimit},
 };
 use sysinfo::{MemoryRefreshKind, System};
+
+pub use self::shortcut::Shortcut;
 
 const DESCRIPTORS: &str = "/dev/fd";
 
