@@ -14,7 +14,9 @@ use futures::{FutureExt, TryFutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use pyo3::prelude::*;
 
-use crate::{answers::Answer, arguments::Seconds, error::CallError, fork::ProcessLocal};
+use crate::{
+    answers::Answer, arguments::Seconds, error::CallError, exit::with_thread_locals, fork::ProcessLocal,
+};
 
 /// How often a blocked thread lets Python run its signal handlers.
 const SIGNAL_INTERVAL: Duration = Duration::from_millis(50);
@@ -41,7 +43,7 @@ impl Call {
         let slot = self.0.get()?;
         let pending = slot.lock().take();
         let mut pending = pending.ok_or(CallError::Closed)?;
-        match pending.poll_unpin(&mut Context::from_waker(waker)) {
+        match with_thread_locals(|| pending.poll_unpin(&mut Context::from_waker(waker))) {
             Poll::Ready(conversion) => Ok(Some((conversion?(py)?,))),
             Poll::Pending => {
                 *slot.lock() = Some(pending);

@@ -5,60 +5,45 @@
 
 use std::{
     io,
-    net::TcpStream,
     os::{fd::BorrowedFd, unix::net::UnixStream},
     path::{Path, PathBuf},
     sync::atomic::{AtomicBool, Ordering::SeqCst},
 };
 
 use quorate::{Config, node::WORKERS_SOCKET};
-use quorate_client::input::Address;
-use quorate_platform::{descriptors::let_go_after_fork, path_of_open_file};
+use quorate_platform::{InheritedPorts, Shortcut, descriptors::let_go_after_fork, path_of_open_file};
 
 /// What a member opens in its data directory. Other files there may be the program's.
 const OWN_FILES: [&str; 4] = ["LOCK", "log", "state", "snapshots"];
 
 /// It has no mutex, because a fork could leave one locked.
 pub struct Footprint {
-    pub config: Config,
-    ports: Vec<u16>,
+    data_dir: PathBuf,
     is_in_use: AtomicBool,
 }
 
 impl Footprint {
     /// `config` must have absolute paths.
     pub fn new(config: &Config) -> Footprint {
-        let advertised = config.advertised();
-        let listeners = [
-            if config.listen_peer.is_empty() { &advertised.peer } else { &config.listen_peer },
-            if config.listen_client.is_empty() { &advertised.client } else { &config.listen_client },
-            &config.listen_probes,
-        ];
-        let port_of = |address: &String| Some(Address::parse_listener(address).ok()?.port());
-        let ports = listeners.into_iter().filter_map(port_of).filter(|port| *port != 0).collect();
-        Footprint { config: config.clone(), ports, is_in_use: true.into() }
+        Footprint { data_dir: config.data_dir.clone(), is_in_use: true.into() }
     }
 
-    /// Notes that the member has stopped. The program may use its ports from now on.
+    /// Notes that the member has stopped. The program may use its files from now on.
     pub fn clear(&self) {
         self.is_in_use.store(false, SeqCst);
     }
 
     /// In a forked child, lets go of the member's descriptors.
     pub fn let_go(&self) -> io::Result<()> {
-        let (true, Ok(data_dir)) = (self.is_in_use.swap(false, SeqCst), self.config.data_dir.canonicalize())
-        else {
+        if !self.is_in_use.swap(false, SeqCst) {
             return Ok(());
-        };
-        let_go_after_fork(|open| {
-            is_own_file(open, &data_dir) || self.is_own_socket(open) || is_workers_socket(open)
-        })
-    }
+        }
 
-    /// Whether this is a listener of the member, or a connection that it has accepted.
-    fn is_own_socket(&self, open: BorrowedFd<'_>) -> bool {
-        let address = open.try_clone_to_owned().and_then(|copy| TcpStream::from(copy).local_addr());
-        address.is_ok_and(|address| self.ports.contains(&address.port()))
+        let ports = InheritedPorts::take();
+        let canonical = self.data_dir.canonicalize().unwrap_or_else(|_| self.data_dir.clone());
+        let_go_after_fork(|open| {
+            is_own_file(open, &canonical) || ports.contains(open) || is_workers_socket(open, &self.data_dir)
+        })
     }
 }
 
@@ -69,7 +54,11 @@ fn is_own_file(open: BorrowedFd<'_>, data_dir: &Path) -> bool {
     path_of_open_file(open).is_ok_and(is_own)
 }
 
-fn is_workers_socket(open: BorrowedFd<'_>) -> bool {
+fn is_workers_socket(open: BorrowedFd<'_>, data_dir: &Path) -> bool {
+    let is_own = |path: &Path| {
+        path.ends_with(WORKERS_SOCKET)
+            && path.parent().is_some_and(|dir| dir == data_dir || Shortcut::matches(dir))
+    };
     let address = open.try_clone_to_owned().and_then(|copy| UnixStream::from(copy).local_addr());
-    address.is_ok_and(|address| address.as_pathname().is_some_and(|path| path.ends_with(WORKERS_SOCKET)))
+    address.is_ok_and(|address| address.as_pathname().is_some_and(is_own))
 }

@@ -1,9 +1,12 @@
 //! A member that runs in this process.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use futures::FutureExt;
 use quorate::{Config, Error, Metrics, Node, Server, StartCause, cli::config_from_json};
+use quorate_node::IDENTITY;
+use quorate_platform::foreign_owner;
+use rustix::process::geteuid;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -29,6 +32,17 @@ pub async fn unless_interrupted<T>(
     }
 }
 
+/// The error for a process whose new files would lock the data's owner out.
+pub fn refuse_foreign(data_dir: &Path, owner: u32) -> CallError {
+    let why = format!(
+        "the data in {} belongs to user {owner}, and only that user may run its member: start it with \
+         `sudo -u '#{owner}'`, or give the directory to user {} with `chown -R`",
+        data_dir.display(),
+        geteuid().as_raw()
+    );
+    CallError::Start(StartCause::DataDir, Error::Invalid(why))
+}
+
 pub struct Member {
     pub node: Node,
     /// The client port, if the settings ask for one.
@@ -37,6 +51,14 @@ pub struct Member {
 
 impl Member {
     pub async fn start(config: Config) -> Result<Member, CallError> {
+        // File permissions stop other users, but not root.
+        if geteuid().is_root()
+            && config.data_dir.join(IDENTITY).exists()
+            && let Some(owner) = foreign_owner(&config.data_dir, IDENTITY)
+        {
+            return Err(refuse_foreign(&config.data_dir, owner));
+        }
+
         claim_storage_engine()?;
         let node = Node::try_start(config).await?;
         if !serves(node.config()) {
@@ -69,7 +91,7 @@ impl Member {
 }
 
 /// Whether the settings ask for a port that only a `Server` opens.
-fn serves(config: &Config) -> bool {
+pub fn serves(config: &Config) -> bool {
     [&config.advertised().client, &config.listen_client, &config.listen_probes]
         .iter()
         .any(|set| !set.is_empty())

@@ -11,9 +11,9 @@ use futures::{FutureExt, StreamExt, TryStreamExt, future::ready, stream};
 use parking_lot::Mutex;
 use pyo3::prelude::*;
 use quorate::{
-    Bytes, CallOptions, Client, ClientBuilder, ClusterId, Compare, Config, Consistency, Credentials, Delete,
-    Error, GetAnswer, Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Member, Metrics, Node, Op, Put,
-    Range, Revision, Scan, ScanAnswer, TlsFiles, Txn, WatchStream, WatchUpdate,
+    Bytes, CallOptions, Client, ClientBuilder, ClusterId, Compare, Consistency, Credentials, Delete, Error,
+    GetAnswer, Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Member, Metrics, Node, Op, Put, Range,
+    Revision, Scan, ScanAnswer, TlsFiles, Txn, WatchStream, WatchUpdate,
     recipes::{LockOptions, Recipes, election, leave},
     requests::{PutRequest, WatchRequest},
 };
@@ -33,7 +33,7 @@ use crate::{
     member::{self, unless_interrupted},
     mirror::Mirror,
     open,
-    shared::SharedMember,
+    shared::{Directory, SharedMember},
     worker::Worker,
 };
 
@@ -101,16 +101,18 @@ async fn close(opened: Arc<Mutex<Opened>>, footprint: Arc<OnceLock<Footprint>>) 
 pub struct Store {
     local: ProcessLocal<(Arc<Worker>, Arc<Mutex<Opened>>)>,
     footprint: Arc<OnceLock<Footprint>>,
+    /// The directory of a shared member, for a forked child.
+    directory: OnceLock<Arc<Directory>>,
     /// Cancelled when a signal arrives during the start of a member.
     interrupted: CancellationToken,
 }
 
 impl Store {
-    fn share(&self, config: Config) -> Result<SharedMember, CallError> {
+    fn share(&self, directory: Directory) -> Result<SharedMember, CallError> {
         let (worker, opened) = self.local.get()?;
-        self.footprint.get_or_init(|| Footprint::new(&config));
-        let _runtime = worker.enter();
-        let shared = SharedMember::open(config)?;
+        let directory = self.directory.get_or_init(|| Arc::new(directory));
+        self.footprint.get_or_init(|| Footprint::new(&directory.config));
+        let shared = worker.within(|| SharedMember::open(directory.clone()))?;
         *opened.lock() = Opened::Shared(shared.clone());
         Ok(shared)
     }
@@ -150,6 +152,7 @@ impl Store {
         Ok(Store {
             local: ProcessLocal::new((Arc::new(worker), opened)),
             footprint,
+            directory: OnceLock::new(),
             interrupted: CancellationToken::new(),
         })
     }
@@ -179,9 +182,11 @@ impl Store {
             false => (credentials, None),
         };
         let tls = tls.map(|(ca, cert, key)| TlsFiles { ca, cert, key });
-        let _runtime = worker.enter();
-        let builder = ClientBuilder::new(endpoints).timeout(timeout.0).tls(tls).credentials(credentials);
-        let client = builder.pipeline_above(0).build().map_err(CallError::from)?;
+        let build = || {
+            let builder = ClientBuilder::new(endpoints).timeout(timeout.0).tls(tls).credentials(credentials);
+            builder.pipeline_above(0).build()
+        };
+        let client = worker.within(build).map_err(CallError::from)?;
         *opened.lock() = Opened::Client(client);
         Ok(requests)
     }
@@ -201,7 +206,7 @@ impl Store {
 
     /// Like `start_member`, for a member that several workers share.
     fn share_member(&self, settings: &str) -> PyResult<Call> {
-        let shared = self.share(member::read_settings(settings)?)?;
+        let shared = self.share(Directory::open(member::read_settings(settings)?)?)?;
         Ok(self
             .local
             .get()?
@@ -217,7 +222,7 @@ impl Store {
 
     /// In a forked child, shares the member of the parent's store.
     fn share_member_of(&self, parent: &Store) -> PyResult<()> {
-        self.share(parent.footprint.get().ok_or(CallError::Closed)?.config.clone())?;
+        self.share(parent.directory.get().ok_or(CallError::Closed)?.for_child())?;
         Ok(())
     }
 

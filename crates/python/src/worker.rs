@@ -8,7 +8,7 @@ use futures::{
 };
 use quorate::Error;
 use tokio::{
-    runtime::{Builder, EnterGuard, Handle},
+    runtime::{Builder, Handle},
     sync::oneshot,
     task::JoinHandle,
     time::{sleep, timeout},
@@ -18,7 +18,7 @@ use tokio_util::{
     task::{AbortOnDropHandle, TaskTracker},
 };
 
-use crate::{answers::Answer, call::Call, error::CallError};
+use crate::{answers::Answer, call::Call, error::CallError, exit::with_thread_locals};
 
 /// How long each step of closing may take, so that an unreachable cluster cannot keep a program from exiting.
 pub const GRACE: Duration = Duration::from_secs(2);
@@ -38,7 +38,7 @@ pub struct Worker {
 impl Worker {
     /// Starts the thread. When the worker is closed, it waits for its grants and tasks, and then runs `clean_up`.
     pub fn start(clean_up: BoxFuture<'static, Result<(), Error>>) -> io::Result<Worker> {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let runtime = with_thread_locals(|| Builder::new_current_thread().enable_all().build())?;
         let (tasks, grants, closing) = (TaskTracker::new(), TaskTracker::new(), CancellationToken::new());
         let (report, closed) = oneshot::channel();
         let worker = Worker {
@@ -63,8 +63,12 @@ impl Worker {
         Ok(worker)
     }
 
-    pub fn enter(&self) -> EnterGuard<'_> {
-        self.runtime.enter()
+    /// Runs `work` at once, in the context of the runtime.
+    pub fn within<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        with_thread_locals(|| {
+            let _runtime = self.runtime.enter();
+            work()
+        })
     }
 
     /// The token that is cancelled when the worker begins to close.

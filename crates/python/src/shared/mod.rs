@@ -1,8 +1,11 @@
 //! One member for all workers of a web server (docs/adr/0037-shared-member.md).
 //!
 //! Every worker is a client of a Unix `socket` in the data directory. Every worker also runs a `standby`, and the one that
-//! gets the directory's lock runs the member. Locks and sessions belong to the clients, so they outlast a takeover.
+//! gets the directory's `lock` runs the member. Locks and sessions belong to the clients, so they outlast a takeover.
+//! `directory` says whether a worker may run the member. One that may not is a guest.
 
+mod directory;
+mod lock;
 mod socket;
 mod standby;
 
@@ -10,7 +13,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::FutureExt;
 use http_body_util::BodyExt;
-use quorate::{CallOptions, Client, ClientBuilder, Config, Error, Member, NodeId};
+use quorate::{CallOptions, Client, ClientBuilder, Error, Member, NodeId};
 use quorate_client::{
     env::{Env, Net},
     pb::v1::StatusResponse,
@@ -22,6 +25,7 @@ use tokio::{
 use tonic::{body::Body, transport::Channel};
 use tower::ServiceExt;
 
+pub use self::directory::Directory;
 use self::{
     socket::{ENDPOINT, Socket},
     standby::Standby,
@@ -40,25 +44,26 @@ pub struct SharedMember {
     pub client: Client,
     /// Fetches the pages for probes and metrics.
     pages: Channel,
+    directory: Arc<Directory>,
     standby: Arc<Standby>,
     start_failure: watch::Receiver<Option<CallError>>,
 }
 
 impl SharedMember {
     /// Must be called inside a runtime. The member may not run yet.
-    pub fn open(config: Config) -> Result<SharedMember, CallError> {
-        let net: Arc<dyn Net> = Arc::new(Socket::new(&config.data_dir));
-        let builder = ClientBuilder::new([ENDPOINT]).env(Env::real().with_net(net.clone()));
-        let client = builder.timeout(config.default_timeout).pipeline_above(0).build()?;
+    pub fn open(directory: Arc<Directory>) -> Result<SharedMember, CallError> {
+        let net: Arc<dyn Net> = Arc::new(Socket::new(directory.clone()));
+        let builder = ClientBuilder::new([ENDPOINT]).env(Env::real().with_net(net.clone())).confined();
+        let client = builder.timeout(directory.config.default_timeout).pipeline_above(0).build()?;
         let pages = net.channel(ENDPOINT).map_err(Error::Invalid)?;
-        let (standby, start_failure) = Standby::start(config)?;
-        Ok(SharedMember { client, pages, standby: Arc::new(standby), start_failure })
+        let (standby, start_failure) = Standby::start(directory.clone())?;
+        Ok(SharedMember { client, pages, directory, standby: Arc::new(standby), start_failure })
     }
 
     /// Waits until the member runs in any worker, and returns its id and its client address.
     ///
     /// # Errors
-    /// This worker has tried to start the member, and has failed.
+    /// This worker has tried to start the member, and has failed. Or it is a guest, and no worker runs the member.
     pub async fn started(self) -> Result<(NodeId, Option<String>), CallError> {
         let answered = async {
             loop {
@@ -72,6 +77,13 @@ impl SharedMember {
             list = answered => list,
             error = self.failed_start(|_| true) => return Err(error),
         };
+        self.directory.pin().map_err(|error| self.directory.blame("read", &error))?;
+        if list.members.len() == 1 && self.directory.has_addresses() && !self.directory.has_note() {
+            tracing::warn!(
+                "a process without addresses runs the shared member: its ports open when that process ends"
+            );
+        }
+
         let id = list.header.map_or(0, |header| header.member_id);
         let own = list.members.into_iter().find(|member| member.id == id);
         Ok((id, own.map(|own| own.client_addr).filter(|address| !address.is_empty())))
@@ -81,6 +93,9 @@ impl SharedMember {
     pub async fn failed(self) -> String {
         let failure = async {
             loop {
+                if let Err(replaced) = self.directory.check_store() {
+                    break replaced.to_string();
+                }
                 match self.page("/livez/member").await {
                     Ok((false, line)) => break line.trim_start_matches("[-] member: ").trim_end().to_owned(),
                     _ => sleep(POLL_INTERVAL * 10).await,
@@ -114,6 +129,10 @@ impl SharedMember {
 
     /// Returns the verdict of `/readyz` or `/livez`. It is negative if no worker runs the member.
     pub async fn probe(self, path: &str) -> Verdict {
+        if let Err(replaced) = self.directory.check_store() {
+            return Verdict { is_ok: false, text: format!("[-] member: {replaced}\n") };
+        }
+
         let (is_ok, text) =
             self.page(path).await.unwrap_or_else(|error| (false, format!("[-] member: {error}\n")));
         Verdict { is_ok, text }

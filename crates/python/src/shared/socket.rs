@@ -1,10 +1,11 @@
-//! The Unix socket on which a shared member serves its workers. Only the member's own user can use it.
+//! The Unix socket on which a shared member serves its workers. Only the member's own user and root can use it.
 
 use std::{
-    fs::{self, File, Permissions},
+    fs::{self, Permissions},
     io,
-    os::{fd::AsRawFd, unix::fs::PermissionsExt},
-    path::{Path, PathBuf},
+    os::unix::fs::PermissionsExt,
+    path::PathBuf,
+    sync::Arc,
     time::Duration,
 };
 
@@ -15,12 +16,14 @@ use futures::{
 };
 use quorate::node::WORKERS_SOCKET;
 use quorate_client::env::{BoxIo, Listener, Net};
-use quorate_platform::descriptor_path;
+use quorate_platform::Shortcut;
 use rustix::process::geteuid;
 use tokio::{
     net::{UnixListener, UnixStream},
     time::{Instant, sleep},
 };
+
+use super::directory::Directory;
 
 /// The name under which a worker's client knows the socket, and which its errors show.
 pub const ENDPOINT: &str = "shared-member:1";
@@ -34,43 +37,47 @@ const DIAL_TIME_MAX: Duration = Duration::from_millis(800);
 
 #[derive(Clone)]
 pub struct Socket {
-    data_dir: PathBuf,
+    directory: Arc<Directory>,
 }
 
 impl Socket {
-    pub fn new(data_dir: &Path) -> Socket {
-        Socket { data_dir: data_dir.to_owned() }
+    pub fn new(directory: Arc<Directory>) -> Socket {
+        Socket { directory }
     }
 
-    /// Returns a path of the socket that fits into an address. It may lead through the returned open directory.
-    fn short_path(&self) -> io::Result<(PathBuf, Option<File>)> {
-        let path = self.data_dir.join(WORKERS_SOCKET);
+    /// Returns a path of the socket that fits into an address. It may lead through the returned shortcut.
+    fn short_path(&self) -> io::Result<(PathBuf, Option<Shortcut>)> {
+        let path = self.directory.path().join(WORKERS_SOCKET);
         if path.as_os_str().len() <= PATH_BYTES_MAX {
             return Ok((path, None));
         }
-        let directory = File::open(&self.data_dir)?;
-        Ok((descriptor_path(directory.as_raw_fd()).join(WORKERS_SOCKET), Some(directory)))
+        let shortcut = Shortcut::to(self.directory.path())?;
+        Ok((shortcut.path().join(WORKERS_SOCKET), Some(shortcut)))
     }
 
-    /// Opens the socket, and returns the connections of this user's processes. The caller must run the member.
+    /// Opens the socket, and returns the connections of this user and root. The caller must run the member.
     pub fn open(&self) -> io::Result<impl Stream<Item = io::Result<BoxIo>> + use<>> {
         self.remove();
-        let (path, _directory) = self.short_path()?;
+        let (path, _shortcut) = self.short_path()?;
         let listener = UnixListener::bind(&path)?;
         fs::set_permissions(&path, Permissions::from_mode(0o600))?;
         Ok(stream::unfold(listener, |listener| async { Some((accept_own_user(&listener).await, listener)) }))
     }
 
-    /// Removes the socket's file. One that stays behind does no harm.
+    /// Removes the socket's file, unless the path now leads to another store. One that stays behind does no harm.
     pub fn remove(&self) {
-        let _ = fs::remove_file(self.data_dir.join(WORKERS_SOCKET));
+        if self.directory.check_store().is_ok() {
+            let _ = fs::remove_file(self.directory.path().join(WORKERS_SOCKET));
+        }
     }
 
     async fn connect(self) -> io::Result<BoxIo> {
+        self.directory.check_store().map_err(|replaced| io::Error::other(replaced.to_string()))?;
+
         let deadline = Instant::now() + DIAL_TIME_MAX;
         loop {
             let attempt = async {
-                let (path, _directory) = self.short_path()?;
+                let (path, _shortcut) = self.short_path()?;
                 UnixStream::connect(path).await
             };
             match attempt.await {
@@ -83,12 +90,19 @@ impl Socket {
                 {
                     return Err(io::Error::new(
                         error.kind(),
-                        format!("{}: {error}", self.data_dir.display()),
+                        format!("{}: {error}", self.directory.path().display()),
                     ));
                 }
                 Err(_) if Instant::now() < deadline => sleep(DIAL_INTERVAL).await,
-                Err(_) => return Err(io::Error::other("no worker runs the member yet")),
+                Err(_) => return Err(io::Error::other(self.explain_absence())),
             }
+        }
+    }
+
+    fn explain_absence(&self) -> String {
+        match self.directory.obstacle() {
+            Some(obstacle) => self.directory.explain(obstacle).to_string(),
+            None => "no worker runs the member yet".to_owned(),
         }
     }
 }
@@ -97,19 +111,15 @@ impl Socket {
 async fn accept_own_user(listener: &UnixListener) -> io::Result<BoxIo> {
     loop {
         let (stream, _) = listener.accept().await?;
-        if stream.peer_cred().is_ok_and(|peer| peer.uid() == geteuid().as_raw()) {
+        if stream.peer_cred().is_ok_and(|peer| peer.uid() == 0 || peer.uid() == geteuid().as_raw()) {
             return Ok(BoxIo::new(stream));
         }
     }
 }
 
 impl Net for Socket {
-    /// Refuses the other members' client addresses. A worker has no credentials for them.
-    fn dial(&self, address: String) -> BoxFuture<'static, io::Result<BoxIo>> {
-        match address == ENDPOINT {
-            true => self.clone().connect().boxed(),
-            false => ready(Err(io::Error::other("a worker calls only its own member"))).boxed(),
-        }
+    fn dial(&self, _: String) -> BoxFuture<'static, io::Result<BoxIo>> {
+        self.clone().connect().boxed()
     }
 
     fn listen(&self, _: String) -> BoxFuture<'static, io::Result<Listener>> {

@@ -1,25 +1,30 @@
 //! Waits for the lock of the data directory, and then runs the member until this worker closes its store.
 
-use std::{
-    fs::{self, File, TryLockError},
-    io,
-    path::Path,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use futures::FutureExt;
-use quorate::{Config, Error, StartCause, server::serve_trusted};
+use quorate::{Error, StartCause, server::serve_trusted};
 use tokio::{
     sync::{oneshot, watch},
     time::sleep,
 };
 use tokio_util::sync::CancellationToken;
 
-use super::socket::Socket;
+use super::{
+    directory::{Directory, Obstacle},
+    lock::Lock,
+    socket::Socket,
+};
 use crate::{error::CallError, member::Member, worker::Worker};
 
 /// How often a worker tries to get the lock. This delays a takeover.
 const LOCK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How often in a row a guest's start finds the lock free before it concludes that no other worker will take it.
+const VACANT_POLLS_MAX: u32 = 20;
+
+/// How often a start finds the lock held before it says why it waits.
+const HELD_POLLS_BEFORE_WARNING: u64 = 100;
 
 /// The pause after a start has failed.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
@@ -33,11 +38,13 @@ pub struct Standby(Worker);
 
 impl Standby {
     /// Also returns the error of the latest start, if that has failed.
-    pub fn start(config: Config) -> Result<(Standby, watch::Receiver<Option<CallError>>), CallError> {
+    pub fn start(
+        directory: Arc<Directory>,
+    ) -> Result<(Standby, watch::Receiver<Option<CallError>>), CallError> {
         let ((failure, failures), (report, reported)) = (watch::channel(None), oneshot::channel());
         let stopped = reported.map(|stopped| stopped.unwrap_or(Err(Error::ShuttingDown)));
         let worker = Worker::start(stopped.boxed()).map_err(|error| Error::Stopped(error.to_string()))?;
-        let task = Task { config, failure, stop: worker.closing().clone() };
+        let task = Task { directory, failure, stop: worker.closing().clone() };
         worker.spawn(task.run().map(|stopped| drop(report.send(stopped))).boxed());
         Ok((Standby(worker), failures))
     }
@@ -53,7 +60,7 @@ pub fn may_pass(error: &CallError) -> bool {
 }
 
 struct Task {
-    config: Config,
+    directory: Arc<Directory>,
     failure: watch::Sender<Option<CallError>>,
     stop: CancellationToken,
 }
@@ -75,32 +82,64 @@ impl Task {
     }
 
     async fn take_over(&self) -> Result<(Member, Lock), CallError> {
-        let lock = loop {
-            match Lock::try_new(&self.config.data_dir)
-                .map_err(|error| self.blame_directory("lock", &error))?
-            {
-                Some(lock) => break lock,
-                None => sleep(LOCK_INTERVAL).await,
-            }
-        };
-        for _ in 1..ATTEMPTS_MAX {
-            match Member::start(self.config.clone()).await {
-                Err(error) if may_pass(&error) => sleep(LOCK_INTERVAL).await,
-                started => return Ok((started?, lock)),
-            }
+        let directory = &self.directory;
+        let lock = self.await_lock().await?;
+
+        // The first start of a replica can wait for long. If it is killed, no script may create a store in its place.
+        if directory.is_empty() {
+            directory.note_addresses(directory.has_addresses());
         }
-        Ok((Member::start(self.config.clone()).await?, lock))
+        let member = self.start_member().await?;
+
+        // Only the log shows peers that have never been in the settings.
+        let has_peers = member.node.members().len() > 1;
+        directory.note_addresses(has_peers || directory.has_addresses());
+        if has_peers && !directory.has_addresses() {
+            member.shut_down().await?;
+            return Err(directory.explain(Obstacle::Peers));
+        }
+        Ok((member, lock))
+    }
+
+    /// Waits until this worker has the lock, and may run the member. The start of a guest fails if the lock stays free.
+    async fn await_lock(&self) -> Result<Lock, CallError> {
+        let directory = &self.directory;
+        let cannot_lock =
+            |error| directory.check_store().err().unwrap_or_else(|| directory.blame("lock", &error));
+        let mut wait = Wait::default();
+        loop {
+            if !Lock::is_free(directory.path()).map_err(cannot_lock)? {
+                wait.note_held(directory);
+            } else if wait.may_take(directory)?
+                && let Some(lock) = Lock::try_new(directory.path()).map_err(cannot_lock)?
+            {
+                return Ok(lock);
+            }
+            sleep(LOCK_INTERVAL).await;
+        }
+    }
+
+    async fn start_member(&self) -> Result<Member, CallError> {
+        let mut attempts = 1;
+        loop {
+            self.directory.check_store()?;
+            match Member::start(self.directory.config.clone()).await {
+                Err(error) if may_pass(&error) && attempts < ATTEMPTS_MAX => attempts += 1,
+                started => return started,
+            }
+            sleep(LOCK_INTERVAL).await;
+        }
     }
 
     /// Serves the workers until this one closes its store, and returns the outcome of the shutdown. A member that has failed
     /// keeps the lock, so that all workers see the failure, and nobody restarts a member that was removed.
     async fn serve(&self, member: Member, _lock: Lock) -> Result<Result<(), Error>, CallError> {
-        let socket = Socket::new(&self.config.data_dir);
+        let socket = Socket::new(self.directory.clone());
         let incoming = match socket.open() {
             Ok(incoming) => incoming,
             Err(error) => {
                 member.shut_down().await?;
-                return Err(self.blame_directory("open a socket in", &error));
+                return Err(self.directory.blame("open a socket in", &error));
             }
         };
         self.failure.send_replace(None);
@@ -118,33 +157,39 @@ impl Task {
             tracing::error!(error = text, "this worker cannot start the shared member");
         }
     }
-
-    fn blame_directory(&self, action: &str, error: &io::Error) -> CallError {
-        let why = format!("cannot {action} data directory {}: {error}", self.config.data_dir.display());
-        CallError::Start(StartCause::DataDir, Error::Invalid(why))
-    }
 }
 
-/// The lock that elects a worker. It is on the directory itself, and the member has a lock of its own inside. So a
-/// directory that a plain `Node` uses gives an error, and not an endless wait.
-struct Lock(File);
+/// What a worker has seen of the lock while it waits.
+#[derive(Default)]
+struct Wait {
+    held_polls: u64,
+    /// The polls since the lock was last held.
+    vacant_polls: u32,
+}
 
-impl Lock {
-    /// Opens the directory anew each time, because a forked child would share the lock of a file that stays open.
-    fn try_new(data_dir: &Path) -> io::Result<Option<Lock>> {
-        fs::create_dir_all(data_dir)?;
-        let directory = File::open(data_dir)?;
-        match directory.try_lock() {
-            Ok(()) => Ok(Some(Lock(directory))),
-            Err(TryLockError::WouldBlock) => Ok(None),
-            Err(TryLockError::Error(error)) => Err(error),
+impl Wait {
+    fn note_held(&mut self, directory: &Directory) {
+        self.vacant_polls = 0;
+        self.held_polls += 1;
+        if self.held_polls == HELD_POLLS_BEFORE_WARNING && !directory.is_pinned() {
+            tracing::warn!(
+                data_dir = %directory.path().display(),
+                "waiting for the process that runs the shared member: it may be recovering, waiting for other \
+                 replicas, suspended, or another user's"
+            );
         }
     }
-}
 
-impl Drop for Lock {
-    /// A child that has yet to call `exec` would keep a lock that is only closed.
-    fn drop(&mut self) {
-        let _ = self.0.unlock();
+    /// Decides whether this worker takes the free lock, keeps waiting, or fails.
+    fn may_take(&mut self, directory: &Directory) -> Result<bool, CallError> {
+        self.vacant_polls = self.vacant_polls.saturating_add(1);
+        match directory.obstacle() {
+            None => Ok(true),
+            Some(Obstacle::Replaced) => Err(directory.explain(Obstacle::Replaced)),
+            Some(_) if directory.is_pinned() || self.vacant_polls < VACANT_POLLS_MAX => Ok(false),
+            // This is no takeover: the program of a lone store has been started again, without its addresses.
+            Some(Obstacle::Addresses) if self.held_polls == 0 => Ok(true),
+            Some(obstacle) => Err(directory.explain(obstacle)),
+        }
     }
 }
