@@ -31,6 +31,7 @@ class _Hold(Hold, Blocking):
     def acquire(self) -> Self:
         """Waits for the grant, or raises. `with` calls this."""
         with self._acquiring() as granted:
+            run_blocking(self._warn_if_nested(poll_blocking))
             self._lease, self._guard = block(granted)
         return self
 

@@ -4,10 +4,11 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 
 from . import _native
-from ._calls import request
+from ._calls import Poll, request
 from ._errors import Error, Forked, LeaseNotFound, LockLost, Unavailable, UnknownOutcome, create
 from ._log import log
 from ._native import Call
+from ._nesting import LockRequest, warn_if_nested
 from ._process import Holder, holders
 from ._requests import Data, Guard
 from ._writes import Writes
@@ -22,8 +23,11 @@ class Hold:
     _lost_reason = "lease_not_found"
     _is_for_block = False
 
-    def __init__(self, store: _native.Store, what: str, start: Callable[[], _native.Hold]) -> None:
+    def __init__(
+        self, store: _native.Store, what: str, start: Callable[[], _native.Hold], request: LockRequest | None = None
+    ) -> None:
         self._store, self._what, self._start = store, what, start
+        self._request = request
         self._started: _native.Hold | None = None
         self._lease = 0
         self._guard: Guard | None = None
@@ -70,11 +74,15 @@ class Hold:
         self._started = started = self._start()
         try:
             yield started.granted()
-            holders[self] = Holder(self._store, started, is_in_block=self._is_for_block)
+            holders[self] = Holder(self._store, started, is_in_block=self._is_for_block, request=self._request)
         except BaseException:
             self._started, self._lease = None, 0
             started.release()
             raise
+
+    async def _warn_if_nested(self, poll: Poll) -> None:
+        if self._request and self._started:
+            await warn_if_nested(poll, self._store, self._request, self._started)
 
     def _begin_release(self) -> Call[None] | None:
         """Returns the call to wait for, unless this process has nothing to release."""

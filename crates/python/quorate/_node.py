@@ -2,13 +2,15 @@
 
 import json
 import os
+import sys
 from functools import partial
 from typing import Any
 
 from ._answers import Status, Verdict
 from ._calls import request
+from ._log import log
 from ._native import Call, Store
-from ._process import PerProcess, members, new_store, release_idle
+from ._process import PerProcess, keep_member, new_store, release_idle
 
 
 class BaseNode(PerProcess):
@@ -27,9 +29,10 @@ class BaseNode(PerProcess):
         if not settings.keys() & {"members", "join", "peers"}:
             settings = _standalone(settings.get("id", 1), settings.get("advertise_peer")) | settings
         text = json.dumps({"data_dir": data_dir, **settings}, default=os.fspath)
+        _warn_in_uwsgi_master()
         store = new_store()
         starting = store.share_member(text) if shared else store.start_member(text)
-        members.add(store)
+        keep_member(store, os.path.abspath(data_dir) + text if shared else None)
         # A forked child of a plain node keeps its parent's store, which refuses all requests there.
         self._open(partial(_share_in_child, store) if shared else lambda: store, store)
         return starting
@@ -64,10 +67,16 @@ class BaseNode(PerProcess):
         return self._store.metrics()
 
 
+def _warn_in_uwsgi_master() -> None:
+    master_pid = getattr(sys.modules.get("uwsgi"), "masterpid", None)
+    if master_pid and master_pid() == os.getpid():
+        log.warning("uWSGI's master closes the files of a running member when it reloads: start uWSGI with --lazy-apps")
+
+
 def _share_in_child(parent: Store) -> Store:
     store = new_store()
     store.share_member_of(parent)
-    members.add(store)
+    keep_member(store)
     return store
 
 

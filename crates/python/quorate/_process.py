@@ -3,10 +3,12 @@
 import asyncio
 import atexit
 import os
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from threading import Thread, current_thread
+from typing import TYPE_CHECKING
 from weakref import WeakSet
 
 from . import _native
@@ -14,12 +16,21 @@ from ._calls import block
 from ._errors import Error, Forked
 from ._log import log, start_forwarding
 
+if TYPE_CHECKING:
+    from ._nesting import LockRequest
+
 
 def _current_task() -> "asyncio.Task[object] | None":
     try:
         return asyncio.current_task()
     except RuntimeError:
         return None
+
+
+def _current_greenlet() -> object:
+    """Returns None in the main greenlet of a thread."""
+    current = sys.modules["greenlet"].getcurrent() if "greenlet" in sys.modules else None
+    return None if getattr(current, "parent", None) is None else current
 
 
 @dataclass
@@ -30,7 +41,18 @@ class Holder:
     grant: _native.Hold
     thread: Thread = field(default_factory=current_thread)
     task: "asyncio.Task[object] | None" = field(default_factory=_current_task)
+    greenlet: object = field(default_factory=_current_greenlet)
     is_in_block: bool = False
+    request: "LockRequest | None" = None
+
+    def is_held_up(self, *, by_blocking: bool) -> bool:
+        """Whether this holder still has its grant, and cannot go on while the caller waits."""
+        if self.thread is not current_thread() or self.greenlet is not _current_greenlet():
+            return False
+        try:
+            return (by_blocking or self.task in (None, _current_task())) and self.grant.remaining() > 0
+        except Forked:
+            return False
 
     def may_be_working(self) -> bool:
         in_other_task = self.task is not None and not self.task.done() and self.task is not _current_task()
@@ -40,8 +62,11 @@ class Holder:
         return self.thread.is_alive() and self.thread is not current_thread()
 
 
-members: set[_native.Store] = set()
-"""The running members. This set keeps the garbage collector from ending them."""
+members: WeakSet[_native.Store] = WeakSet()
+"""The stores that run a member, or share one."""
+
+_kept: dict[_native.Store, object] = {}
+"""Keeps the garbage collector from ending a member. Each value identifies the call that has started it."""
 
 holders: dict[object, Holder] = {}
 """Keeps each acquired lock or lease alive."""
@@ -58,6 +83,14 @@ def new_store() -> _native.Store:
     store = _native.Store()
     _stores.add(store)
     return store
+
+
+def keep_member(store: _native.Store, shared_settings: str | None = None) -> None:
+    """Keeps a member running until it is closed. A repeated start of a shared one lasts only while it is in use."""
+    members.add(store)
+    call = (os.getpid(), shared_settings)
+    if shared_settings is None or call not in _kept.copy().values():
+        _kept[store] = call
 
 
 class PerProcess:
@@ -93,6 +126,7 @@ def release_idle(store: _native.Store, *, is_exiting: bool = False) -> None:
 def close(store: _native.Store, *, is_exiting: bool = False) -> _native.Call[None]:
     """Closes a store. A lock whose work may still run counts as lost, but is kept until its holder releases it."""
     members.discard(store)
+    _kept.pop(store, None)
     closing = store.close()
     release_idle(store, is_exiting=is_exiting)
     for registration, owner in registrations.copy().items():
@@ -115,7 +149,7 @@ def _close_stores() -> None:
     busy = {holder.store for holder in holders.copy().values() if holder.runs_elsewhere()}
     stores = set(_stores) - busy
     # Members come last, because a client may need them to release its locks.
-    for group in (stores - members, stores & members):
+    for group in (stores.difference(members), stores.intersection(members)):
         for closing in [close(store, is_exiting=True) for store in group]:
             try:
                 block(closing)

@@ -10,6 +10,7 @@ from ._answers import Event, GetAnswer, LeaderAnswer, LeaseInfo, Member, RangeAn
 from ._calls import request
 from ._holds import BaseLeadership, BaseLease, BaseLock
 from ._native import Call
+from ._nesting import LockRequest
 from ._process import close
 from ._requests import Data, Get, Keys, Level, Route
 from ._scan import Scan
@@ -130,7 +131,7 @@ class BaseStore(Writes, Generic[LeaseT, LockT, LeadershipT]):
         permits: int | None = None,
         progress_timeout: float | None = None,
     ) -> LockT:
-        """Returns a lock for a `with` block, which acquires, renews and releases it.
+        """Returns a lock for a `with` block, which acquires, renews and releases it. It is not reentrant.
 
         Args:
             ttl: How long the lock outlives a holder that has died.
@@ -141,7 +142,7 @@ class BaseStore(Writes, Generic[LeaseT, LockT, LeadershipT]):
             progress_timeout: Gives up the lock if the program does not call `progress` for this long.
         """
         start = partial(self._store.lock, (name, value, ttl, wait, shared, permits), progress_timeout, False)
-        return self._lock_class(self._store, f"the lock {name!r}", start)
+        return self._lock_class(self._store, f"the lock {name!r}", start, LockRequest(name, wait, shared, permits))
 
     def elect(
         self,
@@ -194,7 +195,7 @@ class BaseStore(Writes, Generic[LeaseT, LockT, LeadershipT]):
         through_outages: bool,
     ) -> LeadershipT:
         start = partial(self._store.lock, (name, value, ttl, wait, False, None), progress_timeout, through_outages)
-        return self._leadership_class(self._store, f"the leadership of {name!r}", start)
+        return self._leadership_class(self._store, f"the leadership of {name!r}", start, LockRequest(name, wait))
 
     def _terms(
         self, name: Data, value: Data, ttl: float, progress_timeout: float | None

@@ -66,6 +66,7 @@ class _Hold(Hold, Async):
     async def acquire(self) -> Self:
         """Waits for the grant, or raises. Unlike `async with`, this lets no later loss cancel the task."""
         with self._acquiring() as granted:
+            await self._warn_if_nested(poll_async)
             self._lease, self._guard = await wait(granted)
         return self
 
