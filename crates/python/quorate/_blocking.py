@@ -14,6 +14,7 @@ from ._client import BaseClient
 from ._holds import CAMPAIGN_PAUSE, BaseLeadership, BaseLease, BaseLock, Hold
 from ._mirror import MIRROR_BYTES_MAX, BaseMirror, Snapshot
 from ._node import BaseNode
+from ._process import new_store
 from ._registration import BaseRegistration
 from ._requests import Data, Guard, Level
 from ._signals import also_on_signal
@@ -179,13 +180,14 @@ class Node(BaseNode, Store):
         takes it over when that worker ends.
         """
         node = cls.__new__(cls)
-        starting = node._start(data_dir, shared, settings)
-        try:
-            with also_on_signal(node._store.interrupt_start):
+        store = new_store()
+        with also_on_signal(store.interrupt_start):
+            starting = node._start(store, data_dir, shared, settings)
+            try:
                 node.id, node.client_address = block(starting)
-        except BaseException:
-            node.close()
-            raise
+            except BaseException:
+                node.close()
+                raise
         return node
 
     def members_changed(self, known: Iterable[Member], *, timeout: float | None = None) -> list[Member]:

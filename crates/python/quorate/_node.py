@@ -23,14 +23,13 @@ class BaseNode(PerProcess):
         raise TypeError("use Node.start(data_dir) to start a member")
 
     def _start(
-        self, data_dir: str | os.PathLike[str], shared: bool, settings: dict[str, Any]
+        self, store: Store, data_dir: str | os.PathLike[str], shared: bool, settings: dict[str, Any]
     ) -> Call[tuple[int, str | None]]:
         settings = {name: value for name, value in settings.items() if value is not None}
         if not settings.keys() & {"members", "join", "peers"}:
             settings = _standalone(settings.get("id", 1), settings.get("advertise_peer")) | settings
         text = json.dumps({"data_dir": data_dir, **settings}, default=os.fspath)
         _warn_in_uwsgi_master()
-        store = new_store()
         starting = store.share_member(text) if shared else store.start_member(text)
         keep_member(store, os.path.abspath(data_dir) + text if shared else None)
         # A forked child of a plain node keeps its parent's store, which refuses all requests there.

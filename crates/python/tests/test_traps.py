@@ -1,4 +1,4 @@
-"""Nested locks, uWSGI's exit, and the sockets of a forked child."""
+"""Nested locks, uWSGI's exit, early signals, and the sockets of a forked child."""
 
 import asyncio
 import os
@@ -139,3 +139,16 @@ def test_a_forked_child_keeps_the_programs_sockets_and_loses_the_members(
     (tmp_path / "s").symlink_to(tmp_path / data_dir / "workers.sock")
     with socket.socket(socket.AF_UNIX) as caller, pytest.raises(ConnectionRefusedError):
         caller.connect(str(tmp_path / "s"))
+
+
+def test_a_signal_at_the_very_beginning_of_a_start_ends_it(python: Any, tmp_path: Path, addresses: list[str]) -> None:
+    source = f"""
+        import quorate
+        class SignallingPath:
+            def __fspath__(self):
+                signal.raise_signal(signal.SIGTERM)
+                return "data"
+        signal.signal(signal.SIGTERM, lambda *_: None)
+        quorate.Node.start(SignallingPath(), peers={addresses[:2]}, advertise_peer="{addresses[0]}")
+    """
+    assert "a signal has ended the wait" in python(source, os.environ, cwd=tmp_path).communicate(timeout=30)[1]
