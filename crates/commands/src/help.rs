@@ -231,7 +231,7 @@ Examples:
   quorate health -o json";
 
 pub(super) const STATUS: &str = "\
-Queries every endpoint; an endpoint that does not respond is listed with its error. LAG is the \
+Queries the given endpoints, or else every member; an endpoint that does not respond is listed with its error. LAG is the \
 number of log entries that the member has yet to receive from the leader. Exit code 3 if no \
 endpoint responded, or if the endpoints belong to different clusters.
 

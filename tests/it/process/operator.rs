@@ -1,8 +1,8 @@
 //! An operator's first questions, and what a job or a member learns from its environment.
 
-use std::fs;
+use std::{fs, process::Command};
 
-use crate::support::{NEVER, SOON, cli, cluster::Cluster, eventually, load::connect};
+use crate::support::{NEVER, SOON, cli, cluster::Cluster, eventually, load::connect, needs};
 
 #[tokio::test]
 async fn health_tells_a_lost_member_from_a_lost_quorum() {
@@ -15,6 +15,41 @@ async fn health_tells_a_lost_member_from_a_lost_quorum() {
         })
         .await;
     }
+}
+
+/// The default endpoints have fixed ports, so this test has its own network. Member 3 is not published.
+#[test]
+fn members_are_found_at_the_default_endpoints_or_else_at_their_own_addresses() {
+    const UNSHARE: &str = "--map-root-user --net --pid --fork --kill-child --mount-proc";
+    needs::require!(probed(
+        "ip, and a network in a user namespace",
+        &format!("unshare {UNSHARE} ip link set lo up")
+    ));
+    let script = r#"
+        ip link set lo up
+        members='--member 1=127.0.0.1:7501,127.0.9.1:7401 --member 2=127.0.0.1:7502,127.0.9.2:7401
+                 --member 3=127.0.0.1:7503,127.0.9.3:7401'
+        "$0" serve --id 3 --data-dir "$1/3" $members &
+        "$0" serve --id 1 --data-dir "$1/1" $members --listen-client 127.0.0.1:7401 &
+        "$0" serve --id 2 --data-dir "$1/2" $members --listen-client 127.0.0.1:7402 &
+        until "$0" health >&2; do sleep 0.1; done
+        "$0" status -o json
+        "$0" hash -o json
+        kill -9 $! && wait $!
+        "$0" status -o json"#;
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = cli::isolated(Command::new("unshare"));
+    command.args(UNSHARE.split(' ')).args(["sh", "-c", script]).arg(cli::binary()).arg(dir.path());
+    let said = cli::finish(command).expect(0).stdout;
+
+    let summary = |line: &str| {
+        let rows: Vec<serde_json::Value> = serde_json::from_str(line).unwrap();
+        let rows = rows.iter().map(|row| format!("{}@{}", row["id"], row["endpoint"].as_str().unwrap()));
+        rows.collect::<Vec<_>>().join(" ")
+    };
+    let all = "1@127.0.0.1:7401 2@127.0.0.1:7402 3@127.0.9.3:7401";
+    let one_down = "1@127.0.0.1:7401 null@127.0.9.2:7401 3@127.0.9.3:7401";
+    assert_eq!(said.lines().map(summary).collect::<Vec<_>>(), [all, all, one_down]);
 }
 
 #[tokio::test]

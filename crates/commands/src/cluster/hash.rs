@@ -5,10 +5,11 @@ use std::{
     process::ExitCode,
 };
 
+use futures::future::join_all;
 use quorate_client::pb::v1;
 use quorate_types::{Error, Revision};
 
-use super::{Answers, print, query_all, require_one, successes};
+use super::{Answers, print, reach, require_one, successes};
 use crate::{
     Context, Failure, note,
     output::{self, HashObject},
@@ -17,13 +18,14 @@ use crate::{
 type Hashes = Answers<v1::StateHashResponse>;
 
 pub async fn hash(context: &mut Context<'_>, revision: Revision) -> Result<ExitCode, Failure> {
-    let mut answers = hash_all(context, revision).await;
+    let reached = reach::rows(context).await;
+    let mut answers = hash_all(context, &reached, revision).await;
     let mut found = difference(&answers);
     for revision in revisions_to_try(&answers) {
         if found.is_some() {
             break;
         }
-        answers = hash_all(context, revision).await;
+        answers = hash_all(context, &reached, revision).await;
         found = difference(&answers);
         if members_in(&answers) >= 2 {
             break;
@@ -46,9 +48,20 @@ pub async fn hash(context: &mut Context<'_>, revision: Revision) -> Result<ExitC
     Ok(ExitCode::SUCCESS)
 }
 
-async fn hash_all(context: &Context<'_>, revision: Revision) -> Hashes {
-    let query = async |endpoint: &str, options| context.client.state_hash(endpoint, revision, options).await;
-    query_all(context, query).await
+/// Asks the addresses that have answered for a hash. The others keep their error.
+async fn hash_all(
+    context: &Context<'_>,
+    reached: &Answers<v1::StatusResponse>,
+    revision: Revision,
+) -> Hashes {
+    let hashes = reached.iter().map(|(address, status)| async move {
+        let hash = match status {
+            Ok(_) => context.client.state_hash(address, revision, context.options()).await,
+            Err(error) => Err(error.clone()),
+        };
+        (address.clone(), hash)
+    });
+    join_all(hashes).await
 }
 
 /// If the members have hashed different revisions, returns those, lowest first. All members have reached the lowest,

@@ -2,24 +2,25 @@
 
 use std::process::ExitCode;
 
-use futures::future::join_all;
 use quorate_client::pb::v1;
 use serde_json::json;
 
-use super::{newest, reach, require_one_cluster, why_aside};
+use super::{Survey, newest, require_one_cluster, why_aside};
 use crate::{Context, Failure, OutputForm, output, success_if};
 
 pub async fn health(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
     let timeout = context.global.timeout;
     context.client.ready().timeout(timeout).await?;
     let members = context.client.members(context.options()).await?.members;
-    let statuses = join_all(members.iter().map(|member| reach::status(context, member, timeout / 2)));
-    let (statuses, endpoints) = tokio::join!(statuses, require_one_cluster(context));
-    let endpoints = endpoints?;
+    let survey = Survey::take(context, &members, timeout / 2).await;
+    let endpoints = survey.rows();
+    require_one_cluster(&endpoints)?;
 
-    let refusals = newest(statuses.iter().flatten()).into_iter().flat_map(|status| &status.write_refusals);
+    let statuses = || members.iter().filter_map(|member| survey.status_of(member.id));
+    let refusals = newest(statuses()).into_iter().flat_map(|status| &status.write_refusals);
     let mut problems: Vec<_> = refusals.map(|why| format!("writes are refused: {why}")).collect();
-    for (member, status) in members.iter().zip(statuses) {
+    for member in &members {
+        let status = survey.status_of(member.id).cloned();
         problems.extend(problem(status).map(|problem| format!("member {} {problem}", member.id)));
     }
     for (endpoint, status) in endpoints {

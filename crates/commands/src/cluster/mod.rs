@@ -11,11 +11,11 @@ use std::{
     time::Duration,
 };
 
-use futures::future::join_all;
 use quorate_client::{self as client, pb::v1};
-use quorate_types::{CallOptions, Error, Header};
+use quorate_types::{Error, Header};
 use serde::Serialize;
 
+use self::reach::Survey;
 pub(super) use self::{hash::hash, health::health};
 use super::{
     Context, Failure,
@@ -24,8 +24,8 @@ use super::{
     output::{self, ErrorObject, MemberObject, StatusObject, Unreachable, list_object},
 };
 
-/// How long `members` waits for the other endpoints to report their cluster.
-const CLUSTER_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long `members` waits for a status, which only adds to the list.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Each endpoint with its answer.
 type Answers<T> = Vec<(String, Result<T, Error>)>;
@@ -41,29 +41,6 @@ fn successes<T>(answers: &Answers<T>) -> impl Iterator<Item = &T> {
 enum Element<'a, T> {
     Answer(T),
     Unreachable(Unreachable<'a>),
-}
-
-/// Returns the endpoints to query. The default endpoints are a guess, so they are replaced by the addresses
-/// that the cluster reports.
-async fn endpoints(context: &Context<'_>) -> Vec<String> {
-    let given = context.client.endpoints();
-    if !context.global.endpoints_defaulted {
-        return given;
-    }
-    let Ok(answer) = context.client.members(context.options()).await else { return given };
-    let listening = answer.members.into_iter().map(|member| member.client_addr);
-    let known: Vec<_> = listening.filter(|address| !address.is_empty()).collect();
-    if known.is_empty() { given } else { known }
-}
-
-/// Queries all endpoints concurrently.
-async fn query_all<T>(
-    context: &Context<'_>,
-    query: impl AsyncFn(&str, CallOptions) -> Result<T, Error>,
-) -> Answers<T> {
-    let endpoints = endpoints(context).await;
-    let answers = join_all(endpoints.iter().map(|endpoint| query(endpoint, context.options()))).await;
-    endpoints.into_iter().zip(answers).collect()
 }
 
 /// Prints the answers, either as a JSON array with one `object` per answer, or as a table followed by any
@@ -86,8 +63,7 @@ fn print<'a, T, O: Serialize>(
 }
 
 pub(super) async fn status(context: &mut Context<'_>, stages: bool) -> Result<ExitCode, Failure> {
-    let query = async |endpoint: &str, options| context.client.status(endpoint, options).await;
-    let answers = query_all(context, query).await;
+    let answers = reach::rows(context).await;
     let object = |endpoint, status| StatusObject { endpoint, status };
     print(context, &answers, object, if stages { stages_table } else { status_table })?;
     if context.global.output != OutputForm::Json {
@@ -273,20 +249,35 @@ fn status_row(endpoint: &str, status: &v1::StatusResponse, lag: Option<&u64>) ->
 
 pub(super) async fn members(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
     let answer = context.client.members(context.options()).await?;
-    require_one_cluster(context).await?;
-    let mut unreachable = reach::unreachable(context, &answer.members).await;
-    let advice: Vec<_> =
-        answer.members.iter().filter(|it| unreachable.contains(&it.id)).map(reach::advice).collect();
+    let survey = Survey::take(context, &answer.members, STATUS_TIMEOUT.min(context.global.timeout)).await;
+    require_one_cluster(&survey.rows())?;
+
+    let stranded = unreached_by_leader(&answer.members, &survey);
+    let mut unreachable: BTreeSet<_> = stranded.iter().map(|member| member.id).collect();
     if output::is_terminal() {
         let voters = answer.members.iter().filter(|member| member.voter && !member.client_addr.is_empty());
-        let silent = voters.map(async |member| {
-            reach::status(context, member, CLUSTER_TIMEOUT).await.is_none().then_some(member.id)
-        });
-        unreachable.extend(join_all(silent).await.into_iter().flatten());
+        unreachable.extend(voters.map(|member| member.id).filter(|id| survey.status_of(*id).is_none()));
     }
-    print_list(context, answer.header, answer.members, &unreachable)?;
-    advice.into_iter().for_each(note);
+
+    print_list(context, answer.header, answer.members.clone(), &unreachable)?;
+    for v1::Member { id, peer_addr, .. } in stranded {
+        note(format_args!(
+            "the leader has not reached member {id} at {peer_addr}: check that it runs, its --advertise-peer, the firewall and TLS"
+        ));
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the members without a vote that have acknowledged nothing to the leader, and do not say that they
+/// know it. One that is receiving a snapshot has acknowledged nothing either, but knows the leader.
+fn unreached_by_leader<'a>(members: &'a [v1::Member], survey: &Survey<'_>) -> Vec<&'a v1::Member> {
+    let leader = members.iter().find(|member| member.is_leader);
+    let Some(leader) = leader.and_then(|leader| survey.status_of(leader.id)) else { return Vec::new() };
+
+    let has_nothing = |id| leader.lag.iter().any(|lag| lag.id == id && lag.matched_index.is_none());
+    let knows_leader = |id| survey.status_of(id).is_some_and(|own| own.leader_id != 0);
+    let learners = members.iter().filter(|member| !member.voter && !member.is_expected);
+    learners.filter(|member| has_nothing(member.id) && !knows_leader(member.id)).collect()
 }
 
 /// Prints a list of members, as JSON or as a table.
@@ -337,15 +328,9 @@ fn kind(member: &v1::Member) -> String {
     }
 }
 
-/// Returns each endpoint's status. Fails if they serve different clusters, because the member list would describe only
-/// one of those. An endpoint that does not answer within [`CLUSTER_TIMEOUT`] is ignored.
-async fn require_one_cluster(context: &Context<'_>) -> Result<Answers<v1::StatusResponse>, Failure> {
-    let query = async |endpoint: &str, options: CallOptions| {
-        let timeout = options.timeout.map_or(CLUSTER_TIMEOUT, |timeout| timeout.min(CLUSTER_TIMEOUT));
-        context.client.status(endpoint, CallOptions { timeout: Some(timeout), ..options }).await
-    };
-    let answers = query_all(context, query).await;
-    foreign_cluster(&answers).map_or(Ok(answers), |error| Err(error.into()))
+/// Fails if the endpoints serve different clusters, because the member list would describe only one of those.
+fn require_one_cluster<T>(answers: &Answers<T>) -> Result<(), Error> {
+    foreign_cluster(answers).map_or(Ok(()), Err)
 }
 
 /// Returns the error of the first endpoint that belongs to another cluster.

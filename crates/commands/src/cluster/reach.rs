@@ -1,50 +1,112 @@
-//! Finds the new members that the leader cannot reach. In the member list, they look as if they were catching up.
+//! Finds the address at which this client reaches each member, and asks the member for its status there.
+//!
+//! The endpoints are tried first, because the advertised addresses may lead nowhere from here, as with a tunnel or the
+//! published ports of containers. Only a member that no endpoint leads to is tried at its advertised address.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use futures::future::join_all;
 use quorate_client::pb::v1;
-use quorate_types::{CallOptions, NodeId};
+use quorate_types::{CallOptions, Error, NodeId};
 
-use super::{CLUSTER_TIMEOUT, why_aside};
+use super::{Answers, why_aside};
 use crate::Context;
 
-/// Returns the members without a vote that have acknowledged nothing to the leader, and do not say that they
-/// know it. One that is receiving a snapshot has acknowledged nothing either, but knows the leader.
-pub(super) async fn unreachable(context: &Context<'_>, members: &[v1::Member]) -> BTreeSet<NodeId> {
-    let learners: Vec<_> = members.iter().filter(|member| !member.voter && !member.is_expected).collect();
-    let leader = members.iter().find(|member| member.is_leader).filter(|_| !learners.is_empty());
-    let Some(leader) = leader else { return BTreeSet::new() };
-    let Some(leader) = status(context, leader, CLUSTER_TIMEOUT).await else { return BTreeSet::new() };
-    let has_nothing = |id| leader.lag.iter().any(|lag| lag.id == id && lag.matched_index.is_none());
-    let silent = learners.into_iter().filter(|member| has_nothing(member.id)).map(|member| async move {
-        status(context, member, CLUSTER_TIMEOUT)
-            .await
-            .is_none_or(|own| own.leader_id == 0)
-            .then_some(member.id)
-    });
-    join_all(silent).await.into_iter().flatten().collect()
+/// The statuses of the endpoints and the members.
+pub(super) struct Survey<'a> {
+    members: &'a [v1::Member],
+    at_endpoints: Answers<v1::StatusResponse>,
+    at_advertised: Answers<v1::StatusResponse>,
+    endpoints_defaulted: bool,
 }
 
-/// Asks a member for its status. This client may reach it only at an endpoint, or only at its own address.
-pub(super) async fn status(
-    context: &Context<'_>,
-    member: &v1::Member,
-    timeout: Duration,
-) -> Option<v1::StatusResponse> {
-    let mut addresses = BTreeSet::from_iter(context.global.endpoints.iter().cloned());
-    addresses.insert(member.client_addr.clone());
+impl<'a> Survey<'a> {
+    /// Asks the endpoints, and then the remaining `members`. `timeout` limits each of the two rounds.
+    pub async fn take(context: &Context<'_>, members: &'a [v1::Member], timeout: Duration) -> Survey<'a> {
+        let endpoints = context.client.endpoints();
+        let mut survey = Survey {
+            members,
+            at_endpoints: ask(context, &endpoints, timeout).await,
+            at_advertised: Vec::new(),
+            endpoints_defaulted: context.global.endpoints_defaulted,
+        };
+
+        let is_found = |id| survey.status_of(id).is_some_and(|status| why_aside(status).is_none());
+        let remaining = members.iter().filter(|member| !is_found(member.id));
+        let mut advertised: BTreeSet<_> = remaining.map(|member| member.client_addr.clone()).collect();
+        advertised.retain(|address| !address.is_empty() && !endpoints.contains(address));
+        survey.at_advertised = ask(context, &Vec::from_iter(advertised), timeout).await;
+        survey
+    }
+
+    /// Returns the status of a member, if it has answered anywhere.
+    pub fn status_of(&self, id: NodeId) -> Option<&v1::StatusResponse> {
+        self.find(id).map(|(_, status)| status)
+    }
+
+    /// Returns the answers to show: one for each endpoint that the user has named. The default endpoints are a guess, so
+    /// with those there is one for each member, and one for each other process that stands aside.
+    pub fn rows(&self) -> Answers<v1::StatusResponse> {
+        let mut rows: Vec<_> = self.members.iter().filter_map(|member| self.row_of(member)).collect();
+        if !self.endpoints_defaulted || rows.is_empty() {
+            return self.at_endpoints.clone();
+        }
+
+        for (address, status) in self.statuses() {
+            if why_aside(status).is_some() && rows.iter().all(|(shown, _)| shown != address) {
+                rows.push((address.clone(), Ok(status.clone())));
+            }
+        }
+        rows
+    }
+
+    /// Returns `None` for a member that serves no clients.
+    fn row_of(&self, member: &v1::Member) -> Option<(String, Result<v1::StatusResponse, Error>)> {
+        if let Some((address, status)) = self.find(member.id) {
+            return Some((address.clone(), Ok(status.clone())));
+        }
+
+        let (address, answer) = self.answers().find(|(address, _)| *address == member.client_addr)?;
+        let answer = match answer {
+            Ok(other) if why_aside(other).is_none() => Err(Error::Connection {
+                endpoint: format!("member {} at {address}", member.id),
+                why: format!("member {} answers there", other.id),
+                maybe_committed: false,
+            }),
+            answer => answer.clone(),
+        };
+        Some((address.clone(), answer))
+    }
+
+    fn find(&self, id: NodeId) -> Option<(&String, &v1::StatusResponse)> {
+        // A process that stands aside may have the same id in another cluster.
+        let with_id = self.statuses().filter(|(_, status)| status.id == id);
+        with_id.min_by_key(|(_, status)| why_aside(status).is_some())
+    }
+
+    fn statuses(&self) -> impl Iterator<Item = (&String, &v1::StatusResponse)> {
+        self.answers().filter_map(|(address, answer)| Some((address, answer.as_ref().ok()?)))
+    }
+
+    fn answers(&self) -> impl Iterator<Item = &(String, Result<v1::StatusResponse, Error>)> {
+        self.at_endpoints.iter().chain(&self.at_advertised)
+    }
+}
+
+/// Returns the [rows](Survey::rows) for a command that also works while the members are unknown.
+pub(super) async fn rows(context: &Context<'_>) -> Answers<v1::StatusResponse> {
+    let mut members = Vec::new();
+    if context.global.endpoints_defaulted
+        && let Ok(answer) = context.client.members(context.options()).await
+    {
+        members = answer.members;
+    }
+    Survey::take(context, &members, context.global.timeout).await.rows()
+}
+
+async fn ask(context: &Context<'_>, addresses: &[String], timeout: Duration) -> Answers<v1::StatusResponse> {
     let options = CallOptions { timeout: Some(timeout), ..context.options() };
-    let answers = addresses.iter().map(|address| context.client.status(address, options.clone()));
-    let with_id = join_all(answers).await.into_iter().flatten().filter(|status| status.id == member.id);
-
-    // A process that stands aside may have the same id in another cluster.
-    with_id.min_by_key(|status| why_aside(status).is_some())
-}
-
-pub(super) fn advice(member: &v1::Member) -> String {
-    format!(
-        "the leader has not reached member {} at {}: check that it runs, its --advertise-peer, the firewall and TLS",
-        member.id, member.peer_addr
-    )
+    let answers =
+        join_all(addresses.iter().map(|address| context.client.status(address, options.clone()))).await;
+    addresses.iter().cloned().zip(answers).collect()
 }
