@@ -223,11 +223,15 @@ Examples:
   etcdctl get app/ --prefix -w json | quorate load -";
 
 pub(super) const HEALTH: &str = "\
-Exit codes: 0 if all members are ready, 1 if the cluster has a quorum but a member has a problem, 3 if it has no \
+Exit codes: 0 if all members are ready, 1 if the cluster has a quorum but lacks a voter or a member has a problem, 3 if it has no \
 quorum or cannot be reached, 5 without a valid login.
+
+--local is for a container's health check, and needs no login. It exits with 0 if the member is live, and otherwise \
+with 1. Without --endpoints, it asks the port in QUORATE_LISTEN_PROBES if that is set.
 
 Examples:
   quorate health
+  quorate health --local
   quorate health -o json";
 
 pub(super) const STATUS: &str = "\

@@ -66,6 +66,9 @@ impl ClientCommand {
             // unknown outcome is then reported as `maybe_committed` instead of being retried.
             let needs_session =
                 matches!(&self, Self::Lock(_) | Self::Elect(_) | Self::Import(_) | Self::Load { .. });
+            let needs_login = !matches!(self, Self::Health { local: true });
+            let global = if needs_login { global } else { global.without_credentials() };
+
             let mut out = Escaping::on_terminal(out);
             let context = &mut Context::new(global, &mut out, needs_session)?;
             match self {
@@ -82,7 +85,8 @@ impl ClientCommand {
                 Self::Compact { revision } => kv::compact(context, revision).await,
                 Self::Import(args) => import::run(context, args).await,
                 Self::Status { stages } => cluster::status(context, stages).await,
-                Self::Health => cluster::health(context).await,
+                Self::Health { local: false } => cluster::health(context).await,
+                Self::Health { local: true } => cluster::liveness(context).await,
                 Self::Locks { prefix } => lock::list::list(context, prefix).await,
                 Self::Export { prefix } => transfer::export(context, prefix).await,
                 Self::Load { file, bytes_max, format } => {

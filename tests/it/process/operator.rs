@@ -2,7 +2,13 @@
 
 use std::{fs, process::Command};
 
-use crate::support::{NEVER, SOON, cli, cluster::Cluster, eventually, load::connect, needs};
+use crate::support::{
+    NEVER, SOON, cli,
+    cluster::{Cluster, Spec},
+    eventually,
+    load::connect,
+    needs, ports,
+};
 
 #[tokio::test]
 async fn health_tells_a_lost_member_from_a_lost_quorum() {
@@ -15,6 +21,29 @@ async fn health_tells_a_lost_member_from_a_lost_quorum() {
         })
         .await;
     }
+
+    cluster.cli_at(1, &["health", "--local", "--user", "nobody"]).expect(0);
+    assert_eq!(cluster.cli_at(2, &["health", "--local", "-o", "json"]).expect(1).json()["healthy"], false);
+    cli::run(&["health", "--local", "--endpoints", cluster.peer_addr(1)]).expect(1);
+    assert!(cluster.cli(&["health", "--local"]).expect(2).stderr.contains("checks one member"));
+}
+
+#[tokio::test]
+async fn a_member_that_waits_for_its_peers_is_live_and_a_frozen_one_is_not() {
+    let mut cluster = Cluster::prepare(Spec::default()).await;
+    let probes = ports::free_addr();
+    cluster.launch(1, &["--listen-probes", &probes]);
+    let check = |timeout: &str, code: i32| {
+        let mut command = cli::command();
+        command.args(["health", "--local", "--timeout", timeout]);
+        command.env("QUORATE_LISTEN_PROBES", &probes).env("QUORATE_ENDPOINTS", cluster.endpoints().join(","));
+        let done = cli::finish(command);
+        if done.code == Some(code) { Ok(done.stdout) } else { Err(format!("{done:?}")) }
+    };
+
+    eventually("the member is live", SOON, async || check("5s", 0)).await;
+    cluster.pause(1);
+    eventually("the member is not live", SOON, async || check("200ms", 1)).await;
 }
 
 /// The default endpoints have fixed ports, so this test has its own network. Member 3 is not published.

@@ -104,7 +104,11 @@ pub enum ClientCommand {
     },
     /// Check the quorum and every member, for scripts.
     #[command(after_help = help::HEALTH)]
-    Health,
+    Health {
+        /// Check only that one member is live, even without a quorum
+        #[arg(long)]
+        local: bool,
+    },
     /// Copy a running etcd cluster, and follow its changes.
     #[command(after_help = help::IMPORT)]
     Import(ImportArgs),

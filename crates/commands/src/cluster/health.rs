@@ -28,13 +28,24 @@ pub async fn health(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
         problems.extend(why.map(|why| format!("{endpoint} stands aside: {why}")));
     }
 
-    let (is_healthy, count) = (problems.is_empty(), members.len());
+    let healthy = format!("healthy: {0} of {0} members are ready", members.len());
+    report(context, &problems, &healthy, "degraded: the cluster has a quorum, but")
+}
+
+/// Prints the line `healthy`, or else the line `unhealthy` and the problems. Returns the exit code.
+pub(super) fn report(
+    context: &mut Context<'_>,
+    problems: &[String],
+    healthy: &str,
+    unhealthy: &str,
+) -> Result<ExitCode, Failure> {
+    let is_healthy = problems.is_empty();
     output::unless_closed(match context.global.output {
         OutputForm::Json => {
             output::json(context.out, &json!({ "healthy": is_healthy, "problems": problems }))
         }
-        _ if is_healthy => writeln!(context.out, "healthy: {count} of {count} members are ready"),
-        _ => writeln!(context.out, "degraded: the cluster has a quorum, but\n  {}", problems.join("\n  ")),
+        _ if is_healthy => writeln!(context.out, "{healthy}"),
+        _ => writeln!(context.out, "{unhealthy}\n  {}", problems.join("\n  ")),
     })?;
     Ok(success_if(is_healthy))
 }

@@ -2,6 +2,7 @@
 
 mod hash;
 mod health;
+mod liveness;
 mod reach;
 
 use std::{
@@ -16,7 +17,7 @@ use quorate_types::{Error, Header};
 use serde::Serialize;
 
 use self::reach::Survey;
-pub(super) use self::{hash::hash, health::health};
+pub(super) use self::{hash::hash, health::health, liveness::liveness};
 use super::{
     Context, Failure,
     args::OutputForm,

@@ -1,0 +1,90 @@
+//! `health --local`: whether one member is live, for a supervisor that replaces it otherwise.
+//!
+//! The verdict is that of the member's `/livez`, which needs no login and depends on no other member.
+
+use std::{env, error::Error, future::poll_fn, pin::Pin, process::ExitCode, sync::Arc};
+
+use hyper::{Request, body::Body as _};
+use quorate_client::{
+    TlsFiles,
+    env::{Net, Tcp},
+    pb::convert::error::root_cause,
+    tls::TlsNet,
+};
+use quorate_types::input::Address;
+use tokio::time::timeout;
+use tonic::{body::Body, transport::Channel};
+use tower::ServiceExt;
+
+use super::health::report;
+use crate::{Context, Failure, GlobalArgs};
+
+/// The member's own setting, which a health check in its container inherits.
+const PROBES_VARIABLE: &str = "QUORATE_LISTEN_PROBES";
+
+/// No more of a page is read, because another program may have the port.
+const PAGE_BYTES_MAX: usize = 4096;
+
+pub async fn liveness(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
+    let (address, tls) = target(&context.global).map_err(Failure::usage)?;
+    let net: Arc<dyn Net> = match tls {
+        Some(files) => Arc::new(TlsNet::new(Arc::new(Tcp), files).map_err(Failure::usage)?),
+        None => Arc::new(Tcp),
+    };
+    let channel = net.channel(&address).map_err(Failure::usage)?;
+
+    let limit = context.global.timeout;
+    let problems = match timeout(limit, failed_checks(channel)).await {
+        Ok(Ok(failed)) => failed,
+        Ok(Err(error)) => vec![format!("cannot reach {address}: {}", root_cause(&*error))],
+        Err(_) => vec![format!("no answer from {address} within {limit:?}")],
+    };
+
+    let healthy = format!("healthy: the member at {address} is live");
+    report(context, &problems, &healthy, &format!("unhealthy: the member at {address} is not live"))
+}
+
+/// Returns the address to ask, and the TLS files for it. The probe port is preferred, because only it answers while the
+/// member waits for its peers or recovers its data.
+fn target(global: &GlobalArgs) -> Result<(String, Option<TlsFiles>), String> {
+    let probes = env::var(PROBES_VARIABLE).unwrap_or_default();
+    if !probes.is_empty() && !global.endpoints_explicit {
+        let probes = Address::parse_listener(&probes).map_err(|why| format!("{PROBES_VARIABLE}: {why}"))?;
+        let address =
+            if probes.is_unspecified() { format!("127.0.0.1:{}", probes.port()) } else { probes.to_string() };
+        return Ok((address, None));
+    }
+
+    match &global.endpoints[..] {
+        [first, others @ ..] if others.is_empty() || global.endpoints_defaulted => {
+            Ok((first.clone(), global.tls()))
+        }
+        all => Err(format!(
+            "--local checks one member, but there are {} endpoints: name one with --endpoints",
+            all.len()
+        )),
+    }
+}
+
+async fn failed_checks(channel: Channel) -> Result<Vec<String>, Box<dyn Error>> {
+    let mut response = channel.oneshot(Request::get("/livez").body(Body::empty())?).await?;
+    let mut page: Vec<u8> = Vec::new();
+    while page.len() < PAGE_BYTES_MAX
+        && let Some(frame) = poll_fn(|context| Pin::new(response.body_mut()).poll_frame(context)).await
+    {
+        page.extend(frame?.into_data().unwrap_or_default());
+    }
+
+    // The status is not enough, because a gRPC server, such as the peer port, answers any request with 200.
+    let page = String::from_utf8_lossy(&page);
+    if response.status().is_success() && page.trim() == "ok" {
+        return Ok(Vec::new());
+    }
+
+    let failed: Vec<_> =
+        page.lines().filter_map(|line| Some(line.strip_prefix("[-]")?.trim().to_owned())).collect();
+    if failed.is_empty() {
+        return Err("it does not serve /livez: is it a peer port, or another program?".into());
+    }
+    Ok(failed)
+}
