@@ -9,6 +9,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           runbook: docs/runbook.md#member-down
+      # A replica that is not running may have no scrape target, so the other members report it.
+      - alert: QuorateVotersMissing
+        expr: max by (job) (quorate_voters_wanted) - max by (job) (quorate_voters_reached) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} lacks {{ $value }} of its voters"
+          runbook: docs/runbook.md#member-down
       # Service discovery can remove the targets of stopped members, so the rule remembers the job for an hour.
       - alert: QuorateClusterDown
         expr: group by (job) (last_over_time(up{job=~".*quorate.*"}[1h])) unless on (job) up == 1

@@ -16,3 +16,15 @@ tests:
         exp_samples:
           - { labels: '{job="quorate-down"}', value: 1 }
           - { labels: '{job="quorate-vanished"}', value: 1 }
+  - name: a voter without a scrape target is missed, and one that restarts is not
+    interval: 1m
+    input_series:
+      - { series: 'quorate_voters_wanted{job="quorate-alone", instance="a"}', values: 3+0x6 }
+      - { series: 'quorate_voters_reached{job="quorate-alone", instance="a"}', values: 1+0x6 }
+      - { series: 'quorate_voters_wanted{job="quorate-rollout", instance="b"}', values: 3+0x6 }
+      - { series: 'quorate_voters_reached{job="quorate-rollout", instance="b"}', values: 3 2 2 3 2 2 2 }
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="QuorateVotersMissing", alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{job="quorate-alone"}', value: 1 }

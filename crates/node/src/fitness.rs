@@ -3,7 +3,7 @@
 use std::{future::Future, time::Duration};
 
 use quorate_raft::{health::Sickness, timeouts::Timeouts};
-use quorate_types::Error;
+use quorate_types::{Error, NodeId};
 use tokio::{sync::watch, time::sleep};
 
 use crate::{Node, leader::Leader};
@@ -42,6 +42,11 @@ impl Node {
     /// Returns the member's sickness, if it has been stuck for so long that a restart may help.
     pub fn lasting_hang(&self) -> Option<Sickness> {
         self.inner.health.sickness().filter(|sickness| sickness.is_stuck && sickness.delay >= FATAL_AFTER)
+    }
+
+    /// Whether a voter is this member, or has answered its last probe.
+    pub(crate) fn reaches(&self, voter: NodeId) -> bool {
+        voter == self.inner.base.config.id || self.inner.peers.row(voter).probe().is_some()
     }
 
     /// Returns the current waits for other members.

@@ -85,6 +85,10 @@ pub struct Status {
     /// Set while another cluster answers where this member expects its own, or a member has writes that the others have
     /// lost.
     pub conflict: Option<Conflict>,
+    /// The number of voters that the settings `peers` and `voters_max` ask for, or 0 without `peers`.
+    pub voters_listed: usize,
+    /// The number of voters that this member reaches, including itself if it votes.
+    pub voters_reached: usize,
     /// Set while this voter is too far from a majority to serve `lease` reads as the leader.
     pub timeout_advice: Option<TimeoutAdvice>,
     /// The time since the member started.
@@ -141,6 +145,8 @@ impl Node {
         let first = metrics.purged.map_or(0, |at| at.index() + 1);
         let sickness = node.health.sickness();
         let index_limit = node.peers.summary().index_limit;
+        let voters = metrics.membership_config.membership().voter_ids();
+        let voters_reached = voters.filter(|id| self.reaches(*id)).count();
         let is_in_contact = node.leadership.leads() || !self.lacks_leader();
         Status {
             header: node.header(String::new(), &view),
@@ -173,6 +179,8 @@ impl Node {
             ready: self.has_recovered_and_a_quorum() && is_in_contact && sickness.is_none(),
             sickness,
             conflict: self.conflict(),
+            voters_listed: node.base.config.founding_peers().len(),
+            voters_reached,
             timeout_advice: node.monitor.timeout_advice(),
             uptime: node.base.env.now().since(node.leadership.started()),
             leader_contact_age: node.leadership.leader_contact_age(),

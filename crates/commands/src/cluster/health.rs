@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use quorate_client::pb::v1;
 use serde_json::json;
 
-use super::{Survey, newest, require_one_cluster, why_aside};
+use super::{Survey, newest, require_one_cluster, voters_listed, why_aside};
 use crate::{Context, Failure, OutputForm, output, success_if};
 
 pub async fn health(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
@@ -19,6 +19,14 @@ pub async fn health(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
     let statuses = || members.iter().filter_map(|member| survey.status_of(member.id));
     let refusals = newest(statuses()).into_iter().flat_map(|status| &status.write_refusals);
     let mut problems: Vec<_> = refusals.map(|why| format!("writes are refused: {why}")).collect();
+
+    let voters = members.iter().filter(|member| member.voter).count();
+    if let Some(listed) = voters_listed(statuses()).filter(|listed| voters < *listed as usize) {
+        problems.push(format!(
+            "`peers` asks for {listed} voters, and the cluster has only {voters}: start the missing replicas, or shorten the list"
+        ));
+    }
+
     for member in &members {
         let status = survey.status_of(member.id).cloned();
         problems.extend(problem(status).map(|problem| format!("member {} {problem}", member.id)));

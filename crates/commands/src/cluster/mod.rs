@@ -69,6 +69,7 @@ pub(super) async fn status(context: &mut Context<'_>, stages: bool) -> Result<Ex
     print(context, &answers, object, if stages { stages_table } else { status_table })?;
     if context.global.output != OutputForm::Json {
         print_outage(context.out, &answers)?;
+        print_missing_voters(context.out, &answers)?;
         print_conflicts(context.out, &answers)?;
         print_sickness(context.out, &answers)?;
         print_timeout_advice(context.out, &answers)?;
@@ -100,6 +101,21 @@ fn print_outage(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> i
     let mut statuses = successes(answers).peekable();
     if statuses.peek().is_some() && statuses.all(|status| !status.ready && status.conflict.is_none()) {
         writeln!(out, "none of these members is ready: the cluster may have no quorum")?;
+    }
+    Ok(())
+}
+
+/// Returns how many voters the members' `peers` ask for. While the list is being changed, the shorter one counts.
+fn voters_listed<'a>(statuses: impl Iterator<Item = &'a v1::StatusResponse>) -> Option<u32> {
+    statuses.map(|status| status.voters_listed).filter(|listed| *listed != 0).min()
+}
+
+/// A replica that has not joined is no member, so the table may have no row for it.
+fn print_missing_voters(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
+    let reached = successes(answers).map(|status| status.voters_reached).max().unwrap_or(0);
+    let listed = voters_listed(successes(answers)).unwrap_or(0);
+    if reached < listed {
+        writeln!(out, "`peers` asks for {listed} voters, and these members reach only {reached}")?;
     }
     Ok(())
 }

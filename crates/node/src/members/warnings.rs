@@ -26,6 +26,8 @@ enum Problem {
     /// This member has joined with this peer address, but has never heard from a leader.
     NotCalled(String),
     TwoVoters,
+    /// The list asks for more voters, and the replicas at these addresses are not members.
+    MissingReplicas(Vec<String>),
 }
 
 /// A series of failed attempts to complete a membership change, each within [`PATIENCE`] of the one before.
@@ -93,6 +95,15 @@ fn problems(changes: &MembershipChanges) -> Vec<Problem> {
     if membership.voter_ids().count() == 2 && !is_growing {
         problems.push(Problem::TwoVoters);
     }
+
+    let config = &changes.base.config;
+    if changes.leadership.leads() && membership.voter_ids().count() < config.founding_peers().len() {
+        let mut missing = config.peers.clone();
+        missing.retain(|address| membership.nodes().all(|(_, peer)| peer.peer_addr != *address));
+        if !missing.is_empty() {
+            problems.push(Problem::MissingReplicas(missing));
+        }
+    }
     problems
 }
 
@@ -109,6 +120,11 @@ impl Problem {
                 address,
                 "this member has joined, but the leader cannot reach it: check that advertise_peer leads to \
                  listen_peer, the firewall and TLS"
+            ),
+            Problem::MissingReplicas(addresses) => warn!(
+                missing = addresses.join(", "),
+                "the cluster has fewer voters than `peers` asks for: start the missing replicas, or shorten the list \
+                 (docs/runbook.md#member-down)"
             ),
             Problem::TwoVoters => warn!(
                 "the cluster has two voters, so it stops if either does: add a third, or demote one to a read \

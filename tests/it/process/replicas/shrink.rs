@@ -5,7 +5,7 @@ use super::{
     serve::{cluster, serve},
     voters,
 };
-use crate::support::cluster::Cluster;
+use crate::support::{SOON, cluster::Cluster, eventually, http};
 
 #[tokio::test]
 async fn removing_a_replica_warns_that_it_will_join_again() {
@@ -30,6 +30,18 @@ async fn the_manual_shrinks_three_replicas_to_one() {
     let said = machines[0].cli(&["member", "remove", &ids[2]]).expect(0);
     assert!(said.stderr.contains("out of `peers`"), "{said:?}");
 
+    // The list still asks for the third voter.
+    voters(&machines[..2], &[]).await;
+    assert!(machines[0].cli(&["health"]).expect(1).stdout.contains("3 voters, and the cluster has only 2"));
+    eventually("the metrics show the missing voter", SOON, async || {
+        let (_, page) = http::request(&machines[0].client, "GET", "/metrics").await.expect("a page");
+        let is_shown =
+            page.contains("\nquorate_voters_wanted 3") && page.contains("\nquorate_voters_reached 2");
+        is_shown.then_some(()).ok_or(page)
+    })
+    .await;
+    assert!(machines[0].cli(&["status"]).expect(0).stdout.contains("asks for 3 voters"));
+
     for machine in &mut machines[..2] {
         machine.stop().await;
         serve(machine, &peers, &["--voters-max", "1"]);
@@ -38,6 +50,7 @@ async fn the_manual_shrinks_three_replicas_to_one() {
     machines[0].cli(&["member", "demote", &ids[1]]).expect(0);
     machines[1].stop().await;
     machines[0].cli(&["member", "remove", &ids[1]]).expect(0);
+    machines[0].cli(&["health"]).expect(0);
 
     let alone = list(&machines[..1]);
     machines[0].stop().await;

@@ -17,6 +17,7 @@ use super::{
 pub fn add(samples: &mut Samples, node: &Node, status: &Status, commit: &str) {
     add_readiness(samples, Some(status));
     add_role(samples, node, status);
+    add_voters(samples, node, status);
     add_build(samples, status, commit);
     add_log(samples, status);
     add_read_leases(samples, node);
@@ -65,6 +66,15 @@ fn add_role(samples: &mut Samples, node: &Node, status: &Status) {
         samples.gauge("quorate_leader_contact_age_seconds", help, age.as_secs_f64());
     }
     samples.gauge("quorate_uptime_seconds", "The time since the member started", status.uptime.as_secs_f64());
+}
+
+fn add_voters(samples: &mut Samples, node: &Node, status: &Status) {
+    let voters = node.members().iter().filter(|member| member.voter).count();
+    let help = "The voters that the cluster has, or that the member's list asks for if those are more";
+    samples.gauge("quorate_voters_wanted", help, voters.max(status.voters_listed) as f64);
+
+    let help = "The voters that the member reaches, including itself";
+    samples.gauge("quorate_voters_reached", help, status.voters_reached as f64);
 }
 
 fn add_build(samples: &mut Samples, status: &Status, commit: &str) {

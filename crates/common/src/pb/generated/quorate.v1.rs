@@ -3197,6 +3197,7 @@ pub struct MembersResponse {
     #[prost(message, repeated, tag = "2")]
     pub members: ::prost::alloc::vec::Vec<Member>,
 }
+/// A member of the cluster, with its addresses and its role.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {
     #[prost(uint64, tag = "1")]
@@ -3281,6 +3282,7 @@ pub struct NewAddresses {
     #[prost(string, tag = "3")]
     pub client_addr: ::prost::alloc::string::String,
 }
+/// The members after a membership change.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeMembersResponse {
     #[prost(message, optional, tag = "1")]
@@ -3397,6 +3399,12 @@ pub struct StatusResponse {
     /// Set while another cluster answers where this member expects its own, or a member has writes that the others have lost.
     #[prost(message, optional, tag = "37")]
     pub conflict: ::core::option::Option<status_response::Conflict>,
+    /// The number of voters that this member's settings `peers` and `voters_max` ask for. 0 without `peers`.
+    #[prost(uint32, tag = "38")]
+    pub voters_listed: u32,
+    /// The number of voters that this member reaches, including itself if it votes.
+    #[prost(uint32, tag = "39")]
+    pub voters_reached: u32,
     /// The periodic backups that this member has taken since it started.
     #[prost(message, optional, tag = "40")]
     pub backups: ::core::option::Option<status_response::Backups>,
@@ -3458,6 +3466,7 @@ pub mod status_response {
         #[prost(string, tag = "4")]
         pub error: ::prost::alloc::string::String,
     }
+    /// How far a peer's log is behind the leader's.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Lag {
         #[prost(uint64, tag = "1")]
