@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::{FutureExt, TryFutureExt, future::BoxFuture};
 use quorate_client::env::Env;
 use quorate_config::Config;
-use quorate_node::PeerAccess;
+use quorate_node::{PeerAccess, StartLink};
 use quorate_types::Error;
 use tokio_util::sync::CancellationToken;
 
@@ -53,20 +53,23 @@ impl Node {
     /// See [`StartCause`](crate::StartCause).
     pub fn try_start(config: Config) -> impl Future<Output = Result<Node, StartError>> + Send + 'static {
         // The program may change its working directory before it polls the future.
-        Node::start_cancellable(PeerAccess::of_embedded(&config), config.with_absolute_paths())
+        Node::start_cancellable(
+            PeerAccess::of_embedded(&config),
+            config.with_absolute_paths(),
+            StartLink::default(),
+        )
     }
 
     pub(crate) fn start_cancellable(
         access: PeerAccess,
         config: Config,
+        link: StartLink,
     ) -> BoxFuture<'static, Result<Node, StartError>> {
         Box::pin(async move {
             unattended::await_all(config.shutdown_timeout).await;
             quorate_node::warn_about_plaintext(&config.clone().with_plain_addresses());
-            let abandoned = CancellationToken::new();
-            let _on_drop = abandoned.clone().drop_guard();
-            let starting =
-                quorate_node::Node::start_with(access, Arc::new(Disks), Env::real(), config, abandoned);
+            let _on_drop = link.abandoned.clone().drop_guard();
+            let starting = quorate_node::Node::start_with(access, Arc::new(Disks), Env::real(), config, link);
             // A member that has started, but that nobody waits for, shuts down again.
             let started =
                 unattended::complete(starting.map_ok(|inner| Node { inner }.scoped()).boxed()).await;

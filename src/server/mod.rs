@@ -16,7 +16,7 @@ use std::{future::Future, io, net::SocketAddr, pin::pin, sync::Arc};
 
 use quorate_api::ProbePages;
 use quorate_config::Config;
-use quorate_node::PeerAccess;
+use quorate_node::{PeerAccess, StartLink};
 use quorate_transport::Acceptor;
 use quorate_types::Error;
 use tokio::net::TcpListener;
@@ -103,19 +103,20 @@ pub fn run(
     shutdown: impl Future<Output = ()>,
 ) -> impl Future<Output = Result<(), ServerError>> {
     // The program may change its working directory before it polls the future.
-    run_observed(config.with_absolute_paths(), shutdown, |_| ())
+    run_observed(config.with_absolute_paths(), shutdown, StartLink::default(), |_| ())
 }
 
 /// Like [`run`], but calls `on_start` once the member has started.
 pub async fn run_observed(
     config: Config,
     shutdown: impl Future<Output = ()>,
+    link: StartLink,
     on_start: impl FnOnce(&Node),
 ) -> Result<(), ServerError> {
     config.validate().map_err(ServerError::Config)?;
     let probes = ProbePort::open(&config)?;
     let pages = probes.as_ref().map(|probes| probes.pages.clone()).unwrap_or_default();
-    let ended = run_member(config, pages, shutdown, on_start).await;
+    let ended = run_member(config, pages, shutdown, link, on_start).await;
     if let Some(probes) = probes {
         probes.close().await;
     }
@@ -126,13 +127,14 @@ async fn run_member(
     config: Config,
     pages: ProbePages,
     shutdown: impl Future<Output = ()>,
+    link: StartLink,
     on_start: impl FnOnce(&Node),
 ) -> Result<(), ServerError> {
     let tls = acceptor(&config)?;
     let mut shutdown = pin!(shutdown);
     let bound = listen::bind(&config.clone().with_plain_addresses()).await?;
     // A server is meant to be reached, also at the default addresses.
-    let starting = Node::start_cancellable(PeerAccess::Open, config.with_absolute_paths());
+    let starting = Node::start_cancellable(PeerAccess::Open, config.with_absolute_paths(), link);
     let node = tokio::select! {
         node = starting => node.map_err(|failed| ServerError::Start(failed.into()))?,
         () = &mut shutdown => return Ok(()),

@@ -155,6 +155,7 @@ pub use self::requests::maintenance::StateHash;
 pub use self::requests::pairs::{Fetched, PairReader};
 pub use self::requests::txn::{only_delete, only_put, only_range};
 pub use self::requests::watches::{RevisionLimit, WatchOutputs};
+pub use self::start::StartLink;
 pub use self::start_error::{StartCause, StartError};
 pub use self::status::Status;
 use self::{

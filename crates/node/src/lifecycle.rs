@@ -53,6 +53,11 @@ impl Lifecycle {
         self.conditions.lock().has_been_ready
     }
 
+    /// Whether the member has failed or begun to stop.
+    pub fn is_over(&self) -> bool {
+        self.conditions.lock().is_over
+    }
+
     /// Notes that a quorum has confirmed this member's position.
     pub fn set_ready(&self) {
         self.change(|conditions| conditions.has_been_ready = true);

@@ -8,11 +8,11 @@ use quorate_common::pb::v1::{
     Member,
     status_response::{Lag, Stage},
 };
-use quorate_raft::{health::Sickness, types::TypeConfig};
+use quorate_raft::{health::Sickness, peers::is_quorum, types::TypeConfig};
 use quorate_store::log;
 use quorate_telemetry::stages::Stages;
 use quorate_transport::Acceptor;
-use quorate_types::{Error, Header, MemberRole, NodeId, Revision};
+use quorate_types::{Alarm, Error, Header, MemberRole, NodeId, Revision};
 
 use crate::{
     Conflict, Node, ScheduledBackups, admission::Load, base::IDLE_TICK, call::cooperate,
@@ -147,7 +147,6 @@ impl Node {
         let index_limit = node.peers.summary().index_limit;
         let voters = metrics.membership_config.membership().voter_ids();
         let voters_reached = voters.filter(|id| self.reaches(*id)).count();
-        let is_in_contact = node.leadership.leads() || !self.lacks_leader();
         Status {
             header: node.header(String::new(), &view),
             role: node.leadership.role(),
@@ -176,7 +175,7 @@ impl Node {
             index_bytes: node.state.index_bytes(),
             index_bytes_max: index_limit.bytes,
             index_limited_by: index_limit.member,
-            ready: self.has_recovered_and_a_quorum() && is_in_contact && sickness.is_none(),
+            ready: self.is_in_service() && sickness.is_none(),
             sickness,
             conflict: self.conflict(),
             voters_listed: node.base.config.founding_peers().len(),
@@ -189,6 +188,43 @@ impl Node {
             stages: node.base.stages.times(),
             backups: node.backups.scheduled(),
         }
+    }
+
+    /// Says why the member is not ready, or returns `None` if it is.
+    pub fn why_unready(&self) -> Option<String> {
+        if self.inner.base.lifecycle.is_over() {
+            return Some("stopping".to_owned());
+        }
+        if let Some(conflict) = self.conflict().filter(|conflict| !conflict.is_serving()) {
+            return Some(format!("standing aside: {conflict}"));
+        }
+        if let Some(sickness) = self.inner.health.sickness() {
+            return Some(format!("sick: {sickness}"));
+        }
+        if self.alarms().iter().any(|(alarm, _)| *alarm == Alarm::Corrupt) {
+            return Some(Error::Alarm(Alarm::Corrupt).to_string());
+        }
+        (!self.is_in_service()).then(|| self.describe_wait())
+    }
+
+    fn describe_wait(&self) -> String {
+        let voters = self.inner.leadership.voters();
+        let silent = self.members().into_iter().filter(|member| member.voter && !self.reaches(member.id));
+        let silent: Vec<_> =
+            silent.map(|member| format!("member {} at {}", member.id, member.peer_addr)).collect();
+
+        if !silent.is_empty() && !is_quorum(&voters, |id| self.reaches(*id)) {
+            format!("waiting for a quorum: no answer from {}", silent.join(", "))
+        } else if self.inner.leadership.leader_id().is_none() || self.lacks_leader() {
+            "waiting for a leader".to_owned()
+        } else {
+            "catching up with its cluster".to_owned()
+        }
+    }
+
+    /// Whether the member has caught up, and is still in contact with a quorum.
+    fn is_in_service(&self) -> bool {
+        self.has_recovered_and_a_quorum() && (self.inner.leadership.leads() || !self.lacks_leader())
     }
 
     /// Whether the member has recovered and, if it is the leader, still reaches a quorum.

@@ -16,6 +16,7 @@ use futures::FutureExt;
 use quorate_client::env;
 use quorate_commands::{Failure, note, signals};
 use quorate_config::{Config, is_wrong_data_dir, is_wrong_setting};
+use quorate_node::StartLink;
 use quorate_types::Error;
 use tokio::sync::oneshot;
 use tracing::level_filters::LevelFilter;
@@ -59,17 +60,20 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
     if config.members.len() == 1 && config.join.is_empty() && config.client_tls().is_none() {
         print_first_steps(&config);
     }
-    let (started, readiness) = oneshot::channel();
-    let running = server::run_observed(config, shutdown.cancelled_owned(), |node| {
+
+    let link = StartLink::default();
+    let activity = link.activity.subscribe();
+    let (started, member) = oneshot::channel();
+    let running = server::run_observed(config, shutdown.cancelled_owned(), link, |node| {
         // The send cannot fail, because the watchdog runs until the process exits.
         let _ = failure.send(node.failed().boxed());
-        let _ = started.send(node.readiness());
+        let _ = started.send(node.inner.clone());
     });
     // Both run in one task, so the report cannot announce the member before its client port is open.
     tokio::select! {
         biased;
         ended = running => ended.map(|()| ExitCode::SUCCESS).map_err(explain),
-        never = systemd::report(readiness) => match never {},
+        never = systemd::report(activity, member) => match never {},
     }
 }
 

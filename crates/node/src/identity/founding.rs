@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use super::{
     OwnIdentity,
     calls::{Calls, Via, observe},
-    waiting::Waiting,
+    waiting::{Activity, Waiting},
 };
 use crate::{
     data_dir::{
@@ -48,9 +48,14 @@ impl OwnIdentity {
     ///
     /// # Errors
     /// Fails if this member has not run Raft, but its cluster already exists: the member has lost its data.
-    pub async fn await_cluster(&self, env: &Env, is_restored: bool) -> Result<Founded, StartError> {
-        let (calls, mut waiting) =
-            (Calls::new(&self.config, env), Waiting::new("waiting for the founding members"));
+    pub async fn await_cluster(
+        &self,
+        env: &Env,
+        is_restored: bool,
+        activity: &Activity,
+    ) -> Result<Founded, StartError> {
+        let calls = Calls::new(&self.config, env);
+        let mut waiting = Waiting::new("waiting for the founding members", activity);
         loop {
             let (cluster_id, has_started) = self.file.cluster();
             if has_started || (cluster_id != 0 && !is_founder(&self.config)) {

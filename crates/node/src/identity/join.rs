@@ -19,7 +19,10 @@ use quorate_telemetry::{debug, info};
 use quorate_types::{Error, NodeId};
 use tokio::time::{sleep, timeout};
 
-use super::{calls::at, waiting::Waiting};
+use super::{
+    calls::at,
+    waiting::{Activity, Waiting},
+};
 use crate::{
     data_dir::identity::{DataDir, Identity},
     peer_port::private::net_for_joining,
@@ -41,7 +44,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// [`Error::Invalid`] if the cluster refuses the addresses, or the data directory cannot be used.
-pub async fn join_if_needed(config: Config, dir: &DataDir, env: &Env) -> Result<Config, Error> {
+pub async fn join_if_needed(
+    config: Config,
+    dir: &DataDir,
+    env: &Env,
+    activity: &Activity,
+) -> Result<Config, Error> {
     if config.join.is_empty() {
         return Ok(config);
     }
@@ -61,7 +69,7 @@ pub async fn join_if_needed(config: Config, dir: &DataDir, env: &Env) -> Result<
             own.node_id
         )));
     }
-    let asking = ask_for_id(&config, dir.join_key(env)?, env);
+    let asking = ask_for_id(&config, dir.join_key(env)?, env, activity);
     let JoinReply { cluster_id, member_id, .. } = match &former {
         None => asking.await?,
         Some(own) => match timeout(CONFIRM_TIMEOUT, asking).await {
@@ -80,10 +88,10 @@ pub async fn join_if_needed(config: Config, dir: &DataDir, env: &Env) -> Result<
 }
 
 /// Asks the configured members in turn until the leader assigns an id.
-async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, Error> {
+async fn ask_for_id(config: &Config, key: u64, env: &Env, activity: &Activity) -> Result<JoinReply, Error> {
     let request = request_for_id(config, key);
     let peers = PeerClients::anonymous(net_for_joining(config, env), BTreeMap::new());
-    let mut waiting = Waiting::new("waiting to join the cluster");
+    let mut waiting = Waiting::new("waiting to join the cluster", activity);
     loop {
         // The DNS records may not exist yet, so each round looks them up again.
         let (addresses, mut reasons) = match discover(&config.join).await {

@@ -30,7 +30,7 @@ use quorate_raft::{format::LOG_FORMAT, service::BootstrapHandler, types::Peer, w
 use quorate_types::{ClusterId, Error, NodeId};
 use tokio::sync::Notify;
 
-pub use self::founding::Founded;
+pub use self::{founding::Founded, waiting::Activity};
 use crate::{
     data_dir::{identity::Identity, identity_file::IdentityFile, settings::is_founder},
     lifecycle::Lifecycle,

@@ -25,7 +25,7 @@ use super::{
     empty_replica::EmptyReplica,
     join::{ask_leader_through, request_for_id},
     settings,
-    waiting::Waiting,
+    waiting::{Activity, Waiting},
 };
 use crate::{
     data_dir::{
@@ -59,6 +59,7 @@ pub async fn find_place<Handler: LeaderHandler>(
     env: &Env,
     tls: Option<Arc<Acceptor>>,
     lifecycle: &Lifecycle,
+    activity: &Activity,
 ) -> Result<Config, StartError> {
     match dir.stored_identity()? {
         Some(own) if own.removed => set_aside(dir, &own)?,
@@ -73,7 +74,7 @@ pub async fn find_place<Handler: LeaderHandler>(
     let empty = Arc::new(EmptyReplica::new(founding.clone(), dir.clone(), process, left));
     let port = PeerPort { config: &founding, env, tls, lifecycle };
     port.open::<Handler>(empty.clone(), Arc::default(), Arc::default()).await?;
-    let entrance = wait_for_cluster(config, dir, env, process, left).await;
+    let entrance = wait_for_cluster(config, dir, env, process, left, activity).await;
     empty.close();
     match entrance? {
         Entrance::Founder(founding) => {
@@ -101,8 +102,10 @@ async fn wait_for_cluster(
     env: &Env,
     process: u64,
     left: Option<ClusterId>,
+    activity: &Activity,
 ) -> Result<Entrance, Error> {
-    let (calls, mut waiting) = (Calls::new(config, env), Waiting::new("waiting for other replicas"));
+    let calls = Calls::new(config, env);
+    let mut waiting = Waiting::new("waiting for other replicas", activity);
     let vacant = Directory::Vacant { enrolled_in: None, left };
     let mut record = Record::new(settings(config, process), vacant, Memory::default());
     loop {

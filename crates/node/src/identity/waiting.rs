@@ -1,10 +1,10 @@
-//! Logs why a start waits for other members.
+//! Says why a start waits for other members: in the log, and to its caller.
 
 use std::time::Duration;
 
 use quorate_identity::Wait;
 use quorate_telemetry::{info, warn};
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 
 /// Members that are started together need no explanation for this long.
 const QUIET: Duration = Duration::from_millis(500);
@@ -15,7 +15,11 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// How often the same warning is repeated.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Publishes what a starting member is doing, as a phrase for people.
+pub type Activity = watch::Sender<String>;
+
 pub struct Waiting {
+    activity: Activity,
     message: &'static str,
     began: Instant,
     next: Instant,
@@ -24,9 +28,9 @@ pub struct Waiting {
 }
 
 impl Waiting {
-    pub fn new(message: &'static str) -> Waiting {
+    pub fn new(message: &'static str, activity: &Activity) -> Waiting {
         let began = Instant::now();
-        Waiting { message, began, next: began + QUIET, warned: None }
+        Waiting { activity: activity.clone(), message, began, next: began + QUIET, warned: None }
     }
 
     pub fn elapsed(&self) -> Duration {
@@ -42,6 +46,8 @@ impl Waiting {
     }
 
     fn log(&mut self, reason: String, is_warning: bool) {
+        self.activity.send_replace(format!("{}: {reason}", self.message));
+
         let now = Instant::now();
         let is_known =
             self.warned.as_ref().is_some_and(|(last, at)| *last == reason && now < *at + REMINDER_INTERVAL);

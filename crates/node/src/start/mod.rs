@@ -51,7 +51,7 @@ use crate::{
         stores::{Disks, Stores},
     },
     handles::Handles,
-    identity::{Founded, OwnIdentity, join, replica},
+    identity::{Activity, Founded, OwnIdentity, join, replica},
     lifecycle::Lifecycle,
     listeners,
     peer_port::{
@@ -61,6 +61,14 @@ use crate::{
     peers::{self, NodeHandler},
     start_error::{StartCause, StartError},
 };
+
+/// Connects a start with the caller that waits for it.
+#[derive(Default)]
+pub struct StartLink {
+    /// The caller cancels this to end every wait for other members.
+    pub abandoned: CancellationToken,
+    pub activity: Activity,
+}
 
 impl Node {
     /// Starts a member on this machine's disks and network. For tests, which do not cancel it.
@@ -78,7 +86,13 @@ impl Node {
         config: Config,
         abandoned: CancellationToken,
     ) -> BoxFuture<'static, Result<Node, StartError>> {
-        Node::start_with(PeerAccess::Open, stores, env, config, abandoned)
+        Node::start_with(
+            PeerAccess::Open,
+            stores,
+            env,
+            config,
+            StartLink { abandoned, ..StartLink::default() },
+        )
     }
 
     /// Like [`Node::start_on`], for a member that may be private.
@@ -87,14 +101,14 @@ impl Node {
         stores: Arc<dyn Stores>,
         env: Env,
         config: Config,
-        abandoned: CancellationToken,
+        link: StartLink,
     ) -> BoxFuture<'static, Result<Node, StartError>> {
         // Without the box, every crate that starts a member would compile Raft and the peer service again.
         Box::pin(async move {
             let config = admit(config)?;
             let (env, tls) = tls::secure(env, &config).map_err(blame_setting)?;
             let dir = Arc::new(DataDir::open(&config, stores.clone())?);
-            let opened = Opened { access, stores, env, tls, dir, abandoned };
+            let opened = Opened { access, stores, env, tls, dir, link };
             match opened.start(&config).await {
                 // The member has just learned this. A replica sets its data aside, and joins again.
                 Err(failed) if failed.cause() == StartCause::Removed && !config.peers.is_empty() => {
@@ -113,14 +127,14 @@ struct Opened {
     env: Env,
     tls: Option<Arc<Acceptor>>,
     dir: Arc<DataDir>,
-    abandoned: CancellationToken,
+    link: StartLink,
 }
 
 impl Opened {
     /// Starts the member. After a failure, none of its tasks is left.
     async fn start(&self, config: &Config) -> Result<Node, StartError> {
         let search = Lifecycle::default();
-        let placed = self.abandoned.run_until_cancelled(self.find_place(config, &search)).await;
+        let placed = self.link.abandoned.run_until_cancelled(self.find_place(config, &search)).await;
         search.stop();
         search.stopped().await;
         let lifecycle = Lifecycle::default();
@@ -134,13 +148,11 @@ impl Opened {
 
     /// Returns the settings with the member's id, for which it may have to ask the cluster.
     async fn find_place(&self, config: &Config, search: &Lifecycle) -> Result<Config, StartError> {
-        match config.peers.is_empty() {
-            true => Ok(join::join_if_needed(config.clone(), &self.dir, &self.env).await?),
-            false => {
-                replica::find_place::<NodeHandler>(config, &self.dir, &self.env, self.tls.clone(), search)
-                    .await
-            }
+        let Opened { dir, env, tls, link, .. } = self;
+        if config.peers.is_empty() {
+            return Ok(join::join_if_needed(config.clone(), dir, env, &link.activity).await?);
         }
+        replica::find_place::<NodeHandler>(config, dir, env, tls.clone(), search, &link.activity).await
     }
 
     async fn start_as(&self, config: Config, lifecycle: &Lifecycle) -> Result<Node, StartError> {
@@ -173,7 +185,7 @@ impl Opened {
             has_peers,
             lifecycle: lifecycle.clone(),
         };
-        starting.start_raft(&context, &self.abandoned).await
+        starting.start_raft(&context, &self.link).await
     }
 }
 
@@ -197,12 +209,13 @@ impl Starting {
     async fn start_raft(
         self,
         context: &OnceLock<PeerContext<NodeHandler>>,
-        abandoned: &CancellationToken,
+        link: &StartLink,
     ) -> Result<Node, StartError> {
         let is_restored = self.check_restored_members()?;
-        let Founded { cluster_id, members: first_members } =
-            self.await_cluster(is_restored, abandoned).await?;
+        let Founded { cluster_id, members: first_members } = self.await_cluster(is_restored, link).await?;
         refuse_first_release_peers(&self.config, &self.dir, &self.env).await?;
+
+        link.activity.send_replace("recovering its data".to_owned());
         let recovered = self.recover().await.map_err(|error| StartCause::Recovery.of(error))?;
         let has_voted = recovered.log.state().vote.is_some();
         if has_voted {
@@ -232,25 +245,21 @@ impl Starting {
         }
         tasks.start(&inner.base.lifecycle);
         if has_voted && inner.leases.is_lone_store() {
-            abandoned.run_until_cancelled(overdue::catch_up(&inner)).await;
+            link.abandoned.run_until_cancelled(overdue::catch_up(&inner)).await;
         }
         info!(id = inner.base.config.id, cluster_id, "member started");
         Ok(Node::trusted(inner))
     }
 
     /// Waits until the member's cluster exists.
-    async fn await_cluster(
-        &self,
-        is_restored: bool,
-        abandoned: &CancellationToken,
-    ) -> Result<Founded, StartError> {
+    async fn await_cluster(&self, is_restored: bool, link: &StartLink) -> Result<Founded, StartError> {
         let founding = Lifecycle::default();
         self.listen_for_former_cluster(&founding).await;
 
         let founded = tokio::select! {
-            founded = self.own_identity.await_cluster(&self.env, is_restored) => founded,
+            founded = self.own_identity.await_cluster(&self.env, is_restored, &link.activity) => founded,
             reason = self.lifecycle.failure() => Err(Error::Stopped(reason).into()),
-            () = abandoned.cancelled() => Err(Error::ShuttingDown.into()),
+            () = link.abandoned.cancelled() => Err(Error::ShuttingDown.into()),
         };
 
         founding.stop();

@@ -89,7 +89,7 @@ async fn a_new_member_that_has_an_id_starts_although_its_join_addresses_are_gone
     let config = joining(&cluster, "new", &cluster.nodes[0]);
     // The first run stops right after it has stored its id.
     let dir = DataDir::open(&config, Arc::new(Disks)).expect("a data directory");
-    let id = join_if_needed(config.clone(), &dir, &Env::real()).await.expect("an id").id;
+    let id = join_if_needed(config.clone(), &dir, &Env::real(), &Default::default()).await.expect("an id").id;
     drop(dir);
 
     let node = start_when_unlocked(Arc::new(Disks), Config { join: vec![free_addr()], ..config }).await;

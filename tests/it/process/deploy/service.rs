@@ -11,9 +11,38 @@ use crate::support::{
 };
 
 async fn next_message(socket: &UnixDatagram) -> String {
-    let mut message = [0; 256];
+    let mut message = [0; 4096];
     let length = timeout(SOON, socket.recv(&mut message)).await.expect("a message").unwrap();
     String::from_utf8_lossy(&message[..length]).into_owned()
+}
+
+/// Waits for a message that contains all `parts`. The member must not announce its readiness before that.
+async fn await_message(socket: &UnixDatagram, parts: &[&str]) {
+    loop {
+        let message = next_message(socket).await;
+        if parts.iter().all(|part| message.contains(part)) {
+            return;
+        }
+        assert!(message.starts_with("STATUS="), "{message}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_line_names_the_member_that_is_missing() {
+    let mut cluster = Cluster::prepare(Spec { members: 2, ..Spec::default() }).await;
+    let dir = tempfile::tempdir().unwrap();
+    let socket = UnixDatagram::bind(dir.path().join("notify")).unwrap();
+    let mut command = cluster.serve_command(1, &[]);
+    command.env("NOTIFY_SOCKET", dir.path().join("notify"));
+    cluster.spawn(1, command);
+    await_message(&socket, &["waiting for the founding members", cluster.peer_addr(2)]).await;
+
+    cluster.launch(2, &[]);
+    await_message(&socket, &["READY=1\n"]).await;
+    cluster.kill(2);
+    await_message(&socket, &["waiting for a quorum", cluster.peer_addr(2)]).await;
+    cluster.launch(2, &[]);
+    await_message(&socket, &["STATUS=running\n"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,12 +58,12 @@ async fn a_member_is_ready_only_with_a_quorum() {
     command.env("NOTIFY_SOCKET", dir.path().join("notify"));
     cluster.spawn(1, command);
     assert!(next_message(&socket).await.starts_with("STATUS=waiting for its peers"));
-    assert!(next_message(&socket).await.starts_with("STATUS=waiting for a quorum"));
+    await_message(&socket, &["STATUS=waiting for a quorum"]).await;
     cluster.cli_at(1, &["get", "key", "--timeout", "200ms"]).expect(3);
     assert!(socket.try_recv(&mut [0; 256]).is_err(), "a member without a quorum is not ready");
 
     cluster.launch(2, &[]);
-    assert!(next_message(&socket).await.starts_with("READY=1\n"));
+    await_message(&socket, &["READY=1\n"]).await;
     cluster.cli_at(1, &["put", "key", "value"]).expect(0);
 }
 
