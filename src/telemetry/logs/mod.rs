@@ -5,6 +5,7 @@
 //!
 //! A program that embeds a node installs its own `tracing` subscriber instead.
 
+mod journal;
 mod lossy;
 
 use std::{
@@ -18,10 +19,10 @@ use std::{
     time::Duration,
 };
 
-use tracing::{error, field::display};
+use tracing::{Level, error, field::display};
 use tracing_subscriber::{Registry, filter::Targets, fmt, prelude::*};
 
-use self::lossy::LossyWriter;
+use self::{journal::Prioritized, lossy::LossyWriter};
 
 /// Environment variable that sets the log filter, such as `info` or `quorate::raft=debug,warn`.
 pub const FILTER_VARIABLE: &str = "QUORATE_LOG";
@@ -64,8 +65,7 @@ pub fn init(format: LogFormat, filter: Option<&str>) -> Result<(), String> {
     let log = LossyWriter::start(io::stderr()).map_err(|error| cannot(&error))?;
     // By default, the layer reports its own errors to standard error, which can block or panic.
     let lines = fmt::layer().log_internal_errors(false);
-    let writer = log.clone();
-    let lines = lines.with_writer(move || writer.clone());
+    let lines = lines.with_writer(log.clone());
     let lines = match format {
         LogFormat::Human => lines.with_ansi(io::stderr().is_terminal()).boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),
@@ -101,11 +101,11 @@ pub fn flush() {
 /// report them.
 pub fn print_error(line: &str) {
     flush();
-    let text = format!("{line}\n");
-    let _ = match LOG.get() {
-        Some(log) => log.clone().write_all(text.as_bytes()),
-        None => io::stderr().write_all(text.as_bytes()),
+    let out: &mut dyn Write = match LOG.get() {
+        Some(log) => &mut log.clone(),
+        None => &mut io::stderr(),
     };
+    let _ = Prioritized { out, level: Level::ERROR }.write_all(format!("{line}\n").as_bytes());
 }
 
 /// Parses a filter such as `info`.

@@ -1,6 +1,6 @@
 //! What a member tells systemd: when it is ready, and whether a restart can help.
 
-use std::fs;
+use std::{fs, os::unix::fs::MetadataExt};
 
 use tokio::{net::UnixDatagram, time::timeout};
 
@@ -91,4 +91,29 @@ async fn a_data_directory_that_contradicts_the_settings_prevents_a_restart() {
     let mut command = cluster.serve_command(1, &[]);
     command.env("NOTIFY_SOCKET", cluster.data_dir(1).with_extension("notify"));
     assert!(cli::finish(command).expect(2).stderr.contains("belongs to member 2"));
+}
+
+#[tokio::test]
+async fn only_lines_for_the_journal_begin_with_their_priority() {
+    let cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
+    let journal = tempfile::NamedTempFile::new().unwrap();
+    let stream = journal.as_file().metadata().unwrap();
+
+    // The member warns about a variable, opens its probe port, and fails to open a directory as its audit log.
+    let serve = || {
+        let mut command = cluster.serve_command(1, &["--listen-probes", "127.0.0.1:0"]);
+        command.arg("--audit-log").arg(cluster.data_dir(1));
+        command
+            .env("QUORATE_MEMBER", "1")
+            .env("JOURNAL_STREAM", format!("{}:{}", stream.dev(), stream.ino()));
+        command
+    };
+    let redirected = cli::finish(serve()).expect(2).stderr;
+    assert!(redirected.lines().all(|line| !line.starts_with('<')), "{redirected}");
+
+    serve().stderr(journal.reopen().unwrap()).output().unwrap();
+    let log = fs::read_to_string(journal.path()).unwrap();
+    for (priority, text) in [("<4>", "QUORATE_MEMBERS"), ("<6>", "serving probes"), ("<3>", "audit_log")] {
+        assert!(log.lines().any(|line| line.starts_with(priority) && line.contains(text)), "{log}");
+    }
 }
