@@ -9,7 +9,7 @@ use quorate_audit::AuditedCall;
 use quorate_common::{
     env::random,
     pb::{
-        convert::{self, error::REQUEST_TO_ARRIVE},
+        convert,
         metadata::{REQUEST_ID, REQUEST_ID_BYTES_MAX, is_printable_id},
         v1,
     },
@@ -19,7 +19,7 @@ use quorate_node::{Origin, TokenInUse, login::LoginOrigin};
 use quorate_store::state::Caller;
 use quorate_telemetry::trace;
 use quorate_transport::CallMemory;
-use quorate_types::{CallOptions, Error, Limit};
+use quorate_types::{CallOptions, Error, Limit, phrases};
 use tokio::{
     sync::mpsc,
     time::{Instant, timeout, timeout_at},
@@ -146,7 +146,7 @@ impl RpcContext {
     pub(super) fn options(&self) -> Result<CallOptions, Error> {
         let left = self.deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
-            return Err(Error::deadline(REQUEST_TO_ARRIVE));
+            return Err(phrases::late_arrival());
         }
         Ok(self.options_for(left))
     }

@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 use quorate_common::pb::metadata::{CLUSTER_ID, PASSWORD};
-use quorate_types::{ClusterId, Error};
+use quorate_types::{ClusterId, Error, phrases};
 
 use crate::etcd;
 
@@ -19,7 +19,7 @@ pub fn check_names(path: &str, metadata: &HeaderMap) -> Result<(), Error> {
                 "Quorate's own API takes levels, sessions and guards as fields of the request".to_owned()
             }
         };
-        return Err(Error::Invalid(format!("unknown metadata {name}: {remedy}")));
+        return Err(phrases::unknown_metadata(name, &remedy));
     }
     Ok(())
 }

@@ -16,9 +16,9 @@ use quorate_common::{
     },
 };
 use quorate_store::state::{Applied, Caller};
-use quorate_types::{ClusterId, Error, LogId, NodeId, input::Address};
+use quorate_types::{ClusterId, Error, LogId, NodeId, input::Address, phrases};
 use tokio::{sync::watch, time::Instant};
-use tonic::{Request, Response, Status, metadata::AsciiMetadataValue};
+use tonic::{Code, Request, Response, Status, metadata::AsciiMetadataValue};
 
 use crate::{
     codec,
@@ -306,16 +306,14 @@ impl PeerClient {
     pub async fn identify(&mut self, request: pb::IdentifyRequest) -> Result<pb::IdentifyReply, Error> {
         let request = self.request(request);
         let reply = self.grpc.identify(request).await;
-        let reply = self.answered(reply, RequestKind::Read).map(Response::into_inner);
-        match &reply {
-            Ok(peer) if peer.cluster_id == self.link.envelope.cluster_id => {
-                self.link.process.store(peer.process, Relaxed);
-            }
-            Ok(_) => self.link.mark_misdirected(),
-            Err(error) if is_no_peer_port(error) => self.link.mark_misdirected(),
-            Err(_) => {}
+        let peer = reply.map_err(|status| self.failed_first_call(&status))?.into_inner();
+
+        if peer.cluster_id == self.link.envelope.cluster_id {
+            self.link.process.store(peer.process, Relaxed);
+        } else {
+            self.link.mark_misdirected();
         }
-        reply
+        Ok(peer)
     }
 
     /// Makes the peer a founding member of `cluster_id`.
@@ -334,7 +332,7 @@ impl PeerClient {
     pub async fn join(&mut self, request: pb::JoinRequest) -> Result<pb::JoinReply, Error> {
         let request = self.request(request);
         let reply = self.grpc.join(request).await;
-        self.answered(reply, RequestKind::Read).map(Response::into_inner)
+        reply.map(Response::into_inner).map_err(|status| self.failed_first_call(&status))
     }
 
     /// Requests a membership change. The peer must be the leader.
@@ -365,6 +363,22 @@ impl PeerClient {
         }
     }
 
+    /// Like [`PeerClient::failed`], for the calls that begin a contact. Every peer port knows them, so an address that
+    /// does not is wrong. Other calls may be unknown to an older member.
+    fn failed_first_call(&self, status: &Status) -> Error {
+        let error = self.failed(status, RequestKind::Read);
+        if status.code() != Code::Unimplemented && !phrases::is_unknown_metadata(&error) {
+            return error;
+        }
+
+        self.link.mark_misdirected();
+        Error::Connection {
+            endpoint: format!("member {}", self.link.envelope.to),
+            why: "it is a client port, or another program's: give the member's peer address".to_owned(),
+            maybe_committed: false,
+        }
+    }
+
     /// Notes what a failed call says about the connection and about this member, and returns the peer's error.
     fn note_failure(&self, status: &Status, kind: RequestKind) -> Error {
         let error = from_status(status, &format!("member {}", self.link.envelope.to), kind);
@@ -381,13 +395,6 @@ impl PeerClient {
         let missing = || Error::Protocol(format!("member {}'s reply has no {field}", self.link.envelope.to));
         id.map(LogId::from).ok_or_else(missing)
     }
-}
-
-/// Whether the error shows that a client port or another program has answered. An older member gives the same answer
-/// to a call that it does not know.
-pub fn is_no_peer_port(error: &Error) -> bool {
-    matches!(error, Error::Protocol(why) if why.starts_with("Unimplemented"))
-        || matches!(error, Error::Invalid(why) if why.starts_with("unknown metadata quorate-"))
 }
 
 /// The remaining time of a client lease, according to the leader.

@@ -24,6 +24,8 @@ mod member;
 // A hook for the simulator, not part of the API: it gains a variant with each known bug.
 #[doc(hidden)]
 pub mod mutant;
+#[doc(hidden)]
+pub mod phrases;
 mod read;
 mod same_fields;
 #[doc(hidden)]

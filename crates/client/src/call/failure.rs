@@ -3,11 +3,11 @@
 //! The caller's [`Error`] does not say whether a member or the client itself produced it: both report
 //! `Overloaded` and `Deadline`. Routing and retries depend on that difference, so attempts carry it.
 
-use quorate_types::Error;
+use quorate_types::{Error, phrases};
 use tonic::{Code, Status};
 
 use super::retry::{self, Kind, Retry};
-use crate::pb::convert::{self, error::REQUEST_TO_ARRIVE};
+use crate::pb::convert;
 
 /// A failed attempt, with the error that the caller would see.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl AttemptError {
             AttemptError::Other(Error::Connection { .. }) => 0,
             AttemptError::HeldBack(_) | AttemptError::Silence(_) => 1,
             // The last retry of a read can have so little time that its error says nothing about the member.
-            AttemptError::Other(Error::Deadline { waiting_for, .. }) if waiting_for == REQUEST_TO_ARRIVE => 1,
+            AttemptError::Other(error) if phrases::is_late_arrival(error) => 1,
             AttemptError::Other(
                 Error::NotReady(_) | Error::ShuttingDown | Error::Stopped(_) | Error::WrongRoute { .. },
             ) => 2,
@@ -124,7 +124,7 @@ mod tests {
         let lost = Error::Connection { endpoint: "a:1".into(), why: "gone".into(), maybe_committed: false };
         let wrong_route =
             Error::WrongRoute { asked: "leader".into(), member: 2, role: "follower".into(), leader: None };
-        let too_late = AttemptError::Other(Error::deadline(REQUEST_TO_ARRIVE));
+        let too_late = AttemptError::Other(phrases::late_arrival());
         let ascending = [
             vec![AttemptError::Other(lost)],
             vec![AttemptError::HeldBack(overloaded()), AttemptError::Silence(deadline(false)), too_late],

@@ -3,7 +3,7 @@
 use std::{
     cell::{Cell, RefCell},
     error::Error as _,
-    iter,
+    io, iter,
     sync::Arc,
     time::Duration,
 };
@@ -160,7 +160,12 @@ fn channel(net: Arc<dyn Net>, address: String) -> Result<Channel, String> {
         .keep_alive_timeout(SILENCE_MAX);
     Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
         let (net, address) = (net.clone(), address.clone());
-        async move { net.dial_any(&net.resolve(address).await?).await.map(|(_, io)| TokioIo::new(io)) }
+        async move {
+            // The error of a failed lookup has no kind of its own.
+            let hosts =
+                net.resolve(address).await.map_err(|error| io::Error::new(io::ErrorKind::NotFound, error))?;
+            net.dial_any(&hosts).await.map(|(_, io)| TokioIo::new(io))
+        }
     })))
 }
 
@@ -178,4 +183,11 @@ pub fn is_refusal(status: &Status) -> bool {
 pub fn cause(status: &Status) -> String {
     let innermost = iter::successors(status.source(), |cause| (*cause).source()).last();
     innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)
+}
+
+/// Returns the kind of the I/O error behind a failure. An unknown host name is `NotFound`, and a TLS error is
+/// `InvalidData`.
+pub fn io_kind(status: &Status) -> Option<io::ErrorKind> {
+    let mut causes = iter::successors(status.source(), |cause| (*cause).source());
+    causes.find_map(|cause| cause.downcast_ref()).map(io::Error::kind)
 }

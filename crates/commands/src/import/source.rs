@@ -3,6 +3,7 @@
 use std::{
     cell::Cell,
     collections::{BTreeMap, HashSet},
+    io::ErrorKind,
     time::Duration,
 };
 
@@ -171,7 +172,10 @@ impl SourceCluster {
     fn failed(&self, status: &Status) -> Stop {
         let (endpoints, why) = (&self.endpoints, with_own_options(&connection::cause(status)));
         if !connection::is_refusal(status) {
-            return Stop::Unreachable(format!("cannot reach etcd at {endpoints}: {why}{}", self.hint(&why)));
+            return Stop::Unreachable(format!(
+                "cannot reach etcd at {endpoints}: {why}{}",
+                self.hint(status)
+            ));
         }
         let remedy = match status.code() {
             Code::OutOfRange if why.contains("compacted") => return Stop::Compacted,
@@ -185,16 +189,20 @@ impl SourceCluster {
         Stop::Failed(Failure::new(3, format!("etcd at {endpoints} refused a request ({why}): {remedy}")))
     }
 
-    /// Returns the likely remedy if etcd has never answered, and the failure does not explain itself.
-    fn hint(&self, why: &str) -> String {
-        if self.latest_revision() > 0 || why.contains("--etcd-") {
-            String::new()
-        } else if why.contains("refused") || why.contains("lookup") {
-            "; check --from-etcd, and that etcd is running".to_owned()
-        } else if self.has_tls {
-            format!("; check {TLS_OPTIONS}, or leave them out if etcd does not use TLS")
-        } else {
-            format!("; if etcd uses TLS, set {TLS_OPTIONS}")
+    /// Returns the likely remedy if etcd has never answered.
+    fn hint(&self, status: &Status) -> String {
+        use ErrorKind::{ConnectionRefused, HostUnreachable, InvalidData, NetworkUnreachable, NotFound};
+
+        if self.latest_revision() > 0 {
+            return String::new();
+        }
+        match connection::io_kind(status) {
+            Some(ConnectionRefused | HostUnreachable | NetworkUnreachable | NotFound) => {
+                "; check --from-etcd, and that etcd is running".to_owned()
+            }
+            Some(InvalidData) if self.has_tls => format!("; check {TLS_OPTIONS}"),
+            _ if self.has_tls => format!("; check {TLS_OPTIONS}, or leave them out if etcd does not use TLS"),
+            _ => format!("; if etcd uses TLS, set {TLS_OPTIONS}"),
         }
     }
 }

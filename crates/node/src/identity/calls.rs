@@ -8,11 +8,11 @@ use quorate_common::env::{BoxIo, Env, Listener, Net};
 use quorate_config::{Config, discover};
 use quorate_identity::{Answer, Found, Leader, Origin, Record, Target};
 use quorate_raft::{
-    peer_clients::{PeerClient, PeerClients, is_no_peer_port},
+    peer_clients::{PeerClient, PeerClients},
     timeouts::Timeouts,
     wire::{IdentifyReply, IdentifyRequest},
 };
-use quorate_types::{Error, NodeId};
+use quorate_types::{Error, NodeId, phrases};
 use tokio::time::timeout;
 
 /// How a call reaches an address, and what it tells the receiver.
@@ -211,13 +211,10 @@ fn leader(reply: &IdentifyReply) -> Option<Leader> {
     Some(Leader { term: log.vote?.term, followers, lacks_commits: false })
 }
 
-/// Rewrites the error of a call to a peer so that it names the address, and the usual mistakes in one.
+/// Rewrites the error of a call to a peer so that it names the address, and the settings for TLS if they are missing.
 pub fn at(address: &str, error: Error) -> Error {
     let why = match error {
-        error if is_no_peer_port(&error) => {
-            "it is a client port, or another program's: give the member's peer address".to_owned()
-        }
-        Error::Connection { why, .. } if why.contains("accepts only TLS") => {
+        error if phrases::needs_tls(&error) => {
             "it accepts only TLS: set peer_tls_cert, peer_tls_key and peer_tls_ca".to_owned()
         }
         Error::Connection { why, .. } => why,

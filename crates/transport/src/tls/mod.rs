@@ -16,7 +16,7 @@ use quorate_common::{
         provider, user_name,
     },
 };
-use quorate_types::caller::Caller;
+use quorate_types::{caller::Caller, phrases::NEEDS_TLS};
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig, ServerConnection,
     client::verify_server_cert_signed_by_trust_anchor,
@@ -41,10 +41,7 @@ const HTTP2: &[u8] = b"h2";
 /// How long to wait for a plaintext client to send its first call.
 const CALL_TIME: Duration = Duration::from_millis(100);
 
-/// The answer to clients that speak plain HTTP.
-const NEEDS_TLS: &str = "this port accepts only TLS";
-
-/// The log's reason for refusing them.
+/// The log's reason for refusing clients that speak plain HTTP.
 const NO_TLS: &str = "the client does not speak TLS: give it the CA, and an https:// address";
 
 /// Accepts TLS connections on a port.
