@@ -26,13 +26,26 @@ pub enum Port {
     Client,
 }
 
+/// Parses the value of a `listen_*` setting. etcd takes a list there, so the error for a list says what to write instead.
+pub(crate) fn parse_listener(text: &str) -> Result<Address, String> {
+    Address::parse_listener(text).map_err(|why| {
+        let listed: Vec<_> = Address::split_list(text).flat_map(Address::parse_listener).collect();
+        match &listed[..] {
+            [first, _, ..] => {
+                format!("{why}. To listen on all addresses of this machine, write 0.0.0.0:{}", first.port())
+            }
+            _ => why,
+        }
+    })
+}
+
 impl Config {
     /// Checks the form and the scheme of each address whose role is `selected`.
     #[doc(hidden)]
     pub fn check_addresses(&self, selected: impl Fn(Role) -> bool) -> Result<(), String> {
         let mut addresses = self.addresses().into_iter().filter(|(_, text, ..)| !text.is_empty());
         addresses.try_for_each(|(setting, text, port, role)| {
-            let parse = if setting.starts_with("listen_") { Address::parse_listener } else { Address::parse };
+            let parse = if setting.starts_with("listen_") { parse_listener } else { Address::parse };
             let checked = parse(text).and_then(|address| self.check_scheme(&address, port));
             checked.or_else(|why| if selected(role) { Err(format!("{setting}: {why}")) } else { Ok(()) })
         })

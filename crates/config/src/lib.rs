@@ -492,7 +492,7 @@ impl Config {
             return Ok(());
         }
         let probes =
-            Address::parse_listener(&self.listen_probes).map_err(|why| format!("listen_probes: {why}"))?;
+            addresses::parse_listener(&self.listen_probes).map_err(|why| format!("listen_probes: {why}"))?;
         if probes.wants_tls() == Some(true) {
             return Err(format!("listen_probes: this port has no TLS: write {probes}"));
         }

@@ -42,6 +42,9 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
     if args.print_config {
         let text = toml::to_string(&config).map_err(Failure::usage)?;
         out.write_all(text.as_bytes())?;
+
+        // Invalid settings are printed too, because that shows where the mistake is.
+        quorate_node::admit(config).map_err(Failure::usage)?;
         return Ok(ExitCode::SUCCESS);
     }
     signals::survive_file_size_limit()?;

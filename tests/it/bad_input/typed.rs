@@ -58,6 +58,20 @@ fn a_member_does_not_take_a_clients_certificate_from_the_environment() {
 }
 
 #[test]
+fn printing_the_configuration_refuses_what_serving_refuses() {
+    let dir = tempfile::tempdir().unwrap();
+    for (flag, value, advice) in [
+        ("--listen-client", "http://127.0.0.2:2379,http://127.0.0.1:2379", "write 0.0.0.0:2379"),
+        ("--heartbeat", "1ms", "at least 10ms"),
+    ] {
+        let serve = ["serve", "--data-dir", dir.path().to_str().unwrap(), flag, value];
+        let printed = cli::run(&[&serve[..], &["--print-config"]].concat()).expect(2);
+        assert!(printed.stdout.contains(value) && printed.stderr.contains(advice), "{printed:?}");
+        assert_eq!(cli::run(&serve).expect(2).stderr, printed.stderr);
+    }
+}
+
+#[test]
 fn ignored_variables_months_and_an_empty_file_are_warned_about() {
     let empty = tempfile::NamedTempFile::new().unwrap();
     let mut command = cli::command();
