@@ -1,8 +1,8 @@
 //! Runs a member with its client listener, from start to graceful shutdown.
 //!
 //! On shutdown the health service reports `NOT_SERVING`, the listener stops accepting, and open
-//! connections receive GOAWAY. The node hands over leadership and drains its requests. After
-//! `shutdown_timeout` the remaining connections are closed.
+//! connections receive GOAWAY. The node hands over leadership and drains its requests. The remaining
+//! connections are closed once they fall quiet, and at the latest after `shutdown_timeout`.
 //!
 //! Signals and exit codes are handled by the command line.
 
@@ -16,7 +16,7 @@ use std::{future::Future, io, net::SocketAddr, pin::pin, sync::Arc};
 
 use quorate_api::ProbePages;
 use quorate_config::Config;
-use quorate_node::{PeerAccess, StartLink};
+use quorate_node::{PeerAccess, StartError, StartLink, explain_tls};
 use quorate_transport::Acceptor;
 use quorate_types::Error;
 use tokio::net::TcpListener;
@@ -106,12 +106,12 @@ pub fn run(
     run_observed(config.with_absolute_paths(), shutdown, StartLink::default(), |_| ())
 }
 
-/// Like [`run`], but calls `on_start` once the member has started.
+/// Like [`run`], but calls `on_start` once the member has started or failed to start.
 pub async fn run_observed(
     config: Config,
     shutdown: impl Future<Output = ()>,
     link: StartLink,
-    on_start: impl FnOnce(&Node),
+    on_start: impl FnOnce(Result<&Node, &StartError>),
 ) -> Result<(), ServerError> {
     config.validate().map_err(ServerError::Config)?;
     let probes = ProbePort::open(&config)?;
@@ -128,18 +128,20 @@ async fn run_member(
     pages: ProbePages,
     shutdown: impl Future<Output = ()>,
     link: StartLink,
-    on_start: impl FnOnce(&Node),
+    on_start: impl FnOnce(Result<&Node, &StartError>),
 ) -> Result<(), ServerError> {
     let tls = acceptor(&config)?;
     let mut shutdown = pin!(shutdown);
     let bound = listen::bind(&config.clone().with_plain_addresses()).await?;
     // A server is meant to be reached, also at the default addresses.
     let starting = Node::start_cancellable(PeerAccess::Open, config.with_absolute_paths(), link);
-    let node = tokio::select! {
-        node = starting => node.map_err(|failed| ServerError::Start(failed.into()))?,
+    let started = tokio::select! {
+        started = starting => started,
         () = &mut shutdown => return Ok(()),
     };
-    on_start(&node);
+    on_start(started.as_ref());
+    let node = started.map_err(|failed| ServerError::Start(failed.into()))?;
+
     let port = new_port(&node, tls);
     pages.report_on(&node.inner, port.clone());
     let served = match bound.map(BoundPort::listen).transpose() {
@@ -227,7 +229,12 @@ impl Node {
 /// Loads the TLS files of the client port, if there are any.
 fn acceptor(config: &Config) -> Result<Option<Arc<Acceptor>>, ServerError> {
     let tls = config.client_tls().map(|files| Acceptor::for_clients(files).map(Arc::new)).transpose();
-    tls.map_err(|why| ServerError::Config(Error::Invalid(format!("TLS for clients: {why}"))))
+    tls.map_err(|why| {
+        ServerError::Config(Error::Invalid(explain_tls(
+            format!("TLS for clients: {why}"),
+            config.client_tls(),
+        )))
+    })
 }
 
 /// Logs "started" immediately, and "ready" once the member is ready.

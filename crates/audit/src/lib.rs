@@ -29,7 +29,7 @@ use std::{io, mem, path::Path, sync::Arc, thread, time::Duration};
 use parking_lot::{Condvar, Mutex};
 use quorate_common::log_limit::LogLimit;
 use quorate_config::Config;
-use quorate_types::{Error, NodeId};
+use quorate_types::NodeId;
 
 pub use self::line::{AuditedCall, Event, Line};
 use self::{
@@ -84,18 +84,13 @@ impl AuditLog {
     /// Opens the configured audit log, if there is one.
     ///
     /// # Errors
-    /// `Invalid` if the file cannot be opened.
-    pub fn configured(config: &Config) -> Result<Option<Arc<AuditLog>>, Error> {
+    /// Fails if the file cannot be opened.
+    pub fn configured(config: &Config) -> io::Result<Option<Arc<AuditLog>>> {
         let path = &config.audit_log;
         if path.as_os_str().is_empty() {
             return Ok(None);
         }
-        AuditLog::open(path, config.id, config.audit_writes).map(Some).map_err(|why| {
-            let path = path.display();
-            Error::Invalid(format!(
-                "audit_log: cannot open {path}: {why}: name a file in a directory that this user can write to"
-            ))
-        })
+        AuditLog::open(path, config.id, config.audit_writes).map(Some)
     }
 
     fn open(path: &Path, member: NodeId, logs_writes: bool) -> io::Result<Arc<AuditLog>> {

@@ -14,7 +14,7 @@
 //!
 //! [`Config::validate`] checks each setting, and how they relate: for example, an election timeout must span several
 //! heartbeats. `quorate-node` later compares the settings with the data directory. Errors from either check are marked
-//! ([`blame_setting`], [`blame_data_dir`]), so that `quorate serve` can tell its supervisor that a restart will not help.
+//! ([`blame_setting`], [`blame_data_dir`]), so that a program with only the [`Error`] can tell that a restart will not help.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod addresses;

@@ -144,6 +144,7 @@ pub use self::call::Origin;
 pub use self::data_dir::contents::{IDENTITY, WORKERS_SOCKET};
 pub use self::data_dir::disaster_recovery::Survivor;
 pub use self::data_dir::restore_backup::{RestorePoint, RestoredCluster, inspect_backup, restore};
+pub use self::data_dir::sandbox::explain_tls;
 pub use self::data_dir::set_aside::set_aside;
 pub use self::data_dir::settings::admit;
 pub use self::data_dir::stores::{Disks, FreeSpace, Stores};
@@ -325,7 +326,7 @@ impl Node {
     /// Resolves with the reason if this member fails.
     pub fn failed(&self) -> impl Future<Output = String> + Send + 'static {
         let (dir, failure) = (self.inner.identity.dir().clone(), self.inner.base.lifecycle.failure());
-        async move { dir.explain(failure.await) }
+        async move { dir.explain_report(failure.await).to_string() }
     }
 }
 

@@ -25,7 +25,7 @@ use quorate_types::{CallOptions, Error, LogId, NodeId, Revision};
 use crate::{
     Inner,
     call::{Call, Origin},
-    data_dir::crash_recovery::{RecoverError, end_of_log},
+    data_dir::{crash_recovery::end_of_log, error::DataError},
     handles::Handles,
 };
 
@@ -73,7 +73,7 @@ impl LeaderHandler for NodeHandler {
         if let Err(error) = node.identity.record_lost_entry(Some(entry)) {
             warn!(%error, "cannot record that the log has lost entries");
         }
-        let error = RecoverError::LostEntries { why, entry: Some(entry) };
+        let error = DataError::LostEntries { why, entry: Some(entry) };
         node.base.lifecycle.fail(&error.to_string());
         Error::Stopped("it has lost entries that it had acknowledged".to_owned())
     }

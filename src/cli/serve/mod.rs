@@ -15,8 +15,8 @@ use std::{
 use futures::FutureExt;
 use quorate_client::env;
 use quorate_commands::{Failure, note, signals};
-use quorate_config::{Config, is_wrong_data_dir, is_wrong_setting};
-use quorate_node::StartLink;
+use quorate_config::Config;
+use quorate_node::{StartCause, StartLink};
 use quorate_types::Error;
 use tokio::sync::oneshot;
 use tracing::level_filters::LevelFilter;
@@ -67,40 +67,40 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
     let link = StartLink::default();
     let activity = link.activity.subscribe();
     let (started, member) = oneshot::channel();
-    let running = server::run_observed(config, shutdown.cancelled_owned(), link, |node| {
-        // The send cannot fail, because the watchdog runs until the process exits.
-        let _ = failure.send(node.failed().boxed());
-        let _ = started.send(node.inner.clone());
+    let mut start_cause = None;
+    let running = server::run_observed(config, shutdown.cancelled_owned(), link, |outcome| match outcome {
+        Ok(node) => {
+            // The send cannot fail, because the watchdog runs until the process exits.
+            let _ = failure.send(node.failed().boxed());
+            let _ = started.send(node.inner.clone());
+        }
+        Err(failed) => start_cause = Some(failed.cause()),
     });
+
     // Both run in one task, so the report cannot announce the member before its client port is open.
-    tokio::select! {
+    let ended = tokio::select! {
         biased;
-        ended = running => ended.map(|()| ExitCode::SUCCESS).map_err(explain),
+        ended = running => ended,
         never = systemd::report(activity, member) => match never {},
-    }
+    };
+    ended.map(|()| ExitCode::SUCCESS).map_err(|error| explain(&error, start_cause))
 }
 
 /// Chooses the exit code. systemd does not restart the member after 2 or 4.
-fn explain(error: ServerError) -> Failure {
-    match &error {
-        ServerError::Config(_) => Failure::new(2, error),
-        ServerError::Start(cause) if is_wrong_setting(cause) => Failure::new(2, error),
-        // Scripts rely on 3 for these errors, but systemd would restart the member forever.
-        ServerError::Start(cause)
-            if is_wrong_data_dir(cause) && std::env::var_os("NOTIFY_SOCKET").is_some() =>
-        {
-            Failure::new(2, error)
-        }
-        ServerError::Start(Error::MemberNotFound(_)) => Failure::new(
-            2,
-            format!(
-                "{error}: set replace to the id that `quorate members` shows for the lost member, \
-                 or omit it to add a member"
-            ),
-        ),
-        ServerError::Start(Error::Removed(_)) | ServerError::Removed(_) => Failure::new(4, error),
-        _ => Failure::new(3, error),
+fn explain(error: &ServerError, start_cause: Option<StartCause>) -> Failure {
+    let code = match (error, start_cause) {
+        (ServerError::Config(_), _) | (_, Some(StartCause::Settings)) => 2,
+        // Scripts rely on 3 for this cause, but systemd would restart the member forever.
+        (_, Some(StartCause::DataDir)) if std::env::var_os("NOTIFY_SOCKET").is_some() => 2,
+        (ServerError::Removed(_), _) | (_, Some(StartCause::Removed)) => 4,
+        _ => 3,
+    };
+
+    if let ServerError::Start(Error::MemberNotFound(_)) = error {
+        let advice = "set replace to the id that `quorate members` shows for the lost member, or omit it to add a member";
+        return Failure::new(code, format!("{error}: {advice}"));
     }
+    Failure::new(code, error)
 }
 
 /// Loads the configuration, and adds the warnings about it to `doubts`.

@@ -110,3 +110,29 @@ async fn a_volume_that_is_shared_through_its_group_causes_no_warning_and_stays_u
     let refused = cli::finish(machine.serve_as(USER)).expect(3).stderr;
     assert!(refused.contains(&format!("chown -R {USER} {}", machine.data.display())), "{refused}");
 }
+
+#[tokio::test]
+async fn any_missing_permission_in_the_data_directory_prevents_a_restart() {
+    let Some(mut machine) = Machine::prepare(USER, 0o700).await else { return };
+    machine.start_as(USER).await;
+    machine.cluster.cli(&["put", "greeting", "hello"]).expect(0);
+    machine.cluster.stop(1);
+
+    let unreadable =
+        ["LOCK", "identity.toml", "log", "log/KIND", "state", "state/CURRENT"].map(|name| (name, 0o700));
+    let unwritable = [".", "log/wal", "snapshots"].map(|name| (name, 0o755));
+    for (name, mode) in unreadable.into_iter().chain(unwritable) {
+        let path = machine.data.join(name);
+        chown(&path, Some(0), None).unwrap();
+        fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+
+        let mut serve = machine.serve_as(USER);
+        serve.env("NOTIFY_SOCKET", machine.dir.path().join("notify"));
+        let refused = cli::finish(serve);
+        assert!(refused.code == Some(2) && refused.stderr.contains("chown -R"), "{name}: {refused:?}");
+        chown(&path, Some(USER), None).unwrap();
+    }
+
+    machine.start_as(USER).await;
+    assert_eq!(machine.cluster.cli(&["get", "greeting"]).expect(0).stdout, "hello\n");
+}

@@ -10,19 +10,20 @@
 //! harmless, because each writes its own file. If the members do not share the directory, each makes its own
 //! backups.
 
-use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{panic::AssertUnwindSafe, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use futures::{FutureExt, StreamExt, TryStreamExt, future::ready, stream};
 use quorate_backup::{Location, SaveError, Sink, StorageError, save};
 use quorate_client::BackupStream;
+use quorate_common::env::blocking;
 use quorate_store::state::snapshot::backup;
 use quorate_telemetry::{info, warn};
 use quorate_types::{CallOptions, Consistency, Error, Revision, error::panic_text};
 use tokio::time::sleep;
 
 use super::{files::Files, names::BackupId, slot::TimeSlot};
-use crate::{Inner, Node};
+use crate::{Inner, Node, data_dir::sandbox};
 
 /// The maximum stagger between consecutive members within a slot.
 const STEP_MAX: Duration = Duration::from_secs(30);
@@ -86,6 +87,10 @@ pub async fn run(node: Arc<Inner>, directory: Location) {
     while let Some(slot) = stop.run_until_cancelled(node.next_turn()).await {
         let attempt = AssertUnwindSafe(node.back_up_if_due(&mut files, &slot)).catch_unwind().await;
         let result = attempt.unwrap_or_else(|panic| Err(BackupError::Panicked(panic_text(&*panic).into())));
+        let result = match result {
+            Ok(attempt) => Ok(attempt),
+            Err(error) => Err(node.explain_failed_backup(error).await),
+        };
         if !stop.is_cancelled() {
             node.record(result);
         }
@@ -146,7 +151,16 @@ impl Node {
         self.inner.base.lifecycle.stopping().run_until_cancelled(work).await.ok_or(Error::ShuttingDown)
     }
 
-    fn record(&self, result: Result<Attempt, BackupError>) {
+    async fn explain_failed_backup(&self, error: BackupError) -> String {
+        let to = &self.inner.base.config.backup_to;
+        let dir = PathBuf::from(to.strip_prefix("file://").unwrap_or(to));
+        match self.unless_stopped(blocking(move || sandbox::advice(&dir))).await {
+            Ok(Ok(Some(advice))) => format!("{error}: {advice}"),
+            _ => error.to_string(),
+        }
+    }
+
+    fn record(&self, result: Result<Attempt, String>) {
         let mut scheduled = self.inner.backups.scheduled.lock();
         match result {
             Ok(Attempt::Reserved) => {}
@@ -159,7 +173,7 @@ impl Node {
             Err(error) => {
                 warn!(%error, "a periodic backup failed and will be retried");
                 scheduled.failed += 1;
-                scheduled.error = Some(error.to_string());
+                scheduled.error = Some(error);
             }
         }
     }

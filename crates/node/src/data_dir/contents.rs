@@ -9,9 +9,8 @@ use std::{
 use quorate_identity::{IdentityRefusal, Refused};
 use quorate_store::{FileLock, atomic_file::ignore_not_found};
 use quorate_telemetry::warn;
-use quorate_types::Error;
 
-use super::{permissions::unusable, placeholders::is_placeholder};
+use super::{error::DataError, placeholders::is_placeholder};
 
 /// The file that makes a directory a member's.
 pub const IDENTITY: &str = "identity.toml";
@@ -111,14 +110,12 @@ pub(super) fn remove_dir(path: &Path) -> io::Result<()> {
 }
 
 /// Fails if the directory contains files but has never had member data, because it may belong to another program.
-pub(super) fn refuse_foreign(path: &Path) -> Result<(), Error> {
+pub(super) fn refuse_foreign(path: &Path) -> Result<(), DataError> {
     if DATA.iter().chain(&[IDENTITY]).any(|name| path.join(name).exists()) || has_set_data_aside(path) {
         return Ok(());
     }
 
-    let fail = |error: io::Error| {
-        Error::Invalid(format!("cannot read data directory {}: {}", path.display(), unusable(path, &error)))
-    };
+    let fail = |error| DataError::file("read data directory", path, error);
     for entry in fs::read_dir(path).map_err(fail)? {
         let entry = entry.map_err(fail)?;
         let name = entry.file_name();
@@ -129,7 +126,7 @@ pub(super) fn refuse_foreign(path: &Path) -> Result<(), Error> {
         // If a member runs in the subdirectory, `data_dir` names its parent by mistake.
         let inner = entry.path();
         if !has_member_files(&inner) || is_locked(&inner) {
-            return Err(Error::Invalid(format!(
+            return Err(DataError::Unfit(format!(
                 "data directory {} is not empty and not a quorate data directory: it holds {}. Move that elsewhere, \
                  or set data_dir to another directory",
                 path.display(),

@@ -57,7 +57,8 @@ impl Survivor {
         let identity = identity
             .ok_or_else(|| Error::Invalid(format!("{} contains no member data", data_dir.display())))?;
         let config = Config { id: identity.node_id, log_store: identity.log_store, ..config };
-        let recovered = recover(&Disks, &config, &dir, &identity).map_err(|error| error.explain(&dir))?;
+        let recovered =
+            recover(&Disks, &config, &dir, &identity).map_err(|error| error.explain(dir.path()))?;
         Ok(Survivor { config, identity, recovered, dir })
     }
 
@@ -86,7 +87,7 @@ impl Survivor {
         let Survivor { config, identity, recovered, dir } = self;
         let work = dir.join(RECOVERY);
         let own = save(recovered, &config, &identity, &work)
-            .map_err(|error| Error::Invalid(dir.explain(format!("cannot copy the data: {error}"))));
+            .map_err(|error| Error::from(dir.cannot("copy the data to", &work, error)));
         let founded = own.and_then(|own| {
             let members = [(config.id, own.clone())].into();
             let new = Config { data_dir: dir.join(RECOVERED), members, ..config };
@@ -111,11 +112,7 @@ impl DataDir {
 
         let new = self.join(RECOVERED);
         let moved = DATA.iter().chain(&[IDENTITY]).try_for_each(|name| move_entry(name, &new, self.path()));
-        moved.map_err(|error| {
-            Error::Invalid(
-                self.explain(format!("cannot replace the data in {}: {error}", self.path().display())),
-            )
-        })
+        moved.map_err(|error| self.cannot("replace the data in", self.path(), error).into())
     }
 
     /// Undoes [`DataDir::replace`] if it was interrupted.
@@ -124,9 +121,8 @@ impl DataDir {
         if !self.is_recovering() {
             return Ok(());
         }
-        move_back(self.path()).map_err(|error| {
-            Error::Invalid(format!("cannot move the old data back into {}: {error}", self.path().display()))
-        })
+        move_back(self.path())
+            .map_err(|error| self.cannot("move the old data back into", self.path(), error).into())
     }
 }
 

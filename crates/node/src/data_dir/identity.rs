@@ -6,7 +6,6 @@
 
 use std::{
     collections::BTreeSet,
-    fmt::Display,
     fs::{self, File, TryLockError},
     io,
     num::ParseIntError,
@@ -16,7 +15,7 @@ use std::{
 };
 
 use quorate_common::env::Env;
-use quorate_config::{Config, blame_data_dir};
+use quorate_config::Config;
 use quorate_identity::Memory;
 use quorate_store::{
     FileLock,
@@ -28,10 +27,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     contents::{
-        DATA, IDENTITY, JOIN_KEY, LOCK, RECOVERED, RESTORING, has_identity, older_data, refuse_foreign,
-        remove_dir,
+        DATA, IDENTITY, JOIN_KEY, LOCK, RECOVERED, RESTORING, has_identity, refuse_foreign, remove_dir,
     },
-    permissions::{self, unusable},
+    error::DataError,
+    permissions,
     settings::is_founder,
     stores::{FreeSpace, Stores},
 };
@@ -46,11 +45,6 @@ const DIVERGED_FORMAT: u32 = 3;
 const UPGRADED_FORMAT: u32 = 2;
 /// The format of a data directory until its cluster has reached [`FENCED_FORMAT`](quorate_raft::format::FENCED_FORMAT).
 const FIRST_FORMAT: u32 = 1;
-/// The operating system's messages for a full disk and an exhausted quota. Errors are matched by text because
-/// they have already been converted to strings.
-pub const NO_SPACE: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
-/// The operating system's message for a missing permission.
-const DENIED: &str = "Permission denied";
 /// Why a member has stopped, and refuses to start.
 pub const DIVERGED: &str = "its data differs from that of a majority: keep its data directory, which may hold the only copy of some writes, \
      and replace this member (docs/runbook.md#diverged-member)";
@@ -146,10 +140,12 @@ impl Identity {
         (self.diverged, self.format) = (true, self.format.max(DIVERGED_FORMAT));
     }
 
-    fn check(&self, config: &Config, path: &Path) -> Result<(), Error> {
-        let refuse = |why: String| Err(blame_data_dir(format!("data directory {}: {why}", path.display())));
+    fn check(&self, config: &Config, path: &Path) -> Result<(), StartError> {
+        let refuse = |why: String| {
+            Err(DataError::Unfit(format!("data directory {}: {why}", path.display())).explain(path))
+        };
         if self.removed {
-            return Err(Error::Removed(self.node_id));
+            return Err(Error::Removed(self.node_id).into());
         }
         if self.diverged {
             return refuse(DIVERGED.to_owned());
@@ -188,22 +184,16 @@ impl DataDir {
     pub fn open(config: &Config, stores: Arc<dyn Stores>) -> Result<DataDir, StartError> {
         let path = config.data_dir.clone();
         super::settings::warn_about_unspecified_address(config);
-        let fail = |what: &str, error: io::Error| {
-            use io::ErrorKind::{AlreadyExists, NotADirectory, PermissionDenied, ReadOnlyFilesystem};
-            let why = format!("{what} {}: {}", path.display(), unusable(&path, &error));
-            match error.kind() {
-                AlreadyExists | NotADirectory | PermissionDenied | ReadOnlyFilesystem => blame_data_dir(why),
-                _ => Error::Invalid(why),
-            }
-        };
-        fs::create_dir_all(&path).map_err(|e| fail("cannot create data directory", e))?;
-        refuse_foreign(&path).map_err(blame_data_dir)?;
+
+        let fail = |action, error| DataError::file(action, &path, error).explain(&path);
+        fs::create_dir_all(&path).map_err(|e| fail("create data directory", e))?;
+        refuse_foreign(&path).map_err(|error| error.explain(&path))?;
         let lock = File::options()
             .create(true)
             .truncate(false)
             .write(true)
             .open(path.join(LOCK))
-            .map_err(|e| fail("cannot write to data directory", e))?;
+            .map_err(|e| fail("write to data directory", e))?;
         let canonical = path.canonicalize().unwrap_or_else(|_| path.clone());
         let lock = FileLock::new(lock).map_err(|error| match error {
             TryLockError::WouldBlock => {
@@ -214,7 +204,7 @@ impl DataDir {
                 let why = format!("data directory {} is in use by {user}", path.display());
                 StartCause::DataDirInUse.of(Error::Invalid(why))
             }
-            TryLockError::Error(error) => fail("cannot lock data directory", error).into(),
+            TryLockError::Error(error) => fail("lock data directory", error),
         })?;
         permissions::make_private(&path);
         LOCKED.lock().push(canonical.clone());
@@ -234,27 +224,22 @@ impl DataDir {
 
     /// Reads the identity. Returns `None` if no member has used the directory, and an error if it
     /// belongs to another member.
-    pub fn identity(&self, config: &Config) -> Result<Option<Identity>, Error> {
+    pub fn identity(&self, config: &Config) -> Result<Option<Identity>, StartError> {
         let identity = self.stored_identity()?;
         identity.as_ref().map_or(Ok(()), |own| own.check(config, &self.path))?;
         Ok(identity)
     }
 
     /// Reads the identity without checking which member it belongs to.
-    pub fn stored_identity(&self) -> Result<Option<Identity>, Error> {
+    pub fn stored_identity(&self) -> Result<Option<Identity>, StartError> {
         let path = self.join(IDENTITY);
         let text = match fs::read_to_string(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return self.refuse_data().map(|()| None);
+                self.refuse_data()?;
+                return Ok(None);
             }
-            Err(error) => {
-                return Err(Error::Invalid(format!(
-                    "cannot read {}: {}",
-                    path.display(),
-                    unusable(&self.path, &error)
-                )));
-            }
+            Err(error) => return Err(self.cannot("read", &path, error)),
         };
         let damaged = |error: toml::de::Error| {
             Error::Invalid(format!("{} is damaged: {}", path.display(), error.message()))
@@ -266,9 +251,10 @@ impl DataDir {
                 "{} has format {format}, which was written by a newer version of Quorate: run that version \
                  (docs/upgrade.md)",
                 path.display()
-            )));
+            ))
+            .into());
         }
-        toml::from_str(&text).map(Some).map_err(damaged)
+        Ok(Some(toml::from_str(&text).map_err(damaged)?))
     }
 
     /// Whether a disaster recovery started replacing the data but did not finish.
@@ -281,7 +267,7 @@ impl DataDir {
     }
 
     /// Gives a member that has never run Raft an identity. Whatever it has stored under another one is removed.
-    pub fn enrol(&self, identity: &Identity) -> Result<(), Error> {
+    pub fn enrol(&self, identity: &Identity) -> Result<(), StartError> {
         let ids = |own: &Identity| (own.cluster_id, own.node_id);
         if self.stored_identity()?.is_some_and(|former| ids(&former) == ids(identity)) {
             return Ok(());
@@ -292,10 +278,10 @@ impl DataDir {
 
     /// Empties the directory of a member that has never run Raft. The identity goes last, because data without one
     /// counts as damage.
-    pub fn forget_enrolment(&self) -> Result<(), Error> {
+    pub fn forget_enrolment(&self) -> Result<(), StartError> {
         self.remove_data()
             .and_then(|()| ignore_not_found(fs::remove_file(self.join(IDENTITY))))
-            .map_err(|error| Error::Invalid(self.explain(format!("cannot remove old data: {error}"))))
+            .map_err(|error| self.cannot("remove old data from", &self.path, error))
     }
 
     /// Removes what an interrupted restore has left.
@@ -351,29 +337,27 @@ impl DataDir {
     }
 
     /// Returns the key that identifies this member while it joins. The first call creates it.
-    pub fn join_key(&self, env: &Env) -> Result<u64, Error> {
+    pub fn join_key(&self, env: &Env) -> Result<u64, StartError> {
         let path = self.join(JOIN_KEY);
-        let fail = |error: &dyn Display| {
-            Error::Invalid(self.explain(format!("cannot use {}: {error}", path.display())))
-        };
+        let fail = |error| self.cannot("use", &path, error);
         match fs::read_to_string(&path) {
-            Ok(text) => return text.trim().parse().map_err(|error: ParseIntError| fail(&error)),
+            Ok(text) => {
+                return text.trim().parse().map_err(|error: ParseIntError| fail(io::Error::other(error)));
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(fail(&error)),
+            Err(error) => return Err(fail(error)),
         }
         let key = env.random().max(1);
-        atomic_file::write(&path, key.to_string().as_bytes()).map_err(|error| fail(&error))?;
+        atomic_file::write(&path, key.to_string().as_bytes()).map_err(fail)?;
         Ok(key)
     }
 
     /// Writes the identity durably.
-    pub fn save_identity(&self, identity: &Identity) -> Result<(), Error> {
+    pub fn save_identity(&self, identity: &Identity) -> Result<(), StartError> {
         let path = self.join(IDENTITY);
         let text = toml::to_string(identity)
             .map_err(|e| Error::Invalid(format!("cannot encode {IDENTITY}: {e}")))?;
-        atomic_file::write(&path, text.as_bytes()).map_err(|error| {
-            Error::Invalid(self.explain(format!("cannot write {}: {error}", path.display())))
-        })?;
+        atomic_file::write(&path, text.as_bytes()).map_err(|error| self.cannot("write", &path, error))?;
         // A mark that is left behind has no effect beside an identity, and goes with the next change.
         let _ = fs::remove_file(self.join(RESTORING));
         if identity.initialized {
@@ -383,20 +367,14 @@ impl DataDir {
         Ok(())
     }
 
-    /// Adds recovery advice to an error caused by a full disk or a missing permission.
-    pub fn explain(&self, why: String) -> String {
-        match NO_SPACE.iter().any(|text| why.contains(text)) {
-            true => {
-                let old = older_data(&self.path);
-                let old: String =
-                    old.iter().map(|dir| format!(". {} has older data", dir.display())).collect();
-                format!("disk full under {}: free up space and restart ({why}){old}", self.path.display())
-            }
-            false if why.contains(DENIED) => {
-                format!("data directory {}: {why}: {}", self.path.display(), permissions::remedy(&self.path))
-            }
-            false => why,
-        }
+    /// Explains a failed operation on `path`, which is in this directory.
+    pub fn cannot(&self, action: &'static str, path: &Path, error: io::Error) -> StartError {
+        DataError::file(action, path, error).explain(&self.path)
+    }
+
+    /// Explains a failure of which [only the text is left](DataError::Reported).
+    pub fn explain_report(&self, text: String) -> StartError {
+        DataError::Reported(text).explain(&self.path)
     }
 
     /// Returns the free space on the directory's disk.

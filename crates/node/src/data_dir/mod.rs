@@ -10,18 +10,21 @@
 //! | all that is left of a cluster (`quorate recover`) | `disaster_recovery` |
 //!
 //! `identity` and `identity_file` record whose data it is, `permissions` keeps other users out, `settings` admits a
-//! configuration, `contents` names the files, and `stores` opens the log and the state.
+//! configuration, `contents` names the files, and `stores` opens the log and the state. `error` gives each failure its
+//! cause and advice, and `sandbox` recognizes those that systemd causes.
 
 pub mod contents;
 pub mod crash_recovery;
 pub mod disaster_recovery;
+pub mod error;
 pub mod identity;
 pub mod identity_file;
-mod permissions;
+pub mod permissions;
 mod placeholders;
 pub mod presence;
 mod rejoining;
 pub mod restore_backup;
+pub mod sandbox;
 pub mod set_aside;
 pub mod settings;
 pub mod stores;

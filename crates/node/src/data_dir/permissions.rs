@@ -1,10 +1,17 @@
 //! Who may use a data directory, and what to do if this user may not.
 
-use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
+use std::{fs, os::unix::fs::MetadataExt, path::Path};
 
 use quorate_backup::private;
+use quorate_config::Config;
 use quorate_telemetry::warn;
-use rustix::process::geteuid;
+use rustix::{
+    fs::{Access, AtFlags, CWD, accessat},
+    io::Errno,
+    process::geteuid,
+};
+
+use super::{contents::DATA, error::DataError};
 
 /// The mode bits of a directory that is shared through its group on purpose: set-group-id, and write for the group.
 const SHARED: u32 = 0o2020;
@@ -27,16 +34,26 @@ pub fn make_private(dir: &Path) {
 /// Says what to do if this user may not use a file in `dir`.
 pub fn remedy(dir: &Path) -> String {
     let (user, dir) = (geteuid().as_raw(), dir.display());
-    format!("run this as the member's user; if that is this one, run `chown -R {user} {dir}` as root")
+    format!(
+        "run this as the member's user; if that is this one, run `chown -R {user} {dir}` as root, or set data_dir"
+    )
 }
 
-/// Says why the data directory cannot be used, and what to do about it.
-pub fn unusable(dir: &Path, error: &io::Error) -> String {
-    use io::ErrorKind::{AlreadyExists, NotADirectory, PermissionDenied, ReadOnlyFilesystem};
-    match error.kind() {
-        AlreadyExists | NotADirectory => "a file is in the way: set data_dir to a directory".to_owned(),
-        PermissionDenied => format!("permission denied: {}, or set data_dir", remedy(dir)),
-        ReadOnlyFilesystem => "the file system is read-only: mount it writable, or set data_dir".to_owned(),
-        _ => error.to_string(),
+/// Fails if this user may not create files in one of the member's folders. Otherwise the member would start, and fail
+/// only at its next snapshot or log segment.
+pub fn check_folders(config: &Config) -> Result<(), DataError> {
+    let dir = &config.data_dir;
+    let segments = dir.join("log").join(config.log_store.to_string());
+    let needed = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
+
+    for folder in [dir.clone()].into_iter().chain(DATA.map(|name| dir.join(name))).chain([segments]) {
+        // Any other error is left to the step that needs the folder.
+        if folder.is_dir()
+            && let Err(error @ (Errno::ACCESS | Errno::ROFS)) =
+                accessat(CWD, &folder, needed, AtFlags::EACCESS)
+        {
+            return Err(DataError::file("write to", &folder, error.into()));
+        }
     }
+    Ok(())
 }

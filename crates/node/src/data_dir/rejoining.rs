@@ -1,27 +1,28 @@
 //! What data that was set aside means for a replica that starts without data.
 
-use std::{fmt::Display, fs, path::Path};
+use std::{fs, io, path::Path};
 
-use quorate_types::{ClusterId, Error};
+use quorate_types::ClusterId;
 
 use super::{
     contents::{DATA, IDENTITY, Occasion, older_data},
     identity::{DataDir, Identity},
 };
+use crate::start_error::StartError;
 
 impl DataDir {
     /// Returns the cluster from which this replica was last removed.
-    pub fn left_cluster(&self) -> Result<Option<ClusterId>, Error> {
-        let unreadable =
-            |path: &Path, why: &dyn Display| Error::Invalid(format!("cannot read {}: {why}", path.display()));
-        let names =
-            Occasion::Removal.names_in(self.path()).map_err(|error| unreadable(self.path(), &error))?;
+    pub fn left_cluster(&self) -> Result<Option<ClusterId>, StartError> {
+        let names = Occasion::Removal
+            .names_in(self.path())
+            .map_err(|error| self.cannot("read", self.path(), error))?;
         let mut files = names.iter().map(|name| self.join(name).join(IDENTITY));
         // A file that cannot be reached must not be taken for none.
         let Some(path) = files.rfind(|path| path.try_exists().unwrap_or(true)) else { return Ok(None) };
 
-        let text = fs::read_to_string(&path).map_err(|error| unreadable(&path, &error))?;
-        let former: Identity = toml::from_str(&text).map_err(|error| unreadable(&path, &error.message()))?;
+        let text = fs::read_to_string(&path).map_err(|error| self.cannot("read", &path, error))?;
+        let former: Identity = toml::from_str(&text)
+            .map_err(|error| self.cannot("read", &path, io::Error::other(error.message())))?;
         Ok(Some(former.cluster_id))
     }
 

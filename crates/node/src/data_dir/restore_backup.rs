@@ -8,7 +8,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    error::Error as StdError,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -38,6 +37,7 @@ use quorate_types::{ClusterId, Error, LogId, Revision};
 use serde::Serialize;
 
 use super::{
+    error::{BoxError, DataError},
     identity::{DataDir, Identity},
     settings::founding_members,
     stores::{Disks, Stores},
@@ -120,7 +120,7 @@ pub(super) fn restore_after(
     let (revision, time) = select(&backup, point)?;
     let dir = DataDir::open(config, Arc::new(Disks))?;
     let shown = dir.path().display();
-    dir.undo_restore().map_err(|error| Error::Invalid(format!("cannot empty {shown}: {error}")))?;
+    dir.undo_restore().map_err(|error| dir.cannot("empty", dir.path(), error))?;
     if dir.stored_identity()?.is_some() {
         return Err(Error::Invalid(format!(
             "data directory {shown} is not empty: it belongs to a member. Run `quorate set-aside --data-dir {shown}`, \
@@ -129,10 +129,10 @@ pub(super) fn restore_after(
     }
     predecessors.insert(backup.summary.cluster_id);
     let written = write(config, file, revision, predecessors, &dir).map_err(|why| {
-        let why = dir.explain(why.to_string());
+        let why = DataError::store("cannot restore", why).explain(dir.path());
         Error::Invalid(match dir.abandon_restore() {
-            Ok(()) => format!("cannot restore: {why}"),
-            Err(error) => format!("cannot restore: {why}. Remove the incomplete data in {shown}: {error}"),
+            Ok(()) => why.to_string(),
+            Err(error) => format!("{why}. Remove the incomplete data in {shown}: {error}"),
         })
     })?;
     let Written { cluster_id, at, restored } = written;
@@ -224,7 +224,7 @@ fn write(
     revision: Revision,
     predecessors: BTreeSet<ClusterId>,
     dir: &DataDir,
-) -> Result<Written, Box<dyn StdError>> {
+) -> Result<Written, BoxError> {
     let nodes: BTreeMap<_, _> = founding_members(config)
         .into_iter()
         .map(|(id, peer)| (id, Peer { format: LOG_FORMAT, ..peer }))

@@ -50,7 +50,8 @@ impl BootstrapHandler for EmptyReplica {
             )));
         }
         let dir = self.dir.lock();
-        dir.as_ref().ok_or(Error::ShuttingDown)?.enrol(&Identity::new(&self.founding, cluster_id))
+        dir.as_ref().ok_or(Error::ShuttingDown)?.enrol(&Identity::new(&self.founding, cluster_id))?;
+        Ok(())
     }
 
     fn called_by_stranger(&self, _: Call, _: Option<&str>) {}

@@ -130,14 +130,14 @@ impl OwnIdentity {
         calls: &Calls,
         cluster_id: ClusterId,
         is_restored: bool,
-    ) -> Result<Option<Founded>, Error> {
+    ) -> Result<Option<Founded>, StartError> {
         let mut members = founding_members(&self.config);
         let others = || members.iter().filter(|(id, _)| **id != self.config.id);
         let format = self.record.lock().common_log_format(others().map(|(_, peer)| &peer.peer_addr));
         let format = format.map_or(LOG_FORMAT, |format| format.min(LOG_FORMAT));
         if is_restored && format < LOG_FORMAT {
             let why = "a founding member runs an older version, which cannot read the restored data: upgrade it first";
-            return Err(Error::Invalid(why.to_owned()));
+            return Err(Error::Invalid(why.to_owned()).into());
         }
         for (id, peer) in others() {
             let found = async |mut client: PeerClient| client.found(cluster_id, &members).await;
@@ -160,7 +160,7 @@ impl OwnIdentity {
     }
 
     /// Records that this member is a founding member of `cluster_id`.
-    pub(super) fn adopt(&self, cluster_id: ClusterId) -> Result<(), Error> {
+    pub(super) fn adopt(&self, cluster_id: ClusterId) -> Result<(), StartError> {
         let mut own = Identity::new(&self.config, cluster_id);
         own.founded_alone = self.config.members.len() == 1;
         self.file.adopt(own)?;

@@ -26,6 +26,7 @@ use super::{
 use crate::{
     data_dir::identity::{DataDir, Identity},
     peer_port::private::net_for_joining,
+    start_error::StartError,
 };
 
 /// The timeout for one request, during which the leader commits a log entry.
@@ -49,7 +50,7 @@ pub async fn join_if_needed(
     dir: &DataDir,
     env: &Env,
     activity: &Activity,
-) -> Result<Config, Error> {
+) -> Result<Config, StartError> {
     if config.join.is_empty() {
         return Ok(config);
     }
@@ -67,7 +68,8 @@ pub async fn join_if_needed(
             dir.path().display(),
             own.cluster_id,
             own.node_id
-        )));
+        ))
+        .into());
     }
     let asking = ask_for_id(&config, dir.join_key(env)?, env, activity);
     let JoinReply { cluster_id, member_id, .. } = match &former {

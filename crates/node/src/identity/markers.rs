@@ -6,10 +6,10 @@ use std::{fs, io};
 use quorate_identity::{Call, IdentityRefusal, Refused};
 use quorate_store::atomic_file::{self, ignore_not_found};
 use quorate_telemetry::warn;
-use quorate_types::{ClusterId, Error, NodeId};
+use quorate_types::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::data_dir::identity_file::IdentityFile;
+use crate::{data_dir::identity_file::IdentityFile, start_error::StartError};
 
 /// A call from the cluster that this member has belonged to before it lost its data.
 #[derive(Serialize, Deserialize)]
@@ -23,7 +23,7 @@ struct FormerCluster {
 }
 
 /// Returns the call that an earlier run has recorded, if it still applies.
-pub fn former_cluster(identity: &IdentityFile) -> Result<Option<Call>, Error> {
+pub fn former_cluster(identity: &IdentityFile) -> Result<Option<Call>, StartError> {
     let Some(former) = read(identity, IdentityRefusal::FORMER_CLUSTER)? else { return Ok(None) };
     let FormerCluster { own_cluster_id, cluster_id, caller, called } = former;
 
@@ -39,7 +39,7 @@ pub fn record_former_cluster(identity: &IdentityFile, Call { cluster_id, caller,
 }
 
 /// Returns the refusal that an earlier run has recorded, if it is about the data that the directory has now.
-pub fn refused(identity: &IdentityFile) -> Result<Option<Refused>, Error> {
+pub fn refused(identity: &IdentityFile) -> Result<Option<Refused>, StartError> {
     let Some(own) = identity.identity() else { return Ok(None) };
 
     let refused: Option<Refused> = read(identity, Refused::FILE)?;
@@ -57,15 +57,15 @@ pub fn record_refused(identity: &IdentityFile, refused: Option<&Refused>) {
     }
 }
 
-fn read<T: DeserializeOwned>(identity: &IdentityFile, name: &str) -> Result<Option<T>, Error> {
+fn read<T: DeserializeOwned>(identity: &IdentityFile, name: &str) -> Result<Option<T>, StartError> {
     let path = identity.dir().join(name);
-    let unreadable = |why: &str| Error::Invalid(format!("cannot read {}: {why}", path.display()));
+    let unreadable = |error| identity.dir().cannot("read", &path, error);
 
     let text = match fs::read_to_string(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        text => text.map_err(|error| unreadable(&error.to_string()))?,
+        text => text.map_err(unreadable)?,
     };
-    toml::from_str(&text).map(Some).map_err(|error| unreadable(error.message()))
+    toml::from_str(&text).map(Some).map_err(|error| unreadable(io::Error::other(error.message())))
 }
 
 fn write(identity: &IdentityFile, name: &str, contents: &impl Serialize) -> io::Result<()> {

@@ -196,7 +196,7 @@ impl BootstrapHandler for OwnIdentity {
 
     fn found(&self, cluster_id: ClusterId, members: BTreeMap<NodeId, Peer>) -> Result<(), Error> {
         founding::check_founders(&self.config, cluster_id, &members)?;
-        self.adopt(cluster_id)
+        Ok(self.adopt(cluster_id)?)
     }
 
     fn called_by_stranger(&self, call: Call, dialled: Option<&str>) {

@@ -103,7 +103,7 @@ async fn wait_for_cluster(
     process: u64,
     left: Option<ClusterId>,
     activity: &Activity,
-) -> Result<Entrance, Error> {
+) -> Result<Entrance, StartError> {
     let calls = Calls::new(config, env);
     let mut waiting = Waiting::new("waiting for other replicas", activity);
     let vacant = Directory::Vacant { enrolled_in: None, left };
@@ -197,7 +197,7 @@ fn is_restored(dir: &DataDir) -> bool {
     snapshots.exists() && !matches!(SnapshotStore::open(snapshots).and_then(|it| it.newest()), Ok(None))
 }
 
-fn set_aside(dir: &DataDir, own: &Identity) -> Result<(), Error> {
+fn set_aside(dir: &DataDir, own: &Identity) -> Result<(), StartError> {
     let moved_to = dir.set_aside(Occasion::Removal)?;
     warn!(id = own.node_id, moved_to = %moved_to.display(), "this replica has left its cluster, and starts without data. If it has served clients since its removal, as old copies of a \
          majority can, only the data that was moved has those writes (docs/runbook.md#lost-writes)");

@@ -86,7 +86,7 @@ impl Node {
             };
             // The answer can be lost, because nobody talks to a removed member.
             if removed.is_ok() || self.is_removed() || *self.inner.peer_clients.removal().borrow() {
-                return self.inner.identity.record_removed();
+                return self.inner.identity.record_removed().map_err(Error::from);
             }
             if matches!(removed, Err(Error::Invalid(_) | Error::ShuttingDown)) || Instant::now() >= deadline {
                 return removed.map(drop);

@@ -6,7 +6,7 @@ mod parts;
 
 use std::{
     collections::BTreeMap,
-    io,
+    io::ErrorKind,
     os::unix::fs::FileTypeExt,
     sync::{Arc, OnceLock},
     time::Duration,
@@ -44,9 +44,11 @@ use crate::{
     Node,
     base::Base,
     data_dir::{
-        crash_recovery::{RecoverError, RecoveredState, recover},
-        identity::{DataDir, NO_SPACE},
+        crash_recovery::{RecoveredState, recover},
+        error::{DataError, is_full},
+        identity::DataDir,
         identity_file::IdentityFile,
+        permissions, sandbox,
         settings::{admit, founding_members},
         stores::{Disks, Stores},
     },
@@ -105,9 +107,14 @@ impl Node {
     ) -> BoxFuture<'static, Result<Node, StartError>> {
         // Without the box, every crate that starts a member would compile Raft and the peer service again.
         Box::pin(async move {
-            let config = admit(config)?;
-            let (env, tls) = tls::secure(env, &config).map_err(blame_setting)?;
+            let config = admit(config).map_err(|error| StartCause::Settings.of(error))?;
+            let (env, tls) = tls::secure(env, &config).map_err(|why| {
+                StartCause::Settings.of(blame_setting(sandbox::explain_tls(why, config.peer_tls())))
+            })?;
+
             let dir = Arc::new(DataDir::open(&config, stores.clone())?);
+            permissions::check_folders(&config).map_err(|error| error.explain(dir.path()))?;
+
             let opened = Opened { access, stores, env, tls, dir, link };
             match opened.start(&config).await {
                 // The member has just learned this. A replica sets its data aside, and joins again.
@@ -150,7 +157,7 @@ impl Opened {
     async fn find_place(&self, config: &Config, search: &Lifecycle) -> Result<Config, StartError> {
         let Opened { dir, env, tls, link, .. } = self;
         if config.peers.is_empty() {
-            return Ok(join::join_if_needed(config.clone(), dir, env, &link.activity).await?);
+            return join::join_if_needed(config.clone(), dir, env, &link.activity).await;
         }
         replica::find_place::<NodeHandler>(config, dir, env, tls.clone(), search, &link.activity).await
     }
@@ -216,7 +223,7 @@ impl Starting {
         refuse_first_release_peers(&self.config, &self.dir, &self.env).await?;
 
         link.activity.send_replace("recovering its data".to_owned());
-        let recovered = self.recover().await.map_err(|error| StartCause::Recovery.of(error))?;
+        let recovered = self.recover().await?;
         let has_voted = recovered.log.state().vote.is_some();
         if has_voted {
             // An earlier run may have stopped after its first vote but before recording that Raft had
@@ -303,13 +310,12 @@ impl Starting {
     /// Returns whether this member is about to found a cluster with restored data. Fails if the configured
     /// members differ from those that the backup was restored for. Any extra members would appear to belong
     /// to the cluster without taking part in it.
-    fn check_restored_members(&self) -> Result<bool, Error> {
+    fn check_restored_members(&self) -> Result<bool, StartError> {
         if self.identity.identity().is_none_or(|own| own.initialized) {
             return Ok(false);
         }
-        let unreadable = |error: io::Error| {
-            Error::Invalid(self.dir.explain(format!("cannot read the restored data: {error}")))
-        };
+        let unreadable =
+            |error| self.dir.cannot("read the restored data in", &self.dir.join("snapshots"), error);
         let newest = SnapshotStore::open(self.dir.join("snapshots")).and_then(|snapshots| snapshots.newest());
         let Some(restored) = newest.map_err(unreadable)? else { return Ok(false) };
         let restored = restored.read_meta().map_err(unreadable)?.last_membership;
@@ -327,7 +333,7 @@ impl Starting {
              an empty data directory",
             as_flags(&restored),
             as_flags(&configured),
-        )))
+        )).into())
     }
 
     /// Starts to export spans, if a collector is configured. The member runs even if that fails.
@@ -383,29 +389,33 @@ impl Starting {
         network: Network,
         log: LogStore,
         applier: Applier,
-    ) -> Result<Raft<Applier>, Error> {
-        let settings = openraft::Config { enable_elect: !has_voted, ..settings(&self.config)? };
+    ) -> Result<Raft<Applier>, StartError> {
+        let settings = settings(&self.config).map_err(|error| StartCause::Settings.of(error))?;
+        let settings = openraft::Config { enable_elect: !has_voted, ..settings };
         let lifecycle = self.lifecycle.clone();
         let on_panic = move |reason: &str| lifecycle.fail(&format!("raft panicked: {reason}"));
         let raft = Raft::new(self.config.id, Arc::new(settings), network, log, applier);
-        reporting_panics(on_panic, raft).await.map_err(|fatal| Error::Invalid(format!("raft: {fatal}")))
+        reporting_panics(on_panic, raft)
+            .await
+            .map_err(|fatal| self.dir.explain_report(format!("raft: {fatal}")))
     }
 
-    async fn recover(&self) -> Result<RecoveredState, Error> {
+    async fn recover(&self) -> Result<RecoveredState, StartError> {
         let (stores, config, dir) = (self.stores.clone(), self.config.clone(), self.dir.clone());
         let identity = self.identity.identity();
         let identity = identity.ok_or_else(|| Error::NotReady("it has no identity".to_owned()))?;
         let recovering = blocking(move || recover(&*stores, &config, &dir, &identity));
-        let recovered =
-            recovering.await.map_err(|panic| Error::Invalid(format!("recovery failed: {panic}")))?;
+        let recovered = recovering
+            .await
+            .unwrap_or_else(|panic| Err(DataError::Unrecoverable(format!("recovery failed: {panic}"))));
         match &recovered {
             Ok(_) => self.identity.record_lost_entry(None)?,
-            Err(RecoverError::LostEntries { entry: Some(entry), .. }) => {
+            Err(DataError::LostEntries { entry: Some(entry), .. }) => {
                 self.identity.record_lost_entry(Some(*entry))?
             }
             Err(_) => {}
         }
-        recovered.map_err(|error| error.explain(&self.dir))
+        recovered.map_err(|error| error.explain(self.dir.path()))
     }
 }
 
@@ -414,20 +424,32 @@ async fn initialize(
     identity: &IdentityFile,
     raft: &Raft<Applier>,
     members: BTreeMap<NodeId, Peer>,
-) -> Result<(), Error> {
+) -> Result<(), StartError> {
     match raft.initialize(members).await {
         Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => identity.record_initialized(),
-        Err(error) => Err(Error::Invalid(identity.dir().explain(format!("cannot initialize raft: {error}")))),
+        Err(error) => Err(identity.dir().explain_report(format!("cannot initialize raft: {error}"))),
     }
 }
 
 /// Opens the audit log. A failure is the setting's fault, unless it can pass: a disk gets space, and a named pipe
 /// a reader.
-fn open_audit_log(config: &Config) -> Result<Option<Arc<AuditLog>>, Error> {
+fn open_audit_log(config: &Config) -> Result<Option<Arc<AuditLog>>, StartError> {
+    let path = &config.audit_log;
     AuditLog::configured(config).map_err(|error| {
-        let is_pipe = config.audit_log.metadata().is_ok_and(|file| file.file_type().is_fifo());
-        let is_full = NO_SPACE.iter().any(|text| error.to_string().contains(text));
-        if is_pipe || is_full { error } else { blame_setting(error) }
+        let is_barred = matches!(
+            error.kind(),
+            ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem | ErrorKind::NotFound
+        );
+        let advice = path.parent().filter(|_| is_barred).and_then(sandbox::advice);
+        let advice = advice.as_deref().unwrap_or("name a file in a directory that this user can write to");
+        let why = format!("audit_log: cannot open {}: {error}: {advice}", path.display());
+
+        let is_pipe = path.metadata().is_ok_and(|file| file.file_type().is_fifo());
+        if is_pipe || is_full(error.kind()) {
+            StartCause::Other.of(Error::Invalid(why))
+        } else {
+            StartCause::Settings.of(blame_setting(why))
+        }
     })
 }
 

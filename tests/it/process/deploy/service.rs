@@ -1,6 +1,6 @@
 //! What a member tells systemd: when it is ready, and whether a restart can help.
 
-use std::{fs, os::unix::fs::MetadataExt};
+use std::{fs, os::unix::fs::MetadataExt, process::Command};
 
 use tokio::{net::UnixDatagram, time::timeout};
 
@@ -8,6 +8,7 @@ use super::files::{read, systemd};
 use crate::support::{
     SOON, cli,
     cluster::{Cluster, Spec},
+    eventually, needs,
 };
 
 async fn next_message(socket: &UnixDatagram) -> String {
@@ -116,4 +117,52 @@ async fn only_lines_for_the_journal_begin_with_their_priority() {
     for (priority, text) in [("<4>", "QUORATE_MEMBERS"), ("<6>", "serving probes"), ("<3>", "audit_log")] {
         assert!(log.lines().any(|line| line.starts_with(priority) && line.contains(text)), "{log}");
     }
+}
+
+#[tokio::test]
+async fn an_error_that_the_sandbox_causes_names_the_setting_of_the_unit() {
+    needs::require!(probed(
+        "unshare, and mounts in a user namespace",
+        "unshare --map-root-user --mount mount -t tmpfs none /tmp"
+    ));
+    let mut cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
+    let read_only = tempfile::tempdir().unwrap();
+    let confined = |serve: Command| {
+        let mut command = cli::isolated(Command::new("unshare"));
+        command.args([
+            "--map-root-user",
+            "--mount",
+            "sh",
+            "-c",
+            r#"mount -t tmpfs -o ro none "$0" && exec "$@""#,
+        ]);
+        command.arg(read_only.path()).arg(serve.get_program()).args(serve.get_args());
+        command.env("NOTIFY_SOCKET", read_only.path().join("notify")).env_remove("INVOCATION_ID");
+        command
+    };
+    let dir = read_only.path().join("quorate");
+    let advice = format!("`ReadWritePaths=-{}`", dir.display());
+
+    let with_audit_log = cluster.serve_command(1, &["--audit-log", dir.join("audit").to_str().unwrap()]);
+    for serve in [cluster.serve_command_on(&dir, 1, &[]), with_audit_log] {
+        let refused = cli::finish(confined(serve)).expect(2).stderr;
+        assert!(refused.contains("sandbox") && refused.contains(&advice), "{refused}");
+    }
+
+    // The sandbox is not blamed without systemd, or for a missing directory on a writable disk.
+    let mut without_systemd = confined(cluster.serve_command_on(&dir, 1, &[]));
+    without_systemd.env_remove("NOTIFY_SOCKET");
+    assert!(cli::finish(without_systemd).expect(3).stderr.contains("mount it writable"));
+    let missing = cluster.data_dir(1).join("missing/audit");
+    let mistyped = confined(cluster.serve_command(1, &["--audit-log", missing.to_str().unwrap()]));
+    assert!(!cli::finish(mistyped).expect(2).stderr.contains("ReadWritePaths"));
+
+    let with_backups =
+        cluster.serve_command(1, &["--backup-every", "1s", "--backup-to", dir.to_str().unwrap()]);
+    cluster.spawn(1, confined(with_backups));
+    eventually("the failed backup is explained", SOON, async || {
+        let said = cluster.cli(&["health"]).stdout;
+        said.contains(&advice).then_some(()).ok_or(said)
+    })
+    .await;
 }

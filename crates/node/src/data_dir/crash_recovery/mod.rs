@@ -39,9 +39,10 @@ use quorate_store::{
     storage::{EngineError, Generations},
 };
 use quorate_telemetry::{info, warn};
-use quorate_types::{Error, LogId, mutant::Mutant};
+use quorate_types::{LogId, mutant::Mutant};
 
 use super::{
+    error::DataError,
     identity::{DataDir, Identity},
     stores::{FreeSpace, Stores},
 };
@@ -60,65 +61,29 @@ pub struct RecoveredState {
     pub bytes_since_snapshot: u64,
 }
 
-/// Why a member cannot start with the data on its disk.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RecoverError {
-    /// The log lacks entries that the member had acknowledged. This is as dangerous as a voter
-    /// whose disk was wiped.
-    #[error(
-        "the Raft log has lost entries that this member had acknowledged: {why}. Continuing without them could \
-         lose acknowledged writes. Restore the whole data directory as it was when the member \
-         stopped, or leave the member out (docs/runbook.md, \"Lost log entries\")"
-    )]
-    LostEntries {
-        /// The evidence for the loss.
-        why: String,
-        /// One of the lost entries, if known.
-        entry: Option<LogId>,
-    },
-    #[error("{0}")]
-    Other(String),
-}
-
-impl From<String> for RecoverError {
-    fn from(why: String) -> Self {
-        RecoverError::Other(why)
-    }
-}
-
-impl RecoverError {
-    /// Converts this into the error returned by [`Node::start`](crate::Node::start).
-    pub fn explain(self, dir: &DataDir) -> Error {
-        Error::Invalid(match self {
-            RecoverError::Other(why) => dir.explain(why),
-            lost => format!("data directory {}: {lost}", dir.path().display()),
-        })
-    }
-}
-
 /// Opens the storage in a data directory. Blocks on disk I/O.
 pub fn recover(
     stores: &dyn Stores,
     config: &Config,
     dir: &DataDir,
     identity: &Identity,
-) -> Result<RecoveredState, RecoverError> {
+) -> Result<RecoveredState, DataError> {
     check_space(dir)?;
     let owner = Owner { cluster_id: identity.cluster_id, node_id: identity.node_id };
     let log = stores.log(config, &dir.join("log"), owner).map_err(|error| match error.is_damage() {
-        true => RecoverError::LostEntries { why: error.to_string(), entry: None },
-        false => RecoverError::Other(format!("raft log: {error}")),
+        true => DataError::LostEntries { why: error.to_string(), entry: None },
+        false => DataError::store("raft log", error),
     })?;
     let state = log.state();
     if identity.initialized && state.vote.is_none() && state.last.is_none() {
-        return Err(RecoverError::Other(format!(
+        return Err(DataError::Unrecoverable(format!(
             "data directory {}: the raft log is empty, but this member has run before: it has lost its data \
              and must not come back under its old id (docs/runbook.md, \"Wiped voter\")",
             dir.path().display()
         )));
     }
     check_first_entry(&*log)?;
-    let fail = |error: io::Error| RecoverError::Other(format!("snapshots: {error}"));
+    let fail = |error: io::Error| DataError::store("snapshots", error);
     let snapshots = SnapshotStore::open(dir.join("snapshots")).map_err(fail)?;
     refuse_newer_snapshot(&snapshots).map_err(fail)?;
     first_release::complete_installation(&*log, &snapshots).map_err(fail)?;
@@ -147,14 +112,16 @@ fn bytes_since(snapshot: Option<&SnapshotFile>, applied: Option<LogId>, log: &dy
 
 /// Checks that there is enough space to open the sled database. On a full disk, sled may panic or write half
 /// a segment.
-fn check_space(dir: &DataDir) -> Result<(), String> {
+fn check_space(dir: &DataDir) -> Result<(), DataError> {
     let dir_name = dir.path().display();
-    let free = dir.free_space().map_err(|e| format!("cannot read the free space under {dir_name}: {e}"))?;
+    let free = dir
+        .free_space()
+        .map_err(|e| DataError::store(format!("cannot read the free space under {dir_name}"), e))?;
     let check = |unit, free, needed| match free < needed {
-        true => Err(format!(
+        true => Err(DataError::Unrecoverable(format!(
             "disk full under {dir_name}: {free} {unit} are free, but startup requires {needed}: \
              free up space and restart"
-        )),
+        ))),
         false => Ok(()),
     };
     check("bytes", free.bytes, START_MIN.bytes)?;
@@ -170,12 +137,12 @@ fn refuse_newer_snapshot(snapshots: &SnapshotStore) -> io::Result<()> {
 }
 
 /// Fails if the cluster has been upgraded to a log format whose rules this version does not know.
-fn refuse_newer_cluster(machine: &StateMachine) -> Result<(), String> {
+fn refuse_newer_cluster(machine: &StateMachine) -> Result<(), DataError> {
     let members = Members::default();
-    members.replace(machine.membership()).map_err(|error| format!("state: {error}"))?;
+    members.replace(machine.membership()).map_err(|error| DataError::store("state", error))?;
     match members.log_format() {
         format if format > LOG_FORMAT => {
-            Err(NewerFormat(format!("a state of log format {format}")).to_string())
+            Err(DataError::Unrecoverable(NewerFormat(format!("a state of log format {format}")).to_string()))
         }
         _ => Ok(()),
     }
@@ -186,8 +153,8 @@ fn open_state(
     generations: &dyn Generations,
     snapshots: &SnapshotStore,
     log: &dyn RaftLog,
-) -> Result<StateMachine, RecoverError> {
-    let snapshot = snapshots.newest().map_err(|e| format!("the newest snapshot: {e}"))?;
+) -> Result<StateMachine, DataError> {
+    let snapshot = snapshots.newest().map_err(|e| DataError::store("the newest snapshot", e))?;
     let covered = snapshot.as_ref().and_then(SnapshotFile::position);
     let checked = check_reaches(log, log.state().last, "its log")
         .and_then(|()| check_reaches(log, covered, "its newest snapshot"));
@@ -196,25 +163,25 @@ fn open_state(
     }
     let why = match generations.open_current().map_err(Corruption::from).and_then(StateMachine::open) {
         Ok(machine) => match check_reaches(log, machine.applied(), "its state") {
-            Err(RecoverError::LostEntries { why, .. }) if Mutant::LostLogRebuilt.is_on() => why,
+            Err(DataError::LostEntries { why, .. }) if Mutant::LostLogRebuilt.is_on() => why,
             Err(error) => return Err(error),
             Ok(()) => match gap(machine.applied(), &log.state()) {
                 Some(why) => why,
                 None => {
                     check_spare_snapshot(snapshots, snapshot.as_ref(), machine.applied())
-                        .map_err(|e| format!("the newest snapshot: {e}"))?;
+                        .map_err(|e| DataError::store("the newest snapshot", e))?;
                     return newer_of(machine, snapshots, generations)
-                        .map_err(|e| format!("the newest snapshot: {e}").into());
+                        .map_err(|e| DataError::store("the newest snapshot", e));
                 }
             },
         },
         Err(error @ (Corruption::Engine(EngineError::Io { .. }) | Corruption::Newer(_))) => {
-            return Err(format!("state: {error}").into());
+            return Err(DataError::store("state", error));
         }
         Err(damage) => damage.to_string(),
     };
     warn!(why, "the state is damaged or ends before the log begins: moving it aside and rebuilding it");
-    rebuild(generations, snapshots, log).map_err(|why| format!("state: {why}").into())
+    rebuild(generations, snapshots, log)
 }
 
 /// Returns the state, or that of the newest snapshot if it is ahead. Raft would install that snapshot too, but it would
@@ -250,28 +217,29 @@ fn check_spare_snapshot(
 }
 
 /// Checks that the log has its first entry: the one after the purged entries, or entry 0.
-fn check_first_entry(log: &dyn RaftLog) -> Result<(), RecoverError> {
+fn check_first_entry(log: &dyn RaftLog) -> Result<(), DataError> {
     let LogState { purged, last, .. } = log.state();
     let first = purged.map_or(0, |purged| purged.index + 1);
     if last.is_none_or(|last| last.index < first) {
         return Ok(());
     }
-    let found =
-        log.read(first..first + 1, 1).map_err(|e| format!("the log cannot be read at entry {first}: {e}"))?;
+    let found = log
+        .read(first..first + 1, 1)
+        .map_err(|e| DataError::store(format!("the log cannot be read at entry {first}"), e))?;
     match found.first().is_some_and(|record| record.at.index == first) {
         true => Ok(()),
-        false => Err(RecoverError::LostEntries { why: format!("entry {first} is missing"), entry: None }),
+        false => Err(DataError::LostEntries { why: format!("entry {first} is missing"), entry: None }),
     }
 }
 
 /// Checks that the log contains the entry `at` or has purged it. `what` names the source of that position in
 /// the error message, such as "its state". Also checks that the log's vote is at least as new as the entry,
 /// because a vote reaches the disk before any entry of its term.
-fn check_reaches(log: &dyn RaftLog, at: Option<LogId>, what: &str) -> Result<(), RecoverError> {
+fn check_reaches(log: &dyn RaftLog, at: Option<LogId>, what: &str) -> Result<(), DataError> {
     let Some(at) = at else { return Ok(()) };
     let lost = |found: String| {
         let why = format!("{what} had reached {at}, but {found}");
-        Err(RecoverError::LostEntries { why, entry: Some(at) })
+        Err(DataError::LostEntries { why, entry: Some(at) })
     };
     let LogState { vote, purged, last, .. } = log.state();
     let voted = vote.map_or(0, |vote| vote.term);
@@ -285,8 +253,9 @@ fn check_reaches(log: &dyn RaftLog, at: Option<LogId>, what: &str) -> Result<(),
         return Ok(());
     }
     let found = log.read(at.index..at.index + 1, 1);
-    let found =
-        found.map_err(|e| format!("the log cannot be read at {at}, which {what} had reached: {e}"))?;
+    let found = found.map_err(|e| {
+        DataError::store(format!("the log cannot be read at {at}, which {what} had reached"), e)
+    })?;
     match found.first() {
         Some(record) if record.at == at => Ok(()),
         Some(record) => lost(format!("the log holds {} there", record.at)),
@@ -313,14 +282,14 @@ fn rebuild(
     generations: &dyn Generations,
     snapshots: &SnapshotStore,
     log: &dyn RaftLog,
-) -> Result<StateMachine, String> {
-    let fail = |error: String| format!("it cannot be rebuilt: {error}");
-    let io = |error: io::Error| fail(error.to_string());
+) -> Result<StateMachine, DataError> {
+    const CONTEXT: &str = "state: it cannot be rebuilt";
+    let io = |error: io::Error| DataError::store(CONTEXT, error);
     let empty = || {
         let opened = generations.open_current().map_err(Corruption::from).and_then(StateMachine::open);
-        opened.map_err(|e| fail(e.to_string()))
+        opened.map_err(|e| DataError::store(CONTEXT, e))
     };
-    generations.set_aside().map_err(|e| fail(e.to_string()))?;
+    generations.set_aside().map_err(|e| DataError::store(CONTEXT, e))?;
     let machine = match snapshots.newest().map_err(io)? {
         None => empty()?,
         Some(file) => match file.load(generations) {
@@ -329,14 +298,16 @@ fn rebuild(
                 snapshots.set_aside(&file, &damage).map_err(io)?;
                 empty()?
             }
-            loaded => loaded.map_err(|e| fail(format!("{}: {e}", file.path().display())))?,
+            loaded => {
+                loaded.map_err(|e| DataError::store(format!("{CONTEXT}: {}", file.path().display()), e))?
+            }
         },
     };
     match gap(machine.applied(), &log.state()) {
         None => Ok(machine),
-        Some(why) => {
-            Err(fail(format!("{why}, and no snapshot closes the gap (docs/runbook.md, \"Damaged state\")")))
-        }
+        Some(why) => Err(DataError::Unrecoverable(format!(
+            "{CONTEXT}: {why}, and no snapshot closes the gap (docs/runbook.md, \"Damaged state\")"
+        ))),
     }
 }
 

@@ -50,7 +50,7 @@ fn no_snapshots(dir: &Path) -> SnapshotStore {
 
 /// Recovers a state that has applied entries up to `state_to`, without a snapshot. Returns the last
 /// applied index, or `None` for an empty state.
-fn recovered(state_to: u64, log: &dyn RaftLog) -> Result<Option<u64>, RecoverError> {
+fn recovered(state_to: u64, log: &dyn RaftLog) -> Result<Option<u64>, DataError> {
     let dir = tempfile::tempdir().expect("a directory");
     let machine = open_state(&state_at(state_to), &no_snapshots(dir.path()), log)?;
     Ok(machine.applied().map(|at| at.index))
@@ -58,15 +58,19 @@ fn recovered(state_to: u64, log: &dyn RaftLog) -> Result<Option<u64>, RecoverErr
 
 #[test]
 fn a_state_consistent_with_the_log_is_kept() {
-    assert_eq!(recovered(3, &*log_of(&[1, 1, 1, 1], None)), Ok(Some(3)), "both end with the same entry");
-    assert_eq!(recovered(3, &*log_of(&[1, 1, 1, 1, 2, 2], None)), Ok(Some(3)), "the log is longer");
-    assert_eq!(recovered(3, &*log_of(&[1, 1, 1, 1, 2], Some(3))), Ok(Some(3)), "the log begins after it");
+    assert_eq!(recovered(3, &*log_of(&[1, 1, 1, 1], None)).unwrap(), Some(3), "both end with the same entry");
+    assert_eq!(recovered(3, &*log_of(&[1, 1, 1, 1, 2, 2], None)).unwrap(), Some(3), "the log is longer");
+    assert_eq!(
+        recovered(3, &*log_of(&[1, 1, 1, 1, 2], Some(3))).unwrap(),
+        Some(3),
+        "the log begins after it"
+    );
 }
 
 /// The evidence that the log has lost entries, for a member with this state and log.
 fn lost(state_to: u64, log: &dyn RaftLog) -> String {
     match recovered(state_to, log) {
-        Err(RecoverError::LostEntries { why, .. }) => why,
+        Err(DataError::LostEntries { why, .. }) => why,
         other => panic!("expected LostEntries, got: {other:?}"),
     }
 }
@@ -92,14 +96,16 @@ fn an_entry_of_a_later_term_than_the_vote_proves_that_the_log_lost_a_vote() {
 
 #[test]
 fn a_missing_first_entry_is_reported_as_lost() {
-    assert_eq!(check_first_entry(&*log_of(&[1, 1, 1], None)), Ok(()));
-    assert_eq!(check_first_entry(&*log_of(&[1, 1, 1], Some(0))), Ok(()));
-    assert_eq!(check_first_entry(&*log_of(&[1, 1, 1], Some(2))), Ok(()), "all entries are purged");
+    assert!(check_first_entry(&*log_of(&[1, 1, 1], None)).is_ok());
+    assert!(check_first_entry(&*log_of(&[1, 1, 1], Some(0))).is_ok());
+    assert!(check_first_entry(&*log_of(&[1, 1, 1], Some(2))).is_ok(), "all entries are purged");
     let log = Disk::default().open_threaded().expect("a log");
     let second = Record { at: at(1, 1), payload: Bytes::new() };
     log.append(vec![second], Box::new(|_| ())).expect("an entry");
     let why = "entry 0 is missing".to_owned();
-    assert_eq!(check_first_entry(&*log), Err(RecoverError::LostEntries { why, entry: None }));
+    assert!(
+        matches!(check_first_entry(&*log), Err(DataError::LostEntries { why: said, entry: None }) if said == why)
+    );
 }
 
 #[test]
@@ -109,7 +115,8 @@ fn a_snapshot_ahead_of_the_log_proves_that_the_log_lost_entries() {
     let refused = open_state(&state_at(1), &snapshots, &*log_of(&[1, 1, 1], None)).err();
     let why =
         "its newest snapshot had reached entry 3 (term 1), but the log ends at entry 2 (term 1)".to_owned();
-    assert_eq!(refused, Some(RecoverError::LostEntries { why, entry: Some(at(1, 3)) }));
+    let Some(DataError::LostEntries { why: said, entry }) = refused else { panic!("{refused:?}") };
+    assert_eq!((said, entry), (why, Some(at(1, 3))));
 }
 
 /// A state of three puts with a block missing from the middle, as after a power cut.
@@ -141,7 +148,7 @@ fn a_damaged_state_is_rebuilt() {
 
 #[test]
 fn a_state_that_cannot_be_rebuilt_is_refused_with_the_reason() {
-    let Err(RecoverError::Other(why)) = recovered(1, &*log_of(&[1, 1, 1, 1, 1], Some(3))) else {
+    let Err(DataError::Unrecoverable(why)) = recovered(1, &*log_of(&[1, 1, 1, 1, 1], Some(3))) else {
         panic!("entries 2 and 3 are missing")
     };
     assert!(why.contains("no snapshot closes the gap"), "{why}");
@@ -198,7 +205,10 @@ fn a_damaged_snapshot_that_is_needed_fails_recovery_and_is_kept() {
         let dir = tempfile::tempdir().expect("a directory");
         let snapshots = snapshot_at(dir.path(), 2, Some(offset));
         let refused = open_state(&damaged_state(), &snapshots, &*log_of(&[1, 1, 1, 1], Some(1))).err();
-        let Some(RecoverError::Other(why)) = refused else { panic!("expected a refusal: {refused:?}") };
+        let Some(error @ DataError::Store { .. }) = refused else {
+            panic!("expected a refusal: {refused:?}")
+        };
+        let why = error.to_string();
         assert!(why.contains("cannot be rebuilt") && why.contains(".snapshot: "), "{why}");
         assert!(snapshots.newest().expect("a directory").is_some(), "the snapshot is left in place");
     }
@@ -233,7 +243,8 @@ fn a_full_disk_is_not_mistaken_for_a_damaged_state() {
     let dir = tempfile::tempdir().expect("a directory");
     let generations = FullDisk::default();
     let refused = open_state(&generations, &no_snapshots(dir.path()), &*log_of(&[1, 1], None)).err();
-    let Some(RecoverError::Other(why)) = refused else { panic!("expected a refusal: {refused:?}") };
+    let Some(error @ DataError::Store { .. }) = refused else { panic!("expected a refusal: {refused:?}") };
+    let why = error.to_string();
     assert!(why.starts_with("state: cannot open the state: "), "{why}");
     assert!(!generations.0.load(Ordering::SeqCst), "an intact state was set aside");
 }

@@ -17,10 +17,11 @@ use quorate_types::Error;
 
 use super::{
     contents::{DATA, IDENTITY, LOCK, MARKS, Occasion, has_member_files},
+    error::DataError,
     identity::DataDir,
-    permissions::unusable,
     stores::Disks,
 };
+use crate::start_error::StartError;
 
 /// Sets the data of a stopped member aside, so that the directory counts as empty. Returns the new subdirectory, or
 /// `None` if there was nothing to move. The data may be damaged. This call blocks.
@@ -29,7 +30,7 @@ use super::{
 /// [`Error::Invalid`] if the directory is missing, in use or another program's, or cannot be written.
 pub fn set_aside(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
     let shown = data_dir.display();
-    let unreadable = |error| Error::Invalid(format!("cannot read {shown}: {}", unusable(data_dir, &error)));
+    let unreadable = |error| DataError::file("read", data_dir, error).explain(data_dir);
 
     // A mistyped path must not be created, and must not lose a folder named `log`.
     let is_ours = has_member_files(data_dir) || data_dir.join(LOCK).exists();
@@ -42,18 +43,18 @@ pub fn set_aside(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
     if entries_to_move(data_dir, Occasion::Command).map_err(unreadable)?.is_empty() {
         return Ok(None);
     }
-    dir.set_aside(Occasion::Command).map(Some)
+    Ok(Some(dir.set_aside(Occasion::Command)?))
 }
 
 impl DataDir {
     /// Moves the member's data into a new subdirectory, and returns its path.
-    pub fn set_aside(&self, occasion: Occasion) -> Result<PathBuf, Error> {
+    pub fn set_aside(&self, occasion: Occasion) -> Result<PathBuf, StartError> {
         let moved = begin(self.path(), occasion).and_then(|()| complete(self.path(), occasion));
-        moved.map_err(|error| self.cannot_move(occasion, &error))
+        moved.map_err(|error| self.cannot_move(occasion, error))
     }
 
     /// Completes a move that was interrupted.
-    pub(super) fn resume_setting_aside(&self) -> Result<(), Error> {
+    pub(super) fn resume_setting_aside(&self) -> Result<(), StartError> {
         for occasion in Occasion::ALL {
             // Only an empty directory can be removed. Its move has not begun, and an earlier release may have run since.
             let partial = self.join(&occasion.partial_name());
@@ -61,15 +62,14 @@ impl DataDir {
                 continue;
             }
 
-            let path = complete(self.path(), occasion).map_err(|error| self.cannot_move(occasion, &error))?;
+            let path = complete(self.path(), occasion).map_err(|error| self.cannot_move(occasion, error))?;
             warn!(path = %path.display(), "finished setting data aside after an interruption");
         }
         Ok(())
     }
 
-    fn cannot_move(&self, occasion: Occasion, error: &io::Error) -> Error {
-        let partial = self.join(&occasion.partial_name());
-        Error::Invalid(self.explain(format!("cannot move the data to {}: {error}", partial.display())))
+    fn cannot_move(&self, occasion: Occasion, error: io::Error) -> StartError {
+        self.cannot("move the data to", &self.join(&occasion.partial_name()), error)
     }
 }
 

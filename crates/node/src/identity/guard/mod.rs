@@ -103,7 +103,7 @@ impl IdentityGuard {
         for (setting, addr) in doubtful {
             warn!(setting, addr, "no member of this cluster is known at a configured address");
         }
-        Ok(self.own_identity.file.record_history(founders, confirmed)?)
+        self.own_identity.file.record_history(founders, confirmed)
     }
 
     /// The conflict that this member is a part of, if there is one.

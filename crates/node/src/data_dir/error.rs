@@ -1,0 +1,169 @@
+//! Why a data directory cannot be used. [`DataError::explain`] alone chooses the cause and the advice, so that one mistake
+//! gets one answer, whichever file it shows in.
+
+use std::{
+    error::Error as StdError,
+    io::{self, ErrorKind},
+    path::{Path, PathBuf},
+};
+
+use quorate_config::blame_data_dir;
+use quorate_store::{
+    state::{Corruption, snapshot::SnapshotError},
+    storage::EngineError,
+};
+use quorate_types::{Error, LogId};
+
+use super::{contents::older_data, permissions, sandbox};
+use crate::start_error::{StartCause, StartError};
+
+/// The system's messages that are recognized in a [`DataError::Reported`].
+const SYSTEM_MESSAGES: [(&str, ErrorKind); 3] = [
+    ("No space left on device", ErrorKind::StorageFull),
+    ("Disk quota exceeded", ErrorKind::QuotaExceeded),
+    ("Permission denied", ErrorKind::PermissionDenied),
+];
+
+pub type BoxError = Box<dyn StdError + Send + Sync>;
+
+#[derive(Debug, thiserror::Error)]
+pub enum DataError {
+    /// An operation on a file or a folder has failed.
+    #[error("cannot {action} {}: {error}", path.display())]
+    File { action: &'static str, path: PathBuf, error: io::Error },
+    /// The log, the state or a snapshot cannot be used. `error` may have an I/O error inside.
+    #[error("{context}: {error}")]
+    Store { context: String, error: BoxError },
+    /// The log lacks entries that the member had acknowledged. This is as dangerous as a voter
+    /// whose disk was wiped.
+    #[error(
+        "the Raft log has lost entries that this member had acknowledged: {why}. Continuing without them could \
+         lose acknowledged writes. Restore the whole data directory as it was when the member \
+         stopped, or leave the member out (docs/runbook.md, \"Lost log entries\")"
+    )]
+    LostEntries {
+        /// The evidence for the loss.
+        why: String,
+        /// One of the lost entries, if known.
+        entry: Option<LogId>,
+    },
+    /// A check before or during the recovery has failed.
+    #[error("{0}")]
+    Unrecoverable(String),
+    /// The directory does not fit the settings, or must never be served again.
+    #[error("{0}")]
+    Unfit(String),
+    /// A failure that has passed through openraft or a panic, which keep only its text.
+    #[error("{0}")]
+    Reported(String),
+}
+
+impl DataError {
+    pub fn file(action: &'static str, path: &Path, error: io::Error) -> DataError {
+        DataError::File { action, path: path.to_owned(), error }
+    }
+
+    pub fn store(context: impl Into<String>, error: impl Into<BoxError>) -> DataError {
+        DataError::Store { context: context.into(), error: error.into() }
+    }
+
+    /// Derives the cause of a failure in the data directory `dir`, and a message that says what to do.
+    pub fn explain(self, dir: &Path) -> StartError {
+        let shown = dir.display();
+        let blame = |reason: &str, remedy: &str| {
+            StartCause::DataDir.of(blame_data_dir(match &self {
+                DataError::File { action, path, .. } => {
+                    format!("cannot {action} {}: {reason}: {remedy}", path.display())
+                }
+                _ => format!("data directory {shown}: {self}: {remedy}"),
+            }))
+        };
+        let is_about_dir = matches!(&self, DataError::File { path, .. } if path == dir);
+
+        let text = match self.io_kind() {
+            Some(ErrorKind::PermissionDenied) => {
+                let remedy = sandbox::advice(dir).unwrap_or_else(|| permissions::remedy(dir));
+                return blame("permission denied", &remedy);
+            }
+            Some(ErrorKind::ReadOnlyFilesystem) => {
+                let remedy =
+                    sandbox::advice(dir).unwrap_or_else(|| "mount it writable, or set data_dir".into());
+                return blame("the file system is read-only", &remedy);
+            }
+            Some(ErrorKind::AlreadyExists | ErrorKind::NotADirectory) if is_about_dir => {
+                return blame("a file is in the way", "set data_dir to a directory");
+            }
+            Some(kind) if is_full(kind) => {
+                let old: String =
+                    older_data(dir).iter().map(|old| format!(". {} has older data", old.display())).collect();
+                format!("disk full under {shown}: free up space and restart ({self}){old}")
+            }
+            _ => self.to_string(),
+        };
+
+        match self {
+            DataError::Unfit(_) => StartCause::DataDir.of(blame_data_dir(text)),
+            DataError::LostEntries { .. } => {
+                StartCause::Recovery.of(Error::Invalid(format!("data directory {shown}: {text}")))
+            }
+            DataError::Store { .. } | DataError::Unrecoverable(_) => {
+                StartCause::Recovery.of(Error::Invalid(text))
+            }
+            DataError::File { .. } | DataError::Reported(_) => StartCause::Other.of(Error::Invalid(text)),
+        }
+    }
+
+    fn io_kind(&self) -> Option<ErrorKind> {
+        match self {
+            DataError::File { error, .. } => io_kind_in(error),
+            DataError::Store { error, .. } => io_kind_in(&**error),
+            DataError::Reported(text) => {
+                SYSTEM_MESSAGES.iter().find(|(message, _)| text.contains(message)).map(|(_, kind)| *kind)
+            }
+            DataError::LostEntries { .. } | DataError::Unrecoverable(_) | DataError::Unfit(_) => None,
+        }
+    }
+}
+
+/// Whether the disk or the user's quota is full.
+pub fn is_full(kind: ErrorKind) -> bool {
+    matches!(kind, ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}
+
+/// Returns the kind of the innermost I/O error. The types that are named here do not give theirs as a `source`.
+fn io_kind_in(error: &(dyn StdError + 'static)) -> Option<ErrorKind> {
+    if let Some(error) = error.downcast_ref::<io::Error>() {
+        error.get_ref().and_then(|inner| io_kind_in(inner)).or(Some(error.kind()))
+    } else if let Some(EngineError::Io { error, .. }) = error.downcast_ref::<EngineError>() {
+        io_kind_in(error)
+    } else if let Some(Corruption::Engine(error)) = error.downcast_ref::<Corruption>() {
+        io_kind_in(error)
+    } else if let Some(SnapshotError::State(error)) = error.downcast_ref::<SnapshotError>() {
+        io_kind_in(error)
+    } else {
+        error.source().and_then(io_kind_in)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_kind_decides_however_deep_it_lies_and_whatever_the_text_says() {
+        let dir = tempfile::tempdir().unwrap();
+        for (kind, cause, advice) in [
+            (ErrorKind::PermissionDenied, StartCause::DataDir, "chown -R"),
+            (ErrorKind::ReadOnlyFilesystem, StartCause::DataDir, "mount it writable"),
+            (ErrorKind::QuotaExceeded, StartCause::Recovery, "free up space"),
+            (ErrorKind::InvalidData, StartCause::Recovery, "state: cannot write"),
+        ] {
+            let error =
+                EngineError::Io { what: "write".into(), error: io::Error::new(kind, "Permission denied") };
+            let failed =
+                DataError::store("state", io::Error::other(SnapshotError::from(error))).explain(dir.path());
+            assert_eq!(failed.cause(), cause, "{failed}");
+            assert!(failed.to_string().contains(advice), "{failed}");
+        }
+    }
+}
