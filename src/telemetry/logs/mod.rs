@@ -31,8 +31,9 @@ const FILTER_DEFAULT: &str = "info";
 
 /// What the `info` filter expands to. It limits libraries to messages that matter to an operator.
 /// openraft warns about each message to an unreachable member, several times a second;
-/// `quorate status` shows the same information.
-const FILTER_INFO: &str = "info,openraft=error,h2=warn,hyper=warn,tonic=warn,tower=warn,sled=warn";
+/// `quorate status` shows the same information. openraft also logs a refused membership change as an error, although
+/// the caller gets that refusal.
+const FILTER_INFO: &str = "info,openraft=error,openraft::raft::api::management=off,h2=warn,hyper=warn,tonic=warn,tower=warn,sled=warn";
 
 /// Maximum wait for the last log lines to be written.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
