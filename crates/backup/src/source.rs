@@ -1,10 +1,11 @@
 //! Reads a backup from a file, a pipe or an object store.
 
 use std::{
+    env,
     fs::File,
     io::{self, IsTerminal, Read, Seek},
     os::fd::AsFd,
-    path::Path,
+    path::{self, Path, PathBuf},
 };
 
 use quorate_types::input::text::unreadable;
@@ -45,12 +46,13 @@ impl BackupReader {
         })
     }
 
-    /// Makes [`BackupReader::rewind`] possible. A pipe is copied to a private file without a name.
-    pub fn rewindable(mut self) -> Result<BackupReader, StorageError> {
+    /// Makes [`BackupReader::rewind`] possible. A pipe is copied to a private file without a name, for which
+    /// only `data_dir` needs to be writable.
+    pub fn rewindable(mut self, data_dir: &Path) -> Result<BackupReader, StorageError> {
         if let Kind::File(file) = &mut self.kind
             && !matches!(file.stream_position(), Ok(0))
         {
-            *file = spool(file).map_err(|why| self.location.error("read", why))?;
+            *file = spool(file, data_dir).map_err(|why| self.location.error("read", why))?;
         }
         Ok(self)
     }
@@ -91,16 +93,37 @@ fn standard_input() -> io::Result<File> {
     io::stdin().as_fd().try_clone_to_owned().map(File::from)
 }
 
-fn spool(pipe: &mut File) -> io::Result<File> {
-    let copied = tempfile::tempfile().and_then(|mut copy| {
-        io::copy(pipe, &mut copy)?;
-        copy.rewind().map(|()| copy)
-    });
-    copied.map_err(|error| {
-        let dir = std::env::temp_dir();
-        io::Error::other(format!(
-            "cannot copy the pipe to {}: set TMPDIR, or name a file ({error})",
-            dir.display()
-        ))
-    })
+fn spool(pipe: &mut File, data_dir: &Path) -> io::Result<File> {
+    let (mut copy, dir) = create_spool(data_dir)?;
+    io::copy(pipe, &mut copy).map_err(|error| cannot_spool(&dir, &error))?;
+    copy.rewind()?;
+    Ok(copy)
+}
+
+/// Creates a file without a name, and returns it with its directory. That is `TMPDIR`, if it is set and writable.
+/// Otherwise the file is on the disk of `data_dir`, because `/tmp` can be read-only, or small and in memory.
+fn create_spool(data_dir: &Path) -> io::Result<(File, PathBuf)> {
+    if let Some(dir) = env::var_os("TMPDIR").filter(|dir| !dir.is_empty())
+        && let Ok(file) = tempfile::tempfile_in(&dir)
+    {
+        return Ok((file, dir.into()));
+    }
+
+    // The data directory is not created until the backup has proved intact.
+    let data_dir = path::absolute(data_dir)?;
+    let dir = data_dir.ancestors().find(|dir| dir.exists()).unwrap_or(&data_dir);
+    match tempfile::tempfile_in(dir) {
+        Ok(file) => Ok((file, dir.to_owned())),
+        Err(error) => Err(cannot_spool(dir, &error)),
+    }
+}
+
+fn cannot_spool(dir: &Path, error: &io::Error) -> io::Error {
+    let remedy = match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            ": set TMPDIR to another disk, or name a file"
+        }
+        _ => "",
+    };
+    io::Error::other(format!("cannot copy the pipe to {}: {error}{remedy}", dir.display()))
 }

@@ -114,7 +114,8 @@ pub(super) fn restore_after(
             config.id
         )));
     }
-    let mut file = open(source)?.rewindable().map_err(|error| Error::Invalid(error.to_string()))?;
+    let mut file =
+        open(source)?.rewindable(&config.data_dir).map_err(|error| Error::Invalid(error.to_string()))?;
     let backup = inspect(&mut file, source)?;
     file.rewind().map_err(|error| Error::Invalid(error.to_string()))?;
     let (revision, time) = select(&backup, point)?;
