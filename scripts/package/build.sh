@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Builds an archive and a Debian package for this machine's architecture, in target/dist: `make package`.
 #   QUORATE_BIN            the program to pack (default: release/quorate in CARGO_TARGET_DIR, or in target)
+#   PACKAGE_DIR            another directory for the packages
 #   DEBFULLNAME, DEBEMAIL  the maintainer that the Debian package names
 set -euo pipefail
 umask 022
@@ -16,7 +17,7 @@ BIN=${QUORATE_BIN:-${CARGO_TARGET_DIR:-$ROOT/target}/release/quorate}
 BIN=$(cd "$(dirname "$BIN")" && pwd)/$(basename "$BIN")
 VERSION=$("$BIN" --version | awk '$1 == "quorate" { print $2 }')
 [ -n "$VERSION" ] || fail "$BIN is not Quorate"
-DIST=$ROOT/target/dist
+DIST=${PACKAGE_DIR:-target/dist}
 # Debian requires an address. The domain .invalid is reserved, so no mail reaches a stranger.
 MAINTAINER="${DEBFULLNAME:-Quorate developers} <${DEBEMAIL:-nobody@quorate.invalid}>"
 WORK=$(mktemp -d)
@@ -49,7 +50,7 @@ build_archive() {
     [ "$(uname -s)" != Darwin ] || owner=(--uid 0 --gid 0)
     cp -R "$WORK/usr" "$WORK/$name"
     tar -czf "$DIST/$name.tar.gz" "${owner[@]}" -C "$WORK" "$name"
-    echo "built target/dist/$name.tar.gz"
+    echo "built $DIST/$name.tar.gz"
 }
 
 # Prints the packages of the shared libraries that the program needs. dpkg-shlibdeps wants a source tree.
@@ -68,6 +69,7 @@ lay_out_debian() {
     local tree=$1 share=$1/usr/share
     mkdir "$tree" && cp -R "$WORK/usr" "$tree"
     put 644 "$tree/etc/quorate/member.toml" <deploy/systemd/member.toml
+    put 644 "$tree/etc/needrestart/conf.d/quorate.conf" <deploy/systemd/quorate.needrestart
     put 644 "$tree/lib/systemd/system/quorate.service" <deploy/systemd/quorate.service
     put 644 "$tree/usr/lib/sysusers.d/quorate.conf" <deploy/systemd/quorate.sysusers
     put 644 "$share/doc/quorate/copyright" <deploy/debian/copyright
@@ -80,7 +82,7 @@ write_control_files() {
     local tree=$1 architecture=$2 script libraries
     libraries=$(library_dependencies) || fail "dpkg-shlibdeps cannot tell which libraries $BIN needs"
     for script in postinst prerm postrm; do put 755 "$tree/DEBIAN/$script" <"deploy/debian/$script"; done
-    echo /etc/quorate/member.toml >"$tree/DEBIAN/conffiles"
+    find "$tree/etc" -type f -printf '/etc/%P\n' | sort >"$tree/DEBIAN/conffiles"
     (cd "$tree" && find lib usr -type f | sort | xargs md5sum) >"$tree/DEBIAN/md5sums"
     cat - deploy/debian/control >"$tree/DEBIAN/control" <<END
 Package: quorate
@@ -99,7 +101,7 @@ build_debian_package() {
     lay_out_debian "$WORK/debian"
     write_control_files "$WORK/debian" "$architecture"
     dpkg-deb --root-owner-group --build "$WORK/debian" "$DIST/$name" >/dev/null
-    echo "built target/dist/$name"
+    echo "built $DIST/$name"
 }
 
 scripts/deps.sh --package
