@@ -17,10 +17,11 @@ pub fn systemd(text: &str) -> BTreeMap<String, String> {
 /// A container's command line and environment.
 pub struct Container {
     pub command: String,
+    pub health_check: String,
     pub variables: Vec<(String, String)>,
 }
 
-/// Reads ENTRYPOINT, CMD and ENV from the last build stage.
+/// Reads ENTRYPOINT, CMD, HEALTHCHECK and ENV from the last build stage.
 pub fn container(text: &str) -> Container {
     let joined = text.replace("\\\n", " ");
     let stage = joined.rsplit("\nFROM ").next().expect("a stage");
@@ -29,13 +30,16 @@ pub fn container(text: &str) -> Container {
         line.unwrap_or_else(|| panic!("no {instruction}")).trim().to_owned()
     };
     let words = |instruction: &str| {
-        let words: Vec<String> = serde_json::from_str(&argument(instruction)).expect("the exec form");
+        let argument = argument(instruction);
+        let list = argument.trim_start_matches(|letter| letter != '[');
+        let words: Vec<String> = serde_json::from_str(list).expect("the exec form");
         words.join(" ")
     };
     let variables = argument("ENV");
     let variables = variables.split_whitespace().filter_map(|pair| pair.split_once('='));
     Container {
         command: format!("{} {}", words("ENTRYPOINT"), words("CMD")),
+        health_check: words("HEALTHCHECK"),
         variables: variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
     }
 }

@@ -4,6 +4,7 @@
 //! Each test has its own loopback addresses (`127.A.B.1` and so on), so the configured ports are free. Only
 //! the binary's path, the data directory and the listen addresses are replaced.
 
+mod compose;
 mod files;
 mod kubernetes;
 mod service;
