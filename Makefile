@@ -246,7 +246,7 @@ soak: build ## Check the heap of a small store, then run at full load: make soak
 	scripts/bench/run.sh measure soak --minutes $(or $(MINUTES),30)
 
 ##@ Prepare a release
-.PHONY: upgrade-test install-test record-release playground-picture
+.PHONY: upgrade-test install-test deploy-test record-release playground-picture
 
 $(OLD)/Cargo.toml:
 	mkdir -p $(OLD)
@@ -261,6 +261,9 @@ upgrade-test: compiler $(QUORATE_OLD_BIN) ## Upgrade from the last release under
 
 install-test: compiler ## Install and embed the last commit; needs root: make install-test [PROFILE=quick]
 	@scripts/test/install.sh $(or $(PROFILE),release)
+
+deploy-test: $(if $(QUORATE_BIN),,build) ## Test with systemd and Docker in an emulator; needs root: make deploy-test [QUORATE_BIN=PROGRAM] [ARGS=compose]
+	@scripts/test/guest/run.sh $(ARGS)
 
 record-release: deps $(OLD)/Cargo.toml $(QUORATE_OLD_BIN) ## Record the data and the names of a release for the tests: make record-release FROM=COMMIT
 	QUORATE_RELEASE=$(FROM) QUORATE_OLD_SOURCE="$(abspath $(OLD))" QUORATE_OLD_BIN="$(abspath $(QUORATE_OLD_BIN))" \

@@ -4,6 +4,7 @@
 #   scripts/deps.sh --build    only what a build and `make test` need
 #   scripts/deps.sh --demo     what `make demo` needs
 #   scripts/deps.sh --package  what `make package` needs
+#   scripts/deps.sh --guest    what `make deploy-test` needs
 # Most tools go to target/tools, and Node's packages to tests/browser. System packages are installed only for root.
 set -eu
 cd "$(dirname "$0")/.."
@@ -78,7 +79,7 @@ python_tools() {
     done
     # The tests need a pip with the option --python.
     [ -x $tools/bin/pytest ] || pip_install 'pytest>=9' 'pip>=22.3' || missing pytest
-    for name in celery fastapi flask gevent gunicorn uvicorn uvicorn_worker; do
+    for name in celery fastapi flask gevent gunicorn pyuwsgi uvicorn uvicorn_worker; do
         $tools/bin/python3 -c "import $name" 2>/dev/null || pip_install $name || missing $name
     done
     $tools/bin/python3 -c 'import aetcd' 2>/dev/null || pip_install aetcd==1.0.0 || missing aetcd
@@ -114,10 +115,14 @@ case "${1:-}" in
     --build) ;;
     --demo) has bash || system_package bash || fail "the demo needs bash 3.2 or later" ;;
     --package) system_tool dpkg-shlibdeps dpkg-dev ;;
+    --guest)
+        { has mmdebstrap && has qemu-system-x86_64 && has mke2fs; } || system_package mmdebstrap qemu-system-x86 e2fsprogs ||
+            fail "install mmdebstrap, qemu-system-x86 and e2fsprogs"
+        ;;
     "")
         python_tools
         other_tools
         node_packages
         ;;
-    *) fail "usage: $0 [--build | --demo | --package]" ;;
+    *) fail "usage: $0 [--build | --demo | --package | --guest]" ;;
 esac
