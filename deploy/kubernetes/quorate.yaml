@@ -114,6 +114,12 @@ spec:
             - { name: QUORATE_LISTEN_PEER, value: "[::]:7501" }
             - { name: QUORATE_LISTEN_PROBES, value: "[::]:7601" }
             - { name: QUORATE_LOG_FORMAT, value: json }
+            # For commands in `kubectl exec`. With TLS, the certificate is not valid for 127.0.0.1.
+            - name: QUORATE_ENDPOINTS
+              value: >-
+                quorate-1.quorate.$(NAMESPACE).svc:7401,
+                quorate-2.quorate.$(NAMESPACE).svc:7401,
+                quorate-3.quorate.$(NAMESPACE).svc:7401
           ports:
             - { name: clients, containerPort: 7401 }
             - { name: peers, containerPort: 7501 }

@@ -16,6 +16,10 @@ spec:
             - { name: QUORATE_PEER_TLS_CERT, value: /tls/tls.crt }
             - { name: QUORATE_PEER_TLS_KEY, value: /tls/tls.key }
             - { name: QUORATE_PEER_TLS_CA, value: /tls/ca.crt }
+            # For commands in `kubectl exec`.
+            - { name: QUORATE_CLIENT_TLS_CERT, value: /tls/tls.crt }
+            - { name: QUORATE_CLIENT_TLS_KEY, value: /tls/tls.key }
+            - { name: QUORATE_CLIENT_TLS_CA, value: /tls/ca.crt }
           volumeMounts:
             # With a `subPath`, a renewed certificate would not reach the running member.
             - { name: tls, mountPath: /tls, readOnly: true }

@@ -20,9 +20,16 @@ if can_check "the Kubernetes manifests" kubernetes-validate; then
     echo "deploy/kubernetes/quorate.yaml is valid"
 fi
 
-if can_check "the patch for TLS" kubectl; then
+if can_check "the patches of the manifest" kubectl; then
     kubectl kustomize deploy/kubernetes | grep -q 'secretName: quorate-tls'
     echo "deploy/kubernetes/tls.yaml applies to the manifest"
+
+    cp deploy/kubernetes/*.yaml "$dir"
+    echo '  - path: repair.yaml' >>"$dir/kustomization.yaml"
+    kubectl kustomize "$dir" >"$dir/repairing"
+    grep -q -e '- sleep' "$dir/repairing" || fail "the repair pod runs a member"
+    if grep livenessProbe "$dir/repairing"; then fail "a probe would restart the repair pod"; fi
+    echo "deploy/kubernetes/repair.yaml applies to the manifest"
 fi
 
 if can_check "the alerts" promtool; then

@@ -3,10 +3,13 @@
 //!
 //! Comments in the document specify additional steps, such as `<!-- test: stop the members -->`. The members
 //! have the setting `members`. A section that names a [`Setting`] runs a second time, with `peers`.
+//!
+//! Each data directory is a mount point, and the only place where `quorate` can write. A machine that does not allow
+//! that reports a skip, and uses plain directories.
 
 use std::{
     fs,
-    os::unix::fs::symlink,
+    os::unix::fs::{PermissionsExt, symlink},
     path::PathBuf,
     process::{Child, Command, Stdio},
 };
@@ -14,10 +17,18 @@ use std::{
 use crate::support::{
     SOON, cli,
     cluster::{Cluster, Spec},
-    eventually, http, needs, ports,
+    eventually, http, needs, ports, volume,
 };
 
 const RUNBOOK: &str = include_str!("../../../docs/runbook.md");
+
+/// Stands in for `quorate`. The commands that create files for the operator run on the operator's machine.
+const CONFINED_PROGRAM: &str = r#"#!/bin/sh
+case "$*" in
+    "cert "* | "backup save "[!-]*) exec "$PROGRAM" "$@" ;;
+    *) exec "$CONFINE" data new-data -- "$PROGRAM" "$@" ;;
+esac
+"#;
 
 /// One step in a runbook section.
 #[derive(Debug, PartialEq, Eq)]
@@ -104,6 +115,7 @@ struct Operator {
     setting: Setting,
     /// Whether the current steps are meant for the other setting.
     is_skipping: bool,
+    is_confined: bool,
     dir: PathBuf,
     /// Members that a command has started.
     started: Vec<Child>,
@@ -119,28 +131,73 @@ impl Drop for Operator {
 }
 
 impl Operator {
-    async fn start(setting: Setting) -> Operator {
+    async fn start(setting: Setting, is_confined: bool) -> Operator {
         let flags = ["--log-level", "quorate=debug"].map(str::to_owned).to_vec();
-        let mut cluster = Cluster::prepare(Spec { flags, ..Spec::default() }).await.with_sorted_addresses();
-        start_members(&mut cluster, setting).await;
-        cluster.cli(&["put", "greeting", "hello"]).expect(0);
+        let cluster = Cluster::prepare(Spec { flags, ..Spec::default() }).await.with_sorted_addresses();
         let dir = cluster.data_dir(1).parent().expect("a parent").to_owned();
-        let mut serve = match setting {
-            Setting::Members => cluster.serve_command(1, &[]),
-            Setting::Peers => cluster.replica_command(1, &cli::binary()),
-        };
+        let mut operator =
+            Operator { cluster, setting, is_skipping: false, is_confined, dir, started: Vec::new() };
+
+        operator.start_members().await;
+        operator.cluster.cli(&["put", "greeting", "hello"]).expect(0);
+        operator.prepare_files();
+        operator
+    }
+
+    /// Provides the configuration, the logs and the program that the runbook names.
+    fn prepare_files(&self) {
+        let mut serve = self.serve_command(1);
         serve.arg("--print-config");
         let config = cli::finish(serve).expect(0).stdout;
-        let data_dir = cluster.data_dir(1).display().to_string();
+        let data_dir = self.cluster.data_dir(1).display().to_string();
         assert!(config.contains(&data_dir), "{config}");
-        fs::write(dir.join("member1.toml"), config.replace(&data_dir, "data")).expect("a configuration");
-        for id in cluster.ids() {
-            let log = cluster.data_dir(id).with_file_name("log");
-            symlink(log, dir.join(format!("member{id}.log"))).expect("a link");
+        fs::write(self.dir.join("member1.toml"), config.replace(&data_dir, "data")).expect("a configuration");
+
+        for id in self.cluster.ids() {
+            let log = self.cluster.data_dir(id).with_file_name("log");
+            symlink(log, self.dir.join(format!("member{id}.log"))).expect("a link");
         }
-        fs::create_dir(dir.join("bin")).expect("a directory");
-        symlink(cli::binary(), dir.join("bin/quorate")).expect("a link");
-        Operator { cluster, setting, is_skipping: false, dir, started: Vec::new() }
+
+        fs::create_dir(self.dir.join("bin")).expect("a directory");
+        let program = self.dir.join("bin/quorate");
+        if self.is_confined {
+            fs::write(&program, CONFINED_PROGRAM).expect("a script");
+            fs::set_permissions(program, fs::Permissions::from_mode(0o755)).expect("its mode");
+        } else {
+            symlink(cli::binary(), program).expect("a link");
+        }
+    }
+
+    fn confined(&self, command: Command, volumes: &[PathBuf]) -> Command {
+        if self.is_confined { volume::confined(&command, volumes) } else { command }
+    }
+
+    fn serve_command(&self, id: u64) -> Command {
+        match self.setting {
+            Setting::Members => self.cluster.serve_command(id, &[]),
+            Setting::Peers => self.cluster.replica_command(id, &cli::binary()),
+        }
+    }
+
+    /// Starts the members that are stopped, and waits until all are ready.
+    async fn start_members(&mut self) {
+        let alive = self.cluster.alive();
+        for id in self.cluster.ids().into_iter().filter(|id| !alive.contains(id)) {
+            let command = self.confined(self.serve_command(id), &[self.cluster.data_dir(id)]);
+            self.cluster.spawn(id, command);
+        }
+
+        self.cluster.wait_all_ready().await;
+        for id in self.cluster.ids() {
+            // A replica that has joined answers reads before it votes.
+            eventually("the member is ready", SOON, async || {
+                match http::request(self.cluster.client_addr(id), "GET", "/readyz").await {
+                    Ok((200, _)) => Ok(()),
+                    answer => Err(format!("{answer:?}")),
+                }
+            })
+            .await;
+        }
     }
 
     async fn take(&mut self, step: Step) {
@@ -162,13 +219,14 @@ impl Operator {
                 self.move_data_away(3);
             }
             Step::Empty(id) => self.move_data_away(id),
-            Step::Start => start_members(&mut self.cluster, self.setting).await,
+            Step::Start => self.start_members().await,
         }
     }
 
     fn move_data_away(&self, id: u64) {
-        let data = self.cluster.data_dir(id);
-        cli::run(&["set-aside", "--data-dir", &data.to_string_lossy()]).expect(0);
+        let mut command = cli::command();
+        command.args(["set-aside", "--data-dir"]).arg(self.cluster.data_dir(id));
+        cli::finish(self.confined(command, &[self.cluster.data_dir(id)])).expect(0);
     }
 
     /// Starts a member, with local ports instead of the addresses in the document. Waits until it is a voter.
@@ -198,36 +256,13 @@ impl Operator {
         shell.args(["-euo", "pipefail", "-c", commands]).current_dir(&self.dir);
         shell.env("PATH", format!("{}:{path}", self.dir.join("bin").display()));
         shell.env("QUORATE_ENDPOINTS", self.cluster.endpoints().join(","));
-        shell
+        shell.env("PROGRAM", cli::binary()).env("CONFINE", volume::CONFINE);
+        self.confined(shell, &[self.dir.clone(), self.dir.join("data"), self.dir.join("new-data")])
     }
 
     fn run(&self, line: usize, commands: &str) {
         let done = cli::finish(self.shell(commands));
         assert_eq!(done.code, Some(0), "docs/runbook.md:{line}: {commands}{}{}", done.stdout, done.stderr);
-    }
-}
-
-/// Starts the members that are stopped, and waits until all are ready.
-async fn start_members(cluster: &mut Cluster, setting: Setting) {
-    match setting {
-        Setting::Members => cluster.launch_all(&[]),
-        Setting::Peers => {
-            let alive = cluster.alive();
-            for id in cluster.ids().into_iter().filter(|id| !alive.contains(id)) {
-                cluster.launch_replica(id, &cli::binary());
-            }
-        }
-    }
-    cluster.wait_all_ready().await;
-    for id in cluster.ids() {
-        // A replica that has joined answers reads before it votes.
-        eventually("the member is ready", SOON, async || {
-            match http::request(cluster.client_addr(id), "GET", "/readyz").await {
-                Ok((200, _)) => Ok(()),
-                answer => Err(format!("{answer:?}")),
-            }
-        })
-        .await;
     }
 }
 
@@ -249,6 +284,7 @@ async fn recovery_restore_and_replacement_also_work_with_peers() {
 
 async fn follow(sections: Vec<(&str, Vec<Step>)>, setting: Setting) {
     needs::require!(tool("bash"));
+    let is_confined = volume::can_confine();
     for (title, steps) in sections {
         println!("{title}");
         let uses = |tool: &&str| {
@@ -257,7 +293,7 @@ async fn follow(sections: Vec<(&str, Vec<Step>)>, setting: Setting) {
         if !["jq", "openssl"].into_iter().filter(uses).all(needs::tool) {
             continue;
         }
-        let mut operator = Operator::start(setting).await;
+        let mut operator = Operator::start(setting, is_confined).await;
         for step in steps {
             operator.take(step).await;
         }

@@ -14,6 +14,7 @@ pub mod node;
 pub mod ports;
 pub mod repository;
 pub mod stalled_leases;
+pub mod volume;
 
 use std::{
     env, fs,

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::{Process, address, files::read, network, wait_for_probe};
-use crate::support::{SOON, cli, eventually, needs};
+use crate::support::{SOON, cli, eventually, needs, volume};
 
 /// A shell script that makes the file `hosts` in the directory `$0` the only source of names, then runs the
 /// remaining arguments.
@@ -159,10 +159,47 @@ impl Pods {
     }
 
     fn command(&self, id: u8, host: u8) -> Command {
-        let (mut command, tls) = (self.program(), stateful_set("tls.yaml"));
+        let mut command = self.program_in(id, host);
         for argument in self.container()["args"].as_vec().expect("arguments") {
             command.arg(argument.as_str().expect("text"));
         }
+        command
+    }
+
+    /// Runs the `kubectl exec` lines under a heading of the guide, and returns their output. Each can write only to its
+    /// pod's volume.
+    fn follow(&self, heading: &str) -> String {
+        let guide = read("docs/deploy.md");
+        let section = guide.split("\n##").find(|section| section.starts_with(&format!("# {heading}\n")));
+        let lines = section.expect(heading).lines();
+        lines
+            .filter_map(|line| line.trim().strip_prefix("$ kubectl -n db exec "))
+            .map(|line| self.exec(line))
+            .collect()
+    }
+
+    /// Takes what follows `kubectl exec`. Like kubectl, it connects the program to pipes, and never to the operator's files.
+    fn exec(&self, line: &str) -> String {
+        let (pod, rest) = line.split_once(" -- quorate ").expect(line);
+        let id = pod.rsplit('-').next().and_then(|id| id.parse().ok()).expect(line);
+        let (arguments, redirection) = rest.split_at(rest.find(['<', '>']).unwrap_or(rest.len()));
+        let data = self.local(&format!("/data-{id}"));
+
+        let mut program = self.program_in(id, id);
+        program.args(arguments.split_whitespace().map(|word| word.replace("/data", &data)));
+        let program = volume::confined(&program, &[data.into()]);
+
+        let input = if pod.starts_with("-i ") { "cat" } else { "true" };
+        let script = format!(r#"({input} | "$@" | cat) {redirection}"#);
+        let mut shell = Command::new("bash");
+        shell.args(["-o", "pipefail", "-c", &script, "kubectl"]).current_dir(&self.dir);
+        cli::finish(volume::wrap(shell, &program)).expect(0).stdout
+    }
+
+    /// Returns a command that runs the program with the variables of pod `id`.
+    fn program_in(&self, id: u8, host: u8) -> Command {
+        let mut command = self.program();
+        let tls = stateful_set("tls.yaml");
         let variables =
             [self.container(), container_in(&tls)].map(|its| its["env"].as_vec().expect("variables"));
         for variable in variables.into_iter().flatten() {
@@ -266,27 +303,38 @@ async fn the_guide_scales_up_and_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_guide_restores_a_backup() {
-    needs::require!(probed("unshare, and bind mounts in a user namespace", CAN_MOUNT));
-    let pods = Pods::with_names();
-    let running = pods.start_ready(&[1, 2, 3]).await;
-    pods.client(1, &["put", "greeting", "hello"]);
-    pods.client(1, &["backup", "save", &pods.local("/monday.backup")]);
-    drop(running);
-    for id in pods.ids() {
-        fs::remove_dir_all(pods.local(&format!("/data-{id}"))).expect("the volume");
+async fn the_guide_restores_a_backup_and_recovers_from_one_volume() {
+    needs::require!(probed("unshare, and bind mounts in a user namespace", CAN_MOUNT), tool("bash"));
+    if !volume::can_confine() {
+        return;
     }
-
-    let guide = read("docs/deploy.md");
-    let line = guide.lines().find_map(|line| line.trim().strip_prefix("$ quorate restore "));
-    let mut restore = pods.program();
-    restore.arg("restore").args(line.expect("the command").replace("/data", "data-1").split(' '));
-    restore.current_dir(&pods.dir);
-    cli::finish(restore).expect(0);
-    let _running = pods.start_ready(&[1, 2, 3]).await;
+    let pods = Pods::with_names();
+    let mut running = pods.start_ready(&[1, 2, 3]).await;
     for id in pods.ids() {
-        pods.member_in(id).await;
-        assert_eq!(pods.client(id, &["get", "greeting"]), "hello\n");
+        eventually("the pod announces its client address", SOON, async || {
+            let members = pods.client(1, &["members"]);
+            if members.contains(&format!("{}:7401", host_name(id))) { Ok(()) } else { Err(members) }
+        })
+        .await;
+    }
+    let seen = pods.follow("Run a command");
+    assert!(seen.contains(&host_name(3)) && seen.contains("3 of 3"), "{seen}");
+
+    pods.client(1, &["put", "greeting", "hello"]);
+    pods.follow("Save a backup");
+    pods.client(1, &["put", "greeting", "goodbye"]);
+
+    for (procedure, old_data) in
+        [("Restore a backup", "set-aside"), ("Recover from one volume", "before-recovery")]
+    {
+        drop(running);
+        pods.follow(procedure);
+        running = pods.start_ready(&[1, 2, 3]).await;
+        for id in pods.ids() {
+            pods.member_in(id).await;
+            assert_eq!(pods.client(id, &["get", "greeting"]), "hello\n", "{procedure}");
+        }
+        assert!(pods.dir.path().join("data-2").join(old_data).join("identity.toml").exists(), "{procedure}");
     }
 }
 
