@@ -11,6 +11,8 @@ x-member: &member
 
 x-settings: &settings
   QUORATE_PEERS: quorate-1:7501,quorate-2:7501,quorate-3:7501
+  # The health check uses this port, which answers even while a member waits for its peers.
+  QUORATE_LISTEN_PROBES: "[::]:7601"
 
 services:
   quorate-1:

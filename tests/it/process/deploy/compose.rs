@@ -25,6 +25,7 @@ fn in_service(id: u8, line: &str, network: [u8; 3], dir: &Path) -> Command {
     let [a, b, c] = network;
     for (name, value) in [&own["<<"], own].into_iter().flat_map(|map| map.as_hash().expect("variables")) {
         if let (Some(name), Some(value)) = (name.as_str(), value.as_str()) {
+            let value = value.replace("[::]", &address(network, id));
             command.env(name, value.replace("quorate-", &format!("{a}.{b}.{c}.")));
         }
     }
