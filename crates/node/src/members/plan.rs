@@ -116,7 +116,7 @@ impl Current<'_> {
     }
 
     /// Plans the next step for a replica that leaves its role to the cluster. It replaces the voter at its address, and
-    /// otherwise votes if there is a vacancy. A member without a vote at its address is removed first.
+    /// otherwise votes if there is a vacancy. Any other member at its address is removed first.
     pub fn admit(
         &self,
         mut member: NewMember,
@@ -126,9 +126,13 @@ impl Current<'_> {
     ) -> Result<Admit, Error> {
         let former: Vec<_> = self.former_members(&member.peer_addr, key).collect();
         let voters = self.voters();
-        if let Some(learner) = former.iter().find(|id| !voters.contains(id)) {
-            return self.remove(*learner).map(Admit::RemoveFirst);
+
+        // Two voters have one address if their volumes were swapped, and one was lost before its move was committed.
+        let learner = former.iter().find(|id| !voters.contains(id));
+        if let Some(surplus) = learner.or(former.get(1)) {
+            return self.remove(*surplus).map(Admit::RemoveFirst);
         }
+
         member.replaces = former.first().copied().unwrap_or(0);
         let is_expected = self.membership.nodes().any(|(_, peer)| is_expected_at(peer, &member.peer_addr));
         if is_expected {
@@ -403,8 +407,19 @@ mod tests {
     }
 
     #[test]
+    fn a_replica_heals_an_address_that_two_lost_voters_have() {
+        let peers = BTreeMap::from([(1, peer(1)), (2, peer(2)), (3, peer(3)), (4, peer(4)), (5, peer(1))]);
+        let membership = Membership::new(vec![[1, 2, 3, 4, 5].into()], peers).expect("a membership");
+        let current = Current { membership: &membership, log_id: None, highest_id: 5 };
+
+        let step = current.admit(new_member(1), 77, LOG_FORMAT, 5);
+        assert!(matches!(step, Ok(Admit::RemoveFirst(Plan { id: 5, .. }))), "{step:?}");
+    }
+
+    #[test]
     fn a_replica_is_not_advised_to_use_a_setting_that_conflicts_with_peers() {
-        let peers = BTreeMap::from([(1, peer(1)), (2, peer(2)), (3, peer(2))]);
+        let third = Peer { client_addr: peer(2).peer_addr, ..peer(3) };
+        let peers = BTreeMap::from([(1, peer(1)), (2, peer(2)), (3, third)]);
         let membership = Membership::new(vec![[1, 2, 3].into()], peers).expect("a membership");
         let current = Current { membership: &membership, log_id: None, highest_id: 3 };
         let refused =
