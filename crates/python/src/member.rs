@@ -51,12 +51,16 @@ pub struct Member {
 
 impl Member {
     pub async fn start(config: Config) -> Result<Member, CallError> {
-        // File permissions stop other users, but not root.
+        // File permissions stop other users, but not root. For a shared member, root is a guest and never gets here.
         if geteuid().is_root()
             && config.data_dir.join(IDENTITY).exists()
             && let Some(owner) = foreign_owner(&config.data_dir, IDENTITY)
         {
-            return Err(refuse_foreign(&config.data_dir, owner));
+            tracing::warn!(
+                owner,
+                "root runs a member on another user's data, and its new files can lock that user out: run as the \
+                 owner, or use `chown -R` afterwards"
+            );
         }
 
         claim_storage_engine()?;

@@ -110,6 +110,14 @@ def test_root_is_a_guest_and_a_stranger_is_refused(start: Start, owned: Path) ->
     assert {path.stat().st_uid for path in owned.iterdir()} == {OWNER}
 
 
+def test_root_is_warned_but_still_runs_a_member_that_is_not_shared(start: Start, owned: Path, python: Any) -> None:
+    start(OWNER).ready().end()
+
+    program = python("import quorate; quorate.Node.start('data').close()", os.environ, cwd=owned.parent)
+    assert "another user's data" in program.communicate()[1]
+    assert program.returncode == 0
+
+
 def test_a_volume_of_root_belongs_to_the_user_who_has_filled_it(start: Start, owned: Path) -> None:
     os.chown(owned, 0, 0)
     owned.chmod(0o777)
