@@ -19,8 +19,9 @@ use tower::ServiceExt;
 use super::health::report;
 use crate::{Context, Failure, GlobalArgs};
 
-/// The member's own setting, which a health check in its container inherits.
+/// The member's own settings, which a health check in its container inherits.
 const PROBES_VARIABLE: &str = "QUORATE_LISTEN_PROBES";
+const CLIENT_VARIABLE: &str = "QUORATE_LISTEN_CLIENT";
 
 /// No more of a page is read, because another program may have the port.
 const PAGE_BYTES_MAX: usize = 4096;
@@ -47,12 +48,15 @@ pub async fn liveness(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
 /// Returns the address to ask, and the TLS files for it. The probe port is preferred, because only it answers while the
 /// member waits for its peers or recovers its data.
 fn target(global: &GlobalArgs) -> Result<(String, Option<TlsFiles>), String> {
-    let probes = env::var(PROBES_VARIABLE).unwrap_or_default();
-    if !probes.is_empty() && !global.endpoints_explicit {
-        let probes = Address::parse_listener(&probes).map_err(|why| format!("{PROBES_VARIABLE}: {why}"))?;
-        let address =
-            if probes.is_unspecified() { format!("127.0.0.1:{}", probes.port()) } else { probes.to_string() };
+    if !global.endpoints_explicit
+        && let Some(address) = own_port(PROBES_VARIABLE)?
+    {
         return Ok((address, None));
+    }
+    if global.endpoints_defaulted
+        && let Some(address) = own_port(CLIENT_VARIABLE)?
+    {
+        return Ok((address, global.tls()));
     }
 
     match &global.endpoints[..] {
@@ -64,6 +68,20 @@ fn target(global: &GlobalArgs) -> Result<(String, Option<TlsFiles>), String> {
             all.len()
         )),
     }
+}
+
+/// Returns the address at which this machine reaches the listener in `variable`, if that is set.
+fn own_port(variable: &str) -> Result<Option<String>, String> {
+    let text = env::var(variable).unwrap_or_default();
+    if text.is_empty() {
+        return Ok(None);
+    }
+
+    let listener = Address::parse_listener(&text).map_err(|why| format!("{variable}: {why}"))?;
+    if listener.is_unspecified() {
+        return Ok(Some(format!("127.0.0.1:{}", listener.port())));
+    }
+    Ok(Some(listener.to_string()))
 }
 
 async fn failed_checks(channel: Channel) -> Result<Vec<String>, Box<dyn Error>> {
