@@ -33,6 +33,17 @@ async fn wait_until_healthy(machine: &Machine) {
     .await;
 }
 
+/// Waits until the cluster's only problem is that the fourth address in its list has no replica.
+async fn wait_until_only_the_outsider_is_missed(machine: &Machine) {
+    eventually("no other problem is left", SOON, async || {
+        let said = machine.cli(&["health"]).stdout;
+        let is_only_problem =
+            said.lines().count() == 2 && said.contains("4 voters, and the cluster has only 3");
+        is_only_problem.then_some(()).ok_or(said)
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn a_drill_does_not_displace_the_cluster_that_grows_onto_its_machine() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -55,7 +66,7 @@ async fn a_drill_does_not_displace_the_cluster_that_grows_onto_its_machine() {
     machines[0].cli(&["put", "k", "v"]).expect(0);
 
     spare.kill();
-    wait_until_healthy(&machines[0]).await;
+    wait_until_only_the_outsider_is_missed(&machines[0]).await;
 }
 
 #[tokio::test]
@@ -214,6 +225,6 @@ async fn replicas_serve_again_that_release_0_1_4_has_stopped_for_an_outsider() {
         serve(machine, &format!("{peers},{}", drill.peer), &[]);
     }
 
-    wait_until_healthy(&machines[0]).await;
+    wait_until_only_the_outsider_is_missed(&machines[0]).await;
     assert_has_greeting(&machines[2], &[]);
 }
