@@ -251,7 +251,9 @@ impl Planner {
             return None;
         }
 
-        let has_room = sizes.has_roomy_quorum && sizes.index.total() <= index_limit / 2;
+        // A leader that has no reports from a quorum, as during a restart, knows of no shortage.
+        let has_disk_room = sizes.has_roomy_quorum || sizes.quorum_left.is_none();
+        let has_room = has_disk_room && sizes.index.total() <= index_limit / 2;
         let may_keep_all = self.keeps_small_history && sizes.is_history_small() && has_room;
         if let Some(revision) = aged
             && !may_keep_all

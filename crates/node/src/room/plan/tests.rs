@@ -144,6 +144,12 @@ fn a_small_history_goes_by_age_where_room_is_short() {
     assert_eq!(first_compaction(&Config::default(), small_disks), AFTER_AN_HOUR);
 }
 
+#[test]
+fn a_small_history_stays_while_the_followers_have_not_reported() {
+    let unreported = |second| Sizes { has_roomy_quorum: false, quorum_left: None, ..roomy(second) };
+    assert_eq!(first_compaction(&Config::default(), unreported), None);
+}
+
 proptest! {
     #[test]
     fn no_step_discards_history_without_need(
