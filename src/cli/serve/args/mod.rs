@@ -604,7 +604,9 @@ pub fn config_from_json(text: &str) -> Result<Config, String> {
     let settings = serde_json::Value::from(settings);
     let mut config = Config::deserialize(&settings).map_err(|error| error.to_string())?;
     complete(&mut config, settings.pointer("/limits/value_bytes_max").is_some());
-    if settings.get("history_kept").is_some() {
+
+    // A `history_kept` of 0 keeps everything, but a minimum of 0 would protect nothing.
+    if settings.get("history_kept").is_some() && !config.history_kept.is_zero() {
         config.history_kept_min.get_or_insert(config.history_kept);
     }
     Ok(config)

@@ -85,6 +85,15 @@ fn values_grow_with_requests_unless_their_limit_is_set() {
 }
 
 #[test]
+fn history_that_a_python_program_asks_for_never_gives_way() {
+    for kept in ["0s", "30m", "1h"] {
+        let settings = serde_json::json!({ "history_kept": kept });
+        let config = config_from_json(&settings.to_string()).expect("loads");
+        assert_eq!(config.history_kept_under_pressure(), None, "{kept}");
+    }
+}
+
+#[test]
 fn sizes_may_have_units() {
     let config = load(&["--snapshot-log-bytes", "64MiB", "--key-bytes-max", "9KiB"]).expect("loads");
     assert_eq!((config.snapshot_log_bytes, config.limits.key_bytes_max), (64 << 20, 9 << 10));
