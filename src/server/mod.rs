@@ -222,6 +222,8 @@ impl Node {
         if let Some(probes) = &probes {
             probes.pages.report_on(&self.inner, port.clone());
         }
+
+        self.inner.expect_clients();
         Ok(Server::start(self.clone(), listener, port, probes))
     }
 }

@@ -40,6 +40,11 @@ impl ClockFile {
         fs::write(&self.path, toml::to_string(&reading).map_err(io::Error::other)?)
     }
 
+    /// A file that stays behind becomes void with the log's next reading.
+    pub fn remove(&self) {
+        let _ = fs::remove_file(&self.path);
+    }
+
     /// Tells the leader of `term` when the log's last reading, `clock_ms`, was taken.
     pub fn taken_at(&self, term: u64, clock_ms: u64) -> Option<Moment> {
         let text = fs::read_to_string(&self.path).ok()?;

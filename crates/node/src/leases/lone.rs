@@ -1,7 +1,7 @@
 //! Lets leases run out across the runs of a *lone store*: an embedded member that has no addresses and no peers. The
 //! holders of its leases end with its program, so the time for which it is closed counts too.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use quorate_common::env::{Moment, blocking};
 use quorate_store::state::LeaseProgress;
@@ -19,7 +19,17 @@ impl Leases {
     }
 
     pub(super) fn lone_clock_file(&self) -> Option<ClockFile> {
-        self.clock_file.clone().filter(|_| self.leadership.membership().nodes().count() == 1)
+        let file = self.clock_file.as_ref()?;
+        let is_alone = !self.has_clients.load(Relaxed) && self.leadership.membership().nodes().count() == 1;
+        is_alone.then(|| file.clone())
+    }
+
+    /// Keeps the time after this run from counting, because clients outlive the program and wait for it to return.
+    pub fn expect_clients(&self) {
+        self.has_clients.store(true, Relaxed);
+        if let Some(file) = &self.clock_file {
+            file.remove();
+        }
     }
 
     /// Waits until the leases that are due have ended, and the log has the countdown of every other lease.

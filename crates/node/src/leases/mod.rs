@@ -6,7 +6,10 @@ mod expirer;
 mod lone;
 mod pace;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use quorate_raft::{
     members::Members,
@@ -48,6 +51,8 @@ pub struct Leases {
     renewal_pace: pace::Pace,
     /// Only an embedded member without addresses has this file.
     clock_file: Option<ClockFile>,
+    /// Whether the program has opened a client port, which it can do without any address in its settings.
+    has_clients: AtomicBool,
 }
 
 impl Leases {
@@ -81,6 +86,7 @@ impl Leases {
             deadlines: handles.deadlines.clone(),
             renewal_pace: Default::default(),
             clock_file,
+            has_clients: AtomicBool::new(false),
         });
         tasks.add("lease expiry", expirer::run(leases.clone(), handles.ticker()));
         tasks.add("lease clock", expirer::count_time(leases.clone(), handles.ticker()));

@@ -106,6 +106,11 @@ impl LeaseApi for Node {
 }
 
 impl Node {
+    /// Notes that a client port opens, so that other programs may hold leases.
+    pub fn expect_clients(&self) {
+        self.inner.leases.expect_clients();
+    }
+
     /// Renews a lease at the leader, and then catches up if `renewal` asks for that.
     pub fn renew(
         &self,

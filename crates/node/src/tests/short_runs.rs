@@ -134,6 +134,19 @@ async fn an_outage_does_not_count_against_the_clients_of_a_server() {
 }
 
 #[tokio::test]
+async fn an_outage_does_not_count_after_a_run_that_has_opened_a_client_port() {
+    let mut store = Store::new(PeerAccess::Private);
+    store.grant().await;
+
+    let node = store.open_after(0).await;
+    node.expect_clients();
+    node.shutdown().await.unwrap();
+    drop(node);
+
+    assert_eq!(store.leases_after(6).await, 1);
+}
+
+#[tokio::test]
 async fn history_ages_across_the_runs_of_a_lone_store() {
     let mut store = Store::new(PeerAccess::Private);
     let mut revisions = Vec::new();
