@@ -26,6 +26,15 @@ async fn health_tells_a_lost_member_from_a_lost_quorum() {
     assert_eq!(cluster.cli_at(2, &["health", "--local", "-o", "json"]).expect(1).json()["healthy"], false);
     cli::run(&["health", "--local", "--endpoints", cluster.peer_addr(1)]).expect(1);
     assert!(cluster.cli(&["health", "--local"]).expect(2).stderr.contains("checks one member"));
+
+    // A container's health check inherits the member's own setting.
+    for (id, host, code) in [(1, "127.0.0.1", 0), (1, "0.0.0.0", 0), (1, "[::]", 0), (2, "[::]", 1)] {
+        let (_, port) = cluster.client_addr(id).rsplit_once(':').unwrap();
+        let mut check = cli::command();
+        check.args(["health", "--local"]).env("QUORATE_LISTEN_CLIENT", format!("{host}:{port}"));
+        let said = cli::finish(check).expect(code).stdout;
+        assert!(said.contains(&format!("the member at 127.0.0.1:{port} ")), "{said}");
+    }
 }
 
 #[tokio::test]
