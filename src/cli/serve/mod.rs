@@ -44,7 +44,7 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
         out.write_all(text.as_bytes())?;
 
         // Invalid settings are printed too, because that shows where the mistake is.
-        quorate_node::admit(config).map_err(Failure::usage)?;
+        check_printed(config)?;
         return Ok(ExitCode::SUCCESS);
     }
     signals::survive_file_size_limit()?;
@@ -84,6 +84,21 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
         never = systemd::report(activity, member) => match never {},
     };
     ended.map(|()| ExitCode::SUCCESS).map_err(|error| explain(&error, start_cause))
+}
+
+/// Fails if a member would refuse the settings. A template, to which each member adds its own, only gets a warning.
+fn check_printed(config: Config) -> Result<(), Failure> {
+    let names_member = config.id != 0 || !config.advertise_peer.is_empty();
+    let is_template = !names_member || config.data_dir.as_os_str().is_empty();
+
+    match quorate_node::admit(config) {
+        Ok(_) => {}
+        Err(error) if is_template => {
+            note(format_args!("a member cannot start with these settings alone: {error}"))
+        }
+        Err(error) => return Err(Failure::usage(error)),
+    }
+    Ok(())
 }
 
 /// Chooses the exit code. systemd does not restart the member after 2 or 4.

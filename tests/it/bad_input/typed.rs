@@ -72,6 +72,20 @@ fn printing_the_configuration_refuses_what_serving_refuses() {
 }
 
 #[test]
+fn printing_the_settings_that_all_members_share_only_warns() {
+    for (flags, missing) in [
+        ("--data-dir data --peers a:1,b:1,c:1", "advertise_peer"),
+        ("--data-dir data --member 1=a:1,a:2 --member 2=b:1,b:2", "id is 0"),
+        ("--id 1 --member 1=a:1,a:2 --member 2=b:1,b:2", "data_dir"),
+    ] {
+        let mut command = cli::command();
+        command.args(["serve", "--print-config"]).args(flags.split(' '));
+        let printed = cli::finish(command).expect(0);
+        assert!(printed.stdout.contains("b:1") && printed.stderr.contains(missing), "{printed:?}");
+    }
+}
+
+#[test]
 fn ignored_variables_months_and_an_empty_file_are_warned_about() {
     let empty = tempfile::NamedTempFile::new().unwrap();
     let mut command = cli::command();
