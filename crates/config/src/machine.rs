@@ -45,11 +45,16 @@ pub fn dedicate(config: &mut Config, memory: u64, is_set: impl Fn(&str) -> bool)
     }
     let client_bytes = client_bytes_max(&config.limits, memory).max(memory as usize / 8);
     config.limits.client_bytes_max.get_or_insert(client_bytes);
-    config.history_kept_min.get_or_insert(if is_set("history_kept") {
-        config.history_kept
-    } else {
-        HISTORY_KEPT_MIN.min(config.history_kept)
-    });
+
+    // A `history_kept` of 0 keeps everything, but a minimum of 0 would protect nothing.
+    if !config.history_kept.is_zero() {
+        let kept = config.history_kept;
+        config.history_kept_min.get_or_insert(if is_set("history_kept") {
+            kept
+        } else {
+            HISTORY_KEPT_MIN.min(kept)
+        });
+    }
 }
 
 #[cfg(test)]
@@ -70,6 +75,13 @@ mod tests {
         };
         assert_eq!(sizes(false), (8167, 1024, Some(HISTORY_KEPT_MIN)));
         assert_eq!(sizes(true), (1024, 32, None));
+    }
+
+    #[test]
+    fn a_history_that_is_kept_for_ever_does_not_give_way() {
+        let mut config = Config { history_kept: std::time::Duration::ZERO, ..Config::default() };
+        dedicate(&mut config, 4 << 30, |setting| setting == "history_kept");
+        assert_eq!(config.history_kept_under_pressure(), None);
     }
 
     #[test]
