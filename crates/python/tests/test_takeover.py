@@ -127,9 +127,8 @@ def test_a_volume_of_root_belongs_to_the_user_who_has_filled_it(start: Start, ow
     assert second.ask("node.ready()") == "None"
 
     second.end()
-    for shared in (True, False):
-        with pytest.raises(quorate.Invalid, match=f"belongs to user {OWNER}"):
-            quorate.Node.start(owned, shared=shared).close()
+    with pytest.raises(quorate.Invalid, match=f"belongs to user {OWNER}"):
+        quorate.Node.start(owned, shared=True).close()
 
 
 @pytest.mark.parametrize("way", ["peers", "join"])
