@@ -106,6 +106,11 @@ impl Leases {
         let machine_now = self.base.env.now();
         let now = self.lease_now();
 
+        if clock_file.is_some() {
+            // The file covers all the time since the last reading, and none of it may count twice.
+            deadlines.forget_last_reading();
+        }
+
         let times = move || {
             let mut times = state.lease_times();
             if let Some(taken_at) = clock_file.and_then(|file| file.taken_at(term, times.clock_ms)) {
@@ -113,11 +118,6 @@ impl Leases {
             }
             times
         };
-        if self.is_lone_store() {
-            // The file covers all the time since the last reading, and none of it may count twice.
-            deadlines.forget_last_reading();
-        }
-
         let starting = blocking(move || deadlines.start(term, now, times));
         starting.await.inspect(|_| info!(term, "tracking lease deadlines")).is_ok()
     }
