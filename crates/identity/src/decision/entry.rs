@@ -106,9 +106,9 @@ impl Record {
 
         let is_old = |answer: &Answer| answer.cluster().is_some_and(|id| self.memory.descends_from(id));
         let may_be_old = |address: &&String| self.answers_at(address).all(is_old);
-        // A cluster that is founded without an address in its list displaces no member there.
-        let listed =
-            refused.found_at.iter().filter(|at| self.settings.lists(at) && **at != self.settings.own);
+
+        // The old cluster may have moved on from where it was found. Outside the list, nothing would displace it.
+        let listed = self.settings.addresses().filter(|at| **at != self.settings.own);
         let pending: Vec<_> = listed.filter(may_be_old).cloned().collect();
 
         (!pending.is_empty()).then_some(Step::Wait(Wait::OldCluster(pending)))

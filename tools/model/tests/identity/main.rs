@@ -183,6 +183,7 @@ mod small {
         with_growth_onto_used_disks: growth();
         with_growth_onto_a_restore_drill: drill();
         with_a_restore_beside_its_cluster: refused_restore();
+        with_a_restore_beside_a_cluster_that_moves: refused_restore_and_a_spare();
         with_a_rolled_back_founder: rolled_back_founder();
         with_a_rolled_back_founder_and_a_spare: rolled_back_founder_with_spare();
         with_two_of_five_rolled_back: rolled_back_minority();

@@ -77,6 +77,13 @@ pub fn refused_restore() -> Search {
     Search::running(3, 3, 2).after([Mistake::Restore(0)]).only(is_cut_or_crash)
 }
 
+/// A restore is refused because of a sole replica, which another listed machine may then replace.
+pub fn refused_restore_and_a_spare() -> Search {
+    let restored = [Mistake::Restore(1), Mistake::EditList(1, (0..3).collect())];
+    let refused = Search::running(1, 3, 2).after(restored).settled();
+    refused.only(|it| is_cut_or_crash(it) || matches!(it, Mistake::Replace { .. }))
+}
+
 /// A cluster has grown from one replica to three, and the first one goes back to a snapshot from before that.
 pub fn rolled_back_founder() -> Search {
     let grown = Search::running(1, 3, 2).after([Mistake::Snapshot(0)]).relisted(3).settled();
