@@ -72,9 +72,12 @@ impl Record {
     }
 
     fn gives_way_to(&self, data: &Data, fork: &Fork<'_>) -> bool {
-        // Old copies of removed members have no say.
-        let counts =
-            |(id, address): &&(NodeId, String)| !data.has_removed(*id) && *address != self.settings.own;
+        // Old copies of removed members have no say, unless they are on the list. There, both sides must count the same
+        // voters, or each could find itself the larger one.
+        let counts = |(id, address): &&(NodeId, String)| {
+            let has_say = !data.has_removed(*id) || self.settings.peers.contains(address);
+            has_say && *address != self.settings.own
+        };
         let theirs: BTreeSet<_> = fork.leader.followers.iter().filter(counts).map(|(_, at)| at).collect();
 
         let voters = self.voter_addresses();

@@ -173,7 +173,7 @@ fn of_two_histories_the_one_with_more_voters_goes_on() {
         ("abc", 3, "abc", "bc", false),
         ("ab", 2, "b", "b", false),
         ("a", 1, "abc", "bc", false),
-        ("a", 3, "abc", "bc", true),
+        ("a", 3, "abc", "bc", false),
         ("abcde", 5, "abc", "bc", true),
         ("abc", 3, "bd", "bd", true),
         ("ad", 1, "abc", "bc", false),
@@ -197,6 +197,21 @@ fn of_two_histories_the_one_with_more_voters_goes_on() {
         assert_eq!(serves(&mut record), expected, "{own_voters} against {followers} of {its_voters}");
         assert!(record.has_other_history("b"));
     }
+}
+
+#[test]
+fn old_copies_of_removed_members_stop_nobody_once_they_have_left_the_list() {
+    let members = [(1, "a".to_owned())].into();
+    let shrunk = Data { members, voters: vec![[1].into()], ..one_of_three() };
+    let mut record = replica("a", Directory::Member(shrunk), Memory::default());
+    record.settings.peers = letters("a");
+
+    let followers = (2..).zip(letters("bc")).collect();
+    let leader = Some(Leader { term: 9, followers, lacks_commits: true });
+    record.observe_contradiction(2, "b", 9);
+    hear_answer(&mut record, "b", Answer { member_id: 2, leader, voters: letters("abc"), ..member_of(7) });
+
+    assert_eq!(record.next_step(), Step::Serve(Some(crate::Conflict::ignored_leader(2, "b"))));
 }
 
 fn one_of_three() -> Data {

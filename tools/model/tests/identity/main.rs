@@ -186,6 +186,7 @@ mod small {
         with_a_restore_beside_a_cluster_that_moves: refused_restore_and_a_spare();
         with_a_rolled_back_founder: rolled_back_founder();
         with_a_rolled_back_founder_and_a_spare: rolled_back_founder_with_spare();
+        with_a_fork_of_removed_members: fork_of_removed_members();
         with_two_of_five_rolled_back: rolled_back_minority();
         with_a_name_that_leads_to_staging: misdirected_name();
         with_a_removed_survivor: removed_survivor();

@@ -96,6 +96,14 @@ pub fn rolled_back_founder_with_spare() -> Search {
     grown.rolled_back([0]).relisted(4).only(is_cut)
 }
 
+/// A sole replica is replaced twice. Its snapshot then boots, and can grow to two ids that the cluster has removed.
+pub fn fork_of_removed_members() -> Search {
+    let first = [Mistake::Snapshot(0), Mistake::Replace { old: 0, new: 1 }];
+    let second = [Mistake::Replace { old: 1, new: 2 }];
+    let replaced = Search::running(1, 3, 1).after(first).settled().after(second).settled();
+    replaced.rolled_back([0]).relisted(3).only(is_cut)
+}
+
 /// A cluster has grown from three replicas to five, and two go back to snapshots in which they were a majority.
 pub fn rolled_back_minority() -> Search {
     let grown = Search::running(3, 5, 1).after([0, 1].map(Mistake::Snapshot)).relisted(5).settled();
