@@ -1,6 +1,13 @@
 //! Which members nothing may stop. This is judged by what has really happened, and not by what a member can know.
 
-use crate::world::{Host, Store, World};
+use std::collections::BTreeSet;
+
+use quorate_identity::Step;
+
+use crate::{
+    rules::Rules,
+    world::{Host, Store, World},
+};
 
 impl World {
     /// Whether the member on `host` belongs to a healthy quorum, and has no rival that it may lose to. The other exception,
@@ -27,27 +34,45 @@ impl World {
 
         // A voter whose disk has forgotten a write can be elected by one that has never had it. Neither can know.
         let lacks_writes = |at: Host| self.store(at).is_some_and(|store| all_writes & !store.writes != 0);
-        let can_elect =
-            |at: Host, leader: Host| self.quorum(leader).is_some_and(|voters| voters.contains(&at));
+        let can_elect = |at: Host, leader: Host| {
+            self.quorum_after_start(leader).is_some_and(|voters| voters.contains(&at))
+        };
         let is_misled = |at: Host| self.hosts().any(|leader| lacks_writes(leader) && can_elect(at, leader));
         let quorum: Vec<_> = running().filter(is_member).filter(|at| !is_misled(*at)).collect();
 
         (quorum.contains(&host) && quorum.len() * 2 > newest.members.len()).then_some(quorum)
     }
 
+    /// Like [`World::quorum`], but also for a process that is still starting. The voters already find it at its address.
+    fn quorum_after_start(&self, host: Host) -> Option<BTreeSet<Host>> {
+        if self.machines[host].process.as_ref()?.has_decided {
+            return self.quorum(host);
+        }
+
+        let step = self.survey(host, Rules::ALL).next_step();
+        let mut started = self.clone();
+        started.process_mut(host).has_decided = matches!(step, Step::Serve(_));
+        started.quorum(host)
+    }
+
     /// Whether another cluster, or another history of the same cluster, competes for the list of `host`.
     fn has_rival(&self, host: Host) -> bool {
         let Some(own) = self.store(host) else { return false };
         let answering = self.answering(host);
-        let has_served = self.machines[host].process.as_ref().is_some_and(|it| it.has_been_ready);
+        let process = self.machines[host].process.clone().unwrap_or_default();
 
         let mut others = answering.iter().filter(|(_, it)| it.cluster != own.cluster || it.past.is_copied);
         others.any(|(at, other)| {
             let claims_host = self.peers(*at).contains(&self.own_address(host))
                 || other.members.values().any(|member| *member == host);
             let size = answering.iter().filter(|(_, it)| it.cluster == other.cluster).count();
-            let owns_list = !has_served && size * 2 > self.listed(host).len();
-            claims_host || owns_list || self.descends_from(host, *at)
+            let owns_list = !process.has_been_ready && size * 2 > self.listed(host).len();
+
+            // A sole voter that has moved cannot know whether it is the original, or a copy of the one that has stayed.
+            let is_same_member = (other.cluster, other.id) == (own.cluster, own.id);
+            let may_be_original = is_same_member && process.has_moved && own.members.len() == 1;
+
+            claims_host || owns_list || may_be_original || self.descends_from(host, *at)
         })
     }
 
