@@ -86,9 +86,12 @@ impl Record {
             return true;
         }
 
-        // Of two equal sides, one goes on if it knows the other as its voters, and is unknown to them. It has the newer
-        // membership.
-        let wins_tie = ours != voters && !fork.has_this_member;
+        // Of two equal sides, one goes on if it knows the other, as its voters or as removed, and is unknown to it. It has
+        // the newer membership.
+        let has_replaced_them = data.has_removed(fork.answer.member_id) && !fork.answer.reports_removal;
+        let knows_them = ours != voters || has_replaced_them;
+        let wins_tie = knows_them && !fork.has_this_member;
+
         theirs.len() > ours.len() || (theirs.len() == ours.len() && !wins_tie)
     }
 }

@@ -174,6 +174,8 @@ fn of_two_histories_the_one_with_more_voters_goes_on() {
         ("ab", 2, "b", "b", false),
         ("a", 1, "abc", "bc", false),
         ("a", 3, "abc", "bc", false),
+        ("a", 2, "b", "b", true),
+        ("a", 1, "b", "b", false),
         ("abcde", 5, "abc", "bc", true),
         ("abc", 3, "bd", "bd", true),
         ("ad", 1, "abc", "bc", false),

@@ -109,7 +109,8 @@ impl World {
             Step::Stop(IdentityRefusal::StillAnswers(_)) if meets_predecessor => past.refused_on = Some(host),
             Step::Stop(IdentityRefusal::Copy { .. }) if has_moved => past.refused_on = Some(host),
             Step::Stop(IdentityRefusal::LostWrites(_)) if own.members.len() == 1 => {
-                past.refused_on = Some(host)
+                past.refused_on = Some(host);
+                past.has_given_way = true;
             }
             _ => {}
         }
