@@ -1,6 +1,6 @@
 //! A member that runs in this process.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use futures::FutureExt;
 use quorate::{Config, Error, Metrics, Node, Server, StartCause, cli::config_from_json};
@@ -30,17 +30,6 @@ pub async fn unless_interrupted<T>(
         started = start => started,
         () = interrupted.cancelled().then(|()| sleep(TIME_AFTER_SIGNAL)) => Err(CallError::Interrupted),
     }
-}
-
-/// The error for a process whose new files would lock the data's owner out.
-pub fn refuse_foreign(data_dir: &Path, owner: u32) -> CallError {
-    let why = format!(
-        "the data in {} belongs to user {owner}, and only that user may run its member: start it with \
-         `sudo -u '#{owner}'`, or give the directory to user {} with `chown -R`",
-        data_dir.display(),
-        geteuid().as_raw()
-    );
-    CallError::Start(StartCause::DataDir, Error::Invalid(why))
 }
 
 pub struct Member {

@@ -150,7 +150,14 @@ impl Directory {
     pub fn explain(&self, obstacle: Obstacle) -> CallError {
         let path = self.path().display();
         let (cause, why) = match obstacle {
-            Obstacle::Owner(owner) => return member::refuse_foreign(self.path(), owner),
+            Obstacle::Owner(owner) => (
+                StartCause::DataDir,
+                format!(
+                    "the data in {path} belongs to user {owner}, and only that user may run its member: start it with \
+                     `sudo -u '#{owner}'`, or give the directory to user {} with `chown -R`",
+                    geteuid().as_raw()
+                ),
+            ),
             Obstacle::Replaced => (
                 StartCause::DataDir,
                 format!("the data in {path} was deleted, moved or replaced: restart all workers"),
