@@ -86,9 +86,11 @@ impl Record {
             return true;
         }
 
-        // Of two equal sides, one goes on if it knows the other, as its voters or as removed, and is unknown to it. It has
-        // the newer membership.
-        let has_replaced_them = data.has_removed(fork.answer.member_id) && !fork.answer.reports_removal;
+        // Two forks can have removed each other, but only one of them has the later id.
+        let their_id = fork.answer.member_id;
+        let has_replaced_them = data.has_removed(their_id) && their_id < self.settings.id;
+
+        // Of two equal sides, one goes on if it knows the other, and is unknown to it. It has the newer membership.
         let knows_them = ours != voters || has_replaced_them;
         let wins_tie = knows_them && !fork.has_this_member;
 

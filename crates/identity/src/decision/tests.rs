@@ -174,8 +174,6 @@ fn of_two_histories_the_one_with_more_voters_goes_on() {
         ("ab", 2, "b", "b", false),
         ("a", 1, "abc", "bc", false),
         ("a", 3, "abc", "bc", false),
-        ("a", 2, "b", "b", true),
-        ("a", 1, "b", "b", false),
         ("abcde", 5, "abc", "bc", true),
         ("abc", 3, "bd", "bd", true),
         ("ad", 1, "abc", "bc", false),
@@ -214,6 +212,20 @@ fn old_copies_of_removed_members_stop_nobody_once_they_have_left_the_list() {
     hear_answer(&mut record, "b", Answer { member_id: 2, leader, voters: letters("abc"), ..member_of(7) });
 
     assert_eq!(record.next_step(), Step::Serve(Some(crate::Conflict::ignored_leader(2, "b"))));
+}
+
+#[test]
+fn of_two_sole_voters_that_have_removed_each_other_only_the_later_one_goes_on() {
+    for (own_id, member_id) in [(1, 2), (2, 1)] {
+        let members = [(own_id, "a".to_owned())].into();
+        let alone = Data { members, voters: vec![[own_id].into()], ..one_of_three() };
+        let mut record = replica("a", Directory::Member(alone), Memory::default());
+        record.settings.id = own_id;
+
+        let leader = Some(Leader { term: 9, followers: vec![(member_id, "b".into())], lacks_commits: true });
+        hear_answer(&mut record, "b", Answer { member_id, leader, voters: letters("b"), ..member_of(7) });
+        assert_eq!(serves(&mut record), own_id > member_id);
+    }
 }
 
 fn one_of_three() -> Data {

@@ -87,6 +87,7 @@ impl World {
 
         for target in record.targets() {
             let is_own_name = matches!(target, Target::OwnName(_));
+            let is_member = matches!(target, Target::Member(..) | Target::InPlaceOf(..));
             if (is_starting || rules.has(Rule::ListIsWatched))
                 && (!is_own_name || rules.has(Rule::OwnNameIsAsked))
             {
@@ -94,7 +95,7 @@ impl World {
                 let answers = hosts.map(|at| {
                     let named = self.hosts().find(|named| address(*named) == *target.address());
                     let is_informant = named.and_then(|named| self.informant(host, named, rules)) == Some(at);
-                    let reports_removal = is_informant && self.knows_as_removed(at, host);
+                    let reports_removal = is_member && is_informant && self.knows_as_removed(at, host);
 
                     let answer =
                         self.answer(host, at, rules).map(|answer| Answer { reports_removal, ..answer });
