@@ -9,6 +9,7 @@
 //! they survive a leader change.
 
 mod addresses;
+mod displaced;
 mod moves;
 mod plan;
 mod replicas;

@@ -3,6 +3,7 @@
 mod balancer;
 mod clients;
 mod conflicts;
+mod displaced;
 mod example;
 mod outsiders;
 mod returns;
