@@ -35,12 +35,16 @@ impl MembershipChanges {
         let of_members = membership.nodes().map(|(_, peer)| &peer.peer_addr);
         let addresses: BTreeSet<_> = of_members.chain(&self.base.config.peers).collect();
 
-        let calls = addresses.into_iter().map(|address| self.calls.identify(Via::Anybody, address));
+        let calls = addresses.iter().map(|address| self.calls.identify(Via::Anybody, address));
         let patience = self.leadership.timeouts().first_answers();
         let replies = timeout(patience, try_join_all(calls)).await.ok()?.ok()?;
 
+        // A member may move to an address that only another member lists.
+        let has_asked_all = replies.iter().flat_map(|reply| &reply.peers).all(|it| addresses.contains(it));
         let are_all_members = replies.iter().all(|reply| reply.cluster_id == self.base.cluster_id);
-        are_all_members.then(|| replies.iter().map(|reply| reply.member_id).collect())
+
+        let running = replies.iter().map(|reply| reply.member_id).collect();
+        (has_asked_all && are_all_members).then_some(running)
     }
 }
 
