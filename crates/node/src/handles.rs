@@ -153,6 +153,7 @@ impl Handles {
     pub fn network(&self) -> Network {
         Network {
             me: self.base.config.id,
+            log: self.log.clone(),
             health: self.health.clone(),
             peer_clients: self.peer_clients.clone(),
             snapshots: self.snapshots.clone(),

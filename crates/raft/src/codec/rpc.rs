@@ -34,6 +34,7 @@ impl From<AppendEntriesRequest> for pb::AppendRequest {
             acknowledged: None,
             majority_delay_us: None,
             is_notice: false,
+            compared: Vec::new(),
         }
     }
 }

@@ -510,6 +510,9 @@ pub struct AppendRequest {
     /// Set if the request only announces a commit. It gets no reply.
     #[prost(bool, tag = "7")]
     pub is_notice: bool,
+    /// Checksums of the leader's log up to `prev`, unless the receiver has acknowledged that entry. Empty before 0.1.5.
+    #[prost(message, repeated, tag = "8")]
+    pub compared: ::prost::alloc::vec::Vec<EntryChecksum>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendReply {

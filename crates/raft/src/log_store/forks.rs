@@ -9,7 +9,7 @@ use quorate_types::LogId;
 use super::LogStore;
 use crate::{
     codec::{log_id, log_vote},
-    types::{AppendEntriesRequest, EntryPayload, Vote},
+    types::{AppendEntriesRequest, Entry, EntryPayload, Vote},
     wire::{self as pb, EntryChecksum, LeaderLog},
 };
 
@@ -66,27 +66,15 @@ impl LogStore {
         })
     }
 
-    /// Returns the checksum at `index`, or at the end of a shorter log. Entries without a command look alike, so earlier
-    /// checksums follow, back to that of a command.
-    fn checksums_upto(&self, index: u64) -> Vec<EntryChecksum> {
+    /// Returns checksums backwards from `index`, or from the end of a shorter log.
+    pub(crate) fn checksums_upto(&self, index: u64) -> Vec<EntryChecksum> {
         let newest = self.last().map_or(0, |last| last.index.min(index));
-        let mut checksums = Vec::new();
-        for checksum in (0..=newest).rev().take(CHECKSUMS_MAX).map_while(|index| self.checksum(index)) {
-            checksums.push(checksum);
-            if checksum.crc != 0 {
-                break;
-            }
-        }
-        checksums
+        back_to_a_command((0..=newest).rev().map_while(|index| self.checksum(index)))
     }
 
     fn checksum(&self, index: u64) -> Option<EntryChecksum> {
         let entry = self.read(index..index.checked_add(1)?, 0).ok()?.pop()?;
-        let crc = match &entry.payload {
-            EntryPayload::Normal(proposal) => crc32fast::hash(proposal.record()),
-            EntryPayload::Blank | EntryPayload::Membership(_) => 0,
-        };
-        Some(EntryChecksum { id: Some(entry.log_id.into()), crc })
+        Some(checksum_of(&entry))
     }
 
     /// Whether this log has an entry with the same log id as `other`, but a different checksum. Members whose disks
@@ -124,8 +112,9 @@ impl LogStore {
             || leader.compared.iter().any(|entry| self.differs_from(*entry))
     }
 
-    /// Whether an append shows that its sender lacks an entry that this member has committed.
-    pub fn is_contradicted_by(&self, append: &AppendEntriesRequest) -> bool {
+    /// Whether an append shows that its sender lacks an entry that this member has committed. `compared` has the sender's
+    /// checksums of entries before the append.
+    pub fn is_contradicted_by(&self, append: &AppendEntriesRequest, compared: &[EntryChecksum]) -> bool {
         let own = self.commitment();
         let leader = log_vote(append.vote);
         let Some(committed) = own.known_to(leader) else { return false };
@@ -135,8 +124,13 @@ impl LogStore {
         // If two logs agree on an entry, they agree on all earlier ones.
         let position = positions.rfind(|at| at.index() <= committed.index);
 
+        // Raft would skip an entry whose log id it already has, whatever its command.
+        let repeated = append.entries.iter().rev().filter(|entry| entry.log_id.index() <= committed.index);
+        let checksums = back_to_a_command(repeated.map(checksum_of).chain(compared.iter().copied()));
+
         own.has_other_leader_than(leader)
             || position.is_some_and(|at| self.contradicts(committed, log_id(at)))
+            || checksums.into_iter().any(|checksum| self.differs_from(checksum))
     }
 
     /// Whether a log with the entry `other` differs from this one at or before the entry `committed`.
@@ -158,6 +152,26 @@ impl LogStore {
     }
 }
 
+/// Entries without a command look alike, so this takes checksums up to the first of a command.
+fn back_to_a_command(newest_first: impl Iterator<Item = EntryChecksum>) -> Vec<EntryChecksum> {
+    let mut checksums = Vec::new();
+    for checksum in newest_first.take(CHECKSUMS_MAX) {
+        checksums.push(checksum);
+        if checksum.crc != 0 {
+            break;
+        }
+    }
+    checksums
+}
+
+fn checksum_of(entry: &Entry) -> EntryChecksum {
+    let crc = match &entry.payload {
+        EntryPayload::Normal(proposal) => crc32fast::hash(proposal.record()),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+    };
+    EntryChecksum { id: Some(entry.log_id.into()), crc }
+}
+
 #[cfg(test)]
 mod tests {
     use quorate_store::{
@@ -169,7 +183,7 @@ mod tests {
     use super::*;
     use crate::{
         codec::to_record,
-        types::{Entry, Proposal, RaftLogId},
+        types::{Proposal, RaftLogId},
     };
 
     /// The log of a member that follows member 1 in `term`. It has committed `puts`, each a term and a key.
@@ -216,6 +230,26 @@ mod tests {
         assert!(finds_loss(&committed(2, &[(1, "a"), (2, "b"), (2, "c")]), &rolled_back));
         assert!(finds_loss(&committed(3, &[(1, "a"), (2, "b"), (2, "c")]), &rolled_back));
         assert!(finds_loss(&committed(3, &[(1, "a"), (2, "b"), (2, "c"), (3, "d")]), &rolled_back));
+    }
+
+    #[test]
+    fn an_append_shows_a_reused_term_wherever_it_begins() {
+        let leader = committed(3, &[(1, "a"), (2, "b"), (2, ""), (3, "c")]);
+        let behind = committed(2, &[(1, "a"), (2, "b"), (2, "")]);
+        let forked = committed(2, &[(1, "a"), (2, "other"), (2, "")]);
+        let entries = leader.read(0..4, usize::MAX).unwrap();
+
+        for prev in 0..3 {
+            let append = AppendEntriesRequest {
+                vote: leader.vote().unwrap(),
+                prev_log_id: Some(entries[prev].log_id),
+                entries: entries[prev + 1..].to_vec(),
+                leader_commit: None,
+            };
+            let compared = leader.checksums_upto(prev as u64);
+            assert!(forked.is_contradicted_by(&append, &compared), "after {prev}");
+            assert!(!behind.is_contradicted_by(&append, &compared), "after {prev}");
+        }
     }
 
     #[test]

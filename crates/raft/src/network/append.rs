@@ -95,7 +95,7 @@ impl PeerNetwork {
     /// was lost is repeated. On a slow link, each of them would take seconds. An empty append that follows an
     /// entry shows at once whether the follower has that entry.
     async fn ask_first(&mut self, request: &pb::AppendRequest) -> Result<Option<AppendResult>, RPCError> {
-        let after = |prev| pb::AppendRequest { prev, entries: Vec::new(), ..*request };
+        let after = |prev| pb::AppendRequest { prev, entries: Vec::new(), compared: Vec::new(), ..*request };
         let has_all = self.append(after(end_of(request))).await?;
         if !matches!(has_all, Err(AppendError::Conflict { .. })) {
             return Ok(Some(has_all));
@@ -105,6 +105,8 @@ impl PeerNetwork {
 
     /// Sends an append while no other is in flight, and opens the stream if necessary.
     async fn append(&mut self, request: pb::AppendRequest) -> Result<AppendResult, RPCError> {
+        let request = pb::AppendRequest { compared: self.checksums_before(&request), ..request };
+
         let (client, clients, target) = (self.client()?, self.network.peer_clients.clone(), self.target);
         // `acknowledged` lets a follower detect that it has lost entries. It is filled in only when the append is
         // sent, because the follower may restart while the append waits for a connection.
@@ -120,6 +122,14 @@ impl PeerNetwork {
         let reply = self.await_reply(sent, sent.at, stream.send(request, open)).await?;
         self.appends = stream;
         self.accept_reply(sent, reply).await
+    }
+
+    /// Returns checksums of the entries before an append, unless the follower has already acknowledged those. Equal log ids
+    /// do not prove equal logs if a disk has gone back in time.
+    fn checksums_before(&self, request: &pb::AppendRequest) -> Vec<pb::EntryChecksum> {
+        let acknowledged = self.network.peer_clients.last_acknowledged(self.target, term_of(request));
+        let unconfirmed = request.prev.filter(|prev| acknowledged.is_none_or(|it| it.index() < prev.index));
+        unconfirmed.map(|prev| self.network.log.checksums_upto(prev.index)).unwrap_or_default()
     }
 
     /// Call this just before an append is sent.

@@ -30,6 +30,7 @@ use self::snapshot::{check_rejected, send_snapshot};
 use super::{
     codec::{self, CodecError},
     health::Health,
+    log_store::LogStore,
     peer_clients::{PeerClient, PeerClients},
     peers::Peers,
     promises::Promises,
@@ -51,6 +52,7 @@ const SYNC_ALLOWANCE: Duration = Duration::from_secs(3);
 pub struct Network {
     pub peer_clients: Arc<PeerClients>,
     pub me: NodeId,
+    pub log: LogStore,
     /// Snapshots to send to followers that need entries already purged from the log.
     pub snapshots: Arc<SnapshotStore>,
     /// How long each member has promised not to vote for another candidate.

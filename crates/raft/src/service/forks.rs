@@ -6,7 +6,11 @@ use openraft::async_runtime::WatchReceiver;
 use quorate_types::{Error, NodeId};
 
 use super::{LeaderHandler, PeerContext};
-use crate::{codec::log_id, types::AppendEntriesRequest, wire::LeaderLog};
+use crate::{
+    codec::log_id,
+    types::AppendEntriesRequest,
+    wire::{EntryChecksum, LeaderLog},
+};
 
 /// The answer to a leader with another history. It makes the leader dial again, in case a wrong name has led it here.
 pub fn other_history(leader: NodeId) -> Error {
@@ -25,8 +29,9 @@ impl<L: LeaderHandler> PeerContext<L> {
         from: NodeId,
         address: Option<&str>,
         append: &AppendEntriesRequest,
+        compared: &[EntryChecksum],
     ) -> Result<(), Error> {
-        if !self.log.is_contradicted_by(append) {
+        if !self.log.is_contradicted_by(append, compared) {
             return address.map_or(Ok(()), |address| self.leader.check_leader(from, address));
         }
 

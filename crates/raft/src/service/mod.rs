@@ -422,14 +422,15 @@ async fn append<L: LeaderHandler>(
     me: NodeId,
     from: NodeId,
     address: Option<Arc<str>>,
-    request: pb::AppendRequest,
+    mut request: pb::AppendRequest,
 ) -> Result<Option<pb::AppendReply>, Status> {
     let context = running(&context)?;
     context.check_takes_part()?;
     let acknowledged = request.acknowledged.map(RaftLogId::from);
     let pb::AppendRequest { majority_delay_us, is_notice, .. } = request;
+    let compared = std::mem::take(&mut request.compared);
     let append = context.validator(from).append(request).map_err(Status::invalid_argument)?;
-    context.check_same_history(from, address.as_deref(), &append).map_err(refuse)?;
+    context.check_same_history(from, address.as_deref(), &append, &compared).map_err(refuse)?;
     context.peers.pulse.beat();
     context.health.record_append(append.vote.leader_id.term, from, majority_delay_us);
     if let Some(acknowledged) = acknowledged.filter(|entry| context.log.has_forgotten(*entry, &append.vote)) {

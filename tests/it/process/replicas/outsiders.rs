@@ -45,6 +45,35 @@ async fn wait_until_only_the_outsider_is_missed(machine: &Machine) {
 }
 
 #[tokio::test]
+async fn a_snapshot_that_has_reused_a_term_takes_no_entries_of_the_real_cluster() {
+    let (mut machines, peers) = three();
+    let own = machines[0].peer.clone();
+    serve(&mut machines[0], &own, &[]);
+    machines[0].wait_until_ready().await;
+    machines[0].stop().await;
+    let snapshot = machines[0].unmount();
+
+    machines[0].mount(&snapshot);
+    machines.iter_mut().for_each(|machine| serve(machine, &peers, &[]));
+    voters(&machines, &[]).await;
+    machines[0].cli(&["put", "greeting", "hello"]).expect(0);
+    machines.iter_mut().for_each(Machine::kill);
+
+    // With this list it asks nobody, so only the leader's appends can show the fork.
+    let [fork, others @ ..] = &mut machines;
+    fork.mount(&snapshot);
+    serve(fork, &own, &[]);
+    fork.wait_until_ready().await;
+    fork.cli(&["put", "greeting", "forked"]).expect(0);
+
+    others.iter_mut().for_each(|machine| serve(machine, &peers, &[]));
+    fork.wait_for_log(&["that the rest of its cluster has lost"]).await;
+    fork.exit_code().await;
+    assert_refused(fork, &own, "has gone on without some of its writes").await;
+    assert_has_greeting(&others[0], &[]);
+}
+
+#[tokio::test]
 async fn a_drill_does_not_displace_the_cluster_that_grows_onto_its_machine() {
     let (mut machines, peers) = cluster(&[]).await;
     let mut spare = Machine::new();

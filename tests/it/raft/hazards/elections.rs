@@ -127,6 +127,7 @@ async fn h4_an_isolated_member_does_not_raise_its_term() {
         Network {
             peer_clients,
             me: 1,
+            log: super::fixture::empty_log(),
             snapshots,
             promises,
             read_leases,

@@ -113,6 +113,10 @@ pub fn log_store(log: Arc<dyn log::RaftLog>) -> LogStore {
     LogStore::new(log, CACHE_BYTES)
 }
 
+pub fn empty_log() -> LogStore {
+    log_store(Disk::default().open().0)
+}
+
 /// Ignores all commits.
 struct IgnoreCommits;
 

@@ -65,6 +65,7 @@ impl Sender {
         let peer_clients = PeerClients::new(1, 7, Env::real().net(), BTreeMap::new());
         let (snapshots, promises) = (self.snapshots.clone(), promises(&config()));
         let mut network = Network {
+            log: super::fixture::empty_log(),
             health: super::fixture::health(&config()),
             peer_clients: Arc::new(peer_clients),
             me: 1,

@@ -119,6 +119,7 @@ impl PeerCaller {
         let request = pb::AppendRequest {
             majority_delay_us: None,
             is_notice: false,
+            compared: Vec::new(),
             vote: Some(pb::Vote { term, node_id: self.envelope.from, committed: true }),
             prev: Some(prev),
             commit: None,

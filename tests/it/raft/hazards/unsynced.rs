@@ -249,6 +249,7 @@ impl Follower {
             health: super::fixture::health(&config),
             peer_clients: Arc::new(peer_clients),
             me: 1,
+            log: log.clone(),
             snapshots: snapshots.clone(),
             promises: promises(&config),
             read_leases: read_leases(&config),

@@ -87,6 +87,7 @@ fn invalid_appends_are_refused() {
     let valid = pb::AppendRequest {
         majority_delay_us: None,
         is_notice: false,
+        compared: Vec::new(),
         vote: vote(true),
         prev: Some(at(1, 7)),
         commit: Some(at(1, 7)),
@@ -121,6 +122,7 @@ fn an_append_commits_at_most_its_own_entries() {
         let request = pb::AppendRequest {
             majority_delay_us: None,
             is_notice: false,
+            compared: Vec::new(),
             vote: vote(true),
             prev,
             commit: Some(at(3, 20)),
