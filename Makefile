@@ -246,7 +246,7 @@ soak: build ## Check the heap of a small store, then run at full load: make soak
 	scripts/bench/run.sh measure soak --minutes $(or $(MINUTES),30)
 
 ##@ Prepare a release
-.PHONY: upgrade-test install-test deploy-test record-release playground-picture
+.PHONY: semver upgrade-test install-test deploy-test record-release playground-picture
 
 $(OLD)/Cargo.toml:
 	mkdir -p $(OLD)
@@ -254,6 +254,9 @@ $(OLD)/Cargo.toml:
 
 $(OLD)/target/debug/quorate: | $(OLD)/Cargo.toml compiler
 	cd $(OLD) && $(CARGO) build --locked --bin quorate --target-dir target
+
+semver: compiler $(OLD)/Cargo.toml ## Compare the Rust API with the last release: make semver [FROM=COMMIT]
+	@scripts/check/semver.sh $(OLD)
 
 upgrade-test: compiler $(QUORATE_OLD_BIN) ## Upgrade from the last release under load, and roll back: make upgrade-test [FROM=COMMIT]
 	program=$$(scripts/build.sh checked) && QUORATE_TEST_BIN="$$program" QUORATE_OLD_BIN="$(abspath $(QUORATE_OLD_BIN))" \
