@@ -82,7 +82,7 @@ async fn a_holder_is_notified_when_its_lease_is_revoked() {
 
 #[tokio::test]
 async fn a_lock_request_that_times_out_leaves_the_queue() {
-    let nodes = Nodes::three().await;
+    let nodes = Nodes::on_idle_time().await;
     let held = nodes.node(0).lock_with(lasting("wait")).await.expect("the lock");
     let short = LockOptions { wait: Some(Duration::from_millis(300)), ..lasting("wait") };
     let refused = nodes.node(1).lock_with(short).await.expect_err("too late");
