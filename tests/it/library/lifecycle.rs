@@ -1,13 +1,17 @@
 //! Starting and stopping an embedded member, in any order.
 
-use std::{future::pending, time::Duration};
+use std::{fs, future::pending, path::Path, sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::try_join_all};
-use quorate::{Config, Error, KeyRange, Loss, Node, StartCause};
+use quorate::{Config, Error, KeyRange, Loss, MemberAddr, Node, StartCause, node::Disks};
+use quorate_client::env::Env;
 use tokio::{net::TcpStream, runtime::Builder, sync::oneshot, time::timeout};
 
 use super::start;
-use crate::support::{NEVER, SOON, embedded, eventually, ports::free_addr};
+use crate::{
+    node_and_client::member::soon,
+    support::{NEVER, SOON, embedded, eventually, ports::free_addr},
+};
 
 #[tokio::test]
 async fn a_shutdown_hands_over_the_election_and_leaves_every_queue() -> Result<(), Error> {
@@ -70,6 +74,51 @@ async fn a_cancelled_start_or_shutdown_leaves_nothing_behind() -> Result<(), Err
     nodes[1].ready().await?;
     assert!(nodes[1].get("key").await?.value().is_some());
     try_join_all(nodes.iter().map(Node::shutdown)).await.map(drop)
+}
+
+fn standalone(dir: &Path) -> Config {
+    let members = [(1, MemberAddr { peer: free_addr(), client: String::new() })].into();
+    Config { members, default_timeout: SOON, shutdown_timeout: SOON, ..Config::standalone(dir) }
+}
+
+/// The kept handle stands for any task that ends a moment after the shutdown.
+#[tokio::test]
+async fn a_start_waits_until_a_stopped_member_has_closed_its_files() -> Result<(), Error> {
+    let dir = tempfile::tempdir().unwrap();
+    let config = standalone(dir.path());
+    let stopped = Node::start(config.clone()).await?;
+    stopped.put("key", "value").await?;
+    stopped.shutdown().await?;
+
+    let patient = Config { shutdown_timeout: NEVER, ..config.clone() };
+    let mut starting = Node::start_on(Arc::new(Disks), Env::real(), patient);
+    let early = (&mut starting).now_or_never();
+    assert!(early.is_none(), "{early:?}");
+
+    let impatient = Config { shutdown_timeout: Duration::from_millis(100), ..config };
+    let refused = Node::try_start(impatient).await.unwrap_err();
+    assert_eq!(refused.cause(), StartCause::DataDirInUse);
+    assert!(refused.to_string().contains("drop all its handles"), "{refused}");
+
+    drop(stopped);
+    let node = soon(starting).await?;
+    assert!(node.get("key").await?.value().is_some());
+    node.shutdown().await
+}
+
+#[tokio::test]
+async fn a_start_waits_neither_for_a_running_member_nor_for_other_data() -> Result<(), Error> {
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config { shutdown_timeout: NEVER, ..standalone(&dir.path().join("data")) };
+    let start = || soon(Node::start_on(Arc::new(Disks), Env::real(), config.clone()));
+
+    let first = start().await?;
+    let refused = start().await.unwrap_err();
+    assert!(refused.to_string().contains("in use by a member in this process"), "{refused}");
+
+    first.shutdown().await?;
+    fs::rename(&config.data_dir, dir.path().join("old")).unwrap();
+    start().await?.shutdown().await
 }
 
 #[tokio::test]

@@ -93,8 +93,7 @@ async fn a_registry_gets_the_metrics_of_the_page_and_does_not_keep_the_member_al
     server.shutdown().await?;
     assert_eq!(scrape()?, "# EOF\n");
     drop(node);
-    let start_again = async || Node::start(config.clone()).await.map_err(|error| error.to_string());
-    Ok(eventually("the data directory to be unlocked", SOON, start_again).await.shutdown().await?)
+    Ok(Node::start(config).await?.shutdown().await?)
 }
 
 #[tokio::test]

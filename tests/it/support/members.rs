@@ -93,18 +93,12 @@ impl Members {
         }
     }
 
-    /// Restarts a member with a changed configuration, once its previous instance has released the
-    /// data directory.
+    /// Restarts a member with a changed configuration.
     pub async fn restart(&mut self, id: NodeId, change: impl Fn(&mut Config)) -> Result<(), Error> {
         let mut config = self.configs[&id].clone();
         change(&mut config);
-        let started = eventually("the directory is free", SOON, async || {
-            match Node::start_on(Arc::new(Disks), self.env.clone(), config.clone()).await {
-                Err(error) if error.to_string().contains("in use") => Err(error.to_string()),
-                started => Ok(started),
-            }
-        });
-        self.nodes.insert(id, started.await?);
+        let node = Node::start_on(Arc::new(Disks), self.env.clone(), config).await?;
+        self.nodes.insert(id, node);
         Ok(())
     }
 

@@ -6,7 +6,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, File, TryLockError},
+    fs::{self, File},
     io,
     num::ParseIntError,
     ops,
@@ -18,7 +18,6 @@ use quorate_common::env::Env;
 use quorate_config::Config;
 use quorate_identity::Memory;
 use quorate_store::{
-    FileLock,
     atomic_file::{self, ignore_not_found},
     log,
 };
@@ -26,15 +25,14 @@ use quorate_types::{ClusterId, Error, LogId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    contents::{
-        DATA, IDENTITY, JOIN_KEY, LOCK, RECOVERED, RESTORING, has_identity, refuse_foreign, remove_dir,
-    },
+    contents::{DATA, IDENTITY, JOIN_KEY, RECOVERED, RESTORING, has_identity, refuse_foreign, remove_dir},
     error::DataError,
+    lock::DirLock,
     permissions,
     settings::is_founder,
     stores::{FreeSpace, Stores},
 };
-use crate::start_error::{StartCause, StartError};
+use crate::start_error::StartError;
 
 /// The newest format of the data directory that this version reads. All formats have the same layout. A higher number
 /// keeps out the versions that would overlook something.
@@ -161,21 +159,11 @@ impl Identity {
     }
 }
 
-/// The canonical paths of the data directories that this process has locked.
-static LOCKED: parking_lot::Mutex<Vec<PathBuf>> = parking_lot::Mutex::new(Vec::new());
-
 /// A data directory. It is locked for this process until this value is dropped.
 pub struct DataDir {
     path: PathBuf,
     stores: Arc<dyn Stores>,
-    canonical: PathBuf,
-    _lock: FileLock,
-}
-
-impl Drop for DataDir {
-    fn drop(&mut self) {
-        LOCKED.lock().retain(|path| *path != self.canonical);
-    }
+    lock: DirLock,
 }
 
 impl DataDir {
@@ -185,33 +173,19 @@ impl DataDir {
         let path = config.data_dir.clone();
         super::settings::warn_about_unspecified_address(config);
 
-        let fail = |action, error| DataError::file(action, &path, error).explain(&path);
-        fs::create_dir_all(&path).map_err(|e| fail("create data directory", e))?;
+        fs::create_dir_all(&path)
+            .map_err(|error| DataError::file("create data directory", &path, error).explain(&path))?;
         refuse_foreign(&path).map_err(|error| error.explain(&path))?;
-        let lock = File::options()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .open(path.join(LOCK))
-            .map_err(|e| fail("write to data directory", e))?;
-        let canonical = path.canonicalize().unwrap_or_else(|_| path.clone());
-        let lock = FileLock::new(lock).map_err(|error| match error {
-            TryLockError::WouldBlock => {
-                let user = match LOCKED.lock().contains(&canonical) {
-                    true => "a member in this process: shut that member down, and drop all its handles",
-                    false => "another process",
-                };
-                let why = format!("data directory {} is in use by {user}", path.display());
-                StartCause::DataDirInUse.of(Error::Invalid(why))
-            }
-            TryLockError::Error(error) => fail("lock data directory", error),
-        })?;
+        let lock = DirLock::take(&path)?;
         permissions::make_private(&path);
-        LOCKED.lock().push(canonical.clone());
 
-        let dir = DataDir { path, stores, canonical, _lock: lock };
+        let dir = DataDir { path, stores, lock };
         dir.resume_setting_aside()?;
         Ok(dir)
+    }
+
+    pub fn lock(&self) -> &DirLock {
+        &self.lock
     }
 
     pub fn join(&self, name: &str) -> PathBuf {

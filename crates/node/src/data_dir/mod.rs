@@ -9,9 +9,9 @@
 //! | made from a backup (`quorate restore`) | `restore_backup` |
 //! | all that is left of a cluster (`quorate recover`) | `disaster_recovery` |
 //!
-//! `identity` and `identity_file` record whose data it is, `permissions` keeps other users out, `settings` admits a
-//! configuration, `contents` names the files, and `stores` opens the log and the state. `error` gives each failure its
-//! cause and advice, and `sandbox` recognizes those that systemd causes.
+//! `identity` and `identity_file` record whose data it is. `lock` keeps other members out, and `permissions` other users.
+//! `settings` admits a configuration, `contents` names the files, and `stores` opens the log and the state. `error` gives
+//! each failure its cause and advice, and `sandbox` recognizes those that systemd causes.
 
 pub mod contents;
 pub mod crash_recovery;
@@ -19,6 +19,7 @@ pub mod disaster_recovery;
 pub mod error;
 pub mod identity;
 pub mod identity_file;
+pub mod lock;
 pub mod permissions;
 mod placeholders;
 pub mod presence;

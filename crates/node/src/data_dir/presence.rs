@@ -3,21 +3,23 @@
 
 use std::{
     fs, io,
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use quorate_common::env::blocking;
 
-use super::identity::DataDir;
+use super::{
+    identity::DataDir,
+    lock::{Inode, inode},
+};
 use crate::base::{Base, IDLE_TICK};
 
 /// Returns the reason once the data directory, or one of the folders that the member writes to, is gone.
 pub async fn watch_directory(base: Arc<Base>, dir: Arc<DataDir>) -> String {
     let folders = [dir.path().to_owned(), dir.join("log"), dir.join("state")];
     let known: Arc<[(PathBuf, Inode)]> =
-        folders.into_iter().filter_map(|path| Some((path.clone(), inode(&path).ok()?))).collect();
+        folders.into_iter().filter_map(|path| Some((path.clone(), inode_at(&path).ok()?))).collect();
     loop {
         base.tick(IDLE_TICK).await;
         let known = known.clone();
@@ -28,14 +30,11 @@ pub async fn watch_directory(base: Arc<Base>, dir: Arc<DataDir>) -> String {
     }
 }
 
-/// The device and the number of a file.
-type Inode = (u64, u64);
-
-fn inode(path: &Path) -> io::Result<Inode> {
-    fs::metadata(path).map(|found| (found.dev(), found.ino()))
+fn inode_at(path: &Path) -> io::Result<Inode> {
+    fs::metadata(path).map(inode)
 }
 
 /// Other errors may be temporary, and stop the member anyway if they reach a write.
 fn is_gone(path: &Path, was: Inode) -> bool {
-    inode(path).map_or_else(|error| error.kind() == io::ErrorKind::NotFound, |found| found != was)
+    inode_at(path).map_or_else(|error| error.kind() == io::ErrorKind::NotFound, |found| found != was)
 }

@@ -36,7 +36,10 @@ use quorate_telemetry::{
 };
 use quorate_transport::{Acceptor, Connections};
 use quorate_types::{ClusterId, Error, NodeId, mutant::Mutant};
-use tokio::{sync::Notify, time::Instant};
+use tokio::{
+    sync::Notify,
+    time::{Instant, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
 use self::first_release::refuse_first_release_peers;
@@ -48,6 +51,7 @@ use crate::{
         error::{DataError, is_full},
         identity::DataDir,
         identity_file::IdentityFile,
+        lock::await_stopped_holder,
         permissions, sandbox,
         settings::{admit, founding_members},
         stores::{Disks, Stores},
@@ -112,6 +116,10 @@ impl Node {
                 StartCause::Settings.of(blame_setting(sandbox::explain_tls(why, config.peer_tls())))
             })?;
 
+            // If the program has kept a handle to that member, the lock stays taken, and the error below says so.
+            let released = timeout(config.shutdown_timeout, await_stopped_holder(&config.data_dir));
+            link.abandoned.run_until_cancelled(released).await;
+
             let dir = Arc::new(DataDir::open(&config, stores.clone())?);
             permissions::check_folders(&config).map_err(|error| error.explain(dir.path()))?;
 
@@ -140,17 +148,26 @@ struct Opened {
 impl Opened {
     /// Starts the member. After a failure, none of its tasks is left.
     async fn start(&self, config: &Config) -> Result<Node, StartError> {
-        let search = Lifecycle::default();
+        let search = self.new_lifecycle();
         let placed = self.link.abandoned.run_until_cancelled(self.find_place(config, &search)).await;
         search.stop();
         search.stopped().await;
-        let lifecycle = Lifecycle::default();
-        let started = self.start_as(placed.ok_or(Error::ShuttingDown)??, &lifecycle).await;
+        let config = placed.ok_or(Error::ShuttingDown)??;
+
+        let lifecycle = self.new_lifecycle();
+        let started = self.start_as(config, &lifecycle).await;
         if started.is_err() {
             lifecycle.stop();
             lifecycle.stopped().await;
         }
         started
+    }
+
+    /// Returns a lifecycle for the tasks that use the data directory from now on.
+    fn new_lifecycle(&self) -> Lifecycle {
+        let lifecycle = Lifecycle::default();
+        self.dir.lock().expect_release_after(lifecycle.stopping());
+        lifecycle
     }
 
     /// Returns the settings with the member's id, for which it may have to ask the cluster.

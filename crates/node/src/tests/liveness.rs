@@ -92,7 +92,7 @@ async fn a_new_member_that_has_an_id_starts_although_its_join_addresses_are_gone
     let id = join_if_needed(config.clone(), &dir, &Env::real(), &Default::default()).await.expect("an id").id;
     drop(dir);
 
-    let node = start_when_unlocked(Arc::new(Disks), Config { join: vec![free_addr()], ..config }).await;
+    let node = start_ready(Arc::new(Disks), Config { join: vec![free_addr()], ..config }).await;
     assert_eq!(node.id(), id);
 }
 
@@ -101,9 +101,9 @@ async fn a_moved_member_whose_peers_were_all_replaced_uses_its_join_addresses() 
     let cluster = Cluster::start(1, |_| ()).await;
     let founder = &cluster.nodes[0];
     let replica = |peer| Config { learner: true, ..joining(&cluster, "replica", peer) };
-    start_when_unlocked(Arc::new(Disks), replica(founder)).await.shutdown().await.expect("a shutdown");
+    start_ready(Arc::new(Disks), replica(founder)).await.shutdown().await.expect("a shutdown");
 
-    let successor = start_when_unlocked(Arc::new(Disks), joining(&cluster, "successor", founder)).await;
+    let successor = start_ready(Arc::new(Disks), joining(&cluster, "successor", founder)).await;
     let removing = async {
         // The removal is refused until the successor has been promoted.
         while successor.inner.leadership.voters() != [[successor.id()].into()] {
@@ -114,6 +114,6 @@ async fn a_moved_member_whose_peers_were_all_replaced_uses_its_join_addresses() 
     tokio::time::timeout(SOON, removing).await.expect("the founder is removed");
     founder.inner.base.lifecycle.stop();
 
-    let moved = start_when_unlocked(Arc::new(Disks), replica(&successor)).await;
+    let moved = start_ready(Arc::new(Disks), replica(&successor)).await;
     assert_eq!(moved.inner.leadership.leader_id(), Some(successor.id()));
 }

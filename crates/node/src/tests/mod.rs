@@ -119,7 +119,7 @@ impl Cluster {
         let mut config = node.config().clone();
         change(&mut config);
         drop(node);
-        self.nodes.push(start_when_unlocked(self.disks[&config.id].clone(), config).await);
+        self.nodes.push(start_ready(self.disks[&config.id].clone(), config).await);
     }
 
     /// The leader, and the other members.
@@ -132,24 +132,13 @@ impl Cluster {
     }
 }
 
-/// Starts a member once its previous run has unlocked the data directory, and waits until it is ready.
-async fn start_when_unlocked(stores: Arc<dyn Stores>, config: Config) -> Node {
-    repeat_until_unlocked(|| Node::start_on(stores.clone(), Env::real(), config.clone(), Default::default()))
-        .await
+async fn start_ready(stores: Arc<dyn Stores>, config: Config) -> Node {
+    when_ready(Node::start_on(stores, Env::real(), config, Default::default())).await
 }
 
-async fn repeat_until_unlocked<F: Future<Output = Result<Node, StartError>>>(start: impl Fn() -> F) -> Node {
-    let starting = async {
-        loop {
-            match start().await {
-                Err(error) if error.cause() == crate::StartCause::DataDirInUse => {
-                    tokio::time::sleep(Duration::from_millis(10)).await;
-                }
-                started => break started.expect("the member starts"),
-            }
-        }
-    };
-    let node = tokio::time::timeout(SOON, starting).await.expect("the member starts in time");
+async fn when_ready(starting: impl Future<Output = Result<Node, StartError>>) -> Node {
+    let started = tokio::time::timeout(SOON, starting).await.expect("the member starts in time");
+    let node = started.expect("the member starts");
     ready(&node).await;
     node
 }

@@ -55,16 +55,8 @@ impl Store {
         self.clocks.wall += hours * HOUR;
         let env = Env::new(Arc::new(self.clocks), Env::real().net(), Arc::new(rand::random::<u64>));
 
-        let start = || {
-            Node::start_with(
-                self.access,
-                Arc::new(Disks),
-                env.clone(),
-                self.config.clone(),
-                Default::default(),
-            )
-        };
-        repeat_until_unlocked(start).await
+        let config = self.config.clone();
+        when_ready(Node::start_with(self.access, Arc::new(Disks), env, config, Default::default())).await
     }
 
     /// Returns the number of leases that the next run finds.
