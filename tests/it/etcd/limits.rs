@@ -35,10 +35,11 @@ fn get() -> pb::RangeRequest {
 /// The writes of followers must also pass the leader's limit.
 #[tokio::test(flavor = "multi_thread")]
 async fn bursts_beyond_the_concurrency_limits_wait_on_every_member() {
-    let flags = ["--inflight-writes-max", "2", "--inflight-reads-max", "2"].map(str::to_owned).to_vec();
+    let flags = ["--inflight-writes-max", "2", "--inflight-reads-max", "2", "--election-timeout-max", "3s"];
+    let flags = flags.map(str::to_owned).to_vec();
     let cluster = Cluster::start(Spec { flags, ..Spec::default() }).await;
     let burst = async |id| {
-        let caller = Caller::connect(cluster.client_addr(id)).await;
+        let caller = Caller::connect(cluster.client_addr(id)).await.with("grpc-timeout", b"60S");
         try_join_all((0..30).map(|_| caller.call(PUT, put(1)))).await?;
         try_join_all((0..30).map(|_| caller.call(RANGE, get()))).await
     };

@@ -11,7 +11,7 @@ use quorate::{ClientBuilder, Error, Level, testing::Cluster};
 use super::start;
 use crate::{
     node_and_client::member::{assert_refused, error, pairs, soon},
-    support::SOON,
+    support::{SOON, with_quorum},
 };
 
 #[tokio::test]
@@ -32,7 +32,8 @@ async fn members_restart_with_their_data_and_addresses_although_old_handles_exis
     waited.and(restarted)?;
     assert!(*alone.readiness().borrow());
     soon(client.ready()).await?;
-    assert_eq!(pairs(&cluster.leader().await?.get("a").await?.kv), "a=1");
+    let read = with_quorum(async || cluster.leader().await?.get("a").await).await?;
+    assert_eq!(pairs(&read.kv), "a=1");
     assert_eq!(cluster.endpoints(), endpoints);
     assert_eq!(error(old[0].get("a").await), Error::ShuttingDown);
     Ok(())

@@ -10,7 +10,7 @@ use quorate::{Bytes, Error, Store};
 use tokio::time::timeout;
 
 use super::start;
-use crate::support::{SOON, embedded};
+use crate::support::{SOON, embedded, with_quorum};
 
 /// Works with a `Node` and with a `Client`.
 async fn increment(store: &impl Store) -> Result<usize, Error> {
@@ -29,7 +29,8 @@ async fn writes_outlast_the_loss_of_leaders_and_count_once() -> Result<(), Error
             nodes[index % 3].put(key.clone(), "").await?;
             puts += 1;
         }
-        assert_eq!(nodes[0].get(key).await?.kv.map_or(0, |pair| pair.version), puts);
+        let read = with_quorum(async || nodes[0].get(key.clone()).await).await?;
+        assert_eq!(read.kv.map_or(0, |pair| pair.version), puts);
         Ok::<_, Error>(())
     };
     let depose_leaders = async {
@@ -49,7 +50,7 @@ async fn writes_outlast_the_loss_of_leaders_and_count_once() -> Result<(), Error
 
 #[tokio::test]
 async fn updates_of_one_key_through_one_handle_do_not_conflict() -> Result<(), Error> {
-    let cluster = start(1).await?;
+    let cluster = embedded::start_with(1, embedded::memory_log).await?;
     let (node, client) = (cluster.node(1), embedded::client(&cluster));
     let before = node.status().await.header.applied_index;
     assert_eq!(try_join_all((0..50).map(|_| increment(&node))).await?, Vec::from_iter(1..=50));
@@ -61,7 +62,7 @@ async fn updates_of_one_key_through_one_handle_do_not_conflict() -> Result<(), E
 
 #[tokio::test]
 async fn a_burst_that_outlasts_its_timeout_stays_in_order_and_blames_its_own_queue() -> Result<(), Error> {
-    let (cluster, runs) = (start(1).await?, AtomicU64::new(0));
+    let (cluster, runs) = (embedded::start_with(1, embedded::memory_log).await?, AtomicU64::new(0));
     let node = cluster.node(1);
     let slow = |_| {
         runs.fetch_add(1, Relaxed);

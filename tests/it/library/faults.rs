@@ -11,7 +11,7 @@ use super::start;
 use crate::{
     node_and_client::member::{LONG, assert_refused, error, options, pairs},
     recipes::faulty::Faulty,
-    support::{SOON, eventually},
+    support::{SOON, embedded, eventually, members::Members},
 };
 
 fn put_for(store: &Faulty, ttl: Duration) -> TtlPutRequest<'_, Faulty> {
@@ -47,8 +47,8 @@ async fn only_the_put_itself_can_make_the_outcome_of_a_put_with_a_ttl_unknown() 
 
 #[tokio::test]
 async fn a_put_whose_lease_ends_before_it_arrives_gets_another() -> Result<(), Error> {
-    let cluster = start(1).await?;
-    let (node, store) = (cluster.node(1), Faulty::new(&cluster.node(1)));
+    let members = Members::on_idle_time(embedded::quick_and_stable).await;
+    let (node, store) = (members.node(1), Faulty::new(members.node(1)));
     store.delay_grants(Duration::from_secs(1));
     // The put is not polled while its lease is revoked, however slow the machine is.
     let mut put = put_for(&store, LONG).into_future();

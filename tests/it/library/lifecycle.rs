@@ -10,7 +10,7 @@ use tokio::{net::TcpStream, runtime::Builder, sync::oneshot, time::timeout};
 use super::start;
 use crate::{
     node_and_client::member::soon,
-    support::{NEVER, SOON, embedded, eventually, ports::free_addr},
+    support::{NEVER, SOON, embedded, eventually, members::Members, ports::free_addr, with_quorum},
 };
 
 #[tokio::test]
@@ -41,7 +41,7 @@ async fn a_shutdown_hands_over_the_election_and_leaves_every_queue() -> Result<(
 
 #[tokio::test]
 async fn a_shutdown_releases_only_the_locks_that_their_holders_drop() -> Result<(), Error> {
-    let cluster = embedded::start_with(3, |config| config.shutdown_timeout = Duration::from_secs(12)).await?;
+    let cluster = embedded::start_with(3, embedded::stable_leader).await?;
     let (node, client) = (cluster.node(1), embedded::client(&cluster));
     let (dropped, kept) = (node.lock("dropped").ttl(NEVER).await?, node.lock("kept").ttl(NEVER).await?);
     tokio::spawn(async move { dropped.lost().cancelled().await });
@@ -56,6 +56,7 @@ async fn a_shutdown_releases_only_the_locks_that_their_holders_drop() -> Result<
 async fn a_cancelled_start_or_shutdown_leaves_nothing_behind() -> Result<(), Error> {
     let (dir, peers) = (tempfile::tempdir().unwrap(), [free_addr(), free_addr()]);
     let config = |own: &String| Config {
+        default_timeout: SOON,
         shutdown_timeout: SOON,
         ..Config::replica(dir.path().join(own), own, &peers)
     };
@@ -72,7 +73,7 @@ async fn a_cancelled_start_or_shutdown_leaves_nothing_behind() -> Result<(), Err
     assert!(nodes.remove(0).shutdown().now_or_never().is_none());
     nodes.push(Node::start(config(&peers[0])).await?);
     nodes[1].ready().await?;
-    assert!(nodes[1].get("key").await?.value().is_some());
+    assert!(with_quorum(async || nodes[1].get("key").await).await?.value().is_some());
     try_join_all(nodes.iter().map(Node::shutdown)).await.map(drop)
 }
 
@@ -125,6 +126,7 @@ async fn a_start_waits_neither_for_a_running_member_nor_for_other_data() -> Resu
 async fn a_start_that_is_cancelled_after_its_admission_is_resumed_under_the_same_id() -> Result<(), Error> {
     let (dir, peers) = (tempfile::tempdir().unwrap(), [free_addr(), free_addr()]);
     let config = |own: &String, peers: &[String]| Config {
+        default_timeout: SOON,
         shutdown_timeout: SOON,
         ..Config::replica(dir.path().join(own), own, peers)
     };
@@ -177,7 +179,11 @@ async fn a_member_that_has_left_is_noticed_and_does_not_start_again() -> Result<
 #[tokio::test]
 async fn a_member_does_not_leave_while_a_holder_still_works() -> Result<(), Error> {
     let ttl = Duration::from_secs(2);
-    let cluster = embedded::start_with(3, |config| config.shutdown_timeout = ttl * 2).await?;
+    let cluster = Members::on_idle_time(|config| {
+        embedded::quick_and_stable(config);
+        config.shutdown_timeout = ttl * 2;
+    })
+    .await;
     let (node, rival) = (cluster.node(1), cluster.node(2));
     let guard = node.lock("job").ttl(ttl).await?;
     tokio::select! {

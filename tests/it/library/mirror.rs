@@ -6,7 +6,7 @@ use quorate::{CallOptions, Error, KvApi, Level, LogStoreKind, Mirror, Node, Op, 
 use tokio::time::timeout;
 
 use super::start;
-use crate::support::{SOON, embedded, eventually, members::Members};
+use crate::support::{SOON, embedded, eventually, members::Members, with_quorum};
 
 fn keys(mirror: &Mirror) -> Vec<String> {
     mirror.snapshot().iter().map(|pair| pair.key_text().unwrap().to_owned()).collect()
@@ -57,7 +57,7 @@ async fn a_mirror_ends_at_its_memory_limit_and_keeps_the_last_whole_copy() -> Re
 async fn a_mirror_says_that_it_is_cut_off_and_outlasts_a_compaction() -> Result<(), Error> {
     let cluster = start(3).await?;
     cluster.node(1).put("flags/old", "").await?;
-    let mirror = cluster.node(1).mirror("flags/").await?;
+    let mirror = with_quorum(async || cluster.node(1).mirror("flags/").await).await?;
     cluster.isolate(1);
     let leader = cluster.leader().await?;
     leader.delete("flags/old").await?;
@@ -136,7 +136,7 @@ async fn a_mirror_opens_from_the_disk_without_a_quorum_and_catches_up_later() ->
     );
     cluster.heal(1);
     cluster.node(1).ready().await?;
-    assert!(mirror.sync().await?.len() == 2 && mirror.is_in_contact());
+    assert!(with_quorum(async || mirror.sync().await).await?.len() == 2 && mirror.is_in_contact());
     cluster.stop(1).await?;
     assert_eq!(mirror.sync().await.err(), Some(Error::ShuttingDown));
     Ok(())

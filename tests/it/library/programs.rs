@@ -6,7 +6,10 @@ use futures::TryStreamExt;
 use quorate::{CallOptions, Config, Error, LeaseApi, Loss, Node, WatchStream, WatchUpdate, bytes};
 
 use super::start;
-use crate::support::{NEVER, SOON, embedded, eventually};
+use crate::{
+    node_and_client::member::soon,
+    support::{NEVER, SOON, embedded, eventually, members::Members},
+};
 
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -43,13 +46,20 @@ async fn work_keeps_its_state_through_losses_and_returns_its_own_error() -> Resu
 }
 
 #[tokio::test]
-async fn a_lost_lock_names_its_cause() -> Result<(), Error> {
-    let mut cluster = start(1).await?;
-    let (client, ttl) = (embedded::client(&cluster), Duration::from_secs(4));
-    let (revoked, stranded) = (client.lock("a").ttl(ttl).await?, client.lock("b").ttl(ttl).await?);
-    client.revoke(revoked.lease(), CallOptions::default()).await?;
-    revoked.lost().cancelled().await;
+async fn a_revoked_lock_names_its_cause() -> Result<(), Error> {
+    // The holder waits only briefly to learn why its key is gone.
+    let members = Members::on_idle_time(embedded::quick_and_stable).await;
+    let revoked = members.node(1).lock("a").ttl(NEVER).await?;
+    members.node(1).revoke(revoked.lease(), CallOptions::default()).await?;
+    soon(revoked.lost().cancelled()).await;
     assert_eq!(revoked.loss(), Some(Loss::LeaseEnded));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_lock_that_is_not_renewed_names_its_cause() -> Result<(), Error> {
+    let mut cluster = start(1).await?;
+    let stranded = embedded::client(&cluster).lock("b").ttl(Duration::from_secs(4)).await?;
     cluster.stop(1).await?;
     stranded.lost().cancelled().await;
     assert!(matches!(stranded.loss(), Some(Loss::NotRenewed(_))), "{stranded:?}");

@@ -6,8 +6,7 @@ use futures::future::try_join_all;
 use quorate::{CallOptions, Error, LeaseApi, LeaseId, Node, Op, Put};
 use tokio::time::sleep;
 
-use super::start;
-use crate::support::{NEVER, SOON, eventually};
+use crate::support::{NEVER, SOON, embedded, eventually};
 
 /// Puts a key with a time to live, deletes it, and returns its lease.
 async fn vacate(node: &Node, key: String) -> Result<LeaseId, Error> {
@@ -61,7 +60,7 @@ async fn assert_alive(node: &Node, keys: &[(String, LeaseId)]) -> Result<(), Err
 /// The delays span the leader's interval between two expiries, so puts arrive before, during and after one.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_put_on_a_vacated_lease_is_refused_or_lives_for_the_time_to_live() -> Result<(), Error> {
-    let mut cluster = start(3).await?;
+    let mut cluster = embedded::start_with(3, embedded::stable_leader).await?;
     let (nodes, mut acknowledged) = (cluster.nodes(), Vec::new());
     for round in 0..8 {
         let put = |n: u64| move_in(&nodes[n as usize % 3], round * 30 + n, Duration::from_millis(n * 2));

@@ -10,7 +10,7 @@ use quorate::{
 use super::start;
 use crate::{
     node_and_client::member::{WATCHES_MAX, assert_refused, error, next, options, soon},
-    support::{SOON, eventually},
+    support::{A_WHILE, SOON, eventually},
 };
 
 #[tokio::test]
@@ -19,7 +19,7 @@ async fn a_lock_excludes_others_and_guards_writes_until_it_is_released() -> Resu
     let held = store.lock("job").value("first").await?;
     store.put("a", "1").guarded(&held).await?;
     assert!(store.try_lock(LockOptions::new("job")).await?.is_none());
-    let impatient = store.lock("job").wait(Duration::from_millis(100));
+    let impatient = store.lock("job").wait(A_WHILE);
     assert_eq!(error(impatient.await), Error::deadline(lock::THE_LOCK));
     let entries = lock::inspect(&store, &"job".into(), options()).await?.entries;
     assert!(matches!(&entries[..], [entry] if entry.holds && entry.kv.value == "first"), "{entries:?}");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate::{Config, LogStoreKind, Node};
+use quorate::Node;
 use quorate_client::{
     api::LeaseApi,
     recipes::lock::{self, Waiter},
@@ -19,20 +19,15 @@ pub const LONG: Duration = Duration::from_secs(600);
 /// A cluster with in-memory logs.
 pub struct Nodes(Members);
 
-fn quick_and_stable(config: &mut Config) {
-    config.log_store = LogStoreKind::Memory;
-    embedded::no_elections(config);
-}
-
 impl Nodes {
     /// Starts three members, and waits until they are ready. The first one leads until it stops.
     pub async fn three() -> Nodes {
-        Nodes(Members::start(quick_and_stable).await)
+        Nodes(Members::start(embedded::quick_and_stable).await)
     }
 
     /// Starts three members, and puts them and the test on [idle time](crate::support::idle_time).
     pub async fn on_idle_time() -> Nodes {
-        Nodes(Members::on_idle_time(quick_and_stable).await)
+        Nodes(Members::on_idle_time(embedded::quick_and_stable).await)
     }
 
     /// Returns the member at index `which`, modulo the size of the cluster.

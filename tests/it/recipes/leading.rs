@@ -16,7 +16,7 @@ use tokio::{sync::mpsc, task::yield_now, time::timeout};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::fixture::LONG;
-use crate::support::{SOON, embedded, eventually};
+use crate::support::{A_WHILE, SOON, embedded, eventually};
 
 const NAME: &str = "boss";
 const SHORT: Duration = Duration::from_secs(2);
@@ -120,7 +120,11 @@ async fn the_work_of_an_isolated_leader_is_dropped_before_the_next_one_starts() 
 
 #[tokio::test]
 async fn a_campaign_outlasts_a_cluster_without_a_quorum() -> Result<(), Error> {
-    let cluster = Cluster::start_with(3, |config| config.default_timeout = Duration::from_secs(1)).await?;
+    let cluster = Cluster::start_with(3, |config| {
+        embedded::memory_log(config);
+        config.default_timeout = Duration::from_secs(1);
+    })
+    .await?;
     cluster.isolate(1);
     let mut candidate = Candidate::start(cluster.node(1), SHORT);
     // Meanwhile, the loop's attempts fail in the same way.
@@ -170,7 +174,7 @@ async fn a_campaign_that_cannot_succeed_ends_the_loop() -> Result<(), Error> {
     let mut leader = Candidate::start(node.clone(), SHORT);
     leader.elected().await;
     let _other = node.elect("other").ttl(LONG).await?;
-    let impatient = node.elect("other").wait(Duration::from_millis(100)).lead(work);
+    let impatient = node.elect("other").wait(A_WHILE).lead(work);
     assert_eq!(soon(impatient).await, Err(Error::deadline(lock::THE_LOCK)));
 
     cluster.stop(1).await?;

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::try_join_all;
-use quorate::{Client, ClientBuilder, Config, Error, Node, node::Disks, testing::Cluster};
+use quorate::{Client, ClientBuilder, Config, Error, LogStoreKind, Node, node::Disks, testing::Cluster};
 use quorate_client::env::Env;
 
 use super::{NEVER, SOON};
@@ -32,6 +32,17 @@ pub fn stable_leader(config: &mut Config) {
 /// Makes the leader change only by a handover. The first leader must come from [`elect`].
 pub fn no_elections(config: &mut Config) {
     (config.election_timeout_min, config.election_timeout_max) = (NEVER, NEVER * 2);
+}
+
+/// Keeps a slow disk out of a test that restarts no member.
+pub fn memory_log(config: &mut Config) {
+    config.log_store = LogStoreKind::Memory;
+}
+
+/// Neither a slow disk nor an election delays a request.
+pub fn quick_and_stable(config: &mut Config) {
+    memory_log(config);
+    no_elections(config);
 }
 
 /// Starts the members of a new cluster on the test's runtime. Does not wait for a leader.

@@ -23,6 +23,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use quorate::Error;
 use rand::{SeedableRng, rngs::StdRng};
 
 /// Deadline for anything that is normally quick. It is generous because test machines are loaded.
@@ -30,6 +31,18 @@ pub const SOON: Duration = Duration::from_secs(30);
 
 /// A timeout or time to live that never runs out in a test. Code that wrongly waits for it misses [`SOON`].
 pub const NEVER: Duration = Duration::from_secs(3600);
+
+/// A wait that a test lets run out. It leaves a busy machine the time for a write and a read.
+pub const A_WHILE: Duration = Duration::from_secs(3);
+
+/// Repeats a read for as long as the member finds no quorum. With the default timeouts, a short stall is enough for that.
+pub async fn with_quorum<T>(mut read: impl AsyncFnMut() -> Result<T, Error>) -> Result<T, Error> {
+    eventually("a quorum", SOON, async || match read().await {
+        Err(error @ (Error::NoQuorum | Error::NoLeader)) => Err(error.to_string()),
+        answer => Ok(answer),
+    })
+    .await
+}
 
 /// Polls `condition` until it returns a value. Panics with `what` and the last error after `limit`.
 pub async fn eventually<T>(

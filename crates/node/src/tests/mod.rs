@@ -573,12 +573,10 @@ async fn a_snapshot_waits_for_disk_space_and_warns_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_is_no_longer_than_the_shortest_promise() {
-    // Based on its own timeouts alone, member 1 would assume a lease of more than 7 s once it leads.
-    let cluster = Cluster::start(3, |config| {
-        if config.id == 1 {
-            config.election_timeout_min = Duration::from_secs(4);
-            config.election_timeout_max = Duration::from_secs(8);
-        }
+    // Based on its own timeouts alone, member 1 would assume a lease of more than an hour once it leads.
+    let cluster = Cluster::start(3, |config| match config.id {
+        1 => no_elections(config),
+        _ => config.election_timeout_max = Duration::from_secs(3),
     })
     .await;
     let (first, _) = cluster.roles().await;

@@ -92,8 +92,8 @@ fn forged(term: u64, index: u64) -> Vec<(Forged, &'static str)> {
 async fn a_forged_message_is_refused_and_changes_nothing() {
     // The timeouts are longer because an election on a loaded machine would also raise the term.
     let mut members = Members::on_idle_time(|config| {
-        config.election_timeout_min = Duration::from_millis(600);
-        config.election_timeout_max = Duration::from_millis(800);
+        config.election_timeout_min = Duration::from_secs(3);
+        config.election_timeout_max = Duration::from_secs(4);
     })
     .await;
     // Wait until each member knows that its log is complete. Before that, a member would believe the forged
