@@ -1,8 +1,8 @@
 import os
+import random
 import socket
 import subprocess
 import sys
-from contextlib import ExitStack
 from textwrap import dedent
 
 import pytest
@@ -53,10 +53,20 @@ def store(request):
 
 @pytest.fixture
 def addresses():
-    """Six free addresses."""
-    with ExitStack() as stack:
-        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(6)]
-        return ["{}:{}".format(*listener.getsockname()) for listener in listeners]
+    """Six free addresses, below the ports that the kernel gives to outgoing connections."""
+    for first in random.sample(range(10_000, 30_000, 50), 100):
+        block = [("127.0.0.1", first + offset) for offset in range(6)]
+        # A UDP socket claims the block, as in crates/platform/src/ports.rs.
+        with socket.socket(type=socket.SOCK_DGRAM) as claim:
+            try:
+                claim.bind(block[0])
+                for address in block:
+                    socket.create_server(address).close()
+            except OSError:
+                continue
+            yield [f"{host}:{port}" for host, port in block]
+            return
+    pytest.fail("no block of ports is free")
 
 
 @pytest.fixture

@@ -14,9 +14,10 @@ def in_loop(test):
 
 def until(condition):
     deadline = time.monotonic() + 60
-    while not condition():
+    while not (found := condition()):
         assert time.monotonic() < deadline, "the condition never held"
         time.sleep(0.02)
+    return found
 
 
 def queued(store, lock):

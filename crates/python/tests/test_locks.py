@@ -18,7 +18,7 @@ def test_threads_take_turns(store):
     assert store.get("counter").text == "12"
 
 
-@pytest.mark.parametrize("wait", [0, 0.2])
+@pytest.mark.parametrize("wait", [0, 2])
 def test_a_block_never_runs_without_its_lock(store, wait):
     store.lock("ledger").acquire()
     gc.collect()

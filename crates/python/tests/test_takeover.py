@@ -203,7 +203,9 @@ def test_a_worker_neither_waits_for_other_members_nor_blames_them(start: Start, 
     peers, clients = addresses[:2], addresses[2:4]
     settings = [{"peers": peers, "advertise_peer": peers[n], "advertise_client": clients[n]} for n in (0, 1)]
     servers = [start(cwd=str(n), **settings[n]) for n in (0, 1)]
-    follower = [server.ready().ask("node.status().role") for server in servers].index("'follower'")
+    for server in servers:
+        server.ready()
+    follower = until(lambda: [n for n in (0, 1) if servers[n].ask("node.status().role") == "'follower'"])[0]
     worker = start(cwd=str(follower), **settings[follower]).ready()
 
     for option in ("route='leader'", "consistency='leader-local'"):

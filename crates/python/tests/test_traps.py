@@ -21,7 +21,7 @@ Log = pytest.LogCaptureFixture
 WARNING = "not reentrant"
 
 
-def try_lock(store: quorate.Store, name: str | bytes = "ledger", wait: float = 0.1, **mode: Any) -> None:
+def try_lock(store: quorate.Store, name: str | bytes = "ledger", wait: float = 1, **mode: Any) -> None:
     with suppress(quorate.NotAcquired), store.lock(name, wait=wait, **mode):
         pass
 
@@ -66,7 +66,7 @@ def test_another_thread_or_cluster_gets_no_warning(client: quorate.Client, node:
 async def test_only_the_task_that_holds_the_lock_is_warned(cluster: Cluster, caplog: Log) -> None:
     async def try_again() -> None:
         with pytest.raises(quorate.NotAcquired):
-            await store.lock("ledger", wait=0.1).acquire()
+            await store.lock("ledger", wait=1).acquire()
 
     async with cluster.connect_async() as store, store.lock("ledger"):
         await asyncio.create_task(try_again())
