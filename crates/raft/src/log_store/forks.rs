@@ -152,7 +152,8 @@ impl LogStore {
     }
 }
 
-/// Entries without a command look alike, so this takes checksums up to the first of a command.
+/// Collects checksums until one belongs to an entry with a command. Other entries all have the checksum 0, so they cannot
+/// tell two logs apart.
 fn back_to_a_command(newest_first: impl Iterator<Item = EntryChecksum>) -> Vec<EntryChecksum> {
     let mut checksums = Vec::new();
     for checksum in newest_first.take(CHECKSUMS_MAX) {
