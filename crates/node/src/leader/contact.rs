@@ -70,10 +70,12 @@ impl LeaderTracker {
     pub fn quorum_contact_age(&self) -> Option<Duration> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        match metrics.membership_config.membership().voter_ids().count() {
-            1 => Some(Duration::ZERO),
-            _ => metrics.last_quorum_acked.map(|at| at.elapsed()),
-        }
+
+        // Every read on the leader comes here, and openraft's `voter_ids` would build a set each time.
+        let mut voters = metrics.membership_config.membership().get_joint_config().iter().flatten();
+        let has_one_voter = voters.next().is_some_and(|first| voters.all(|other| other == first));
+
+        if has_one_voter { Some(Duration::ZERO) } else { metrics.last_quorum_acked.map(|at| at.elapsed()) }
     }
 
     /// Whether this member has just been elected, and no quorum has answered it yet. Raft refuses writes until then

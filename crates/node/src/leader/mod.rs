@@ -230,7 +230,9 @@ impl LeaderTracker {
 
     /// Whether this member is the leader, as far as it knows.
     pub fn leads(&self) -> bool {
-        matches!(self.leader(), Leader::Me)
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.state == ServerState::Leader && self.leader_in(&metrics) == Some(self.base.config.id)
     }
 
     /// Fails unless this member is the leader.
