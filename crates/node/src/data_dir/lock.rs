@@ -49,12 +49,14 @@ impl DirLock {
         let file = file.map_err(|error| fail("write to data directory", error))?;
         let inode = file.metadata().map(inode).map_err(|error| fail("lock data directory", error))?;
 
+        // Under the mutex, the file is locked by this process exactly if it has an entry.
+        let mut holders = HOLDERS.lock();
         let file = FileLock::new(file).map_err(|error| match error {
-            TryLockError::WouldBlock => in_use(dir, inode),
+            TryLockError::WouldBlock => in_use(dir, holders.contains_key(&inode)),
             TryLockError::Error(error) => fail("lock data directory", error),
         })?;
+        holders.insert(inode, Holder::default());
 
-        HOLDERS.lock().insert(inode, Holder::default());
         Ok(DirLock { inode, file: Some(file) })
     }
 
@@ -89,9 +91,11 @@ pub async fn await_stopped_holder(dir: &Path) {
     }
 }
 
-fn in_use(dir: &Path, inode: Inode) -> StartError {
-    let user = match HOLDERS.lock().contains_key(&inode) {
-        true => "a member in this process: shut that member down, and drop all its handles",
+fn in_use(dir: &Path, is_held_here: bool) -> StartError {
+    let user = match is_held_here {
+        true => {
+            "a member in this process: shut that member down, and drop all its handles, including watches, mirrors and lock guards"
+        }
         false => "another process",
     };
     let why = format!("data directory {} is in use by {user}", dir.display());
