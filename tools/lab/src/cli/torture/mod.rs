@@ -313,6 +313,9 @@ fn print(conclusion: &Conclusion, store: Store, has_logs: bool, out: &mut dyn Wr
     for reason in &summary.reasons {
         writeln!(out, "  {reason}")?;
     }
+    if matches!(summary.verdict, torture::Outcome::Void) {
+        writeln!(out, "  if this machine is busy or slow, stop other work, or pass a longer --duration")?;
+    }
     for what in not_checked {
         writeln!(out, "  not checked: {what}")?;
     }
