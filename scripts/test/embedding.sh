@@ -14,8 +14,9 @@ $CARGO rustc --locked --quiet --test embedding -- -C opt-level=2 -C no-prepopula
 
 # The program and tokio's generic code take about 50,000 lines. The rest is room for other compilers.
 lines_max=70000
-awk '/^; / && !/^; Function Attrs/ { name = $0 } /^define/ { start = NR } /^}/ { print NR - start, name }' "$work/program.ll" |
-    sort -rn >"$work/functions"
+awk '/^; / && !/^; Function Attrs/ { comment = $0 }
+    /^define/ { start = NR; name = comment }
+    /^}/ { print NR - start, name }' "$work/program.ll" | sort -rn >"$work/functions"
 lines=$(awk '{ sum += $1 } END { print sum + 0 }' "$work/functions")
 [ "$lines" -gt 0 ] || fail "the compiler's output has no functions: update $0"
 if [ "$lines" -gt $lines_max ]; then

@@ -19,7 +19,10 @@ mod port;
 
 use std::{collections::BTreeMap, fmt, io, sync::Arc, thread, time::Duration};
 
-use futures::future::try_join_all;
+use futures::{
+    FutureExt,
+    future::{BoxFuture, try_join_all},
+};
 use quorate_client::{Client, ClientBuilder, Credentials, api::AuthApi};
 use quorate_config::Config;
 use quorate_types::{AuthChange, CallOptions, Error, MemberRole, NodeId, ROOT, Route};
@@ -98,26 +101,37 @@ impl Cluster {
     ///
     /// # Errors
     /// The same as for [`start`](Self::start).
-    pub async fn start_with(size: usize, configure: impl FnMut(&mut Config)) -> Result<Cluster, Error> {
-        Cluster::launch(size, configure).await.map_err(blame_paused_clock)
+    pub async fn start_with(size: usize, mut configure: impl FnMut(&mut Config)) -> Result<Cluster, Error> {
+        let launching = Cluster::launch(size, &mut configure)?;
+        launching.await.map_err(blame_paused_clock)
     }
 
-    async fn launch(size: usize, configure: impl FnMut(&mut Config)) -> Result<Cluster, Error> {
+    /// Configures the members, and returns the future that starts them. That future is `Send` even if `configure` is not.
+    fn launch(
+        size: usize,
+        configure: &mut dyn FnMut(&mut Config),
+    ) -> Result<BoxFuture<'static, Result<Cluster, Error>>, Error> {
         if !(1..=MEMBERS_MAX).contains(&size) {
             return Err(Error::Invalid(format!("a test cluster has 1 to {MEMBERS_MAX} members, not {size}")));
         }
+
         let dir =
             tempfile::Builder::new().prefix("quorate-").tempdir().map_err(failed("create a directory"))?;
         let background = Background::start().map_err(failed("start a runtime"))?;
         let setups = MemberSetup::arrange(size, dir.path(), configure)?;
-        let mut cluster = Cluster { background, members: BTreeMap::new(), _dir: dir };
+
+        let cluster = Cluster { background, members: BTreeMap::new(), _dir: dir };
+        Ok(cluster.start_members(setups).boxed())
+    }
+
+    async fn start_members(mut self, setups: Vec<MemberSetup>) -> Result<Cluster, Error> {
         // The members of a new cluster wait for each other, so they must start concurrently.
         let starting = try_join_all(setups.into_iter().map(|setup| Member::start(Arc::new(setup), 1)));
-        for member in cluster.background.run(patiently("the members to start", starting)).await? {
+        for member in self.background.run(patiently("the members to start", starting)).await? {
             member.node.ready().timeout(PATIENCE).await?;
-            cluster.members.insert(member.node.id(), member);
+            self.members.insert(member.node.id(), member);
         }
-        Ok(cluster)
+        Ok(self)
     }
 
     /// Returns a new client for the whole cluster.
@@ -185,6 +199,10 @@ impl Cluster {
     /// # Errors
     /// [`Error::Deadline`] after a minute, for example because too many members are stopped.
     pub async fn leader(&self) -> Result<Node, Error> {
+        self.find_leader().await
+    }
+
+    fn find_leader(&self) -> BoxFuture<'_, Result<Node, Error>> {
         let search = async {
             loop {
                 for node in self.nodes() {
@@ -195,7 +213,7 @@ impl Cluster {
                 sleep(POLL_INTERVAL).await;
             }
         };
-        patiently("a leader", search).await
+        patiently("a leader", search).boxed()
     }
 
     /// Shuts a member down, unless it is stopped already. A leader hands its leadership over first. To make it
@@ -204,8 +222,14 @@ impl Cluster {
     /// # Errors
     /// [`Error::Stopped`] if the shutdown was not clean.
     pub async fn stop(&mut self, id: NodeId) -> Result<(), Error> {
-        let Some(server) = self.member_mut(id).server.take() else { return Ok(()) };
-        self.background.run(server.shutdown()).await.map_err(|error| Error::Stopped(error.to_string()))
+        self.stop_member(id).await
+    }
+
+    fn stop_member(&mut self, id: NodeId) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let Some(server) = self.member_mut(id).server.take() else { return Ok(()) };
+            self.background.run(server.shutdown()).await.map_err(|error| Error::Stopped(error.to_string()))
+        })
     }
 
     /// Starts a member again, with its data and its addresses. A member that is running is stopped first.
@@ -227,9 +251,15 @@ impl Cluster {
     /// Fails if the member does not stop or start.
     pub async fn restart(&mut self, id: NodeId) -> Result<Node, Error> {
         self.stop(id).await?;
-        let starting = patiently("the member to start", self.member_mut(id).start_again());
-        *self.member_mut(id) = self.background.run(starting).await?;
-        Ok(self.node(id))
+        self.start_again(id).await
+    }
+
+    fn start_again(&mut self, id: NodeId) -> BoxFuture<'_, Result<Node, Error>> {
+        Box::pin(async move {
+            let starting = patiently("the member to start", self.member_mut(id).start_again());
+            *self.member_mut(id) = self.background.run(starting).await?;
+            Ok(self.node(id))
+        })
     }
 
     /// Cuts a member off from the other members until [`heal`](Self::heal), even across a restart. Clients still

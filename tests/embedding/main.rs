@@ -1,10 +1,12 @@
-//! The README's program, and one with a dozen calls, a lock and a mirror. `scripts/test/embedding.sh` checks how much of
-//! Quorate they compile in their own crate.
+//! The README's program, one with a dozen calls, a lock and a mirror, and a test with a cluster and a client.
+//! `scripts/test/embedding.sh` checks how much of Quorate they compile in their own crate.
 
 use std::time::Duration;
 
 use futures::TryStreamExt;
-use quorate::{CallOptions, Compare, Config, Error, Grant, KeyRange, LeaseApi, Level, Node, Op};
+use quorate::{
+    CallOptions, Compare, Config, Error, Grant, KeyRange, LeaseApi, Level, Node, Op, testing::Cluster,
+};
 
 mod readme {
     include!("../it/manual/readme/program.rs");
@@ -41,7 +43,18 @@ async fn larger() -> Result<(), Error> {
     node.shutdown().await
 }
 
+#[tokio::main]
+async fn with_test_cluster() -> Result<(), Error> {
+    let mut cluster = Cluster::start(3).await?;
+    cluster.client().put("greeting", "hello").await?;
+
+    let leader = cluster.leader().await?.id();
+    cluster.stop(leader).await?;
+    cluster.restart(leader).await.map(drop)
+}
+
 fn main() -> Result<(), Error> {
     readme::run()?;
-    larger()
+    larger()?;
+    with_test_cluster()
 }
