@@ -55,11 +55,11 @@ def store(request):
 def addresses():
     """Six free addresses, below the ports that the kernel gives to outgoing connections."""
     for first in random.sample(range(10_000, 30_000, 50), 100):
-        block = [("127.0.0.1", first + offset) for offset in range(6)]
+        block = [("127.0.0.1", first + offset) for offset in range(1, 7)]
         # A UDP socket claims the block, as in crates/platform/src/ports.rs.
         with socket.socket(type=socket.SOCK_DGRAM) as claim:
             try:
-                claim.bind(block[0])
+                claim.bind(("127.0.0.1", first))
                 for address in block:
                     socket.create_server(address).close()
             except OSError:
