@@ -3,12 +3,14 @@
 use std::{io, time::Duration};
 
 use futures::TryStreamExt;
-use quorate::{CallOptions, Config, Error, LeaseApi, Loss, Node, WatchStream, WatchUpdate, bytes};
+use quorate::{
+    CallOptions, ClientBuilder, Config, Error, LeaseApi, Loss, Node, WatchStream, WatchUpdate, bytes,
+};
 
 use super::start;
 use crate::{
     node_and_client::member::soon,
-    support::{NEVER, SOON, embedded, eventually, members::Members},
+    support::{NEVER, SOON, embedded, eventually, idle_time, members::Members, ports::free_addr},
 };
 
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
@@ -46,11 +48,20 @@ async fn work_keeps_its_state_through_losses_and_returns_its_own_error() -> Resu
 }
 
 #[tokio::test]
-async fn a_revoked_lock_names_its_cause() -> Result<(), Error> {
+async fn a_revoked_lock_names_its_cause() -> Result<(), AnyError> {
     // The holder waits only briefly to learn why its key is gone.
-    let members = Members::on_idle_time(embedded::quick_and_stable).await;
-    let revoked = members.node(1).lock("a").ttl(NEVER).await?;
-    members.node(1).revoke(revoked.lease(), CallOptions::default()).await?;
+    let (env, address) = (idle_time::start(), free_addr());
+    let configure = |config: &mut Config| {
+        embedded::memory_log(config);
+        config.members.get_mut(&1).unwrap().client = address.clone();
+    };
+    let members = Members::bootstrap(env.clone(), 1, configure).await;
+    members.ready(1).await;
+    let _server = members.node(1).serve().await?;
+    let client = ClientBuilder::new([&address]).env(env).timeout(SOON).build()?;
+
+    let revoked = client.lock("a").ttl(NEVER).await?;
+    client.revoke(revoked.lease(), CallOptions::default()).await?;
     soon(revoked.lost().cancelled()).await;
     assert_eq!(revoked.loss(), Some(Loss::LeaseEnded));
     Ok(())
