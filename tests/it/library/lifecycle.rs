@@ -1,9 +1,9 @@
 //! Starting and stopping an embedded member, in any order.
 
-use std::{fs, future::pending, path::Path, sync::Arc, time::Duration};
+use std::{fs, future::pending, sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::try_join_all};
-use quorate::{Config, Error, KeyRange, Loss, MemberAddr, Node, StartCause, node::Disks};
+use quorate::{Config, Error, KeyRange, Loss, Node, StartCause, node::Disks};
 use quorate_client::env::Env;
 use tokio::{net::TcpStream, runtime::Builder, sync::oneshot, time::timeout};
 
@@ -77,16 +77,11 @@ async fn a_cancelled_start_or_shutdown_leaves_nothing_behind() -> Result<(), Err
     try_join_all(nodes.iter().map(Node::shutdown)).await.map(drop)
 }
 
-fn standalone(dir: &Path) -> Config {
-    let members = [(1, MemberAddr { peer: free_addr(), client: String::new() })].into();
-    Config { members, default_timeout: SOON, shutdown_timeout: SOON, ..Config::standalone(dir) }
-}
-
 /// The kept handle stands for any task that ends a moment after the shutdown.
 #[tokio::test]
 async fn a_start_waits_until_a_stopped_member_has_closed_its_files() -> Result<(), Error> {
     let dir = tempfile::tempdir().unwrap();
-    let config = standalone(dir.path());
+    let config = embedded::alone(dir.path(), &free_addr());
     let stopped = Node::start(config.clone()).await?;
     stopped.put("key", "value").await?;
     stopped.shutdown().await?;
@@ -110,7 +105,8 @@ async fn a_start_waits_until_a_stopped_member_has_closed_its_files() -> Result<(
 #[tokio::test]
 async fn a_start_waits_neither_for_a_running_member_nor_for_other_data() -> Result<(), Error> {
     let dir = tempfile::tempdir().unwrap();
-    let config = Config { shutdown_timeout: NEVER, ..standalone(&dir.path().join("data")) };
+    let config =
+        Config { shutdown_timeout: NEVER, ..embedded::alone(&dir.path().join("data"), &free_addr()) };
     let start = || soon(Node::start_on(Arc::new(Disks), Env::real(), config.clone()));
 
     let first = start().await?;

@@ -7,12 +7,11 @@ use std::{
         fs::{PermissionsExt, chown},
         process::CommandExt,
     },
-    path::Path,
     process::Command,
     sync::Arc,
 };
 
-use quorate::{Config, MemberAddr};
+use quorate::Config;
 use quorate_client::env::Env;
 use quorate_node::{Disks, Node, PeerAccess, StartCause, StartError};
 
@@ -21,16 +20,12 @@ use crate::{
     support::{
         SOON,
         cli::{self, Running},
+        embedded::alone,
         eventually, needs, ports,
     },
 };
 
 const OTHER_USER: u32 = 10002;
-
-fn alone(dir: &Path, peer: &str) -> Config {
-    let members = [(1, MemberAddr { peer: peer.to_owned(), client: String::new() })].into();
-    Config { members, default_timeout: SOON, shutdown_timeout: SOON, ..Config::standalone(dir) }
-}
 
 async fn start_private(config: Config) -> Result<Node, StartError> {
     let node =

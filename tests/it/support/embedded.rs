@@ -1,9 +1,11 @@
 //! Starts members in the test's own process, with timeouts that a slow or busy machine does not reach.
 
-use std::{sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use futures::future::try_join_all;
-use quorate::{Client, ClientBuilder, Config, Error, LogStoreKind, Node, node::Disks, testing::Cluster};
+use quorate::{
+    Client, ClientBuilder, Config, Error, LogStoreKind, MemberAddr, Node, node::Disks, testing::Cluster,
+};
 use quorate_client::env::Env;
 
 use super::{NEVER, SOON};
@@ -18,6 +20,12 @@ pub async fn start_with(size: usize, mut configure: impl FnMut(&mut Config)) -> 
         configure(config);
     })
     .await
+}
+
+/// Configures the only member of a cluster.
+pub fn alone(dir: &Path, peer: &str) -> Config {
+    let members = [(1, MemberAddr { peer: peer.to_owned(), client: String::new() })].into();
+    Config { members, default_timeout: SOON, shutdown_timeout: SOON, ..Config::standalone(dir) }
 }
 
 pub fn client(cluster: &Cluster) -> Client {
