@@ -12,7 +12,7 @@ trap 'rm -rf "$work"' EXIT
 $CARGO rustc --locked --quiet --test embedding -- -C opt-level=2 -C no-prepopulate-passes -C codegen-units=1 \
     -C symbol-mangling-version=v0 --emit "llvm-ir=$work/program.ll"
 
-# The program and tokio's generic code take about 50,000 lines. The rest is room for other compilers.
+# The program and tokio's generic code take about 60,000 lines. The rest is room for other compilers.
 lines_max=70000
 awk '/^; / && !/^; Function Attrs/ { comment = $0 }
     /^define/ { start = NR; name = comment }

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::{contents::LOCK, error::DataError};
 use crate::start_error::{StartCause, StartError};
 
-/// The lock files that this process holds. A path would not do as the key, because it can come to name another file.
+/// The lock files that this process holds. The key is not a path, because a directory can be moved or replaced.
 static HOLDERS: Mutex<BTreeMap<Inode, Holder>> = Mutex::new(BTreeMap::new());
 
 /// The device and the number of a file.
@@ -49,7 +49,7 @@ impl DirLock {
         let file = file.map_err(|error| fail("write to data directory", error))?;
         let inode = file.metadata().map(inode).map_err(|error| fail("lock data directory", error))?;
 
-        // Under the mutex, the file is locked by this process exactly if it has an entry.
+        // Lock the file and record that in one step, or a simultaneous start could blame another process.
         let mut holders = HOLDERS.lock();
         let file = FileLock::new(file).map_err(|error| match error {
             TryLockError::WouldBlock => in_use(dir, holders.contains_key(&inode)),

@@ -116,7 +116,7 @@ impl Node {
                 StartCause::Settings.of(blame_setting(sandbox::explain_tls(why, config.peer_tls())))
             })?;
 
-            // If the program has kept a handle to that member, the lock stays taken, and the error below says so.
+            // A stopped member may still hold the directory. If this wait runs out, `DataDir::open` reports that.
             let released = timeout(config.shutdown_timeout, await_stopped_holder(&config.data_dir));
             link.abandoned.run_until_cancelled(released).await;
 
