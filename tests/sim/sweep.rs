@@ -68,7 +68,7 @@ const CELLS: [&str; 49] = [
     "register read ok",
 ];
 
-const FAULTS: [&str; 26] = [
+const FAULTS: [&str; 27] = [
     "isolated",
     "pair",
     "one-way",
@@ -86,6 +86,7 @@ const FAULTS: [&str; 26] = [
     "restart",
     "drifting",
     "suspended",
+    "paused",
     "transfer",
     "swapped",
     "failing-log",

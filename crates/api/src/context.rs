@@ -7,7 +7,7 @@ use futures::{Stream, StreamExt, stream};
 use http::{HeaderMap, HeaderName};
 use quorate_audit::AuditedCall;
 use quorate_common::{
-    env::random,
+    env::{pausable, random},
     pb::{
         convert,
         metadata::{REQUEST_ID, REQUEST_ID_BYTES_MAX, is_printable_id},
@@ -348,7 +348,8 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     let (sender, receiver) = mpsc::channel(1);
-    let task = AbortOnDropHandle::new(tokio::spawn(trace::within(trace::current(), produce(sender))));
+    let producer = trace::within(trace::current(), produce(sender));
+    let task = AbortOnDropHandle::new(tokio::spawn(pausable(producer)));
     stream::unfold(Some((receiver, task)), |state| async {
         let (mut receiver, task) = state?;
         if let Some(message) = receiver.recv().await {

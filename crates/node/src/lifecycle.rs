@@ -14,6 +14,7 @@ use std::{
 
 use futures::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
+use quorate_common::env::pausable;
 use quorate_telemetry::error;
 use quorate_types::error::panic_text;
 use tokio::sync::watch;
@@ -164,13 +165,13 @@ impl Lifecycle {
         task: impl Future<Output = Option<String>> + Send + 'static,
     ) {
         let lifecycle = self.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn(pausable(async move {
             let ended = AssertUnwindSafe(task).catch_unwind().await;
             let reason = ended.unwrap_or_else(|panic| Some(format!("panicked: {}", panic_text(&*panic))));
             if let Some(reason) = reason {
                 lifecycle.fail(&format!("background task {name}: {reason}"));
             }
-        });
+        }));
     }
 
     /// Returns a token that is cancelled when the member stops.

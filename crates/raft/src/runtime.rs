@@ -18,7 +18,7 @@ use futures::{FutureExt, future::BoxFuture};
 use openraft::OptionalSend;
 use openraft_rt::{AsyncRuntime, Instant as _};
 use openraft_rt_tokio::TokioRuntime;
-use quorate_common::env::{blocking, random, skewed, to_machine_time};
+use quorate_common::env::{blocking, pausable, random, skewed, to_machine_time};
 use quorate_types::error::panic_text;
 use rand::{TryRng, rand_core::utils};
 use tokio::{task_local, time::Instant};
@@ -124,6 +124,7 @@ impl Sub<RaftInstant> for RaftInstant {
 
 /// Spawns a task that inherits the panic handler. The box lets all tasks share one copy of this code.
 fn spawn_reporting<T: Send + 'static>(task: BoxFuture<'static, T>) -> tokio::task::JoinHandle<T> {
+    let task = pausable(task);
     let Ok(on_panic) = ON_PANIC.try_with(Arc::clone) else { return TokioRuntime::spawn(task) };
     TokioRuntime::spawn(ON_PANIC.scope(on_panic.clone(), async move {
         AssertUnwindSafe(task).catch_unwind().await.unwrap_or_else(|panic| {

@@ -12,7 +12,7 @@ use std::{
 
 use h2::{RecvStream, server::SendResponse};
 use http::{Request, Response};
-use quorate_common::env::BoxIo;
+use quorate_common::env::{BoxIo, pausable};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
     task::yield_now,
@@ -194,7 +194,7 @@ fn begin<S>(
     let bytes_max = settings.message_bytes_max;
     let mut request = request.map(|stream| Body::new(RequestBody::new(stream, memory.clone(), bytes_max)));
     request.extensions_mut().insert(memory.clone());
-    tokio::spawn(answer(service.call(request), reply, memory));
+    tokio::spawn(pausable(answer(service.call(request), reply, memory)));
 }
 
 /// Counts the bytes that are received and sent.

@@ -46,7 +46,10 @@ use std::{any::Any, convert::Infallible, io, net::IpAddr, pin::pin, sync::Arc, t
 
 use futures::{Stream, StreamExt};
 use http::{Request, Response};
-use quorate_common::{env::BoxIo, log_limit::LogLimit};
+use quorate_common::{
+    env::{BoxIo, pausable},
+    log_limit::LogLimit,
+};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     task::JoinSet,
@@ -145,7 +148,7 @@ async fn accept<IO, F>(
         let failure = match accepted {
             Some(Ok(io)) => match serve(io) {
                 Some(connection) => {
-                    serving.spawn(connection);
+                    serving.spawn(pausable(connection));
                     continue;
                 }
                 None => "limits.connections_max is reached, and too many more are connecting".to_owned(),

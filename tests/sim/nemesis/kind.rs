@@ -43,6 +43,10 @@ pub enum Kind {
     /// The member's machine is suspended. Its messages are delayed, and its clock jumps forward when it
     /// resumes.
     Suspended { id: u64 },
+    /// The member's process does not run, but its clocks do.
+    Paused { id: u64 },
+    /// All members are paused together, as on a laptop.
+    AllPaused,
     /// The member's clock jumps, and then stops or runs at any rate, beyond the allowed drift.
     Wild { id: u64, rate: f64, jump: Duration },
     /// Two members restart with each other's addresses. Their names are wrong until the fault ends.
@@ -66,12 +70,13 @@ impl Kind {
         }
     }
 
-    /// The affected member and part, or `None` for network faults and leadership transfers.
+    /// The affected member and part, or `None` for a fault that has no single member.
     pub fn part(&self) -> Option<(u64, Part)> {
         match self {
             Kind::Stalled { id, .. }
             | Kind::Hung { id }
             | Kind::Starved { id }
+            | Kind::Paused { id }
             | Kind::Down { id }
             | Kind::Restarting { id }
             | Kind::Failing { id, .. }
@@ -83,6 +88,18 @@ impl Kind {
                 Some((*id, Part::Clock))
             }
             Kind::Cut { .. } | Kind::Held { .. } | Kind::Delayed { .. } | Kind::Loss | Kind::Transfer => None,
+            Kind::AllPaused => None,
+        }
+    }
+
+    /// Whether the two faults would undo each other.
+    pub fn conflicts_with(&self, other: &Kind) -> bool {
+        match (self, other) {
+            (Kind::AllPaused, Kind::AllPaused) => true,
+            (Kind::AllPaused, kind) | (kind, Kind::AllPaused) => {
+                matches!(kind.part(), Some((_, Part::Power)))
+            }
+            _ => self.part().is_some() && self.part() == other.part(),
         }
     }
 
@@ -106,6 +123,8 @@ impl Kind {
             Kind::Lying { .. } => "lying",
             Kind::Drifting { .. } => "drifting",
             Kind::Suspended { .. } => "suspended",
+            Kind::Paused { .. } => "paused",
+            Kind::AllPaused => "all-paused",
             Kind::Wild { .. } => "wild-clock",
             Kind::Swapped { .. } => "swapped",
             Kind::Transfer => "transfer",
@@ -128,7 +147,9 @@ pub fn draw(rng: &mut SmallRng, names: &[String], clocks: bool) -> Kind {
                 .choose(rng)
                 .unwrap_or(&Flip::Engine),
         },
-        20..22 => Kind::Suspended { id },
+        20 => Kind::Suspended { id },
+        21 if rng.random_bool(0.25) => Kind::AllPaused,
+        21 => Kind::Paused { id },
         22 | 23 if !clocks => {
             let rates = [0.0, 0.3, 0.9, 1.2, 3.0];
             Kind::Wild { id, rate: *rates.choose(rng).unwrap_or(&0.0), jump: ms(rng.random_range(0..4000)) }

@@ -224,7 +224,7 @@ impl Nemesis {
         {
             return false;
         }
-        kind.part().is_none_or(|part| self.active.iter().all(|fault| fault.kind.part() != Some(part)))
+        !self.active.iter().any(|fault| fault.kind.conflicts_with(kind))
     }
 
     /// Applies a new fault. Its effects on the network are applied separately.
@@ -242,6 +242,8 @@ impl Nemesis {
                 clock.set_rate(*rate, now);
             }
             Kind::Suspended { id } => self.world.member(*id).clock.suspend(now),
+            Kind::Paused { id } => self.world.member(*id).pause(),
+            Kind::AllPaused => self.world.members.iter().for_each(|member| member.pause()),
             Kind::Failing { id, what } => self.world.member(*id).disk.fail_writes(*what),
             Kind::Full { id, hard } => self.world.member(*id).disk.fill_up(*hard),
             Kind::Flipped { id, what } => self.flip(sim, *id, *what),
@@ -309,6 +311,8 @@ impl Nemesis {
                 self.world.member(id).clock.set_rate(1.0, now);
             }
             Kind::Suspended { id } => self.world.member(id).clock.resume(now),
+            Kind::Paused { id } => self.world.member(id).resume(),
+            Kind::AllPaused => self.world.members.iter().for_each(|member| member.resume()),
             Kind::Down { id }
             | Kind::Restarting { id }
             | Kind::Flipped { id, .. }

@@ -11,9 +11,12 @@ use futures::{
     stream::{self, FuturesUnordered},
 };
 use quorate_client::api::LeaseApi;
-use quorate_common::pb::{
-    convert,
-    v1::{self, lease_server::Lease, session_server::Session},
+use quorate_common::{
+    env::pausable,
+    pb::{
+        convert,
+        v1::{self, lease_server::Lease, session_server::Session},
+    },
 };
 use quorate_node::Renewal;
 use quorate_types::{Error, SESSION_RESPONSES_MAX};
@@ -135,7 +138,7 @@ where
     F: Future<Output = Resp> + Send + 'static,
 {
     let respond = move |request: Result<Req, Status>| {
-        let task = request.map(|request| AbortOnDropHandle::new(tokio::spawn(handle(request))));
+        let task = request.map(|request| AbortOnDropHandle::new(tokio::spawn(pausable(handle(request)))));
         let panicked = |panic: JoinError| convert::to_status(&Error::Stopped(panic.to_string()), "");
         async move { task?.await.map_err(panicked) }
     };

@@ -10,6 +10,7 @@ mod handshake;
 mod listen;
 mod lookups;
 mod net;
+mod pause;
 mod simulation;
 mod skew;
 mod slow_disk;
@@ -25,6 +26,8 @@ pub use self::listen::{BACKLOG, bind_any};
 #[doc(hidden)]
 pub use self::net::connect_within;
 pub use self::net::{BoxIo, CONNECT_TIMEOUT, Incoming, Listener, Net, Tcp};
+#[doc(hidden)]
+pub use self::pause::{pausable, pause, resume};
 pub use self::simulation::{is_simulated, random, simulate};
 pub use self::skew::{CLOCK_VARIABLE, follow_clock_file, skewed, to_machine_time};
 #[doc(hidden)]

@@ -14,7 +14,7 @@ use std::{
 };
 
 use quorate::{Config, Node, config::MemberAddr, server};
-use quorate_client::env::{Env, Net};
+use quorate_client::env::{self, Env, Net, pausable};
 use quorate_store::log::RaftLog;
 use quorate_types::{CallOptions, Error, LogId, MemberChange, MemberRole};
 use tokio::{runtime::Handle, sync::Notify, task::JoinHandle};
@@ -167,6 +167,19 @@ impl Member {
     /// Asks the member to shut down.
     pub fn leave(&self) {
         self.state().leave.notify_one();
+    }
+
+    /// Stops the member's process, as SIGSTOP does. Its clocks keep running. A crash ends the pause.
+    pub fn pause(&self) {
+        if let Some(runtime) = &self.state().runtime {
+            env::pause(runtime.id());
+        }
+    }
+
+    pub fn resume(&self) {
+        if let Some(runtime) = &self.state().runtime {
+            env::resume(runtime.id());
+        }
     }
 
     /// Asks the member to transfer leadership, if it is the leader.
@@ -341,7 +354,7 @@ impl Member {
     /// The member's clock, its network to the other members, and random numbers.
     fn env(&self) -> Env {
         let net = SimNet::limited_to(self.layout.bandwidth);
-        Env::new(self.clock.clone(), Arc::new(net), Arc::new(quorate_client::env::random))
+        Env::new(self.clock.clone(), Arc::new(net), Arc::new(env::random))
     }
 
     fn timings(&self) -> Config {
@@ -437,9 +450,9 @@ pub async fn host(member: Arc<Member>) -> turmoil::Result {
         state.runtime = Some(Handle::current());
     }
     lease_model::follow(&member, &node);
-    let observing = tokio::spawn(observe(member.clone(), node.clone()));
-    tokio::spawn(transfer(member.clone(), node.clone()));
-    tokio::spawn(change_members(member.clone(), node.clone()));
+    let observing = tokio::spawn(pausable(observe(member.clone(), node.clone())));
+    tokio::spawn(pausable(transfer(member.clone(), node.clone())));
+    tokio::spawn(pausable(change_members(member.clone(), node.clone())));
     serve(&world, &member, &node, &leave).await?;
     observing.abort();
     member.state().node = None;
