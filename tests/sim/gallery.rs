@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// All known bugs.
-const ALL: [Mutant; 65] = [
+const ALL: [Mutant; 66] = [
     Mutant::LeaderRestored,
     Mutant::VoteUnguarded,
     Mutant::ApplyBeforeDurable,
@@ -85,6 +85,7 @@ const ALL: [Mutant; 65] = [
     Mutant::SilenceIsEmpty,
     Mutant::LossHidden,
     Mutant::ClaimUnchecked,
+    Mutant::ResumedLeaderEvicts,
 ];
 
 /// Number of seeds for each scenario.

@@ -16,7 +16,7 @@ use std::{
 use crate::{nemesis::WIPE, world::DURING};
 
 /// Events that a large sweep must cover, in addition to every fault.
-const CELLS: [&str; 49] = [
+const CELLS: [&str; 50] = [
     "lease ok",
     "put ok",
     "put unknown",
@@ -60,6 +60,7 @@ const CELLS: [&str; 49] = [
     "members changed",
     "member removed",
     "member moved",
+    "waiter of a silent member withdrawn",
     "transfer ok",
     "transfer failed",
     "register write ok",

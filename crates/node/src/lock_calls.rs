@@ -9,15 +9,18 @@
 //! | a call that is waiting when its member shuts down | its member, before it stops |
 //! | a waiting call that its member does not know, for example after a restart | its member |
 //! | a waiting call whose member is silent | the leader |
+//!
+//! Only a leader can tell that a member is silent, so that withdrawal is never forwarded to its successor.
 
 use std::{collections::BTreeSet, convert::Infallible, mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use quorate_store::state::{Claimant, LockCall, Operation, Outcome, StateReader};
+use quorate_raft::peers::Peers;
+use quorate_store::state::{Applied, Claimant, LockCall, Operation, Outcome, StateReader};
 use quorate_telemetry::debug;
-use quorate_types::{Error, NodeId};
+use quorate_types::{Error, NodeId, mutant::Mutant};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, timeout_at},
@@ -48,6 +51,7 @@ pub struct LockCalls {
     base: Arc<Base>,
     leadership: Arc<LeaderTracker>,
     writes: Arc<Writes>,
+    peers: Arc<Peers>,
     state: StateReader,
     known: KnownCalls,
 }
@@ -64,6 +68,7 @@ impl LockCalls {
             base: handles.base.clone(),
             leadership: leadership.clone(),
             writes: writes.clone(),
+            peers: handles.peers.clone(),
             state: handles.state.clone(),
             known: KnownCalls::default(),
         });
@@ -90,7 +95,7 @@ impl KnownCalls {
 
 /// Withdraws the claims that no call needs. Runs until the member stops.
 async fn withdraw_unneeded(lock_calls: Arc<LockCalls>, mut ticker: Ticker) -> Infallible {
-    let (mut led_term, mut led_since, mut searched) = (None, Instant::now(), Instant::now());
+    let mut searched = Instant::now();
     let mut has_waiters = true;
     loop {
         let is_tick = tokio::select! {
@@ -98,28 +103,22 @@ async fn withdraw_unneeded(lock_calls: Arc<LockCalls>, mut ticker: Ticker) -> In
             () = lock_calls.known.has_failed.notified() => false,
             () = ticker.next_or_sooner(POLL_INTERVAL, has_waiters) => true,
         };
-        let term = lock_calls.leadership.leading_term();
-        if term != led_term {
-            (led_term, led_since) = (term, Instant::now());
-        }
         let mut failed = mem::take(&mut *lock_calls.known.failed.lock());
+
         // Searching the state takes longer, so a stream of failed calls does not trigger it each time.
         if is_tick || searched.elapsed() >= POLL_INTERVAL {
             let waiting = lock_calls.state.waiting_calls();
-            (searched, has_waiters) = (Instant::now(), !waiting.is_empty());
-            failed.extend(lock_calls.orphaned_calls(waiting, term.map(|_| led_since.elapsed())));
+            searched = Instant::now();
+            has_waiters = !waiting.is_empty();
+
+            let own_id = lock_calls.base.config.id;
+            let (own, of_others): (Vec<_>, Vec<_>) =
+                waiting.into_iter().partition(|call| call.claimant.member == own_id);
+            failed.extend(own.into_iter().filter(|call| !lock_calls.is_running(call)));
+            lock_calls.withdraw_from_gone_members(of_others).await;
         }
-        for (index, calls) in failed.chunks(WITHDRAWALS_MAX).enumerate() {
-            if let Err(error) = lock_calls.withdraw(calls.to_vec()).await {
-                debug!(%error, "cannot take failed calls out of the queues of their locks");
-                // The waiting calls are found again in the state.
-                let rest = failed.split_off(index * WITHDRAWALS_MAX);
-                let granted: Vec<_> = rest.into_iter().filter(|call| call.claimant.is_granted).collect();
-                lock_calls.known.add_failed(&granted);
-                sleep(POLL_INTERVAL).await;
-                break;
-            }
-        }
+
+        lock_calls.withdraw_failed(failed).await;
     }
 }
 
@@ -151,26 +150,68 @@ impl LockCalls {
         let _ = timeout_at(until.min(Instant::now() + SHUTDOWN_WAIT), join_all(withdrawals)).await;
     }
 
-    /// Returns the waiting calls that have ended on this member. A member that has been the leader for `led_for`
-    /// also returns those of silent members.
-    fn orphaned_calls(&self, mut calls: Vec<LockCall>, led_for: Option<Duration>) -> Vec<LockCall> {
-        let silence_max = self.leadership.timeouts().member_gone();
-        let is_silent = |member: NodeId| {
-            led_for.is_some_and(|led_for| led_for >= silence_max)
-                && !self.leadership.has_answered(member, silence_max)
-        };
-        calls.retain(|LockCall { claimant, .. }| match claimant.member == self.base.config.id {
-            true => !self.known.running.lock().contains(&claimant.number),
-            false => is_silent(claimant.member),
-        });
-        calls
-    }
-
+    /// Withdraws calls of this member, through whichever member leads.
     pub async fn withdraw(&self, calls: Vec<LockCall>) -> Result<(), Error> {
         let call = self.base.begin_internal(TIMEOUT);
-        match self.writes.propose(call.command(Operation::Withdraw(calls)), &call).await?.outcome {
-            Outcome::Refused(refusal) => Err(refusal.into()),
-            _ => Ok(()),
+        let command = call.command(Operation::Withdraw(calls));
+        accepted(self.writes.propose(command, &call).await?)
+    }
+
+    fn is_running(&self, call: &LockCall) -> bool {
+        self.known.running.lock().contains(&call.claimant.number)
+    }
+
+    /// Withdraws calls that have ended on this member. After a failure, it keeps the rest for the next attempt.
+    async fn withdraw_failed(&self, mut failed: Vec<LockCall>) {
+        for (index, calls) in failed.chunks(WITHDRAWALS_MAX).enumerate() {
+            let Err(error) = self.withdraw(calls.to_vec()).await else { continue };
+            debug!(%error, "cannot take failed calls out of the queues of their locks");
+
+            // The waiting calls are found again in the state.
+            let mut rest = failed.split_off(index * WITHDRAWALS_MAX);
+            rest.retain(|call| call.claimant.is_granted);
+            self.known.add_failed(&rest);
+            return sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Withdraws those `waiting` calls whose member is gone, if this member is the leader. After a failure, the next
+    /// search judges the rest again.
+    async fn withdraw_from_gone_members(&self, mut waiting: Vec<LockCall>) {
+        if !self.leadership.leads() {
+            return;
+        }
+
+        waiting.retain(|call| self.is_gone(call.claimant.member));
+        for calls in waiting.chunks(WITHDRAWALS_MAX) {
+            if let Err(error) = self.withdraw_as_leader(calls.to_vec()).await {
+                return debug!(%error, "cannot take the calls of a silent member out of their queues");
+            }
+        }
+    }
+
+    fn is_gone(&self, member: NodeId) -> bool {
+        let silence_max = self.peers.timeouts().member_gone();
+        if Mutant::ResumedLeaderEvicts.is_on() {
+            return !self.leadership.has_answered(member, silence_max);
+        }
+        self.peers.silence_of(member) >= silence_max
+    }
+
+    async fn withdraw_as_leader(&self, calls: Vec<LockCall>) -> Result<(), Error> {
+        if Mutant::ResumedLeaderEvicts.is_on() {
+            return self.withdraw(calls).await;
+        }
+
+        let call = self.base.begin_internal(TIMEOUT);
+        let command = call.command(Operation::Withdraw(calls));
+        accepted(self.writes.propose_internal(command, &call).await?)
+    }
+}
+
+fn accepted(applied: Applied) -> Result<(), Error> {
+    match applied.outcome {
+        Outcome::Refused(refusal) => Err(refusal.into()),
+        _ => Ok(()),
     }
 }

@@ -153,6 +153,8 @@ pub enum Mutant {
     LossHidden,
     /// A process replaces the member whose address it claims, although that member still answers there.
     ClaimUnchecked,
+    /// A leader that wakes from a pause finds all other members silent, and has its successor withdraw their waiters.
+    ResumedLeaderEvicts,
 }
 
 impl Mutant {

@@ -92,6 +92,22 @@ impl Kind {
         }
     }
 
+    /// Whether the fault can keep a member from answering a leader that hears from a quorum.
+    pub fn can_silence(&self, id: u64) -> bool {
+        let host = format!("n{id}");
+        match self {
+            // These cuts have one victim, which is an end of every link.
+            Kind::Cut { name: "isolated" | "mute" | "deaf", links } => {
+                links.iter().all(|(from, to)| host == *from || host == *to)
+            }
+            Kind::Cut { links, .. } => links.iter().any(|(from, to)| host == *from || host == *to),
+            Kind::Held { a, b } | Kind::Delayed { a, b, .. } => host == *a || host == *b,
+            Kind::Swapped { id: one, other } => id == *one || id == *other,
+            Kind::Loss => true,
+            kind => kind.part().is_some_and(|(member, _)| member == id),
+        }
+    }
+
     /// Whether the two faults would undo each other.
     pub fn conflicts_with(&self, other: &Kind) -> bool {
         match (self, other) {

@@ -196,6 +196,9 @@ impl Nemesis {
     fn activate(&mut self, sim: &mut Sim<'_>, kind: Kind, lasts: Duration) {
         self.note(sim, &format!("{kind:?} for {lasts:?}"));
         self.inject(sim, &kind, lasts);
+        for member in self.world.members.iter().filter(|member| kind.can_silence(member.id)) {
+            member.silence_until(sim.elapsed() + lasts);
+        }
         self.active.push(Fault { kind, ends: sim.elapsed() + lasts });
         self.set_delays(sim);
         self.publish_faults();

@@ -2,16 +2,16 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_client::Client;
+use quorate_client::{Client, recipes::lock};
 use quorate_lab::torture::locker::{LockApi, Locker};
-use quorate_types::{Error, Held, LeaseId, mutant::Mutant};
+use quorate_types::{CallOptions, Error, Held, LeaseId, mutant::Mutant};
 use tokio::time::{sleep, timeout};
 
 use super::{
     Scenario, Stage,
     locks::{client, report_error, session},
 };
-use crate::world::{Loss, client_addr, ms};
+use crate::world::{Loss, SimNet, client_addr, ms};
 
 /// The APIs in which a member waits on behalf of the client.
 const SERVICES: [LockApi; 2] = [LockApi::Service, LockApi::Etcd];
@@ -23,6 +23,9 @@ const MOMENT: Duration = Duration::from_millis(300);
 const CLEAN_UP: Duration = Duration::from_secs(2);
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Longer than a leader waits for a silent member, with any of the simulated timings.
+const LONG_SILENCE: Duration = Duration::from_secs(10);
 
 pub fn scenarios() -> Vec<Scenario> {
     vec![
@@ -37,6 +40,20 @@ pub fn scenarios() -> Vec<Scenario> {
         Scenario::new("a_waiter_whose_member_shuts_down", 3, |s| {
             Box::pin(async move { report_error(&s, shutdowns(&s).await) })
         }),
+        Scenario::new("waiters_while_the_leader_is_paused", 3, |s| {
+            Box::pin(async move { report_error(&s, queue_during(&s, Outage::LeaderPaused).await) })
+        })
+        .with_real_keepalive()
+        .catches(Mutant::ResumedLeaderEvicts, "order of waiters: "),
+        Scenario::new("waiters_while_all_members_are_paused", 3, |s| {
+            Box::pin(async move { report_error(&s, queue_during(&s, Outage::AllPaused).await) })
+        })
+        .with_real_keepalive()
+        .catches(Mutant::ResumedLeaderEvicts, "order of waiters: "),
+        Scenario::new("waiters_while_a_follower_is_paused", 3, |s| {
+            Box::pin(async move { report_error(&s, queue_during(&s, Outage::FollowerPaused).await) })
+        })
+        .with_real_keepalive(),
     ]
 }
 
@@ -157,4 +174,55 @@ async fn shutdown(stage: &Stage, client: &Client, api: LockApi, id: u64) -> Resu
         stage.world().trace.violation(format!("locks: a call that failed holds {name}"));
     }
     Ok(())
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Outage {
+    LeaderPaused,
+    FollowerPaused,
+    AllPaused,
+}
+
+/// Clients wait at both followers, through each service. After the outage, only those at a paused follower may have
+/// left the queue, and they must have.
+async fn queue_during(stage: &Stage, outage: Outage) -> Result<(), Error> {
+    let (client, name) = (client(stage).await, "queue");
+    let leader = stage.leader(None).await;
+    let followers = stage.others(leader);
+    Contender::new(stage, &client, LockApi::Service, name).await?.acquire(leader, TIMEOUT).await?;
+
+    let mut expected = waiting_order(&client, name).await?;
+    for api in SERVICES {
+        for id in followers.clone() {
+            let locker = Locker::new(client.clone(), Arc::new(SimNet::without_pings()), api, name);
+            let waiter = Contender { locker, lease: session(&client).await? };
+            if outage != Outage::FollowerPaused || id != followers[0] {
+                expected.push(waiter.lease);
+            }
+            tokio::spawn(async move { waiter.acquire(id, 3 * LONG_SILENCE).await });
+            sleep(MOMENT).await;
+        }
+    }
+
+    let paused = match outage {
+        Outage::LeaderPaused => vec![leader],
+        Outage::FollowerPaused => vec![followers[0]],
+        Outage::AllPaused => vec![1, 2, 3],
+    };
+    paused.iter().for_each(|id| stage.member(*id).pause());
+    sleep(LONG_SILENCE).await;
+    paused.iter().for_each(|id| stage.member(*id).resume());
+    sleep(TIMEOUT).await;
+
+    let found = waiting_order(&client, name).await?;
+    if found != expected {
+        stage.world().trace.violation(format!("order of waiters: {found:?} instead of {expected:?}"));
+    }
+    Ok(())
+}
+
+/// Returns the leases in a lock's queue, beginning with the holder's.
+async fn waiting_order(client: &Client, name: &'static str) -> Result<Vec<LeaseId>, Error> {
+    let queue = lock::inspect(client, &name.into(), CallOptions::default()).await?;
+    Ok(queue.entries.iter().map(|entry| entry.kv.lease).collect())
 }

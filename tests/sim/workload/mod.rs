@@ -9,6 +9,7 @@ mod leases;
 mod locks;
 pub mod progress;
 mod registers;
+mod waiters;
 mod watches;
 
 use std::{
@@ -131,6 +132,10 @@ pub async fn run(clients: Arc<Clients>) -> turmoil::Result {
     }
     for number in (1..=LOCK_CLIENTS).filter(|_| locks) {
         workers.push(tokio::spawn(locks::work(clients.clone(), number)));
+    }
+    // A removed member loses its waiters without any fault.
+    if locks && !clients.world.grows() {
+        workers.push(tokio::spawn(waiters::work(clients.clone())));
     }
     for number in (1..=REGISTER_CLIENTS).filter(|_| registers) {
         workers.push(tokio::spawn(registers::work(clients.clone(), number)));

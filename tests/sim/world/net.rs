@@ -30,12 +30,19 @@ pub fn swap_names(members: Option<(u64, u64)>) {
 pub struct SimNet {
     /// Limits what the connections of this network receive.
     bandwidth: Option<Arc<Bandwidth>>,
+    /// Replaces the keepalive interval that all other hosts use.
+    keepalive: Option<Duration>,
 }
 
 impl SimNet {
     /// Creates one host's network, which receives at most `bytes_per_second` from each other host.
     pub fn limited_to(bytes_per_second: Option<u64>) -> SimNet {
-        SimNet { bandwidth: bytes_per_second.map(Bandwidth::new) }
+        SimNet { bandwidth: bytes_per_second.map(Bandwidth::new), keepalive: None }
+    }
+
+    /// Creates the network of a client that never pings, like stock gRPC. It keeps its connection to a paused member.
+    pub fn without_pings() -> SimNet {
+        SimNet { bandwidth: None, keepalive: Some(Duration::from_secs(3600)) }
     }
 
     fn wrap(&self, stream: TcpStream) -> BoxIo {
@@ -78,6 +85,6 @@ impl Net for SimNet {
     /// turmoil does not retransmit. A connection with a lost segment hangs until a keep-alive
     /// detects it. The interval is just above the longest lasting round trip.
     fn keepalive(&self) -> Duration {
-        KEEPALIVE.get().unwrap_or(Duration::from_millis(400))
+        self.keepalive.or(KEEPALIVE.get()).unwrap_or(Duration::from_millis(400))
     }
 }

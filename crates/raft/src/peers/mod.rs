@@ -13,6 +13,7 @@ mod tests;
 
 use std::{
     collections::BTreeMap,
+    ops::Range,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
@@ -120,6 +121,9 @@ struct Table {
     /// When answers resumed after the last long gap, which is about when this member became the leader.
     answers_since: Instant,
     last_answer: Instant,
+    /// The latest period in which this member has led, heard from a quorum, and run without a pause. It ends at the
+    /// last health examination.
+    listening: Range<Instant>,
 }
 
 impl Table {
@@ -132,7 +136,13 @@ impl Peers {
     pub fn new(config: &Config) -> Peers {
         let (now, own_limit) =
             (Instant::now(), IndexLimit { bytes: config.index_bytes_max, member: config.id });
-        let table = Table { rows: BTreeMap::new(), voters: Vec::new(), answers_since: now, last_answer: now };
+        let table = Table {
+            rows: BTreeMap::new(),
+            voters: Vec::new(),
+            answers_since: now,
+            last_answer: now,
+            listening: now..now,
+        };
         let summary = Summary {
             timeouts: Timeouts::new(config),
             round_trip_to_quorum: Duration::ZERO,
@@ -224,6 +234,15 @@ impl Peers {
         self.table.lock().row(peer)
     }
 
+    /// How long a peer has been silent while this member led, ran and heard from a quorum. At any other time, the
+    /// silence may be this member's own fault.
+    pub fn silence_of(&self, peer: NodeId) -> Duration {
+        let table = self.table.lock();
+        let Range { start, end } = table.listening;
+        let since = table.row(peer).answered.map_or(start, |answered| answered.max(start));
+        end.saturating_duration_since(since)
+    }
+
     pub fn summary(&self) -> Summary {
         *self.summary.read()
     }
@@ -277,6 +296,13 @@ impl Peers {
             row.unheard = if is_led { row.unheard + timeouts.examination() } else { Duration::ZERO };
         }
         let of_quorum = longest_in_quorum(led, |id| Some(table.row(*id).unheard));
+
+        let now = Instant::now();
+        let hears_quorum = of_quorum.is_some_and(|unheard| unheard < timeouts.give_up());
+        let was_paused = now - table.listening.end >= timeouts.give_up();
+        let since = if hears_quorum && !was_paused { table.listening.start } else { now };
+        table.listening = since..now;
+
         let deaf_for = of_quorum.and_then(|time| time.checked_sub(timeouts.report_age_max()));
         let phase = deaf_for.map(|time| time.as_millis() / timeouts.silent_for().as_millis());
         self.is_silent.store(phase.is_some_and(|phase| phase % 2 == 0), Relaxed);

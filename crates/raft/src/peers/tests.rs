@@ -87,6 +87,39 @@ async fn a_leader_that_hears_no_quorum_is_silent_for_half_of_the_time() {
     assert_eq!(changes, [700, 2450, 4200, 5025]);
 }
 
+/// Examines the leader of three members for `time`, while the members in `answering` answer it.
+async fn lead_for(peers: &Peers, time: Duration, answering: &[NodeId]) {
+    let step = peers.timeouts().examination();
+    for _ in 0..time.as_millis() / step.as_millis() {
+        tokio::time::advance(step).await;
+        for peer in answering {
+            peers.record(*peer, Observation::Answered(None, None));
+        }
+        peers.count_silence(&voters());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn silence_counts_only_while_the_leader_runs_and_hears_a_quorum() {
+    let (peers, second) = (three_members(), Duration::from_secs(1));
+    lead_for(&peers, second, &[2, 3]).await;
+    lead_for(&peers, second * 4, &[2]).await;
+    assert_eq!([2, 3].map(|peer| peers.silence_of(peer)), [Duration::ZERO, second * 4]);
+
+    lead_for(&peers, second, &[2, 3]).await;
+    tokio::time::advance(second * 60).await;
+    assert_eq!(peers.silence_of(3), Duration::ZERO, "the leader has just woken from a pause");
+    lead_for(&peers, second, &[2]).await;
+    assert!(peers.silence_of(3) <= second, "the pause does not count later either");
+
+    lead_for(&peers, second * 60, &[]).await;
+    lead_for(&peers, second, &[2]).await;
+    assert!(peers.silence_of(3) <= second, "the leader itself was cut off");
+
+    peers.count_silence(&Vec::new());
+    assert_eq!(peers.silence_of(3), Duration::ZERO, "a follower judges no member");
+}
+
 fn probed(round_trip_ms: u64, index_bytes_max: u64) -> Observation {
     let round_trip = Duration::from_millis(round_trip_ms);
     Observation::Probed(Some(Probe { round_trip, index_bytes_max, ..Probe::default() }))

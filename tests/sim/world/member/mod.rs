@@ -62,6 +62,8 @@ struct State {
     incarnation: u32,
     /// Whether the member has a fault that lasts until the end of the run.
     is_broken_for_good: bool,
+    /// When the last fault ends that can keep the member from answering its leader.
+    silenced_until: Duration,
     node: Option<Node>,
     /// The runtime of the member's host.
     runtime: Option<Handle>,
@@ -206,6 +208,16 @@ impl Member {
 
     pub fn is_broken_for_good(&self) -> bool {
         self.state().is_broken_for_good
+    }
+
+    /// Records that a fault can keep the member from answering its leader until `end`.
+    pub fn silence_until(&self, end: Duration) {
+        let mut state = self.state();
+        state.silenced_until = state.silenced_until.max(end);
+    }
+
+    pub fn silenced_until(&self) -> Duration {
+        self.state().silenced_until
     }
 
     /// Gives the member a new peer address on every subsequent start.
