@@ -3,7 +3,7 @@
 //! Several rules take `fails_over`, which says whether the caller moves to another member when one stops. A client
 //! does, and an embedded node does not.
 
-use crate::Error;
+use crate::{Error, phrases};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Class {
@@ -66,12 +66,26 @@ impl Error {
         }
     }
 
-    /// Whether a retry of the same request is safe and might succeed.
+    /// Whether a retry of the same request is safe and might succeed. A timeout is not retryable, because the call has
+    /// used up the time that its caller allowed.
     pub fn retryable(&self) -> bool {
         matches!(
             self.class(),
             Class::Early | Class::Unqualified | Class::Unavailable | Class::Overloaded | Class::Stopping
         )
+    }
+
+    /// The field `retryable` of an error in gRPC or JSON. Its reader has tried only one member, so the field also
+    /// covers a timeout without effect, and a member that was removed.
+    ///
+    /// A wait for a lock that has timed out is not retryable. A loop that follows the field would otherwise wait forever.
+    #[doc(hidden)]
+    pub fn is_retryable_on_wire(&self) -> bool {
+        match self.class() {
+            Class::Lagging | Class::Removed => true,
+            Class::Unanswered => !self.maybe_committed() && !phrases::is_end_of_lock_wait(self),
+            _ => self.retryable(),
+        }
     }
 
     /// Whether the request got no definite response. It can be repeated if applying it twice does no harm.

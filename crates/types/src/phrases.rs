@@ -11,6 +11,9 @@ pub const NEEDS_TLS: &str = "this port accepts only TLS";
 /// The `waiting_for` of a [`late_arrival`].
 pub const REQUEST_TO_ARRIVE: &str = "the request to arrive";
 
+/// The `waiting_for` of a wait for a lock whose time is up.
+pub const THE_LOCK: &str = "the lock";
+
 const UNKNOWN_METADATA: &str = "unknown metadata ";
 
 /// Whether a connection was refused with [`NEEDS_TLS`].
@@ -26,6 +29,11 @@ pub fn late_arrival() -> Error {
 /// Whether the error is a [`late_arrival`].
 pub fn is_late_arrival(error: &Error) -> bool {
     matches!(error, Error::Deadline { waiting_for, .. } if waiting_for == REQUEST_TO_ARRIVE)
+}
+
+/// Whether the error ends a wait for [`THE_LOCK`].
+pub fn is_end_of_lock_wait(error: &Error) -> bool {
+    matches!(error, Error::Deadline { waiting_for, .. } if waiting_for == THE_LOCK)
 }
 
 /// Returns a client port's error for metadata that has no meaning there, such as that of a call between members.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use quorate_types::{
     Acquire, CallOptions, Delete, Error, Guard, Header, Held, KeyRange, Limit, LockKey, LockMode, LockState,
-    WriteAnswer, error::printable, mutant::Mutant,
+    WriteAnswer, error::printable, mutant::Mutant, phrases,
 };
 use tokio::task::coop::consume_budget;
 
@@ -43,7 +43,7 @@ use crate::{
 /// }
 /// # Ok(()) }
 /// ```
-pub const THE_LOCK: &str = "the lock";
+pub const THE_LOCK: &str = phrases::THE_LOCK;
 
 /// The maximum number of entries that [`inspect`] returns.
 const INSPECT_ENTRIES_MAX: usize = 10_000;

@@ -155,6 +155,19 @@ fn grpc_name(code: Code) -> &'static str {
 }
 
 #[test]
+fn a_timeout_is_retryable_on_the_wire_unless_it_may_have_written_or_ends_a_wait_for_a_lock() {
+    let is_retryable = |error: Error| quorate_common::pb::convert::error::detail(&error, "").retryable;
+
+    assert!(is_retryable(Error::deadline("a quorum to confirm the leader")));
+    assert!(is_retryable(Error::WaitTimeout { want: 9, have: 7 }));
+    assert!(is_retryable(Error::Removed(3)));
+
+    assert!(!is_retryable(Error::Deadline { waiting_for: "the write".into(), maybe_committed: true }));
+    assert!(!is_retryable(Error::UnknownOutcome("the leader has changed".into())));
+    assert!(!is_retryable(Error::deadline("the lock")));
+}
+
+#[test]
 fn a_round_trip_preserves_whether_an_error_is_retryable() {
     for (error, _) in error_table() {
         let status = convert::to_status(&error, "");

@@ -43,7 +43,8 @@ impl Reads {
             Level::Log => {
                 // The read must see everything before this marker.
                 let marker = call.command(Operation::Marker);
-                let index = Box::pin(self.writes.propose(marker, call)).await?.log_index;
+                let index =
+                    Box::pin(self.writes.propose(marker, call)).await.map_err(as_failed_read)?.log_index;
                 (level, Mechanism::LogEntry, Some(index))
             }
             Level::Lease | Level::LeaseOrIndex => {
@@ -231,5 +232,14 @@ impl Reads {
         span.set("quorate.level", proof.level_asked.name());
         span.set("quorate.waited_quorum_us", proof.waited.quorum.as_micros() as u64);
         span.set("quorate.waited_apply_us", proof.waited.apply.as_micros() as u64);
+    }
+}
+
+/// Converts the error of a `log` read's marker. The marker changes nothing, so it does not matter whether it was committed.
+fn as_failed_read(error: Error) -> Error {
+    match error {
+        Error::Deadline { .. } => Error::deadline("the read's marker to be committed"),
+        Error::UnknownOutcome(_) => Error::NoLeader,
+        error => error,
     }
 }

@@ -35,7 +35,7 @@ impl ErrorObject {
             reason: error.reason(),
             message: error.to_string(),
             maybe_committed: error.maybe_committed(),
-            retryable: error.retryable(),
+            retryable: error.is_retryable_on_wire(),
         }
     }
 

@@ -190,7 +190,7 @@ pub fn detail(error: &Error, request_id: &str) -> v1::ErrorDetail {
     let base = v1::ErrorDetail {
         reason: reason(error).into(),
         maybe_committed: error.maybe_committed(),
-        retryable: error.retryable(),
+        retryable: error.is_retryable_on_wire(),
         request_id: request_id.into(),
         ..Default::default()
     };
