@@ -65,6 +65,12 @@ impl Origin {
         matches!(self, Origin::EtcdClient(_) | Origin::Burst(_))
     }
 
+    /// Whether its calls are refused at a member that has long been without a leader, so that it tries another one. The
+    /// embedding program has no other member, and etcd's clients do not repeat a refused write.
+    pub fn fails_over(self) -> bool {
+        matches!(self, Origin::Client(_) | Origin::Burst(_))
+    }
+
     /// The number of the client's connection to this member, or 0 if there is none.
     pub fn client(self) -> u64 {
         if let Origin::Client(number) | Origin::Burst(number) | Origin::EtcdClient(number) = self {

@@ -117,6 +117,7 @@ async fn examine(monitor: Arc<Monitor>) -> Infallible {
         health.record_lateness(if longest < timeouts.examination() { Duration::ZERO } else { longest });
         let led = if monitor.leadership.leads() { monitor.leadership.voters() } else { Vec::new() };
         monitor.peers.count_silence(&led);
+        monitor.leadership.count_leaderless_time(passed);
         if !led.is_empty() {
             health.compare(monitor.base.config.id, &led, &monitor.peers);
         }

@@ -16,11 +16,13 @@ pub struct LeaderContact {
     started: Moment,
     /// Milliseconds from `started` to the last message, plus one. Zero means that none has arrived yet.
     last: AtomicU64,
+    /// For how many microseconds this member has run without that contact, as of its last health examination.
+    lost_for_us: AtomicU64,
 }
 
 impl LeaderContact {
     pub fn new(started: Moment) -> LeaderContact {
-        LeaderContact { started, last: AtomicU64::new(0) }
+        LeaderContact { started, last: AtomicU64::new(0), lost_for_us: AtomicU64::new(0) }
     }
 
     fn record(&self, now: Moment) {
@@ -76,6 +78,33 @@ impl LeaderTracker {
         let has_one_voter = voters.next().is_some_and(|first| voters.all(|other| other == first));
 
         if has_one_voter { Some(Duration::ZERO) } else { metrics.last_quorum_acked.map(|at| at.elapsed()) }
+    }
+
+    /// Adds the time since the last health examination to [`LeaderTracker::leaderless_for`]. A longer time than
+    /// examinations can be apart was a pause of this process, and does not count.
+    pub fn count_leaderless_time(&self, passed: Duration) {
+        let ran_for = passed.min(self.peers.pulse.overdue_after());
+        let before = Duration::from_micros(self.contact.lost_for_us.load(Ordering::Relaxed));
+
+        // A member that is still starting has not lost anything.
+        let lost_for = if self.base.lifecycle.is_ready() { before + ran_for } else { Duration::ZERO };
+        let lost_for = self.leader_contact_age().map_or(lost_for, |age| age.min(lost_for));
+        self.contact.lost_for_us.store(lost_for.as_micros() as u64, Ordering::Relaxed);
+    }
+
+    /// How long this member has run without hearing from a leader or, as the leader, from a quorum. Zero while the
+    /// silence is shorter than an answer may take.
+    pub fn leaderless_for(&self) -> Duration {
+        let answer_max = self.timeouts().answer();
+        let counted = Duration::from_micros(self.contact.lost_for_us.load(Ordering::Relaxed));
+        if counted < answer_max {
+            return Duration::ZERO;
+        }
+
+        // The outage may have ended since the last examination.
+        let has_ended =
+            self.awaits_first_quorum() || self.leader_contact_age().is_some_and(|age| age < answer_max);
+        if has_ended { Duration::ZERO } else { counted }
     }
 
     /// Whether this member has just been elected, and no quorum has answered it yet. Raft refuses writes until then

@@ -101,14 +101,22 @@ pub enum Leader {
 pub struct LeaderSearch<'a> {
     changes: LeadershipChanges,
     give_up: Instant,
-    request_id: &'a str,
+    /// Whether the member was without a leader already when the search began.
+    is_in_outage: bool,
+    call: &'a Call,
 }
 
 impl LeaderSearch<'_> {
+    /// When to abandon an attempt that changes nothing. During an outage, that is the end of the search, because
+    /// the attempt is probably waiting for the lost leader.
+    pub fn attempt_deadline(&self) -> Instant {
+        if self.is_in_outage { self.give_up } else { self.call.deadline }
+    }
+
     /// Waits until a retry might succeed. Returns `error`, the last attempt's error, if the search has
     /// timed out.
     pub async fn retry(&mut self, error: Error) -> Result<(), Error> {
-        debug!(request_id = self.request_id, %error, "waiting for a leader");
+        debug!(request_id = self.call.request_id, %error, "waiting for a leader");
         self.changes.next(self.give_up).await;
         if Instant::now() < self.give_up { Ok(()) } else { Err(error) }
     }
@@ -308,7 +316,7 @@ impl LeaderTracker {
         Here: Future<Output = Result<T, Error>>,
         There: Future<Output = Result<T, Error>>,
     {
-        let mut search = self.search_leader(call);
+        let mut search = self.search_leader(call)?;
         loop {
             let attempt = match self.leader() {
                 Leader::Me => here().await,
@@ -331,11 +339,25 @@ impl LeaderTracker {
         }
     }
 
-    /// Starts a search for a leader on behalf of `call`. It lasts for a few elections, if the
-    /// call's deadline allows.
-    pub fn search_leader<'a>(&self, call: &'a Call) -> LeaderSearch<'a> {
-        let give_up = call.deadline.min(Instant::now() + self.timeouts().leader_search());
-        LeaderSearch { changes: self.changes(), give_up, request_id: &call.request_id }
+    /// Starts a search for a leader on behalf of `call`. It lasts for a few elections, if the call's deadline allows. For
+    /// a client that can ask another member, that time counts from when this member lost its leader.
+    ///
+    /// # Errors
+    /// `NoLeader` if the time is over already, or `NoQuorum` on a leader.
+    pub fn search_leader<'a>(&self, call: &'a Call) -> Result<LeaderSearch<'a>, Error> {
+        let waited = if call.origin.fails_over() { self.leaderless_for() } else { Duration::ZERO };
+        let left = self.timeouts().leader_search().saturating_sub(waited);
+        if left.is_zero() {
+            return Err(self.outage_error());
+        }
+
+        let give_up = call.deadline.min(Instant::now() + left);
+        Ok(LeaderSearch { changes: self.changes(), give_up, is_in_outage: !waited.is_zero(), call })
+    }
+
+    /// The error for a call that has found no leader with a quorum.
+    pub fn outage_error(&self) -> Error {
+        if self.leads() { Error::NoQuorum } else { Error::NoLeader }
     }
 
     /// Returns the address that this member uses for each member of the last membership in the log.

@@ -145,7 +145,7 @@ impl Writes {
     pub async fn propose_encoded(&self, proposal: &Proposal, call: &Call) -> Result<Applied, Error> {
         self.check_size(proposal)?;
 
-        let mut search = self.leadership.search_leader(call);
+        let mut search = self.leadership.search_leader(call)?;
         loop {
             call.check_time("the write to be proposed")?;
             let attempt = match self.leadership.leader() {

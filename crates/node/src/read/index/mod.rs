@@ -34,6 +34,7 @@ use quorate_common::env::Moment;
 use quorate_raft::{codec::log_id, peer_clients::ReadIndexStream, types::Peer, wire::ReadIndexRequest};
 use quorate_telemetry::debug;
 use quorate_types::{Error, LogId, NodeId};
+use tokio::time::timeout_at;
 
 pub use self::batcher::Batcher;
 use super::{Reads, leader_lease::LeaderLease, staleness::StalenessBounds};
@@ -64,9 +65,15 @@ impl Reads {
             Proof::Lease => (&self.read_index.by_lease, "the leader's lease"),
         };
 
-        let mut search = self.leadership.search_leader(call);
+        let mut search = self.leadership.search_leader(call)?;
         loop {
-            match call.within(what, batcher.join(&call.request_id)).await? {
+            let Ok(answer) = timeout_at(search.attempt_deadline(), batcher.join(&call.request_id)).await
+            else {
+                call.check_time(what)?;
+                return Err(self.leadership.outage_error());
+            };
+
+            match answer {
                 Err(error @ (Error::NotLeader { .. } | Error::NoLeader)) => match search.retry(error).await {
                     // The deadline has passed, so let the next attempt fail with `Deadline`. That error makes
                     // clients avoid this member for a while, whereas after `NoLeader` they would keep sending
