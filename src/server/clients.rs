@@ -119,7 +119,7 @@ pub(super) async fn serve_port<IO>(
     let (config, connections) = (node.config(), port.connections.clone());
     let settings = settings(&node, &port);
     let (services, health) = quorate_api::services(&node.inner, port).await;
-    let follow = health.clone().follow(node.readiness(), node.inner.sickness_changes());
+    let follow = health.follow(node.readiness(), node.inner.sickness_changes());
     let stop = CancellationToken::new();
     let mut serving =
         pin!(quorate_transport::serve(connections.clone(), settings, services, incoming, stop.clone()));
@@ -128,7 +128,7 @@ pub(super) async fn serve_port<IO>(
         () = follow => {} // The node has stopped.
         () = shutdown => {}
     }
-    health.set(false).await;
+    health.stop_serving().await;
     stop.cancel();
     let drained = async {
         tokio::select! {

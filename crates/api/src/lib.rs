@@ -161,7 +161,7 @@ pub fn services(
             commit: port.commit,
             calls: port.calls.clone(),
         };
-        let (health, health_service) = HealthSwitch::new().await;
+        let (health, health_service) = HealthSwitch::new(node).await;
         let others = Routes::new(health_service.max_decoding_message_size(bytes_max))
             .add_service(LeaseServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
             .add_service(LeasedKvServer::new(handlers.clone()).max_decoding_message_size(bytes_max))

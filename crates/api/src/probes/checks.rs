@@ -62,6 +62,11 @@ impl Check {
         }
     }
 
+    /// Returns whether the check reads a key, and so may have to wait.
+    pub fn is_read(self) -> bool {
+        matches!(self, Check::SerializableRead | Check::LinearizableRead)
+    }
+
     /// Returns whether `?exclude=name` leaves this check out. In etcd, `linearizable_read` is the only check that
     /// needs a quorum, so its name stands for all of those.
     pub fn is_excluded_by(self, name: &str) -> bool {
@@ -114,8 +119,7 @@ impl Check {
 pub async fn run_all(checks: Vec<Check>, node: &Node) -> Vec<Outcome> {
     let mut outcomes: Vec<Outcome> = Vec::new();
     for check in checks {
-        let is_read = matches!(check, Check::SerializableRead | Check::LinearizableRead);
-        let result = match is_read && has_failure(&outcomes) {
+        let result = match check.is_read() && has_failure(&outcomes) {
             true => Err("not tried, because another check failed".to_owned()),
             false => check.run(node).await,
         };
@@ -147,7 +151,7 @@ pub fn summarize(outcomes: &[Outcome], verbose: bool) -> (bool, String) {
     }
 }
 
-fn has_failure(outcomes: &[Outcome]) -> bool {
+pub fn has_failure(outcomes: &[Outcome]) -> bool {
     outcomes.iter().any(|(_, result)| result.is_err())
 }
 

@@ -1,39 +1,85 @@
-//! `grpc.health.v1`: reports `SERVING` while the member is ready, for the whole server (the empty
-//! name) and for each service.
+//! `grpc.health.v1`. For the whole server (the empty name) and for each service, it reports `SERVING` while the member can
+//! answer any call at all. The name `readyz` has a stricter check, in [`readiness`].
 
+use std::sync::Arc;
+
+use futures::StreamExt;
+use quorate_node::Node;
 use tokio::sync::watch;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Request, Response, Status};
 use tonic_health::{
     ServingStatus,
     pb::{
-        HealthCheckRequest, HealthCheckResponse,
+        HealthCheckRequest, HealthCheckResponse, health_check_response,
         health_server::{self, HealthServer},
     },
     server::{HealthReporter, HealthService},
 };
 
-use crate::{Reply, SERVICES};
+use super::readiness::{self, Readiness};
+use crate::{Messages, Reply, SERVICES};
 
-/// Sets the status that the health service reports. Cheap to clone; all clones control the same
-/// service.
-#[derive(Clone)]
+/// Controls the health service of one port.
 pub struct HealthSwitch {
-    reporter: HealthReporter,
+    services: ServiceStatus,
+    readiness: Arc<Readiness>,
 }
 
 impl HealthSwitch {
     /// Creates the health service with status `NOT_SERVING`.
-    pub async fn new() -> (HealthSwitch, HealthServer<Checks>) {
-        let health = HealthSwitch { reporter: HealthReporter::new() };
-        health.set(false).await;
-        let service = HealthService::from_health_reporter(health.reporter.clone());
-        (health, HealthServer::new(Checks(service)))
+    pub async fn new(node: &Node) -> (HealthSwitch, HealthServer<Checks>) {
+        let services = ServiceStatus::new().await;
+        let readiness = Arc::new(Readiness::new(node.clone()));
+        let checks = Checks { services: services.service(), readiness: readiness.clone() };
+        (HealthSwitch { services, readiness }, HealthServer::new(checks))
+    }
+
+    /// Keeps all checks current. Returns when the sender of `ready` is dropped.
+    pub async fn follow(
+        &self,
+        ready: watch::Receiver<bool>,
+        sickness: watch::Receiver<Option<quorate_node::Sickness>>,
+    ) {
+        tokio::select! {
+            () = self.services.follow(ready, sickness) => {}
+            never = self.readiness.probe_for_watchers() => match never {},
+        }
+    }
+
+    /// Reports `NOT_SERVING` for all names.
+    pub async fn stop_serving(&self) {
+        self.readiness.close();
+        self.services.set(false).await;
+    }
+
+    /// Ends the streams of clients that watch the status. Otherwise their connections would stay
+    /// open.
+    pub async fn close(self) {
+        self.services.close().await;
+    }
+}
+
+/// The status of the server and of its services.
+#[derive(Clone)]
+struct ServiceStatus {
+    reporter: HealthReporter,
+}
+
+impl ServiceStatus {
+    async fn new() -> ServiceStatus {
+        let status = ServiceStatus { reporter: HealthReporter::new() };
+        status.set(false).await;
+        status
+    }
+
+    fn service(&self) -> HealthService {
+        HealthService::from_health_reporter(self.reporter.clone())
     }
 
     /// Keeps the status in sync with `ready`. When the sender of `ready` is dropped, sets the
     /// status to `NOT_SERVING` and returns.
-    pub async fn follow(
-        self,
+    async fn follow(
+        &self,
         mut ready: watch::Receiver<bool>,
         mut sickness: watch::Receiver<Option<quorate_node::Sickness>>,
     ) {
@@ -52,39 +98,55 @@ impl HealthSwitch {
     }
 
     /// Sets the status of all services and notifies the clients that watch it.
-    pub async fn set(&self, serving: bool) {
-        let status = if serving { ServingStatus::Serving } else { ServingStatus::NotServing };
+    async fn set(&self, serving: bool) {
         for name in names() {
-            self.reporter.set_service_status(name, status).await;
+            self.reporter.set_service_status(name, status(serving)).await;
         }
     }
 
-    /// Ends the streams of clients that watch the status. Otherwise their connections would stay
-    /// open.
-    pub async fn close(mut self) {
+    async fn close(mut self) {
         for name in names() {
             self.reporter.clear_service_status(name).await;
         }
     }
 }
 
-/// Wraps the health service to return etcd's error for an unknown service name.
-pub struct Checks(HealthService);
+/// Answers the calls of the health service. An unknown name gets etcd's error.
+pub struct Checks {
+    services: HealthService,
+    readiness: Arc<Readiness>,
+}
 
 #[tonic::async_trait]
 impl health_server::Health for Checks {
-    type WatchStream = <HealthService as health_server::Health>::WatchStream;
+    type WatchStream = Messages<HealthCheckResponse>;
 
     async fn check(&self, request: Request<HealthCheckRequest>) -> Reply<HealthCheckResponse> {
-        self.0.check(request).await.map_err(|status| match status.code() {
+        if request.get_ref().service == readiness::NAME {
+            return Ok(Response::new(response(self.readiness.probe().await)));
+        }
+
+        self.services.check(request).await.map_err(|status| match status.code() {
             Code::NotFound => Status::not_found("unknown service"),
             _ => status,
         })
     }
 
     async fn watch(&self, request: Request<HealthCheckRequest>) -> Reply<Self::WatchStream> {
-        self.0.watch(request).await
+        if request.get_ref().service == readiness::NAME {
+            return Ok(Response::new(self.readiness.watch().map(response).map(Ok).boxed()));
+        }
+
+        Ok(self.services.watch(request).await?.map(StreamExt::boxed))
     }
+}
+
+fn status(serving: bool) -> ServingStatus {
+    if serving { ServingStatus::Serving } else { ServingStatus::NotServing }
+}
+
+fn response(serving: bool) -> HealthCheckResponse {
+    HealthCheckResponse { status: health_check_response::ServingStatus::from(status(serving)).into() }
 }
 
 fn names() -> impl Iterator<Item = &'static str> {
@@ -93,9 +155,7 @@ fn names() -> impl Iterator<Item = &'static str> {
 
 #[cfg(test)]
 mod tests {
-    use futures::StreamExt;
-    use tonic::Request;
-    use tonic_health::pb::{HealthCheckRequest, health_check_response, health_server::Health as _};
+    use tonic_health::pb::health_server::Health as _;
 
     use super::*;
 
@@ -107,13 +167,14 @@ mod tests {
 
     #[tokio::test]
     async fn health_follows_readiness_and_close_ends_its_watch_streams() {
-        let (health, _) = HealthSwitch::new().await;
-        let service = HealthService::from_health_reporter(health.reporter.clone());
+        let health = ServiceStatus::new().await;
+        let service = health.service();
         assert!(!serving(&service, "").await);
 
         let (ready, readiness) = watch::channel(true);
         let (_health, sickness) = watch::channel(None);
-        let following = tokio::spawn(health.clone().follow(readiness, sickness));
+        let follower = health.clone();
+        let following = tokio::spawn(async move { follower.follow(readiness, sickness).await });
         let request = Request::new(HealthCheckRequest { service: SERVICES[0].into() });
         let mut watching = service.watch(request).await.expect("watching").into_inner();
         while !serving(&service, SERVICES[2]).await {

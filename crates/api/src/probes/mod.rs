@@ -6,3 +6,4 @@ pub mod health;
 pub mod metrics;
 pub mod pages;
 pub mod port;
+mod readiness;
