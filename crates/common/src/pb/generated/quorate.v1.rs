@@ -187,7 +187,8 @@ pub struct ErrorDetail {
     /// The write may have been applied, or may still be. Retry it only with a session.
     #[prost(bool, tag = "2")]
     pub maybe_committed: bool,
-    /// Repeating the request unchanged is safe and may succeed.
+    /// Repeating the request unchanged is safe, and may succeed on this member or on another. False
+    /// for a wait for a lock whose deadline has passed.
     #[prost(bool, tag = "3")]
     pub retryable: bool,
     #[prost(uint64, tag = "4")]
@@ -4261,7 +4262,8 @@ pub mod lease_client {
         }
         /// Renews one lease per request. Responses may arrive in any order. The leader renews a lease only
         /// after a quorum has confirmed its leadership since the request arrived. A failure is reported in
-        /// the response and does not end the stream.
+        /// the response and does not end the stream. A paused member leaves a stream silent, so spread the
+        /// renewals of a lease over all members, and do not wait for one response before sending the next.
         pub async fn keep_alive(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -4374,7 +4376,8 @@ pub mod lease_server {
             + 'static;
         /// Renews one lease per request. Responses may arrive in any order. The leader renews a lease only
         /// after a quorum has confirmed its leadership since the request arrived. A failure is reported in
-        /// the response and does not end the stream.
+        /// the response and does not end the stream. A paused member leaves a stream silent, so spread the
+        /// renewals of a lease over all members, and do not wait for one response before sending the next.
         async fn keep_alive(
             &self,
             request: tonic::Request<tonic::Streaming<super::LeaseKeepAliveRequest>>,
@@ -4749,7 +4752,8 @@ pub mod session_client {
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
     /// Sessions make it safe to retry writes. A session is a lease that also stores the responses to its
-    /// writes, so the methods of the Lease service work on it as well.
+    /// writes, so the methods of the Lease service work on it as well. It expires after its time to live
+    /// unless KeepAlive renews it. Writes and waiting calls do not renew it.
     #[derive(Debug, Clone)]
     pub struct SessionClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -4940,7 +4944,8 @@ pub mod session_server {
         >;
     }
     /// Sessions make it safe to retry writes. A session is a lease that also stores the responses to its
-    /// writes, so the methods of the Lease service work on it as well.
+    /// writes, so the methods of the Lease service work on it as well. It expires after its time to live
+    /// unless KeepAlive renews it. Writes and waiting calls do not renew it.
     #[derive(Debug)]
     pub struct SessionServer<T> {
         inner: Arc<T>,
