@@ -23,7 +23,7 @@ help:
 		/^[a-z0-9-]+:.*## / { sub(/: make [^ ]+ /, "\n                       ", $$2); printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ##@ Try Quorate
-.PHONY: demo playground cluster clean-cluster contrast examples
+.PHONY: demo playground cluster clean-cluster contrast examples grpc-worker
 
 demo: ## Start three members, read at each level, kill the leader
 	@scripts/deps.sh --demo
@@ -48,6 +48,10 @@ examples: compiler ## Run the examples of locks and elections
 	$(CARGO) run --release --locked --example paused_holder
 	$(CARGO) run --release --locked --example cron
 	$(CARGO) run --release --locked --example leader
+
+grpc-worker: ## Generate gRPC stubs for Go, and run a leader-elected worker: make grpc-worker [ARGS='-pages 60']
+	@scripts/deps.sh --grpc
+	@examples/grpc-worker/run.sh $(ARGS)
 
 ##@ Build
 .PHONY: build optimized package wheel

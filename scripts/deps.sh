@@ -3,6 +3,7 @@
 #   scripts/deps.sh            what a build needs, and the tools for `make check` and `make test-all`
 #   scripts/deps.sh --build    only what a build and `make test` need
 #   scripts/deps.sh --demo     what `make demo` needs
+#   scripts/deps.sh --grpc     what `make grpc-worker` needs
 #   scripts/deps.sh --package  what `make package` needs
 #   scripts/deps.sh --guest    what `make deploy-test` needs
 # Most tools go to target/tools, and Node's packages to tests/browser. System packages are installed only for root.
@@ -55,6 +56,8 @@ libraries_of() {
 
 pip_install() { $tools/bin/python3 -m pip install --quiet --disable-pip-version-check "$@"; }
 
+go_install() { has go && echo "installing $1" && GOBIN=$PWD/$tools/bin go install -trimpath "$1" 2>/dev/null; }
+
 # Debian and Alpine package the C library's headers apart from the compiler.
 can_compile_c() { echo '#include <stdio.h>' | cc -E - >/dev/null 2>&1; }
 
@@ -98,7 +101,9 @@ other_tools() {
     has nginx || { libraries_of nginx && unpack nginx nginx; } || missing nginx
     has kubectl || unpack kubectl kubernetes-client || missing kubectl
     has promtool || unpack promtool promtool || unpack promtool prometheus || missing promtool
+    system_tool protoc protobuf-compiler
     for name in go script systemd-analyze; do has $name || missing $name; done
+    has grpcurl || go_install github.com/fullstorydev/grpcurl/cmd/grpcurl@v1.9.3 || missing grpcurl
 }
 
 # npm replaces node_modules, so the copy of the lock file in it shows that the packages are complete and current.
@@ -114,6 +119,10 @@ if [ "${1:-}" != --demo ] || [ -z "${QUORATE_BIN:-}" ]; then compilers; fi
 case "${1:-}" in
     --build) ;;
     --demo) has bash || system_package bash || fail "the demo needs bash 3.2 or later" ;;
+    --grpc)
+        has go || fail "the worker needs Go (https://go.dev/dl)"
+        has protoc || system_package protobuf-compiler || fail "the worker needs protoc: install protobuf-compiler"
+        ;;
     --package) system_tool dpkg-shlibdeps dpkg-dev ;;
     --guest)
         { has mmdebstrap && has qemu-system-x86_64 && has mke2fs; } || system_package mmdebstrap qemu-system-x86 e2fsprogs ||
@@ -124,5 +133,5 @@ case "${1:-}" in
         other_tools
         node_packages
         ;;
-    *) fail "usage: $0 [--build | --demo | --package | --guest]" ;;
+    *) fail "usage: $0 [--build | --demo | --grpc | --package | --guest]" ;;
 esac

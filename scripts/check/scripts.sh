@@ -33,11 +33,16 @@ vet() {
     if [ "$module" = . ]; then module=tests/etcd-failover; fi
 
     release=$(sed -n 's/^go \([0-9]*\.[0-9]*\).*/\1/p' "$module/go.mod")
-    if go list -f '{{context.ReleaseTags}}' runtime 2>/dev/null | grep -qFw "go$release"; then
-        go vet -C "$module" -trimpath "$PWD/$1"/*.go
-    else
+    if ! go list -f '{{context.ReleaseTags}}' runtime 2>/dev/null | grep -qFw "go$release"; then
         skip "$1" "Go $release"
+        return
     fi
+
+    if [ -x "$module/generate.sh" ]; then
+        can_check "$1" protoc || return 0
+        "$module/generate.sh"
+    fi
+    go vet -C "$module" -trimpath "$PWD/$1"/*.go
 }
 
 check_go() {

@@ -2,3 +2,4 @@
 
 mod cut_off;
 mod service_config;
+mod worker;
