@@ -141,3 +141,9 @@ async fn locks_and_leader_election() {
 async fn a_jepsen_style_check() {
     follow("docs/tutorials/jepsen-check.md").await;
 }
+
+#[tokio::test]
+async fn the_grpc_api_with_grpcurl() {
+    needs::require!(tool("grpcurl"), tool("jq"));
+    follow("docs/api.md").await;
+}
