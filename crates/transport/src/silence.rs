@@ -11,9 +11,12 @@ use std::{
 };
 
 use h2::{Ping, PingPong};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Settings, connections::Connection, lasting::Lasting};
+
+/// A timer that fires later than this shows that this process was paused.
+const LATENESS_MAX: Duration = Duration::from_millis(500);
 
 /// Lets a client that has missed a ping keep its connection.
 #[derive(Clone)]
@@ -54,11 +57,17 @@ async fn is_alive(pings: &mut PingPong, connection: &Connection, settings: &Sett
     let mut silent_for = Duration::ZERO;
     loop {
         let received = connection.received();
-        if let Ok(response) = timeout(settings.ping_timeout, &mut response).await {
+        let due = Instant::now() + settings.ping_timeout;
+        if let Ok(response) = timeout_at(due, &mut response).await {
             return response.is_ok();
         }
         if connection.received() != received {
             silent_for = Duration::ZERO;
+            continue;
+        }
+
+        // The response may be waiting to be read, or the client may have been paused too.
+        if due.elapsed() > LATENESS_MAX {
             continue;
         }
 
@@ -74,10 +83,7 @@ async fn is_alive(pings: &mut PingPong, connection: &Connection, settings: &Sett
 mod tests {
     use futures::{StreamExt, stream};
     use http::Request;
-    use tokio::{
-        io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},
-        time::Instant,
-    };
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
     use tokio_util::sync::CancellationToken;
     use tonic::body::Body;
 
@@ -123,6 +129,15 @@ mod tests {
             let (client, _) = paused(kind, needs_watches).await;
             assert_eq!(seconds_until_closed(client).await, seconds, "{kind:?}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pause_of_the_member_during_a_ping_is_not_the_silence_of_a_waiter() {
+        let (client, _) = paused(Lasting::Waiter, false).await;
+        sleep(SETTINGS.ping_interval).await;
+
+        tokio::time::advance(Duration::from_secs(60)).await;
+        assert_eq!(seconds_until_closed(client).await, SETTINGS.ping_timeout.as_secs());
     }
 
     #[tokio::test(start_paused = true)]
