@@ -7,12 +7,14 @@ found.
 Consistency levels (--consistency); --evidence shows how the read was served:
   linearizable    reflects every write acknowledged before the read began
   log             linearizable, by committing a marker entry to the log
-  lease           linearizable if all clocks run at nearly the same rate
+  lease           linearizable if all clocks run at nearly the same rate; also leader-lease
   lease-or-index  like lease, with a quorum round if the lease has expired
   leader-local    the applied state of a member that believes it is the leader
   bounded         at most --max-age old, with a proven bound
   session         reflects at least --min-revision: read your own writes
   eventual        the applied state of any member; works without a quorum
+
+For a follower read, add --route follower. It is current at linearizable, and may be stale at eventual.
 
 Examples:
   quorate get greeting

@@ -16,7 +16,7 @@ from ._mirror import MIRROR_BYTES_MAX, BaseMirror, Snapshot
 from ._node import BaseNode
 from ._process import new_store
 from ._registration import BaseRegistration
-from ._requests import Data, Guard, Level
+from ._requests import Data, Guard, LevelName
 from ._signals import also_on_signal
 from ._store import BaseStore
 from ._update import Change, Update
@@ -117,7 +117,9 @@ class Store(BaseStore[Lease, Lock, Leadership], _Updates, Blocking):
     _lock_class = Lock
     _leadership_class = Leadership
 
-    def mirror(self, prefix: Data, *, bytes_max: int = MIRROR_BYTES_MAX, consistency: Level = "linearizable") -> Mirror:
+    def mirror(
+        self, prefix: Data, *, bytes_max: int = MIRROR_BYTES_MAX, consistency: LevelName = "linearizable"
+    ) -> Mirror:
         """Copies all keys under a prefix into memory, and keeps the copy up to date.
 
         `bytes_max` limits the keys and values, plus 256 bytes for each pair. Beyond it, the mirror ends with `Invalid`.

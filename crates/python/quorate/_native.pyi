@@ -2,13 +2,13 @@ from collections.abc import Iterable
 from typing import Generic, TypeAlias, TypeVar
 
 from . import _answers as answers
-from ._requests import Compare, Data, Delete, Get, Guard, Keys, Level, Op, Put
+from ._requests import Compare, Data, Delete, Get, Guard, Keys, LevelName, Op, Put
 from ._scan import Scan
 from ._stream import Stream
 
 _T = TypeVar("_T")
 _Options: TypeAlias = tuple[float | None, Iterable[Guard]]
-_Consistency: TypeAlias = tuple[Level, float | None, int | None, str]
+_Consistency: TypeAlias = tuple[LevelName, float | None, int | None, str]
 _LockOptions: TypeAlias = tuple[Data, Data, float, float | None, bool, int | None]
 
 VERSION: str

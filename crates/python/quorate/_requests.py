@@ -11,6 +11,9 @@ Data = str | bytes
 Level = Literal["linearizable", "log", "lease", "lease-or-index", "leader-local", "bounded", "session", "eventual"]
 """Which writes a read is guaranteed to see."""
 
+LevelName = Level | Literal["leader-lease"]
+"""A level as a request names it. Answers call "leader-lease" "lease"."""
+
 Route = Literal["any", "nearest", "leader", "follower"] | int
 """Which members may answer a read. A number is the id of a member."""
 

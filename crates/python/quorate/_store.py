@@ -12,7 +12,7 @@ from ._holds import BaseLeadership, BaseLease, BaseLock
 from ._native import Call
 from ._nesting import LockRequest
 from ._process import close
-from ._requests import Data, Get, Keys, Level, Route
+from ._requests import Data, Get, Keys, LevelName, Route
 from ._scan import Scan
 from ._stream import Stream
 from ._writes import Writes
@@ -32,7 +32,7 @@ class BaseStore(Writes, Generic[LeaseT, LockT, LeadershipT]):
         self,
         key: Data,
         *,
-        consistency: Level = "linearizable",
+        consistency: LevelName = "linearizable",
         max_age: float | None = None,
         min_revision: int | None = None,
         route: Route = "any",
@@ -53,7 +53,7 @@ class BaseStore(Writes, Generic[LeaseT, LockT, LeadershipT]):
         limit: int = 0,
         descending: bool = False,
         keys_only: bool = False,
-        consistency: Level = "linearizable",
+        consistency: LevelName = "linearizable",
         max_age: float | None = None,
         min_revision: int | None = None,
         route: Route = "any",
@@ -70,7 +70,7 @@ class BaseStore(Writes, Generic[LeaseT, LockT, LeadershipT]):
         keys: Keys,
         *,
         keys_only: bool = False,
-        consistency: Level = "linearizable",
+        consistency: LevelName = "linearizable",
         max_age: float | None = None,
         min_revision: int | None = None,
         route: Route = "any",

@@ -23,7 +23,7 @@ from ._mirror import MIRROR_BYTES_MAX, BaseMirror, Snapshot
 from ._node import BaseNode
 from ._process import holders, new_store
 from ._registration import BaseRegistration
-from ._requests import Data, Guard, Keys, Level
+from ._requests import Data, Guard, Keys, LevelName
 from ._signals import also_on_signal
 from ._store import BaseStore
 from ._stream import AsyncStream as Stream
@@ -180,7 +180,7 @@ class Store(BaseStore[Lease, Lock, Leadership], _Updates, Async):
         return Stream((await wait(self._store.observe(name)))._feed)
 
     async def mirror(
-        self, prefix: Data, *, bytes_max: int = MIRROR_BYTES_MAX, consistency: Level = "linearizable"
+        self, prefix: Data, *, bytes_max: int = MIRROR_BYTES_MAX, consistency: LevelName = "linearizable"
     ) -> Mirror:
         """Copies all keys under a prefix into memory, and keeps the copy up to date.
 

@@ -33,6 +33,7 @@ def test_every_level_comes_with_evidence(store):
     for level in get_args(quorate.Level):
         answer = store.get("key", consistency=level, route="leader", **needs.get(level, {}))
         assert (answer.text, answer.evidence.level_asked, answer.evidence.role) == ("value", level, "leader")
+    assert store.get("key", consistency="leader-lease").evidence.level_asked == "lease"
     evidence = store.get("key", route=1).evidence
     assert (evidence.served_by, evidence.mechanism) == (1, "read_index")
 
@@ -76,6 +77,7 @@ def test_keys_end_with_their_lease(store):
         (lambda store: store.put("", ""), quorate.Invalid, "empty"),
         (lambda store: store.put("key", bytes(1_600_000)), quorate.Invalid, "bytes_max"),
         (lambda store: store.get("key", consistency="strong"), quorate.Invalid, "use linearizable"),
+        (lambda store: store.get("key", consistency="follower"), quorate.Invalid, "with the route follower"),
         (lambda store: store.get("key", consistency="bounded"), quorate.Invalid, "needs max_age"),
         (lambda store: store.get("key", max_age=1), quorate.Invalid, "no other takes"),
         (lambda store: store.get("key", timeout=float("nan")), quorate.Invalid, "0 or more"),

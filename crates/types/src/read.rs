@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr, time::Duration};
 
-use super::{RangeResult, Revision};
+use super::{RangeResult, Revision, input::level};
 
 /// The id of a member: positive, and never reused. The operator chooses the ids of the initial members; the
 /// cluster assigns the rest.
@@ -165,14 +165,12 @@ impl fmt::Display for Level {
     }
 }
 
-/// Parses the name of a level. `max_age` and `min_revision` are 0.
+/// Parses the name of a level, or `leader-lease` for [`Level::Lease`]. `max_age` and `min_revision` are 0.
 impl FromStr for Level {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        Level::ALL.into_iter().find(|level| level.name() == name).ok_or_else(|| {
-            format!("{name:?} is not a consistency level: use {}", Level::ALL.map(Level::name).join(", "))
-        })
+        level::parse(name, level::in_words)
     }
 }
 

@@ -26,6 +26,7 @@ fn every_consistency_level_can_be_selected() {
         ("--consistency linearizable", Level::Linearizable),
         ("--consistency log", Level::Log),
         ("--consistency lease", Level::Lease),
+        ("--consistency leader-lease", Level::Lease),
         ("--consistency lease-or-index", Level::LeaseOrIndex),
         ("--consistency leader-local", Level::LeaderLocal),
         ("--consistency bounded", Level::Bounded { max_age: Duration::from_millis(500) }),

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header};
 use quorate_common::{env::random, pb::v1};
 use quorate_types::{
-    Compare, Error, KeyRange, LeaseId, Level, Op, OpResult, Put, Range, RangeAnswer, Txn, TxnResult,
-    WriteAnswer,
+    Compare, Consistency, Error, KeyRange, LeaseId, Level, Op, OpResult, Put, Range, RangeAnswer, Route, Txn,
+    TxnResult, WriteAnswer,
+    input::level,
     json::{
         Number,
         objects::{AnswerObject, ErrorObject, RangeObject},
@@ -34,8 +35,8 @@ pub struct GetArgs {
 
 impl GetArgs {
     pub fn level(self) -> Result<Level, Error> {
-        let named =
-            self.consistency.map_or(Ok(Level::default()), |name| name.parse()).map_err(Error::Invalid)?;
+        let parse = |name: String| level::parse(&name, as_parameter).map_err(Error::Invalid);
+        let named = self.consistency.map_or(Ok(Level::default()), parse)?;
         let max_age = self.max_age_ms.map(|Number(ms)| Duration::from_millis(ms));
         named.with_argument(max_age, self.min_revision.map(|Number(revision)| revision)).ok_or_else(|| {
             invalid(
@@ -43,6 +44,14 @@ impl GetArgs {
                  and no other level takes either",
             )
         })
+    }
+}
+
+/// Spells a read for a tip. This API has no routes: the member that receives a read serves it.
+fn as_parameter(read: Consistency) -> String {
+    match read.route {
+        Route::Any => format!("consistency={}", read.level),
+        role => format!("consistency={} at a {role}'s address", read.level),
     }
 }
 

@@ -23,7 +23,7 @@ paths:
       parameters:
         - name: consistency
           in: query
-          description: The default is linearizable.
+          description: The default is linearizable. A member also accepts leader-lease for lease.
           schema: { $ref: "#/components/schemas/Level" }
         - name: max_age_ms
           in: query

@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 use quorate_client::{ClientBuilder, Credentials, TlsFiles, env::CONNECT_TIMEOUT};
 use quorate_types::{Consistency, Error, Level, Revision, Route, Secret, input::Address};
 
-use super::parsers::{one_of, positive_duration};
+use super::parsers::{level, positive_duration};
 use crate::credentials::{PASSWORD, TOKEN, USER_VARIABLE};
 
 /// Options of the client commands. Each has one line of help. `src/cli/client_options` in the
@@ -33,7 +33,7 @@ pub struct GlobalArgs {
     pub endpoints_defaulted: bool,
     /// Consistency level; see `get --help` [default: linearizable]
     #[arg(long, global = true, default_value = "linearizable", value_name = "LEVEL")]
-    #[arg(value_parser = one_of(Level::ALL.map(|level| (level.name(), level))))]
+    #[arg(value_parser = level())]
     #[arg(hide_possible_values = true, hide_default_value = true)]
     pub consistency: Level,
     /// With bounded: maximum age of the data [default: 500ms]

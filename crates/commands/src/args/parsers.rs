@@ -2,8 +2,11 @@
 
 use std::{num::ParseIntError, time::Duration};
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
-use quorate_types::input;
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use quorate_types::{
+    Level,
+    input::{self, level::ALIASES},
+};
 
 use crate::note;
 
@@ -15,6 +18,13 @@ where
     let value = move |name: String| values.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
     PossibleValuesParser::new(values.map(|(name, _)| name))
         .try_map(move |name| value(name).ok_or("unknown name"))
+}
+
+/// Returns the parser of a consistency level. It also accepts the aliases, but does not list them.
+pub fn level() -> impl TypedValueParser<Value = Level> {
+    let listed = Level::ALL.map(|level| PossibleValue::new(level.name()));
+    let aliases = ALIASES.map(|(name, _)| PossibleValue::new(name).hide(true));
+    PossibleValuesParser::new(listed.into_iter().chain(aliases)).try_map(|name| name.parse::<Level>())
 }
 
 /// Parses the id of a lease: decimal as Quorate prints it, or hexadecimal as in etcdctl and in the keys of locks. Those

@@ -1,10 +1,12 @@
-//! Input as people type and save it: addresses, durations and text files.
+//! Input as people type and save it: addresses, durations, levels and text files.
 //!
 //! Every option, variable, configuration key and call reads these through this module, so a form that works
 //! in one place works in all. Errors name the cause and the remedy, and can be shown as they are.
 
 mod address;
 pub mod duration;
+#[doc(hidden)]
+pub mod level;
 pub mod text;
 
 pub use self::address::Address;

@@ -83,6 +83,8 @@ async fn bad_input_is_named_and_changes_nothing() {
         ("DELETE /v1/kv/a?if_value=%FF", "", "not UTF-8"),
         ("DELETE /v1/kv/", "", "empty"),
         ("GET /v1/kv/a?consistency=strong", "", "not a consistency level"),
+        ("GET /v1/kv/a?consistency=follower", "", "consistency=linearizable at a follower's address"),
+        ("GET /v1/kv/a?consistency=leader-lease&max_age_ms=5", "", "no other level"),
         ("GET /v1/kv/a?consistency=session", "", "needs min_revision"),
         ("GET /v1/kv/a?max_age_ms=5", "", "no other level"),
         ("POST /v1/locks/", "", "empty"),

@@ -143,6 +143,14 @@ const ROW: &str =
     r#"{"index":1,"process":1,"call":5,"ret":9,"outcome":"ok","f":"write","key":"k","value":"v"}"#;
 
 #[test]
+fn a_level_can_have_its_alias_and_a_foreign_one_gets_a_tip() {
+    let at = |level: &str| ROW.replace("\"v\"}", &format!("\"v\",\"level\":\"{level}\"}}"));
+    let file = format!("{{\"quorate_history\":1}}\n{}\n", at("leader-lease"));
+    assert_eq!(read(file.as_bytes(), Format::Jsonl).unwrap().operations[0].level, Some(Level::Lease));
+    assert!(refused(&at("stale")).contains("use eventual, which may return stale data"));
+}
+
+#[test]
 fn an_error_names_line_column_and_what_was_expected() {
     assert!(read(format!("{{\"quorate_history\":1}}\n{ROW}\n").as_bytes(), Format::Jsonl).is_ok());
     let with = |from: &str, to: &str| refused(&ROW.replace(from, to));

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, fmt};
 
-use quorate_types::{Level, Mechanism, MemberRole, json::number};
+use quorate_types::{Level, Mechanism, MemberRole, input::level, json::number};
 use serde::{Deserialize, Deserializer, Serialize, de};
 
 use crate::{
@@ -55,9 +55,14 @@ fn nullable<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
 /// A value that is serialized by name.
 pub(super) trait Named: Copy + 'static {
     const ALL: &'static [Self];
-    /// The names that earlier releases wrote, each with its value.
-    const FORMER: &'static [(&'static str, Self)] = &[];
+    /// Other accepted names, such as those that earlier releases wrote, each with its value.
+    const ALIASES: &'static [(&'static str, Self)] = &[];
     fn name(self) -> &'static str;
+
+    /// Returns what to write instead of an unknown name, if the name has a known meaning.
+    fn tip(_unknown: &str) -> Option<String> {
+        None
+    }
 }
 
 /// Serializes a value by its name.
@@ -73,10 +78,11 @@ impl<T: Named> Serialize for Name<T> {
 impl<'de, T: Named> Deserialize<'de> for Name<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let found = Str::deserialize(deserializer)?.0;
-        let mut known = T::ALL.iter().map(|value| (value.name(), *value)).chain(T::FORMER.iter().copied());
+        let mut known = T::ALL.iter().map(|value| (value.name(), *value)).chain(T::ALIASES.iter().copied());
         known.find(|(name, _)| *name == found).map(|(_, value)| Name(value)).ok_or_else(|| {
             let names: Vec<_> = T::ALL.iter().map(|value| value.name()).collect();
-            de::Error::custom(format!("expected {}, found {found:?}", one_of(&names)))
+            let tip = T::tip(&found).map(|tip| format!(": {tip}")).unwrap_or_default();
+            de::Error::custom(format!("expected {}, found {found:?}{tip}", one_of(&names)))
         })
     }
 }
@@ -84,14 +90,20 @@ impl<'de, T: Named> Deserialize<'de> for Name<T> {
 /// A level's parameters are stored in separate fields.
 impl Named for Level {
     const ALL: &[Level] = &Level::ALL;
+    const ALIASES: &[(&str, Level)] = &level::ALIASES;
 
     fn name(self) -> &'static str {
         Level::name(self)
     }
+
+    /// A history records no routes.
+    fn tip(unknown: &str) -> Option<String> {
+        level::tip(unknown, |read| read.level.to_string())
+    }
 }
 
 impl Named for Mechanism {
-    const FORMER: &[(&str, Mechanism)] = &[("certificate", Mechanism::StalenessBound)];
+    const ALIASES: &[(&str, Mechanism)] = &[("certificate", Mechanism::StalenessBound)];
     const ALL: &[Mechanism] = &[
         Mechanism::ReadIndex,
         Mechanism::LogEntry,
