@@ -128,20 +128,32 @@ fn processors() -> usize {
 pub fn run(cli: Cli) -> LocalBoxFuture<'static, ExitCode> {
     Box::pin(async move {
         let form = cli.global.output;
+        let expects_local_cluster = cli.global.endpoints_defaulted && calls_cluster(&cli.command);
         let mut out = BufWriter::new(io::stdout().lock());
         let result = match dispatch(cli, &mut out).await {
             Ok(code) => output::unless_closed(out.flush()).map(|()| code).map_err(Failure::from),
+            Err(failure) if expects_local_cluster => Err(suggest_start(failure)),
             Err(failure) => Err(failure),
         };
         result.unwrap_or_else(|failure| fail(failure, form, &mut out))
     })
 }
 
+fn calls_cluster(command: &Command) -> bool {
+    matches!(command, Command::Client(_) | Command::Access(_) | Command::Backup(_))
+}
+
+/// Adds the remedy if nothing listens at the default endpoints.
+fn suggest_start(mut failure: Failure) -> Failure {
+    if failure.message.contains("Connection refused") {
+        failure.message += "; start a cluster with `quorate cluster start`, or name yours with --endpoints";
+    }
+    failure
+}
+
 async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
     let mut global = cli.global;
-    if global.uses_endpoints
-        && matches!(cli.command, Command::Client(_) | Command::Access(_) | Command::Backup(_))
-    {
+    if global.uses_endpoints && calls_cluster(&cli.command) {
         // A user who names the endpoints on the command line does not count on etcdctl's variables.
         let is_relevant = |warning: &String| !global.endpoints_explicit || !warning.starts_with("ETCDCTL_");
         variable_warnings(false).into_iter().filter(is_relevant).for_each(note);
@@ -217,4 +229,16 @@ fn fail(failure: Failure, form: OutputForm, out: &mut dyn Write) -> ExitCode {
     let line = quorate_types::terminal::escape(message.replace('\n', " ").as_bytes());
     logs::print_error(&format!("quorate: {line}"));
     ExitCode::from(code)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_refused_connection_gets_the_advice_to_start_a_cluster() {
+        let refused = io::Error::from(rustix::io::Errno::CONNREFUSED);
+        assert!(suggest_start(Failure::new(3, refused)).message.contains("`quorate cluster start`"));
+        assert!(!suggest_start(Error::NoQuorum.into()).message.contains("cluster start"));
+    }
 }

@@ -1,8 +1,9 @@
 //! Recognizes what a user probably meant: by a misspelled name, by a name from etcd (`etcd`) or another tool
-//! (`guesses`), and by a variable that nothing reads (`variables`, and `otel` for those of OpenTelemetry).
+//! (`guesses`, `levels`), and by a variable that nothing reads (`variables`, and `otel` for those of OpenTelemetry).
 
 pub mod etcd;
 pub mod guesses;
+pub mod levels;
 mod otel;
 pub mod variables;
 

@@ -1,4 +1,4 @@
-//! Adds to clap's errors what clap cannot know: etcd's names, and that a value came from a variable.
+//! Adds to clap's errors what clap cannot know: other stores' names, and that a value came from a variable.
 
 use std::{
     error::Error as _,
@@ -14,7 +14,7 @@ use quorate_types::input::{text::lookalike, unquote};
 
 use crate::cli::{
     Cli,
-    mistakes::{etcd, guesses},
+    mistakes::{etcd, guesses, levels},
 };
 
 /// Returns the error with a tip, and with plain words in place of those of Rust's number parsers.
@@ -80,12 +80,9 @@ fn tip(error: &Error, args: &[&str]) -> Option<String> {
                 etcd::command(command).map(|ours| format!("for etcdctl's `{command}`, run {ours}"));
             from_etcd.or(guesses::command(command).map(str::to_owned))
         }
+        ErrorKind::InvalidSubcommand => guesses::subcommand(command, &guessed).map(str::to_owned),
         ErrorKind::InvalidValue if arg.starts_with("--consistency") => {
-            match &*context(error, ContextKind::InvalidValue) {
-                "s" | "serializable" => Some("etcd's serializable reads are called eventual here".to_owned()),
-                "l" => Some("write linearizable, which is the default".to_owned()),
-                _ => None,
-            }
+            Some(levels::for_value(&context(error, ContextKind::InvalidValue)))
         }
         ErrorKind::TooManyValues if !arg.contains('<') => {
             Some(format!("{arg} takes no value: write it alone, or leave it out"))
@@ -115,16 +112,22 @@ fn unknown_argument(command: &str, arg: &str, args: &[&str]) -> Option<String> {
     if guess.is_some() || !arg.starts_with('-') {
         return guess.or(extra_word(command, args)).map(str::to_owned);
     }
-    let ours = etcd::server_option(arg).or_else(|| etcd::client_option(arg))?;
-    options(args)
-        .iter()
-        .any(|option| option.get_long() == Some(ours))
-        .then(|| format!("for etcd's {arg}, use --{ours}"))
+
+    let is_option = |ours: &&str| options(args).iter().any(|option| option.get_long() == Some(*ours));
+    if let Some(ours) = etcd::server_option(arg).or_else(|| etcd::client_option(arg)).filter(is_option) {
+        return Some(format!("for etcd's {arg}, use --{ours}"));
+    }
+    let mut typed = args.iter().filter(|typed| typed.starts_with(arg));
+    typed.find_map(|typed| levels::for_option(command, typed))
 }
 
 /// Returns the tip for a word beyond those that the command takes.
 fn extra_word(command: &str, args: &[&str]) -> Option<&'static str> {
     Some(match command {
+        "cluster" if args.contains(&"start") => "give the number of members as an option, such as --nodes 5",
+        "cluster" if args.contains(&"stop") => {
+            "`stop` stops all members; for one, run `quorate cluster kill ID`"
+        }
         "lease" if args.contains(&"grant") => "give the time to live as an option, such as --ttl 60s",
         "lock" | "elect" | "watch" => "put -- before the command to run",
         "get" | "del" | "scan" => "for a range of keys, put --range-end before its end",

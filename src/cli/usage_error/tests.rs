@@ -58,16 +58,51 @@ fn habits_from_etcd_and_wrong_numbers_get_a_remedy() {
         ("quorate put -http-addr=a:1 k v", "use --endpoints"),
         ("quorate lock a ls", "put -- before"),
     ] {
-        let error = client_options::parse(args(line)).expect_err(line);
-        let said = one_line(&advice::improve(error, &args(line)));
+        let said = advised(line);
         assert!(said.contains(remedy), "{said}");
+    }
+}
+
+fn advised(line: &str) -> String {
+    let error = client_options::parse(args(line)).expect_err(line);
+    one_line(&advice::improve(error, &args(line)))
+}
+
+#[test]
+fn a_tip_for_a_level_gives_the_options_and_says_whether_the_read_can_be_stale() {
+    for (typed, tip) in [
+        ("--consistency follower", "`--consistency linearizable --route follower`, which is never stale"),
+        ("--consistency follower-read", "`--consistency eventual --route follower`, which may return stale"),
+        ("--consistency strong", "`--consistency linearizable`, which is never stale"),
+        ("--consistency stale", "`--consistency eventual`, which may return stale"),
+        ("--consistency leader-leas", "`--consistency lease`, which may return stale data only if clocks"),
+        ("--consistency leader-loc", "`--consistency leader-local`, which may return stale"),
+        ("--consistency lead", "tip: "),
+        ("-stale", "`--consistency eventual`, which may return stale"),
+        ("--follower", "--route follower"),
+    ] {
+        let said = advised(&format!("quorate get k {typed}"));
+        assert!(said.contains(tip) && !said.contains("similar"), "{said}");
+    }
+}
+
+#[test]
+fn a_newcomers_guesses_lead_to_the_right_command() {
+    for (line, tip) in [
+        ("quorate cluster up", "`quorate cluster start`"),
+        ("quorate cluster start 5", "--nodes 5"),
+        ("quorate get k --level lease", "use --consistency"),
+        ("quorate get k --node 2", "use --route"),
+        ("quorate jepsen", "`quorate torture`"),
+    ] {
+        let said = advised(line);
+        assert!(said.contains(tip) && said.matches("tip:").count() == 1, "{said}");
     }
 }
 
 #[test]
 fn no_tip_names_a_hidden_command() {
     for (line, hidden) in [("quorate runlocked", "run-locked"), ("quorate cluster relax", "relay")] {
-        let error = client_options::parse(args(line)).expect_err(line);
-        assert!(!one_line(&advice::improve(error, &args(line))).contains(hidden));
+        assert!(!advised(line).contains(hidden));
     }
 }
