@@ -1,43 +1,27 @@
 #!/usr/bin/env bash
-# Runs a local cluster of real nodes with `quorate cluster`. See `cluster.sh help`.
+# Finds or builds the quorate binary, and runs `quorate cluster` with this script's arguments.
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 TARGET=${CARGO_TARGET_DIR:-target}
 case $TARGET in /*) ;; *) TARGET=$ROOT/$TARGET ;; esac
-BIN=${QUORATE_BIN:-$TARGET/release/quorate}
-DIR=.cluster
-NODES=3
-BASE_PORT=7400
-LOG_STORE=wal
-TLS=false
 
 usage() {
     cat <<'USAGE'
-usage: scripts/cluster.sh COMMAND [ID] [options]
+usage: scripts/cluster.sh COMMAND [arguments]
 
-  start        start all nodes and wait until the cluster is ready
-  stop         stop all nodes (SIGTERM, then SIGKILL after 10 s)
-  status       show every node
-  kill ID      kill a node (SIGKILL)
-  pause ID     pause a node (SIGSTOP)
-  resume ID    resume a paused node (SIGCONT)
-  isolate ID   cut the links between a node and the others; clients still reach it
-  heal         restore all links, and wait until the isolated nodes have caught up
-  restart ID   stop the node if it is running, start it, and wait until it is ready
-  clean        delete the directory of a stopped cluster
+Runs `quorate cluster COMMAND`. `scripts/cluster.sh COMMAND --help` lists the command's options.
 
-For kill, pause, isolate and restart, ID may also be `leader`.
+  start [--nodes 3|5]    start all nodes, or restart a stopped cluster, and wait until it is ready
+  run -- PROGRAM         run a program with a temporary cluster
+  status                 show every node
+  kill ID, restart ID    kill a node, or start it again. ID may be `leader`
+  pause ID, resume ID    pause a node, or resume it
+  isolate ID, heal       cut the links between a node and the others, or restore all links
+  stop, clean            stop all nodes, or delete the data of a stopped cluster
 
-options:
-  --nodes 3|5            number of nodes (start only; default 3)
-  --dir DIR              directory for data, logs and pid files (default .cluster)
-  --base-port N          node i serves clients on port N+i and peers on N+100+i (start only; default 7400)
-  --log-store wal|sled   implementation of the Raft log (start only; default wal)
-  --tls                  encrypt all connections, with certificates in DIR/certs (start only)
-  --direct               connect the nodes without the relay that `isolate` needs, for benchmarks
-
-environment: QUORATE_BIN   the program to run (default target/release/quorate)
+The nodes run QUORATE_BIN, or else a binary that is built in this checkout, or else the installed one.
+If there is none, this script builds one.
 USAGE
 }
 
@@ -46,89 +30,83 @@ fail() {
     exit 1
 }
 
-need_binary() {
-    [ -x "$BIN" ] || fail "$BIN does not exist: run \`make build\`, or set QUORATE_BIN"
-}
-
-# Prints a program that has the command `cluster`. BIN may be a release without it, and only `start` and
-# `restart` need BIN at all. So the other candidates are the program that started the cluster, the builds in
-# this checkout, and the installed one.
+# Prints the first program that has the command `cluster`. QUORATE_BIN may be a release without it.
 find_launcher() {
     local program remembered=
-    if [ -O "$DIR" ]; then remembered=$DIR/node-1/launcher; fi
-    for program in "$BIN" "$remembered" "$TARGET"/{release,quick,debug}/quorate quorate; do
+    if [ "$COMMAND" != start ] && [ -O "$DIR" ]; then remembered=$(readlink "$DIR/node-1/launcher" || true); fi
+    for program in "${QUORATE_BIN:-}" "$TARGET/release/quorate" "$remembered" "$TARGET/debug/quorate" quorate; do
         if "$program" cluster --help >/dev/null 2>&1; then
             command -v "$program"
             return
         fi
     done
-    fail "found no program with the command \`quorate cluster\`: run \`make build\`, or set QUORATE_BIN"
+    return 1
 }
 
+build_launcher() {
+    echo "There is no quorate binary yet. Building one takes a few minutes." >&2
+    "$ROOT/scripts/deps.sh" --build >&2 && "$ROOT/scripts/build.sh" dev
+}
+
+# Lets later commands find the program that started the cluster, even without QUORATE_BIN.
 remember_launcher() {
     case $LAUNCHER in /*) ;; *) LAUNCHER=$PWD/$LAUNCHER ;; esac
     [ "$LAUNCHER" -ef "$DIR/node-1/launcher" ] || ln -sf "$LAUNCHER" "$DIR/node-1/launcher"
 }
 
-# Runs `quorate cluster`, and passes signals on to it. Every failure has exit code 1, and a message that names
-# this script.
+# Runs `quorate cluster`, and passes signals on to it. Messages name this script. An unknown command has exit code 2,
+# and every other failure has 1.
 cluster() {
     local errors code=0
-    LAUNCHER=$(find_launcher)
     errors=$(mktemp)
-    "$LAUNCHER" cluster "$COMMAND" --dir="$DIR" "$@" 2>"$errors" &
+    "$LAUNCHER" cluster "$@" 2>"$errors" <&0 &
     trap 'kill $! 2>/dev/null; wait $! || true' INT TERM HUP
     wait $! || code=1
+    if grep -q 'unrecognized subcommand' "$errors"; then code=2; fi
+
     # shellcheck disable=SC2016 # the backtick is part of the message
     sed 's/^quorate: /error: /; s|`quorate cluster |`scripts/cluster.sh |' "$errors" >&2
     rm -f "$errors"
-    [ "$code" -eq 0 ] || exit 1
-}
-
-need_id() {
-    [ -n "$ID" ] || fail "\`$COMMAND\` needs a node id"
+    [ "$code" -eq 0 ] || exit "$code"
 }
 
 COMMAND=${1:-help}
-[ $# -eq 0 ] || shift
-ID=
+case $COMMAND in help | -h | --help) usage && exit ;; esac
+shift
+
+DIR=${QUORATE_CLUSTER_DIR:-.cluster}
+NEEDS_PROGRAM=false
+case $COMMAND in start | restart | run) NEEDS_PROGRAM=true ;; esac
+ARGUMENTS=()
 while [ $# -gt 0 ]; do
-    case $1 in
-    --nodes | --dir | --base-port | --log-store)
-        [ $# -ge 2 ] || fail "$1 needs a value"
-        case $1 in
-        --nodes) NODES=$2 ;;
-        --dir) DIR=$2 ;;
-        --base-port) BASE_PORT=$2 ;;
-        --log-store) LOG_STORE=$2 ;;
-        esac
-        shift 2
+    case $COMMAND:$1 in
+    *:--) break ;;
+    *:--dir) DIR=${2:-} ;;
+    *:--dir=*) DIR=${1#*=} ;;
+    *:--program | *:--program=*) NEEDS_PROGRAM=false ;;
+    start:* | run:* | restart:--direct) ;;
+    # The other commands accept the options of `start`, so that a caller can pass the same ones to all.
+    *:--nodes | *:--base-port | *:--log-store)
+        shift 2 || fail "$1 needs a value"
+        continue
         ;;
-    --tls) TLS=true; shift ;;
-    --direct) export QUORATE_CLUSTER_DIRECT=true; shift ;;
-    -h | --help) COMMAND=help; shift ;;
-    -*) fail "unknown option $1: see \`scripts/cluster.sh help\`" ;;
-    *)
-        [ -z "$ID" ] || fail "unexpected argument $1"
-        ID=$1
+    *:--tls | *:--direct)
         shift
+        continue
         ;;
     esac
+    ARGUMENTS+=("$1")
+    shift
 done
+set -- ${ARGUMENTS[@]+"${ARGUMENTS[@]}"} "$@"
 
-case $COMMAND in
-start)
-    need_binary
-    cluster --program="$BIN" --nodes="$NODES" --base-port="$BASE_PORT" --log-store="$LOG_STORE" --tls="$TLS"
-    remember_launcher
-    ;;
-stop | status | heal | clean) cluster ;;
-kill | pause | resume | isolate) need_id; cluster "$ID" ;;
-restart) need_id; need_binary; cluster --program="$BIN" "$ID" ;;
-help | -h | --help) usage ;;
-*)
-    echo "error: unknown command $COMMAND" >&2
-    usage >&2
-    exit 2
-    ;;
-esac
+if $NEEDS_PROGRAM && [ -n "${QUORATE_BIN:-}" ] && ! command -v "$QUORATE_BIN" >/dev/null; then
+    fail "QUORATE_BIN is $QUORATE_BIN, which does not exist: correct it, or unset it"
+fi
+LAUNCHER=$(find_launcher || build_launcher)
+if $NEEDS_PROGRAM; then set -- --program="${QUORATE_BIN:-$LAUNCHER}" "$@"; fi
+
+# `run` has the terminal and the exit code of the user's program.
+if [ "$COMMAND" = run ]; then exec "$LAUNCHER" cluster run "$@"; fi
+cluster "$COMMAND" "$@"
+if [ "$COMMAND" = start ] && [ -d "$DIR/node-1" ]; then remember_launcher; fi

@@ -33,7 +33,8 @@ pub(super) enum ClusterError {
     NoSuchNode { id: NodeId, nodes: u16 },
     #[error("{} does not describe a cluster ({why}): correct it, or choose another --dir", file.display())]
     ForeignSettings { file: PathBuf, why: String },
-    #[error("{} contains a cluster of {found}, not of {wanted}: `clean` it first, or choose another --dir", dir.display())]
+    #[error("the cluster in {} was created with {}, not {}: start it without that, choose another --dir, or delete its data with `clean`",
+        dir.display(), found.options_unlike(*wanted), wanted.options_unlike(*found))]
     OtherCluster { dir: PathBuf, found: Settings, wanted: Settings },
     #[error("a cluster is running in {}: `stop` it first, or choose another --dir", .0.display())]
     AlreadyRunning(PathBuf),

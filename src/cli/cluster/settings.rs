@@ -1,6 +1,6 @@
 //! What a cluster keeps from one start to the next. The file `settings` has one line of `NAME=value` for each.
 
-use std::{fmt, ops::RangeInclusive, str::FromStr, time::Duration};
+use std::{ops::RangeInclusive, str::FromStr, time::Duration};
 
 use quorate_commands::launcher::{Addrs, HOST, ports};
 use quorate_types::{NodeId, input::unquote};
@@ -43,6 +43,22 @@ impl Settings {
         }
     }
 
+    /// Returns the options that create this cluster instead of `other`.
+    pub fn options_unlike(self, other: Settings) -> String {
+        let pairs = self.fixed_options().into_iter().zip(other.fixed_options());
+        let different: Vec<_> = pairs.filter(|(own, other)| own != other).map(|(own, _)| own).collect();
+        different.join(" ")
+    }
+
+    fn fixed_options(self) -> [String; 4] {
+        [
+            format!("--nodes {}", self.nodes),
+            format!("--base-port {}", self.base_port),
+            format!("--log-store {}", self.log_store),
+            format!("--tls={}", self.tls),
+        ]
+    }
+
     pub fn ids(self) -> RangeInclusive<NodeId> {
         1..=self.nodes.into()
     }
@@ -81,17 +97,6 @@ impl FromStr for Settings {
             round_trip: value(file, "ROUND_TRIP")
                 .map_or(Ok(Duration::ZERO), |_| field(file, "ROUND_TRIP", parse_round_trip))?,
         })
-    }
-}
-
-impl fmt::Display for Settings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Settings { nodes, base_port, log_store, tls, .. } = *self;
-        write!(
-            f,
-            "{nodes} nodes at base port {base_port} with log store {log_store}, TLS: {}",
-            yes_or_no(tls)
-        )
     }
 }
 

@@ -40,7 +40,7 @@ fn a_cluster_keeps_its_data_through_every_command() {
     place.run(&["stop"]).expect(0);
     assert_eq!(place.states(), ["stopped"; 3]);
 
-    assert_fails(place.start(&["--nodes", "5"]), 2, "contains a cluster of 3 nodes");
+    assert_fails(place.start(&["--nodes", "5"]), 2, "was created with --nodes 3, not --nodes 5:");
     let again = place.run(&["start", "-o", "json"]).expect(0).json();
     assert_eq!(again["endpoints"][0], place.endpoint(1));
     assert_eq!(as_told(&started, &["get", "greeting"]).expect(0).stdout.trim(), "hello");

@@ -1,6 +1,6 @@
-//! `scripts/cluster.sh` keeps its output, its exit codes and its files.
+//! `scripts/cluster.sh` is `quorate cluster`, with its own exit codes, and finds or builds the binary.
 
-use std::{fs, process::Command};
+use std::{fs, os::unix::fs::symlink, process::Command};
 
 use super::{Place, as_told, assert_fails, names_in};
 use crate::support::{
@@ -8,10 +8,14 @@ use crate::support::{
     needs,
 };
 
-fn script(place: &Place, arguments: &[&str]) -> Done {
+fn command(place: &Place, arguments: &[&str]) -> Command {
     let mut script = cli::isolated(Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/cluster.sh")));
     script.env("QUORATE_BIN", cli::binary()).args(arguments).arg("--dir").arg(&place.dir);
-    cli::finish(script)
+    script
+}
+
+fn script(place: &Place, arguments: &[&str]) -> Done {
+    cli::finish(command(place, arguments))
 }
 
 #[test]
@@ -43,8 +47,15 @@ fn the_script_runs_a_cluster_with_tls() {
     let restarted = script(&place, &["restart", "3"]).expect(0).stdout;
     assert_eq!(restarted, format!("node 3 is ready at {}\n", place.endpoint(3)));
 
+    // Every command accepts the options of `start`.
+    script(&place, &["stop", "--tls", "--base-port", &base_port, "--direct"]).expect(0);
+    let other = script(&place, &["start", "--nodes", "5", "--base-port", &base_port]);
+    assert_fails(other, 1, "was created with --nodes 3, not --nodes 5:");
+
+    // The cluster keeps its ports and its TLS.
+    script(&place, &["start", "--round-trip", "1ms"]).expect(0);
+    assert_eq!(fs::read_to_string(place.dir.join("settings")).unwrap(), settings + "ROUND_TRIP=1ms\n");
     script(&place, &["stop"]).expect(0);
-    assert_fails(script(&place, &["start", "--base-port", &base_port]), 1, "TLS: yes, not of");
     assert_eq!(script(&place, &["clean"]).expect(0).stdout, format!("deleted {dir}\n"));
 }
 
@@ -55,7 +66,33 @@ fn the_script_reports_failures_in_its_own_name() {
     assert_fails(script(&place, &["status"]), 1, "error: there is no cluster in");
     assert_fails(script(&place, &["status"]), 1, "`scripts/cluster.sh start --dir");
     assert_fails(script(&place, &["start", "--nodes", "4"]), 1, "it must be 3 or 5");
-    assert_fails(script(&place, &["kill"]), 1, "`kill` needs a node id");
-    assert_fails(script(&place, &["dance"]), 2, "unknown command dance");
+    assert_fails(script(&place, &["start", "5"]), 1, "--nodes 5");
+    assert_fails(script(&place, &["kill"]), 1, "<ID>");
+    assert_fails(script(&place, &["up"]), 2, "`scripts/cluster.sh start`");
     script(&place, &["stop"]).expect(0);
+}
+
+#[test]
+fn the_script_builds_a_binary_only_if_there_is_none() {
+    needs::require!(tool("bash"));
+    let (place, target) = (Place::new(), tempfile::tempdir().unwrap());
+    let cargo = target.path().join("cargo");
+    let stand_in = r#"
+        cd "$CARGO_TARGET_DIR"
+        case $1 in
+        metadata) echo "{\"target_directory\":\"$PWD\"}" ;;
+        build) mkdir debug && ln -s "$BUILT" debug/quorate ;;
+        esac"#;
+    fs::write(&cargo, stand_in).unwrap();
+    // Hides an installed binary, as the first on the PATH.
+    symlink("/bin/false", target.path().join("quorate")).unwrap();
+    let path = format!("{}:{}", target.path().display(), std::env::var("PATH").unwrap());
+
+    for builds in [true, false] {
+        let mut stop = command(&place, &["stop"]);
+        stop.env_remove("QUORATE_BIN").env("PATH", &path).env("CARGO_TARGET_DIR", target.path());
+        stop.env("CARGO", format!("sh {}", cargo.display())).env("BUILT", cli::binary());
+        let said = cli::finish(stop).expect(0).stderr;
+        assert_eq!(said.contains("Building"), builds, "{said}");
+    }
 }
