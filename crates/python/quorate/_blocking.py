@@ -140,14 +140,16 @@ class Store(BaseStore[Lease, Lock, Leadership], _Updates, Blocking):
         work: Callable[[Leadership], T],
         *,
         ttl: float = 10,
+        wait: float | None = None,
         value: Data = "",
         progress_timeout: float | None = None,
     ) -> T:
         """Calls `work` each time that this process is elected, until it returns while still the leader.
 
         After a loss, the leadership's writes, `check` and `sleep` raise `LockLost`, which ends `work`.
+        A campaign that is not won within `wait` seconds raises, as in `elect`.
         """
-        terms = self._terms(name, value, ttl, progress_timeout)
+        terms = self._terms(name, value, ttl, wait, progress_timeout)
         while True:
             term, surviving = next(terms)
             with surviving, term:

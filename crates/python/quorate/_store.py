@@ -198,10 +198,10 @@ class BaseStore(Writes, Generic[LeaseT, LockT, LeadershipT]):
         return self._leadership_class(self._store, f"the leadership of {name!r}", start, LockRequest(name, wait))
 
     def _terms(
-        self, name: Data, value: Data, ttl: float, progress_timeout: float | None
+        self, name: Data, value: Data, ttl: float, wait: float | None, progress_timeout: float | None
     ) -> Iterator[tuple[LeadershipT, AbstractContextManager[None]]]:
         """Yields the terms of `lead`, each with the handler for its errors."""
-        # The first campaign fails in an outage, so that a wrong address shows in the log.
-        for through_outages in chain([False], repeat(True)):
-            term = self._campaign(name, value, ttl, None, progress_timeout, through_outages)
+        # Without a limit, the first campaign fails in an outage, so that a wrong address shows in the log.
+        for through_outages in chain([wait is not None], repeat(True)):
+            term = self._campaign(name, value, ttl, wait, progress_timeout, through_outages)
             yield term, term._surviving(through_outages)

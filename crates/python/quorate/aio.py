@@ -202,14 +202,16 @@ class Store(BaseStore[Lease, Lock, Leadership], _Updates, Async):
         work: Callable[[Leadership], Awaitable[T]],
         *,
         ttl: float = 10,
+        wait: float | None = None,
         value: Data = "",
         progress_timeout: float | None = None,
     ) -> T:
         """Runs `work` each time that this process is elected, until it returns while still the leader.
 
         A loss cancels `work`. The next campaign begins only after `work` has ended.
+        A campaign that is not won within `wait` seconds raises, as in `elect`.
         """
-        terms = self._terms(name, value, ttl, progress_timeout)
+        terms = self._terms(name, value, ttl, wait, progress_timeout)
         while True:
             term, surviving = next(terms)
             with surviving:

@@ -104,6 +104,13 @@ async def test_an_election_survives_a_loss_inside_a_task_group(store):
     assert len(terms) == 2
 
 
+@in_loop
+async def test_a_campaign_ends_after_its_wait(store):
+    async with store.elect("scheduler"):
+        with pytest.raises(quorate.NotAcquired):
+            await asyncio.create_task(store.lead("scheduler", lambda _: asyncio.sleep(0), wait=2))
+
+
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 def test_the_blocking_election_refuses_async_work(client):
     with pytest.raises(TypeError, match=r"quorate\.aio"):

@@ -86,6 +86,13 @@ def test_a_leader_campaigns_again_after_a_loss(store):
     assert [next(leaders).text for _ in range(6)] == [None, "starting", None, "starting", "ready", None]
 
 
+def test_a_campaign_ends_after_its_wait(store):
+    with store.elect("scheduler"), ThreadPoolExecutor() as pool:
+        rival = pool.submit(store.lead, "scheduler", lambda _: pytest.fail("two leaders"), wait=2)
+        assert isinstance(rival.exception(), quorate.NotAcquired)
+    assert store.lead("scheduler", lambda _: "done", wait=60) == "done"
+
+
 def test_closing_releases_locks_and_ends_campaigns(cluster, client):
     other = cluster.connect()
     lock = other.lock("scheduler", ttl=600).acquire()
