@@ -39,6 +39,26 @@ test("faults by click and by keyboard show in the grid, and healing ends them", 
   await Promise.all([page.waitForRequest(isStream), setHidden(false)]);
 });
 
+test("no value is called current while the page shows a later write", async ({ page, start }) => {
+  const { cell } = await open(page, start("playground"));
+  await page.getByRole("button", { name: "Show all eight levels" }).click();
+  await expect(cell("log", 1).locator("b")).toBeVisible();
+
+  // Some levels are read after every fourth write, so eight writes overtake their answers several times.
+  const outdated = await page.evaluate(async () => {
+    const written = () => Number(document.querySelector(".written b")?.textContent);
+    const found = new Set();
+    for (const last = written() + 8; written() < last; await new Promise(requestAnimationFrame)) {
+      for (const cell of document.querySelectorAll("tr:not([hidden]) .cell")) {
+        const value = Number(cell.querySelector("b")?.textContent);
+        if (cell.textContent?.includes("current") && value < written()) found.add(`${value} after ${written()}`);
+      }
+    }
+    return [...found];
+  });
+  expect(outdated).toEqual([]);
+});
+
 test("a hostile value appears as text, and the checker notices that the playground never wrote it", async ({ page, start }) => {
   const { cell, endpoints } = await open(page, start("playground"));
   const hostile = Buffer.concat([Buffer.from(`<img src=x>"'\x07`), Buffer.from([0xff])]);

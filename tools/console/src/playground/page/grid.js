@@ -12,6 +12,9 @@ import { LEVELS, MAIN_LEVELS, errorWords, staleTone, time } from "./words.js";
 /** A cell stops showing its last answer once the next read has waited this long. */
 const WAITING_MS = 300;
 
+/** After a write, the grid waits this long for the reads that follow it, so that both appear together. */
+const ROUND_MS = 300;
+
 /**
  * @param {Setup} setup
  * @param {(isUnfolded: boolean) => void} unfold
@@ -34,15 +37,38 @@ export function gridPanel(setup, unfold) {
   });
   const key = el("span", {}, "Current: missed no earlier write. Age: as the answer proves it.");
   const element = card("reads", "What a read returns", written, table, el("footer", {}, more, key));
+  /** @type {{grid: Grid, at: number} | null} */
+  let shown = null;
   return {
     element,
     update(frame, levels) {
-      drawWritten({ written: frame.grid.written, write_error: frame.grid.write_error });
+      if (!shown || Math.abs(frame.now - shown.at) > ROUND_MS || !isMidRound(frame.grid)) shown = { grid: frame.grid, at: frame.now };
+      const { grid } = shown;
+
+      drawWritten({ written: grid.written, write_error: grid.write_error });
       frame.members.forEach((member, i) => (roles[i].textContent = roleOf(frame, member)));
       element.classList.toggle("dense", levels.length > MAIN_LEVELS.length);
-      rows.forEach((row) => row.update(frame, levels));
+      rows.forEach((row) => row.update({ ...frame, grid }, levels));
     },
   };
+}
+
+/**
+ * Whether a read missed no write, but began before the last one was acknowledged.
+ * @param {Read | null} read
+ * @param {string | null} written
+ */
+function isOvertaken(read, written) {
+  return read !== null && !read.error && !read.missed && Number(read.value) < Number(written);
+}
+
+/**
+ * Whether some of the levels that are read after every write have not seen the last one yet.
+ * @param {Grid} grid
+ */
+function isMidRound({ cells, written }) {
+  const isDue = (/** @type {Cell} */ cell) => isOvertaken(cell.read, written) && (cell.waiting_ms ?? 0) <= WAITING_MS;
+  return MAIN_LEVELS.some((level) => cells[level].some(isDue));
 }
 
 /** @param {Omit<Grid, "cells">} grid */
@@ -70,7 +96,7 @@ function rowView(level, members) {
       element.hidden = !levels.includes(level);
       if (element.hidden) return;
       const isOffered = (/** @type {number} */ i) => level !== "leader-local" || frame.members[i].role === "leader";
-      cells.forEach((cell, i) => cell.update(isOffered(i) ? frame.grid.cells[level][i] : null));
+      cells.forEach((cell, i) => cell.update(isOffered(i) ? frame.grid.cells[level][i] : null, frame.grid.written));
     },
   };
 }
@@ -87,10 +113,13 @@ function cellView(level, member) {
   const draw = drawer(element, content);
   return {
     element,
-    /** @param {Cell | null} cell Null if the member does not offer the level. */
-    update(cell) {
+    /**
+     * @param {Cell | null} cell Null if the member does not offer the level.
+     * @param {string | null} written
+     */
+    update(cell, written) {
       read = cell?.read ?? null;
-      const summary = summarize(level, cell);
+      const summary = summarize(level, cell, written);
       configure(element, { "data-tone": summary.tone });
       draw(summary);
     },
@@ -102,9 +131,10 @@ function cellView(level, member) {
 /**
  * @param {string} level
  * @param {Cell | null} cell
+ * @param {string | null} written The last acknowledged value.
  * @returns {Summary}
  */
-function summarize(level, cell) {
+function summarize(level, cell, written) {
   if (!cell) return { tone: "plain", state: "not the leader", notes: [] };
   const { read, typical_ms, waiting_ms } = cell;
   if (read?.error) return { tone: "failed", state: "error", notes: [errorWords(read.error).short] };
@@ -112,6 +142,7 @@ function summarize(level, cell) {
   const age = isBoundWrong(read) ? "claims" : "age";
   const proof = read.bound_ms === null ? "age not proved" : `${age} ≤ ${time(read.bound_ms).replace(/\.0(?=\sms)/, "")}`;
   const answer = { value: read.value ?? "none", notes: [`took ${time(typical_ms ?? read.latency_ms)}`, proof] };
+  if (isOvertaken(read, written)) return { tone: "good", state: `read before ${written}`, ...answer };
   if (!read.missed) return { tone: "good", state: read.is_local ? "current, local" : "current", ...answer };
   return { tone: staleTone(level, read.missed.stale_ms), state: `${time(read.missed.stale_ms)} stale`, ...answer };
 }
