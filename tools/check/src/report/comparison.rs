@@ -1,10 +1,17 @@
 //! Compares the levels by latency, availability during faults, and staleness.
+//!
+//! Latency and availability depend on how a client behaves, above all on whether it fails over. So the levels are
+//! compared on the readers of one workload, which differ only in their level.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use quorate_types::Level;
 use serde::Serialize;
 
-use super::glossary::{self, CLASSES};
+use super::{
+    glossary::{self, CLASSES},
+    lock_answers::{self, Holds},
+};
 use crate::{
     Findings, History,
     history::{Fault, FaultKind, Nanos, Operation, Outcome},
@@ -13,6 +20,9 @@ use crate::{
 /// Every fault is treated as lasting at least this long, in nanoseconds. Killing a leader is
 /// instantaneous, but its effects last longer.
 pub const PHASE_MIN: Nanos = 1_000_000_000;
+
+/// The workload of `torture` that reads at every level.
+const COMPARED_PART: &str = "register";
 
 /// Latency, availability and staleness for each class of operations.
 #[derive(Debug, Serialize)]
@@ -39,6 +49,8 @@ pub struct Phase {
 
 #[derive(Debug, Default, PartialEq, Serialize)]
 pub struct Cost {
+    /// Number of successful operations in all workloads. Only this and `stale` include those that are not compared.
+    pub all_ok: u64,
     pub ok: u64,
     /// Number of operations that were not applied.
     pub failed: u64,
@@ -76,10 +88,16 @@ pub fn compare(history: &History, findings: &Findings) -> Comparison {
     let mut samples: Vec<Samples> = Vec::new();
     samples.resize_with(CLASSES.len(), || Samples::new(phases.len()));
     let mut classes = HashMap::new();
+    let (is_one_part, holds) = (has_compared_part(history), Holds::new(history));
     for operation in &history.operations {
         let class = glossary::class(operation);
         classes.insert(operation.index, class);
-        samples[class].add(operation, &phases);
+        samples[class].cost.all_ok += u64::from(operation.is_ok());
+
+        let is_unlike = is_one_part && class < Level::ALL.len() && !is_in_compared_part(operation);
+        if !is_unlike && !holds.kept_waiting(operation) {
+            samples[class].add(operation, &phases);
+        }
     }
     for stale in &findings.staleness {
         if let Some(class) = classes.get(&stale.operation)
@@ -89,6 +107,18 @@ pub fn compare(history: &History, findings: &Findings) -> Comparison {
         }
     }
     Comparison { phases, costs: samples.into_iter().map(Samples::cost).collect() }
+}
+
+fn is_in_compared_part(operation: &Operation) -> bool {
+    operation.part.as_deref() == Some(COMPARED_PART)
+}
+
+/// Returns whether [`COMPARED_PART`] reads at two levels or more.
+fn has_compared_part(history: &History) -> bool {
+    let operations = history.operations.iter().filter(|operation| is_in_compared_part(operation));
+    let levels: BTreeSet<usize> =
+        operations.map(glossary::class).filter(|class| *class < Level::ALL.len()).collect();
+    levels.len() > 1
 }
 
 /// Returns `no fault`, and a phase for each kind of fault that occurred. A fault without an end
@@ -151,13 +181,14 @@ impl Samples {
             Outcome::Fail(_) => self.cost.failed += 1,
             Outcome::Unknown(_) => self.cost.unknown += 1,
         }
-        if operation.is_ok() {
+        let is_answered = operation.is_ok() || lock_answers::is_refusal(operation);
+        if is_answered {
             self.latencies.push(operation.ret.saturating_sub(operation.call));
         }
         for (phase, (all, answered)) in phases.iter().zip(&mut self.cost.phases) {
             let overlaps = phase.overlaps(operation);
             *all += u64::from(overlaps);
-            *answered += u64::from(overlaps && operation.is_ok());
+            *answered += u64::from(overlaps && is_answered);
         }
     }
 

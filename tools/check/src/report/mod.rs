@@ -8,6 +8,7 @@ mod column;
 mod comparison;
 mod data;
 mod glossary;
+mod lock_answers;
 mod rows;
 mod text;
 mod timeline;

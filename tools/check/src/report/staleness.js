@@ -11,11 +11,11 @@ function showStaleness() {
     if (position !== undefined) points[OPS.class[position]].push(at);
   }
   const reads = measured().filter((level) => level.class < 8);
-  const fresh = reads.filter((level) => costOf(level).ok > 0 && points[level.class].length === 0);
+  const fresh = reads.filter((level) => costOf(level).all_ok > 0 && points[level.class].length === 0);
   const box = $('stale-charts');
   if (fresh.length) {
     box.append(el('p', {}, 'No stale read was seen at: ', fresh.map((level, at) => [at ? ', ' : '', swatch(level.class),
-      el('b', {}, level.name), ` (${plural(costOf(level).ok, 'answer', 'answers')})`]), '.'));
+      el('b', {}, level.name), ` (${plural(costOf(level).all_ok, 'answer', 'answers')})`]), '.'));
   }
   charts = reads.filter((level) => points[level.class].length).map((level) => chart(level, points[level.class]));
   box.append(...charts.map((chart) => chart.element));
@@ -29,7 +29,7 @@ function chart(level, points) {
   const label = el('span', { class: 'quiet num' });
   const head = el('div', { class: 'head' }, el('span', {}, swatch(level.class), el('b', {}, level.name)),
     el('span', { class: 'quiet num' }, `${plural(stale.reads, 'stale read', 'stale reads')}, ` +
-      `${share(stale.reads, costOf(level).ok)} of all answers`),
+      `${share(stale.reads, costOf(level).all_ok)} of all answers`),
     link(`maximum: ${millis(stale.max_ms)}`, () => showOperation(POSITION.get(stale.worst))), label);
   const one = { level, points, canvas, element: el('div', { class: 'chart' }, head, canvas) };
   canvas.addEventListener('mousemove', (event) => {

@@ -27,7 +27,7 @@ function showVerdict() {
 function scope() {
   const isTested = (counts) => counts && counts.promised && counts.checked > 0;
   const levels = DATA.levels.filter((level) => level.class !== null && level.class < 8 && level.cells.some(isTested));
-  const reads = levels.reduce((sum, level) => sum + costOf(level).ok, 0);
+  const reads = levels.reduce((sum, level) => sum + costOf(level).all_ok, 0);
   const subjects = new Set(DATA.promises.filter((promise) => isTested(promise.counts)).map(({ subject }) => subject));
   const others = new Intl.ListFormat('en-GB').format(subjects);
   if (reads === 0) return others && `The history's ${others} were checked against their guarantees.`;
@@ -137,7 +137,8 @@ function table(columns, rows, kind) {
         meaning ? el('span', { class: 'meaning' }, meaning) : null)))),
     el('tbody', {}, rows.map((cells) => el('tr', {}, cells.map((cell, at) => cell instanceof HTMLElement &&
       (cell.tagName === 'TH' || cell.tagName === 'TD') ? cell
-      : el('td', { class: columns[at][2] ? 'right' : '', 'data-name': columns[at][0] }, cell)))))));
+      : el('td', { class: `${columns[at][2] ? 'right' : ''} ${cell === '–' ? 'empty' : ''}`,
+        'data-name': columns[at][0] }, cell)))))));
 }
 
 const measured = () => DATA.levels.filter((level) => level.class !== null && total(costOf(level)) > 0);
@@ -153,7 +154,7 @@ function showCosts() {
   const rows = measured().map((level) => {
     const cost = costOf(level), stale = cost.stale;
     const age = stale ? [
-      `${share(stale.reads, cost.ok)} (${grouped(stale.reads)})`, millis(stale.p50_ms), millis(stale.p99_ms),
+      `${share(stale.reads, cost.all_ok)} (${grouped(stale.reads)})`, millis(stale.p50_ms), millis(stale.p99_ms),
       link(millis(stale.max_ms), () => showCase({
         title: `${level.name}: the stalest read`, operations: [stale.worst], bad: false,
         why: `The first change that it missed was acknowledged ${millis(stale.max_ms)} before the read was called.`,

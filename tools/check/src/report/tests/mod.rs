@@ -160,6 +160,42 @@ fn an_operation_counts_in_each_phase_that_it_overlaps() {
 }
 
 #[test]
+fn levels_are_compared_only_on_readers_that_behave_alike() {
+    let of =
+        |part: &str, level, operation| Operation { part: Some(part.into()), level: Some(level), ..operation };
+    let operations = vec![
+        of("register", Level::Linearizable, read(0, 0..10, Outcome::Ok)),
+        of("register", Level::Linearizable, read(1, 0..10, Outcome::Fail("no_leader".into()))),
+        of("register", Level::Eventual, read(2, 0..10, Outcome::Ok)),
+        of("set", Level::Linearizable, read(3, 0..1, Outcome::Ok)),
+        of("set", Level::Linearizable, read(4, 0..1, Outcome::Ok)),
+    ];
+    let comparison = compare(&History { operations, ..History::default() }, &Findings::default());
+    let linearizable = &comparison.costs[0];
+    assert_eq!(linearizable.phases, [(2, 1)]);
+    assert_eq!((linearizable.p50_ms, linearizable.all_ok), (Some(10.0), 3));
+}
+
+#[test]
+fn a_refused_or_busy_lock_is_no_outage() {
+    let call = |index, ms, action, outcome| Operation { action, level: None, ..read(index, ms, outcome) };
+    let acquire = |token| Action::Acquire { lock: "a".into(), token, sure_until: token.map(|_| 900 * MS) };
+    let release = || Action::Release { lock: "a".into(), token: 1 };
+    let gave_up = || Outcome::Unknown("unknown_outcome".into());
+    let operations = vec![
+        call(0, 0..10, acquire(Some(1)), Outcome::Ok),
+        call(1, 20..30, acquire(None), gave_up()),
+        call(2, 40..50, release(), Outcome::Ok),
+        call(3, 60..70, release(), Outcome::Fail("lock_lost".into())),
+        // The lock is free, so these two are outages.
+        call(4, 80..90, acquire(None), gave_up()),
+        call(5, 80..90, release(), Outcome::Fail("no_leader".into())),
+    ];
+    let comparison = compare(&History { operations, ..History::default() }, &Findings::default());
+    assert_eq!(comparison.costs[9].phases, [(5, 3)]);
+}
+
+#[test]
 fn staleness_percentiles_cover_only_stale_reads() {
     let operations = (0..4).map(|index| read(index, index * 10..index * 10 + 1, Outcome::Ok)).collect();
     let history = History { operations, ..History::default() };
