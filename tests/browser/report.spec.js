@@ -30,6 +30,14 @@ test("the report of a run shows its verdict, its levels, its faults and a timeli
   const beforeZoom = await shownTime.innerText();
   await page.getByRole("button", { name: "Zoom in" }).click();
   await expect(shownTime).not.toHaveText(beforeZoom);
+
+  // On a phone, long tables are folded, and their cards leave out the cells without a value.
+  await page.setViewportSize({ width: 390, height: 700 });
+  await page.reload();
+  await expect(page.locator("#costs table")).toBeHidden();
+  await page.locator("#costs summary").click();
+  await expect(page.locator("#costs table")).toBeVisible();
+  expect(await page.locator("#costs").innerText()).not.toContain("–");
 });
 
 test("the report leads to a violation, and shows values as text", async ({ page }, info) => {

@@ -391,6 +391,18 @@ function hideUnmeasured() {
   }
 }
 
+// On a phone, each row of a table is a card. Folds the tables that fill more than a screen, unless they show a violation.
+function foldLongTables() {
+  if (!matchMedia('(max-width: 760px)').matches) return;
+  for (const id of ['costs', 'matrix', 'promises', 'availability', 'tiers', 'faults']) {
+    const part = $(id);
+    if (part.offsetHeight <= innerHeight || part.querySelector('.cell.bad')) continue;
+    const rows = part.querySelectorAll('tbody tr, .promise').length;
+    const what = id === 'promises' ? 'other guarantees' : 'rows';
+    part.append(el('details', { class: 'fold' }, el('summary', {}, `Show ${rows} ${what}`), [...part.children]));
+  }
+}
+
 function start() {
   showVerdict();
   showMatrix();
@@ -401,6 +413,7 @@ function start() {
   showFindings();
   showLegend();
   hideUnmeasured();
+  foldLongTables();
   const drawn = TIME.total > OPS.count
     ? ` It shows ${grouped(OPS.count)} of ${grouped(TIME.total)} operations: those cited in the findings, ` +
       'and an evenly spaced sample of the rest.' : '';
