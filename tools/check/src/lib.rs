@@ -39,6 +39,7 @@ mod levels;
 mod linear;
 mod lock;
 mod options;
+mod progress;
 mod promises;
 mod recording;
 pub mod report;
@@ -54,6 +55,7 @@ pub use self::{
     assumptions::assumptions,
     history::History,
     options::{Model, Options},
+    progress::Progress,
     recording::Recording,
     verdict::{Findings, Verdict},
 };
@@ -62,6 +64,7 @@ pub use self::{
 /// answers contain revisions. Otherwise the checker has to search for a valid order of the operations,
 /// for at most [`Options::deadline`].
 pub fn check(history: &History, options: &Options) -> Findings {
+    let began = Instant::now();
     let mut findings = Findings::default();
     let index = Index::new(history);
     timed(&mut findings, wellformed::TIER, |findings| wellformed::check(&index, findings));
@@ -70,14 +73,17 @@ pub fn check(history: &History, options: &Options) -> Findings {
         timed(&mut findings, levels::TIER, |findings| levels::check(&index, &replay, findings));
     }
     levels::check_unmeasured(history, &mut findings);
+    // Among witnesses of one size, the first is shown, and T3 explains lists better than T2.
+    timed(&mut findings, append::TIER, |findings| append::check(history, began + options.deadline, findings));
     if options.model.is_none_or(Model::is_linear) {
-        timed(&mut findings, linear::TIER, |findings| linear::check(&index, options, findings));
+        timed(&mut findings, linear::TIER, |findings| {
+            linear::check(&index, &options.remaining(began), findings)
+        });
     }
-    timed(&mut findings, append::TIER, |findings| append::check(history, findings));
     timed(&mut findings, promises::TIER, |findings| {
         watch::check(history, findings);
         lease::check(history, findings);
-        lock::check(history, options, findings);
+        lock::check(history, &options.remaining(began), findings);
     });
     assumptions::check_excuses(history, &mut findings);
     let mut others = findings.tiers.iter().filter(|(name, _)| **name != wellformed::TIER);

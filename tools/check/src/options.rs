@@ -1,20 +1,30 @@
 //! Checker options and data models.
 
-use std::{fmt, num::NonZero, str::FromStr, thread, time::Duration};
+use std::{
+    fmt,
+    num::NonZero,
+    str::FromStr,
+    thread,
+    time::{Duration, Instant},
+};
+
+use crate::Progress;
 
 /// Options that control a check.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Options {
     /// Data model of the history. `None` runs every tier that applies to the history.
     pub model: Option<Model>,
-    /// Time limit shared by all searches in tier T2. The search for each lock without tokens gets
-    /// the same limit separately. Default: 60 s. Anything still undecided is reported as unknown.
+    /// Time limit of the check. Default: 60 s. Searches that are still undecided then are reported as unknown. Only
+    /// steps that take nearly linear time continue.
     pub deadline: Duration,
     /// Memory limit, in bytes, for the configurations visited by the searches in tier T2. Default:
     /// 2 GiB. A key whose search reaches it is reported as unknown.
     pub memory_bytes_max: u64,
     /// Number of threads for tier T2. Default: one per core.
     pub threads: usize,
+    /// Receives the number of operations that the searches have put in order.
+    pub progress: Progress,
 }
 
 /// Default for [`Options::deadline`].
@@ -29,7 +39,15 @@ impl Default for Options {
             deadline: DEADLINE_DEFAULT,
             memory_bytes_max: MEMORY_BYTES_DEFAULT,
             threads: thread::available_parallelism().map_or(1, NonZero::get),
+            progress: Progress::default(),
         }
+    }
+}
+
+impl Options {
+    /// Returns the options for the rest of a check that `began` earlier.
+    pub(crate) fn remaining(&self, began: Instant) -> Options {
+        Options { deadline: self.deadline.saturating_sub(began.elapsed()), ..self.clone() }
     }
 }
 
@@ -69,7 +87,7 @@ impl Model {
 
     /// Returns whether tier T2 checks histories with this model.
     pub(super) fn is_linear(self) -> bool {
-        !matches!(self, Model::ListAppend | Model::Lock)
+        self != Model::Lock
     }
 }
 

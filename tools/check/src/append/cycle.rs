@@ -1,6 +1,9 @@
 //! Finds strongly connected components (Tarjan, 1972; without recursion) and short cycles in them.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::{
+    collections::{HashMap, HashSet, VecDeque},
+    time::Instant,
+};
 
 use super::graph::{Edge, Graph, Kinds, LIST_END};
 
@@ -146,12 +149,13 @@ fn path_to(by: &HashMap<usize, Edge>, from: usize, to: usize) -> Vec<Edge> {
 
 /// Returns a short cycle that starts with an edge accepted by `first` and continues over edges of
 /// the given `kinds`. The number of start edges is limited, so the cycle is not necessarily the
-/// shortest.
+/// shortest. After `deadline`, only one edge is tried.
 pub(super) fn shortest_cycle(
     graph: &Graph,
     first: impl Fn(&Edge) -> bool,
     kinds: Kinds,
     within: &HashSet<usize>,
+    deadline: Instant,
 ) -> Option<Vec<Edge>> {
     let nodes = sorted(within);
     let tries_max = (STEPS_MAX / within.len().max(1)).max(TRIES);
@@ -161,7 +165,7 @@ pub(super) fn shortest_cycle(
     for (tried, edge) in edges.enumerate() {
         // Once a cycle is known, stop after `TRIES` edges, even if a shorter cycle may exist. Until
         // then the limit is higher, because giving up without a cycle would misclassify the anomaly.
-        if tried >= TRIES && best.is_some() || tried >= tries_max {
+        if tried >= TRIES && best.is_some() || tried >= tries_max || tried > 0 && Instant::now() >= deadline {
             break;
         }
         let Some(mut rest) = shortest_path(graph, edge.to as usize, edge.from as usize, kinds, within) else {

@@ -21,6 +21,7 @@ pub(super) fn check(lists: &Lists, findings: &mut Findings) {
     }
     for key in lists.keys.iter().filter(|key| !key.repeated) {
         found.check_elements(key);
+        found.check_own_future(key);
         found.check_intermediate_reads(key);
         found.check_orders(key);
         found.check_lost_updates(key);
@@ -84,6 +85,28 @@ impl Direct<'_, '_> {
         }
     }
 
+    /// Returns whether the reading transaction also appends to the list.
+    fn also_appends(&self, key: &Key, read: &Read) -> bool {
+        let appends = |step: &Step| matches!(step, Step::Append(name, _) if **name == *key.name);
+        self.lists.txns[read.txn].steps.iter().any(appends)
+    }
+
+    /// Reports reads that contain an element which their own transaction appends only later.
+    fn check_own_future(&mut self, key: &Key) {
+        for read in &key.reads {
+            if !self.also_appends(key, read) {
+                continue;
+            }
+            let is_own =
+                |element: &&Text| key.writers.get(&***element).is_some_and(|writer| writer.txn == read.txn);
+            if let Some(element) = read.external().iter().find(is_own) {
+                let why =
+                    format!("{} found {element} in {} before appending it", self.name(read.txn), key.name);
+                self.violated("internal", why, &[read.txn]);
+            }
+        }
+    }
+
     /// Reports reads that saw only some of another transaction's appends.
     fn check_intermediate_reads(&mut self, key: &Key) {
         for read in &key.reads {
@@ -114,8 +137,7 @@ impl Direct<'_, '_> {
     fn check_lost_updates(&mut self, key: &Key) {
         let mut first: HashMap<usize, usize> = HashMap::new();
         for read in key.reads.iter().filter(|read| read.own == 0 && key.agrees(read)) {
-            let append = |step: &Step| matches!(step, Step::Append(name, _) if **name == *key.name);
-            if !self.lists.txns[read.txn].steps.iter().any(append) {
+            if !self.also_appends(key, read) {
                 continue;
             }
             let other = *first.entry(read.elements.len()).or_insert(read.txn);

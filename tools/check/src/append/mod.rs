@@ -25,13 +25,16 @@ mod direct;
 mod graph;
 mod lists;
 
+use std::time::Instant;
+
 pub use self::lists::keys_with_other_writes;
 use self::{graph::Graph, lists::Lists};
 use super::{Findings, history::History};
 
 pub const TIER: &str = "t3";
 
-pub fn check(history: &History, findings: &mut Findings) {
+/// Checks the transactions over lists. After `deadline`, it reports the first cycle that it finds, not the simplest.
+pub fn check(history: &History, deadline: Instant, findings: &mut Findings) {
     let mut lists = Lists::new(history);
     if lists.txns.is_empty() {
         return;
@@ -39,7 +42,7 @@ pub fn check(history: &History, findings: &mut Findings) {
     lists.commit_observed();
     direct::check(&lists, findings);
     let graph = Graph::new(&lists);
-    anomaly::check(&lists, &graph, findings);
+    anomaly::check(&lists, &graph, deadline, findings);
     let tier = findings.tier(TIER);
     tier.checked += lists.txns.len() as u64;
     if lists.keys.iter().any(|key| key.repeated) {

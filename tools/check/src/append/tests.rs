@@ -5,7 +5,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::*;
 use crate::{
-    Verdict,
+    Model, Options, Verdict,
     history::{Action, Operation, Outcome, Step, Text},
 };
 
@@ -71,7 +71,7 @@ fn transaction(
 /// Returns the names of all anomalies found, sorted and without duplicates.
 fn anomalies(history: &History) -> Vec<&'static str> {
     let mut findings = Findings::default();
-    check(history, &mut findings);
+    check(history, Instant::now() + Options::default().deadline, &mut findings);
     let mut names: Vec<_> = findings.violations.iter().map(|violation| violation.anomaly).collect();
     names.sort_unstable();
     names.dedup();
@@ -85,6 +85,7 @@ fn each_anomaly_is_reported_under_the_right_name() {
         (vec!["G1a"], "0 0 9 fail x+1 \n 1 20 30 ok x=1"),
         (vec!["G-single", "G1b"], "0 0 9 ok x+1 x+2 \n 1 0 9 ok x=1 \n 2 20 30 ok x=12"),
         (vec!["internal"], "0 0 9 ok x+1 x="),
+        (vec!["internal"], "0 0 9 ok x=7 x+7"),
         (vec!["duplicate-elements"], "0 0 9 ok x+1 \n 1 20 30 ok x=11"),
         (vec!["phantom"], "0 0 9 ok x+1 \n 1 20 30 ok x=17"),
         (vec!["incompatible-order"], "0 0 9 ok x+1 \n 1 0 9 ok x+2 \n 2 20 30 ok x=12 \n 3 20 30 ok x=21"),
@@ -129,7 +130,7 @@ fn an_unobserved_transaction_forms_no_cycle_with_itself() {
 fn a_list_with_a_repeated_element_is_not_checked() {
     let twice = history("0 0 9 ok x+1 \n 1 0 9 ok x+1 \n 2 20 30 ok x=9");
     let mut findings = Findings::default();
-    check(&twice, &mut findings);
+    check(&twice, Instant::now() + Options::default().deadline, &mut findings);
     assert_eq!(findings.verdict(), Verdict::Unknown);
 }
 
@@ -229,6 +230,26 @@ fn serial_histories_are_valid_and_mutated_ones_agree_with_brute_force() {
     assert!(good > 300 && bad > 300 && missed * 20 < bad, "{good} good, {bad} bad, {missed} missed");
 }
 
+#[test]
+fn both_tiers_together_agree_with_brute_force_with_and_without_the_model() {
+    let mut rng = StdRng::seed_from_u64(6);
+    let mut bad = 0;
+    for _ in 0..1_000 {
+        let txns = rng.random_range(2..8);
+        let mut history = serial(&mut rng, txns);
+        change(&mut rng, &mut history);
+        let is_valid = is_strictly_serializable(&history);
+        bad += usize::from(!is_valid);
+        for model in [None, Some(Model::ListAppend)] {
+            let findings = crate::check(&history, &Options { model, threads: 1, ..Options::default() });
+            // T0 is left out, because the calls of one process overlap in these histories.
+            let is_found = findings.violations.iter().any(|violation| violation.tier != "t0");
+            assert_eq!(!is_found, is_valid, "{:#?}", history.operations);
+        }
+    }
+    assert!(bad > 100, "{bad}");
+}
+
 /// Changes the result of a read, or the time of a transaction.
 fn change(rng: &mut StdRng, history: &mut History) {
     let at = rng.random_range(0..history.operations.len());
@@ -253,7 +274,7 @@ fn change(rng: &mut StdRng, history: &mut History) {
 #[test]
 fn a_hundred_thousand_transactions_are_checked_in_seconds() {
     let history = long_history();
-    let began = std::time::Instant::now();
+    let began = Instant::now();
     assert_eq!(anomalies(&history), [""; 0]);
     let took = began.elapsed();
     assert!(took.as_secs() < 60, "{took:?}");

@@ -1,16 +1,27 @@
 //! Names and explains the violation in a counterexample.
 
-use super::op::{Op, Slot, ValueId, Values};
+use super::{
+    WITNESS_MAX,
+    lists::Inferred,
+    op::{Op, Slot, ValueId, Values},
+};
 use crate::index::{Index, Key};
 
+/// Returns the anomaly and its explanation. Only the answers of the first [`WITNESS_MAX`] operations are examined,
+/// because each takes a pass over all operations.
 pub fn explain(
     index: &Index<'_>,
     keys: &[Key],
     ops: &[Op<'_>],
     values: &Values<'_>,
+    inferred: &Inferred,
 ) -> (&'static str, String) {
     let explainer = Explainer { index, keys, ops, values };
-    let reads = || ops.iter().flat_map(|op| required(op).into_iter().map(move |value| (op, value)));
+    let reads = || {
+        let answered = ops.iter().take(WITNESS_MAX).filter(|op| !op.is_open());
+        let reads = answered.flat_map(|op| required(op).into_iter().map(move |value| (op, value)));
+        reads.filter(|(op, value)| !inferred.contains(&(op.at, *value)))
+    };
     let phantom = reads().find_map(|(read, value)| explainer.phantom(read, value));
     phantom
         .or_else(|| reads().find_map(|(read, value)| explainer.future(read, value)))
@@ -92,10 +103,11 @@ impl Explainer<'_> {
     /// Detects a read of a value that had been overwritten before the read began and was not
     /// restored.
     fn stale(&self, read: &Op<'_>, value: ValueId) -> Option<(&'static str, String)> {
-        let writers = || self.ops.iter().filter(|op| self.writes(op, value) && op.at != read.at);
+        let writers = self.ops.iter().filter(|op| self.writes(op, value) && op.at != read.at);
+        let written = writers.map(|writer| writer.ret).max();
         let newer = self.ops.iter().filter_map(|op| {
             let new = self.replacement(op, value)?;
-            let is_last = op.ret < read.call && writers().all(|writer| writer.ret < op.call);
+            let is_last = op.ret < read.call && written.is_none_or(|written| written < op.call);
             is_last.then_some((op, new))
         });
         let (newer, new) = newer.max_by_key(|(op, _)| op.ret)?;
@@ -115,14 +127,17 @@ impl Explainer<'_> {
     /// Detects two operations that both replaced a value that was written only once.
     fn lost_update(&self, op: &Op<'_>, value: ValueId) -> Option<(&'static str, String)> {
         let replaces = |op: &Op<'_>| {
-            !op.is_open() && required(op).contains(&value) && self.replacement(op, value).is_some()
+            !op.is_open() && self.replacement(op, value).is_some() && required(op).contains(&value)
         };
+        if !replaces(op) {
+            return None;
+        }
         let again = self.ops.iter().any(|other| other.at != op.at && replaces(other));
         let (slot, is_absent) = self.key_of(value);
         let written = self.ops.iter().filter(|op| self.writes(op, value)).count() + usize::from(is_absent);
         let (value, key) = (self.values.text(value), self.name(slot));
         let why = || format!("two operations replaced {value} in {key:?}, but it was written only once");
-        (again && replaces(op) && written <= 1).then(|| ("lost-update", why()))
+        (again && written <= 1).then(|| ("lost-update", why()))
     }
 
     fn without_order(&self) -> (&'static str, String) {

@@ -36,10 +36,14 @@ pub fn groups(index: &Index<'_>, elements: &Elements<'_, '_>) -> Vec<Vec<Key>> {
         }
     }
     let changed = append::keys_with_other_writes(index.history);
-    let is_judged =
-        |key: &Key| elements.has(*key) || index.lists[*key as usize] && !changed.contains(index.name(*key));
+    let is_list = |key: &Key| index.lists[*key as usize] && !changed.contains(index.name(*key));
+    let is_judged = |keys: &[Key]| {
+        // Among lists, a key that is never written is an empty list.
+        let has_list = keys.iter().any(is_list);
+        keys.iter().all(|key| elements.has(*key) || is_list(key) || has_list && !index.owned[*key as usize])
+    };
     let mut groups = sets.groups();
-    groups.retain(|keys| keys.len() > 1 && !keys.iter().all(is_judged));
+    groups.retain(|keys| keys.len() > 1 && !is_judged(keys));
     groups
 }
 

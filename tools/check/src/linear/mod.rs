@@ -7,8 +7,10 @@
 //! (Gibbons and Korach, 1997), so a search may reach its time or memory limit without a result.
 
 pub mod accumulate;
+mod direct;
 mod explain;
 mod group;
+mod lists;
 mod machine;
 pub mod mutex;
 mod op;
@@ -19,6 +21,7 @@ mod shrink;
 mod state;
 mod tighten;
 mod visited;
+mod window;
 
 use std::{
     collections::HashSet,
@@ -38,8 +41,10 @@ use self::{
     state::StateId,
 };
 use super::{
+    history::Nanos,
     index::{Index, Key},
     options::{Model, Options},
+    progress::Progress,
     verdict::{Findings, Violation},
 };
 
@@ -50,6 +55,9 @@ const INITIAL_MAX: usize = 8;
 
 /// Time limit for the remaining searches after the first violation.
 const AFTER_VIOLATION: Duration = Duration::from_secs(5);
+
+/// Maximum number of operations that are listed for a violation.
+const WITNESS_MAX: usize = 30;
 
 /// Checks the keys whose changes are all in the history, on [`Options::threads`] threads.
 pub fn check(index: &Index<'_>, options: &Options, findings: &mut Findings) {
@@ -84,6 +92,7 @@ fn check_groups(
     // Start with the longest histories, so that the threads finish at about the same time.
     projections.sort_by_key(|projection| std::cmp::Reverse(projection.ops.len()));
     findings.tier(TIER).checked += projections.len() as u64;
+    options.progress.expect(projections.iter().map(|projection| projection.ops.len() as u64).sum());
     let mut unknown = Vec::new();
     for (keys, answer) in Pool::new(index, options, deadline, projections).run() {
         match answer {
@@ -110,6 +119,18 @@ fn names(index: &Index<'_>, keys: &[Key]) -> String {
     }
 }
 
+/// Returns a violation with the first [`WITNESS_MAX`] of the operations, in the order of their indices.
+fn violated(anomaly: &'static str, mut why: String, mut operations: Vec<u64>) -> KeyVerdict {
+    let mut seen = HashSet::new();
+    operations.retain(|index| seen.insert(*index));
+    if operations.len() > WITNESS_MAX {
+        why += &format!("; only {WITNESS_MAX} of the {} operations involved are listed", operations.len());
+        operations.truncate(WITNESS_MAX);
+    }
+    operations.sort_unstable();
+    KeyVerdict::Violated(Violation { tier: TIER, anomaly, level: None, why, operations })
+}
+
 /// The result for one group of keys.
 pub enum KeyVerdict {
     Linearizable,
@@ -120,7 +141,9 @@ pub enum KeyVerdict {
 /// A pool of threads, each of which checks one projection (the operations on one group of keys) at a time.
 struct Pool<'a, 'b> {
     index: &'b Index<'a>,
-    limits: Limits,
+    /// The memory limit of each search, in bytes.
+    bytes_max: u64,
+    progress: &'b Progress,
     threads: usize,
     projections: Vec<Mutex<Option<Projection<'a>>>>,
     next: AtomicUsize,
@@ -131,15 +154,15 @@ struct Pool<'a, 'b> {
 impl<'a, 'b> Pool<'a, 'b> {
     fn new(
         index: &'b Index<'a>,
-        options: &Options,
+        options: &'b Options,
         deadline: Instant,
         projections: Vec<Projection<'a>>,
     ) -> Self {
         let threads = options.threads.clamp(1, projections.len().max(1));
         let bytes_max = options.memory_bytes_max / threads as u64;
         let projections = projections.into_iter().map(|projection| Mutex::new(Some(projection))).collect();
-        let (limits, next) = (Limits { deadline, bytes_max }, AtomicUsize::new(0));
-        Pool { index, limits, threads, projections, next, deadline: Mutex::new(deadline) }
+        let (progress, next) = (&options.progress, AtomicUsize::new(0));
+        Pool { index, bytes_max, progress, threads, projections, next, deadline: Mutex::new(deadline) }
     }
 
     fn run(self) -> Vec<(Vec<Key>, KeyVerdict)> {
@@ -167,32 +190,46 @@ impl<'a, 'b> Pool<'a, 'b> {
 
     fn check(&self, projection: Projection<'a>) -> KeyVerdict {
         let Projection { keys, mut ops, mut values } = projection;
-        let limits = Limits { deadline: *self.deadline.lock(), ..self.limits };
+        let progress = self.progress.part(ops.len());
+        let deadline = *self.deadline.lock();
+        let limits = Limits { deadline, bytes_max: self.bytes_max, progress: Some(&progress) };
+
+        // Tighten first, because it tells the appends that took effect by their elements.
         let initial = self.initial(&ops, &mut values);
         tighten::tighten(&mut ops, &values, &initial);
-        let mut last: Option<usize> = None;
-        for initial in &initial {
-            match search(&ops, &mut values, *initial, limits) {
-                Answer::Linearizable => return KeyVerdict::Linearizable,
-                Answer::Unknown(why) => return KeyVerdict::Unknown(why),
-                Answer::Violation(op) => last = last.into_iter().chain([op]).max_by_key(|op| ops[*op].ret),
+        let inferred = lists::pin_appends(&mut ops, &mut values);
+
+        let mut failed: Nanos = 0;
+        if let Some(witness) = direct::violation(&ops, &values, &initial) {
+            ops = witness;
+            failed = ops.last().map_or(0, |read| read.ret);
+        } else {
+            for initial in &initial {
+                match search(&ops, &mut values, *initial, limits) {
+                    Answer::Linearizable => return KeyVerdict::Linearizable,
+                    Answer::Unknown(why) => return KeyVerdict::Unknown(why),
+                    Answer::Violation(op) => failed = failed.max(ops[op].ret),
+                }
             }
         }
-        let soon = Instant::now() + AFTER_VIOLATION;
-        {
-            let mut deadline = self.deadline.lock();
-            *deadline = soon.min(*deadline);
-        }
+        self.hurry();
+
         let mut counterexample = Counterexample { ops, values: &mut values, initial: &initial, limits };
-        counterexample.shrink(last.unwrap_or(0));
-        let ops = counterexample.ops;
-        let (anomaly, why) = explain::explain(self.index, &keys, &ops, &values);
+        counterexample.shrink(failed);
+        let mut ops = counterexample.ops;
+        if ops.len() > WITNESS_MAX {
+            ops.sort_by_key(|op| op.ret.abs_diff(failed));
+        }
+
+        let (anomaly, why) = explain::explain(self.index, &keys, &ops, &values, &inferred);
         let positions = ops.iter().flat_map(|op| [Some(op.at), op.shown_by]).flatten();
-        let mut operations: Vec<u64> =
-            positions.map(|at| self.index.history.operations[at as usize].index).collect();
-        operations.sort_unstable();
-        operations.dedup();
-        KeyVerdict::Violated(Violation { tier: TIER, anomaly, level: None, why, operations })
+        violated(anomaly, why, positions.map(|at| self.index.history.operations[at as usize].index).collect())
+    }
+
+    /// Brings the deadline of the other searches forward, because the verdict is certain.
+    fn hurry(&self) {
+        let mut deadline = self.deadline.lock();
+        *deadline = (Instant::now() + AFTER_VIOLATION).min(*deadline);
     }
 
     /// Returns the possible states at the beginning of the history. There are several only if the store may

@@ -39,7 +39,10 @@ pub fn search<'a>(calls: &[&'a Operation], options: &Options) -> Answer<'a> {
         }
     };
     let ops: Vec<Op<'_>> = (0..).zip(calls).map(op).collect();
-    let limits = Limits { deadline: Instant::now() + options.deadline, bytes_max: options.memory_bytes_max };
+    options.progress.expect(ops.len() as u64);
+    let progress = options.progress.part(ops.len());
+    let deadline = Instant::now() + options.deadline;
+    let limits = Limits { deadline, bytes_max: options.memory_bytes_max, progress: Some(&progress) };
     match search::search(&ops, &mut values, ABSENT, limits) {
         search::Answer::Linearizable => Answer::Valid,
         search::Answer::Violation(at) => Answer::Violation(calls[at]),

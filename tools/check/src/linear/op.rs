@@ -22,6 +22,9 @@ pub const ABSENT: ValueId = 0;
 /// The return time of an operation whose outcome is unknown.
 pub const NEVER: Nanos = Nanos::MAX;
 
+/// The number of elements, from the end of a list, that an explanation shows.
+const ELEMENTS_SHOWN: usize = 12;
+
 /// An element of a key's value. A plain value consists of a single element.
 pub type Element<'a> = (Slot, &'a str);
 
@@ -74,6 +77,11 @@ impl Op<'_> {
     /// time after its call, or never.
     pub fn is_open(&self) -> bool {
         self.ret == NEVER
+    }
+
+    /// Returns the operation without its precondition. That can only add valid orders.
+    pub fn unconditional(&self) -> Self {
+        Op { precondition: Precondition::Any, update: self.update.clone(), ..*self }
     }
 }
 
@@ -194,6 +202,16 @@ impl<'a> Values<'a> {
         Values { lists, next: HashMap::new(), known: vec![], states }
     }
 
+    /// Returns the number of keys.
+    pub fn keys(&self) -> usize {
+        self.lists.len()
+    }
+
+    /// Returns the number of values, which is above all their ids.
+    pub fn count(&self) -> usize {
+        self.lists.len() + self.known.len()
+    }
+
     /// Returns the state in which no key exists.
     pub fn nothing(&mut self) -> StateId {
         self.states.first()
@@ -220,7 +238,7 @@ impl<'a> Values<'a> {
         if let Some(known) = self.next.get(&(before, last)) {
             return *known;
         }
-        let id = (self.lists.len() + self.known.len()) as ValueId;
+        let id = self.count() as ValueId;
         self.known.push(Value { slot: self.slot(before), before, last });
         self.next.insert((before, last), id);
         id
@@ -279,6 +297,10 @@ impl<'a> Values<'a> {
         let mut elements: Vec<&str> = self.elements(value).map(|(_, element)| element).collect();
         if elements.is_empty() {
             return "nothing".to_owned();
+        }
+        if elements.len() > ELEMENTS_SHOWN {
+            elements.truncate(ELEMENTS_SHOWN);
+            elements.push("…");
         }
         elements.reverse();
         format!("{:?}", elements.join(" "))

@@ -21,12 +21,15 @@ use super::{
     state::StateId,
     visited::{OpSet, Visited},
 };
+use crate::progress::Part;
 
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+pub struct Limits<'a> {
     pub deadline: Instant,
     /// Memory limit for visited configurations, in bytes.
     pub bytes_max: u64,
+    /// Receives the number of operations that the search has put in order.
+    pub progress: Option<&'a Part<'a>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,15 +40,15 @@ pub enum Answer {
     Unknown(&'static str),
 }
 
-/// Number of steps between deadline checks.
-const CLOCK_CHECK_STEPS: u32 = 1 << 12;
+/// Number of steps between deadline checks. Each candidate that the search looks at is a step.
+const CLOCK_CHECK_STEPS: u32 = 1 << 17;
 
 /// Searches for a valid order, given the initial state. The operations must be in call order.
 pub fn search<'a>(
     ops: &[Op<'a>],
     machine: &mut impl Machine<'a>,
     initial: StateId,
-    limits: Limits,
+    limits: Limits<'_>,
 ) -> Answer {
     Search::new(ops, machine, initial, limits).run()
 }
@@ -81,7 +84,7 @@ struct Cursor {
 struct Search<'a, 'b, M> {
     ops: &'b [Op<'a>],
     machine: &'b mut M,
-    limits: Limits,
+    limits: Limits<'b>,
     links: Vec<Link>,
     head: u32,
     /// For each operation, the list positions of its call and its return.
@@ -104,7 +107,7 @@ struct Search<'a, 'b, M> {
 }
 
 impl<'a, 'b, M: Machine<'a>> Search<'a, 'b, M> {
-    fn new(ops: &'b [Op<'a>], machine: &'b mut M, state: StateId, limits: Limits) -> Self {
+    fn new(ops: &'b [Op<'a>], machine: &'b mut M, state: StateId, limits: Limits<'b>) -> Self {
         let (mut must, mut may) = (0, 0);
         let mut count = |op: &Op<'_>| {
             let counter = if op.is_open() { &mut may } else { &mut must };
@@ -171,8 +174,15 @@ impl<'a, 'b, M: Machine<'a>> Search<'a, 'b, M> {
         if self.visited.bytes() + self.machine.bytes() > self.limits.bytes_max {
             return Some("the memory limit was reached");
         }
-        let late = self.steps.is_multiple_of(CLOCK_CHECK_STEPS) && Instant::now() >= self.limits.deadline;
-        late.then_some("the time limit was reached")
+        if self.steps < CLOCK_CHECK_STEPS {
+            return None;
+        }
+
+        self.steps = 0;
+        if let Some(progress) = self.limits.progress {
+            progress.reach(self.stack.len() as u64);
+        }
+        (Instant::now() >= self.limits.deadline).then_some("the time limit was reached")
     }
 
     /// Linearizes all read-only operations that can take effect now.
@@ -181,6 +191,7 @@ impl<'a, 'b, M: Machine<'a>> Search<'a, 'b, M> {
         while let Some(link) = self.links.get(at as usize).copied()
             && !link.is_return
         {
+            self.steps += 1;
             at = link.after;
             let op = &self.ops[link.op as usize];
             if op.is_pure() && self.machine.step(self.state, op).is_some() {
@@ -211,6 +222,7 @@ impl<'a, 'b, M: Machine<'a>> Search<'a, 'b, M> {
                 self.furthest = self.furthest.max(at);
                 return false;
             }
+            self.steps += 1;
             at = link.after;
             let op = &self.ops[link.op as usize];
             let previous = self.previous_equal[link.op as usize];

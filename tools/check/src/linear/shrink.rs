@@ -14,11 +14,15 @@ use super::{
     op::{Element, NEVER, Op, Precondition, ValueId, Values},
     search::{Answer, Limits, search},
     state::StateId,
+    window::{prefix, suffix},
 };
 use crate::history::Nanos;
 
 /// Time limit for reducing a violation.
 pub const SHRINK_MAX: Duration = Duration::from_secs(3);
+
+/// The number of operations on each side of a failure with which [`Counterexample::focus`] begins.
+const REACH_MIN: usize = 8;
 
 /// Operations that have no valid order.
 pub struct Counterexample<'a, 'b> {
@@ -27,21 +31,51 @@ pub struct Counterexample<'a, 'b> {
     pub values: &'b mut Values<'a>,
     /// The possible initial states.
     pub initial: &'b [StateId],
-    pub limits: Limits,
+    pub limits: Limits<'b>,
 }
 
 impl<'a> Counterexample<'a, '_> {
-    /// Removes operations that are not needed. `last` is the operation at whose return the search
-    /// failed.
-    pub fn shrink(&mut self, last: usize) {
-        self.limits.deadline = Instant::now() + SHRINK_MAX;
-        self.cut(self.ops[last].ret);
+    /// Removes operations that are not needed, until the deadline at the latest. `failed` is the time of the return
+    /// that no order gets past.
+    pub fn shrink(&mut self, failed: Nanos) {
+        let deadline = self.limits.deadline.min(Instant::now() + SHRINK_MAX);
+        self.limits = Limits { deadline, progress: None, ..self.limits };
+
+        self.focus(failed);
+        self.cut(failed);
         self.weaken();
+
         let mut size = usize::MAX;
-        while self.ops.len() < size && Instant::now() < self.limits.deadline {
+        while self.ops.len() < size && self.has_time() {
             size = self.ops.len();
-            self.pass(|op| op.is_pure());
-            self.pass(|op| !op.is_pure());
+            self.pass();
+        }
+    }
+
+    fn has_time(&self) -> bool {
+        Instant::now() < self.limits.deadline
+    }
+
+    fn has_appends(&self) -> bool {
+        self.ops.iter().any(|op| op.update.appends(&|_| true))
+    }
+
+    /// Keeps only a stretch around `failed`, and widens it until it shows the violation. Each of the other steps
+    /// searches all remaining operations many times.
+    fn focus(&mut self, failed: Nanos) {
+        if self.has_appends() {
+            return;
+        }
+        let middle = self.ops.partition_point(|op| op.call <= failed);
+        let mut reach = REACH_MIN;
+        while 2 * reach < self.ops.len() && self.has_time() {
+            let from = self.ops[middle.saturating_sub(reach)].call;
+            let until = self.ops.get(middle + reach).map_or(NEVER, |op| op.call);
+            let end = self.ops.partition_point(|op| op.call <= until);
+            if self.accept(prefix(&suffix(&self.ops[..end], from, self.values), until)) {
+                return;
+            }
+            reach *= 4;
         }
     }
 
@@ -54,7 +88,7 @@ impl<'a> Counterexample<'a, '_> {
         ends.sort_unstable();
         // Start with the earliest return, since it is the most likely cut point.
         let (mut low, mut guess, mut high) = (0, 0, ends.len());
-        while low < high && Instant::now() < self.limits.deadline {
+        while low < high && self.has_time() {
             if self.accept(prefix(&all, ends[guess])) {
                 high = guess;
             } else {
@@ -74,28 +108,33 @@ impl<'a> Counterexample<'a, '_> {
         self.accept(ops);
     }
 
-    /// Tries to remove chunks of the selected operations, from large to small.
-    fn pass(&mut self, of: impl Fn(&Op<'_>) -> bool) {
+    /// Tries to remove chunks of operations, from large to small. Reads go first, because they keep writes needed.
+    fn pass(&mut self) {
         let mut chunk = self.ops.len().div_ceil(2);
         while chunk > 0 {
-            let mut end = self.ops.len();
-            while end > 0 && Instant::now() < self.limits.deadline {
-                let start = end.saturating_sub(chunk);
-                let without = self.without(start..end, &of);
-                if without.len() < self.ops.len() {
-                    self.accept(without);
-                }
-                end = start;
-            }
+            self.remove_chunks(chunk, |op| op.is_pure());
+            self.remove_chunks(chunk, |op| !op.is_pure());
             chunk /= 2;
         }
     }
 
-    /// Returns the operations that remain after dropping the removable ones in `range`.
-    fn without(&self, range: std::ops::Range<usize>, of: impl Fn(&Op<'_>) -> bool) -> Vec<Op<'a>> {
+    fn remove_chunks(&mut self, chunk: usize, of: impl Fn(&Op<'_>) -> bool) {
+        let mut end = self.ops.len();
+        while end > 0 && self.has_time() {
+            let start = end.saturating_sub(chunk);
+            if let Some(rest) = self.without(start..end, &of).filter(|rest| rest.len() < self.ops.len()) {
+                self.accept(rest);
+            }
+            end = start;
+        }
+    }
+
+    /// Returns the operations that remain after dropping the removable ones in `range`, or `None` if the
+    /// time runs out.
+    fn without(&self, range: std::ops::Range<usize>, of: impl Fn(&Op<'_>) -> bool) -> Option<Vec<Op<'a>>> {
         let mut removed: Vec<bool> =
             self.ops.iter().enumerate().map(|(at, op)| range.contains(&at) && of(op)).collect();
-        loop {
+        while self.has_time() {
             let before = removed.iter().filter(|removed| **removed).count();
             let stays = |removed: &[bool]| -> Vec<Op<'a>> {
                 let ops = self.ops.iter().zip(removed);
@@ -108,12 +147,13 @@ impl<'a> Counterexample<'a, '_> {
                 *removed &= op.is_pure() || (is_positive && !self.is_needed(op, &needed));
             }
             if removed.iter().filter(|removed| **removed).count() == before {
-                return rest;
+                return Some(rest);
             }
         }
+        None
     }
 
-    /// Returns the values that the operations' preconditions require, and the list elements in those values.
+    /// Returns the values that the operations' preconditions require, and the elements that appends may supply.
     fn needed(&self, ops: &[Op<'a>]) -> (HashSet<ValueId>, HashSet<Element<'a>>) {
         let mut values = HashSet::new();
         for op in ops {
@@ -121,7 +161,10 @@ impl<'a> Counterexample<'a, '_> {
                 values.insert(value);
             });
         }
-        let elements = values.iter().flat_map(|value| self.values.elements(*value)).collect();
+        let mut elements = HashSet::new();
+        if self.has_appends() {
+            elements.extend(values.iter().flat_map(|value| self.values.elements(*value)));
+        }
         (values, elements)
     }
 
@@ -129,7 +172,9 @@ impl<'a> Counterexample<'a, '_> {
         let (values, elements) = needed;
         let mut is_needed = false;
         op.update.values(&mut |value| is_needed |= values.contains(&value));
-        op.update.elements(self.values, &mut |element| is_needed |= elements.contains(&element));
+        if !elements.is_empty() {
+            op.update.elements(self.values, &mut |element| is_needed |= elements.contains(&element));
+        }
         is_needed
     }
 
@@ -145,13 +190,4 @@ impl<'a> Counterexample<'a, '_> {
         }
         is_violation
     }
-}
-
-/// Returns the operations called up to `until`. Writes that had not returned by then become open, and reads
-/// that had not returned are dropped.
-fn prefix<'a>(ops: &[Op<'a>], until: Nanos) -> Vec<Op<'a>> {
-    let mut early: Vec<Op<'a>> = ops.iter().filter(|op| op.call <= until).cloned().collect();
-    early.iter_mut().filter(|op| op.ret > until && !op.is_pure()).for_each(|op| op.ret = NEVER);
-    early.retain(|op| op.ret <= until || !op.is_pure());
-    early
 }

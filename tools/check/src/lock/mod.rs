@@ -29,9 +29,10 @@ pub fn check(history: &History, options: &Options, findings: &mut Findings) {
         }
     }
     let mut promises = Promises { findings, faults: &history.faults, subject: "locks" };
+    let began = std::time::Instant::now();
     for (name, calls) in locks {
         if mutex::is_mutex(&calls) {
-            mutex::check(name, calls, options, &mut promises);
+            mutex::check(name, calls, &options.remaining(began), &mut promises);
             continue;
         }
         let mut lock = Lock::default();

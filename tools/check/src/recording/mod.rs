@@ -4,7 +4,7 @@ mod doubts;
 mod initial;
 mod timing;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Instant};
 
 pub(crate) use self::timing::Timing;
 use crate::{
@@ -134,9 +134,11 @@ impl Recording {
     /// If the times contradict the order of the rows, either may be right. No tolerance can tell which, because the
     /// unit of the times is not certain. So the verdict is unknown if it depends on the choice.
     fn check_each_order(&self, options: &Options) -> Findings {
+        let began = Instant::now();
         let by_rows = self.check_history(&self.history, options);
         let Timing::DisorderedRows(places) = &self.timing else { return by_rows };
-        let by_time = self.check_history(&timing::reordered(&self.history, places), options);
+        let by_time =
+            self.check_history(&timing::reordered(&self.history, places), &options.remaining(began));
         let (mut findings, why) = match (by_rows.verdict(), by_time.verdict()) {
             (Verdict::Violated, Verdict::Ok) => {
                 (by_time, "the order of the rows shows a violation, and :time none")

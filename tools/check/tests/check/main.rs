@@ -12,6 +12,7 @@ mod forms;
 mod initial;
 mod known;
 mod large;
+mod long;
 mod metamorphic;
 mod registers;
 mod store;

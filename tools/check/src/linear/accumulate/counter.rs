@@ -14,7 +14,7 @@ use crate::linear::{
 };
 
 /// Judges one counter. Two tests that need no search come first, because their witnesses are the clearest.
-pub fn judge(key: &str, accesses: Vec<Access<'_>>, limits: Limits) -> KeyVerdict {
+pub fn judge(key: &str, accesses: Vec<Access<'_>>, limits: Limits<'_>) -> KeyVerdict {
     if let Some(verdict) = out_of_bounds(key, &accesses).or_else(|| decreased(key, &accesses)) {
         return verdict;
     }
@@ -30,7 +30,7 @@ fn number(access: &Access<'_>) -> i128 {
     access.text.parse().unwrap_or(0)
 }
 
-fn decide(accesses: &[Access<'_>], limits: Limits) -> Answer {
+fn decide(accesses: &[Access<'_>], limits: Limits<'_>) -> Answer {
     let (mut counter, ops) = Counter::new(accesses);
     let zero = counter.state(0);
     search(&ops, &mut counter, zero, limits)
@@ -76,7 +76,7 @@ fn decreased(key: &str, accesses: &[Access<'_>]) -> Option<KeyVerdict> {
 }
 
 /// Explains a violation by few reads and the additions around them. Earlier additions are given as a sum.
-fn without_order(key: &str, mut accesses: Vec<Access<'_>>, limits: Limits) -> KeyVerdict {
+fn without_order(key: &str, mut accesses: Vec<Access<'_>>, limits: Limits<'_>) -> KeyVerdict {
     shrink(&mut accesses, |access| access.is_read(), decide, limits);
     let start = accesses.iter().find(|access| access.is_read()).map_or(NEVER, |read| read.call);
     let (before, witness): (Vec<_>, Vec<_>) = accesses.iter().partition(|access| access.ret < start);

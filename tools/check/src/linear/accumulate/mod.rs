@@ -8,6 +8,7 @@ mod pieces;
 pub mod string;
 
 use std::{
+    cmp::Reverse,
     collections::BTreeMap,
     time::{Duration, Instant},
 };
@@ -22,7 +23,7 @@ use crate::{
     effect::{self, Change, Effect},
     history::{Action, History, Nanos},
     options::Options,
-    verdict::{Findings, Violation},
+    verdict::Findings,
 };
 
 /// An operation on one key that took effect, or may have.
@@ -55,19 +56,23 @@ impl<'a> Access<'a> {
 }
 
 /// Judges the accesses to one key, which are in call order.
-pub type Judge = fn(&str, Vec<Access<'_>>, Limits) -> KeyVerdict;
+pub type Judge = fn(&str, Vec<Access<'_>>, Limits<'_>) -> KeyVerdict;
 
 /// Checks that each key is linearizable.
 pub fn check(history: &History, judge: Judge, options: &Options, findings: &mut Findings) {
     let mut deadline = Instant::now() + options.deadline;
     let (mut unread, mut unknown) = (0, vec![]);
-    for (key, mut accesses) in by_key(history) {
+    let keys = by_key(history);
+    options.progress.expect(keys.values().map(|accesses| accesses.len() as u64).sum());
+    for (key, mut accesses) in keys {
+        let progress = options.progress.part(accesses.len());
         unread += drop_unread(&mut accesses);
         if accesses.is_empty() {
             continue;
         }
         findings.tier(TIER).checked += 1;
-        match judge(key, accesses, Limits { deadline, bytes_max: options.memory_bytes_max }) {
+        let limits = Limits { deadline, bytes_max: options.memory_bytes_max, progress: Some(&progress) };
+        match judge(key, accesses, limits) {
             KeyVerdict::Linearizable => {}
             KeyVerdict::Unknown(why) => unknown.push(format!("{key:?}: {why}")),
             KeyVerdict::Violated(violation) => {
@@ -119,12 +124,12 @@ const ATTEMPT_MAX: Duration = Duration::from_millis(300);
 fn shrink(
     accesses: &mut Vec<Access<'_>>,
     is_optional: impl Fn(&Access<'_>) -> bool,
-    decide: fn(&[Access<'_>], Limits) -> Answer,
-    limits: Limits,
+    decide: fn(&[Access<'_>], Limits<'_>) -> Answer,
+    limits: Limits<'_>,
 ) {
     let deadline = limits.deadline.min(Instant::now() + SHRINK_MAX);
     let mut chunk = usize::MAX;
-    while chunk > 1 {
+    while chunk > 1 && Instant::now() < deadline {
         let optional: Vec<u64> =
             accesses.iter().filter(|one| is_optional(one)).map(|one| one.index).collect();
         chunk = chunk.min(optional.len()).div_ceil(2).max(1);
@@ -133,7 +138,8 @@ fn shrink(
             let mut rest = accesses.clone();
             rest.retain(|access| removed.next_if_eq(&&access.index).is_none());
             drop_unread(&mut rest);
-            let limits = Limits { deadline: Instant::now() + ATTEMPT_MAX, ..limits };
+            let limits =
+                Limits { deadline: deadline.min(Instant::now() + ATTEMPT_MAX), progress: None, ..limits };
             if matches!(decide(&rest, limits), Answer::Violation(_)) {
                 *accesses = rest;
             }
@@ -146,6 +152,8 @@ fn violated<'a>(
     why: String,
     witness: impl IntoIterator<Item = &'a Access<'a>>,
 ) -> KeyVerdict {
-    let operations = witness.into_iter().map(|access| access.index).collect();
-    KeyVerdict::Violated(Violation { tier: TIER, anomaly, level: None, why, operations })
+    // If there are too many to list, the reads and the latest changes tell the most.
+    let mut witness: Vec<_> = witness.into_iter().collect();
+    witness.sort_by_key(|access| (!access.is_read(), Reverse(access.call)));
+    super::violated(anomaly, why, witness.iter().map(|access| access.index).collect())
 }

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use super::{Access, Kind, pieces::Pieces, shrink, violated};
 use crate::linear::{
-    KeyVerdict,
+    KeyVerdict, WITNESS_MAX,
     machine::{Event, Machine, Upcoming},
     op::{Op, Precondition, Update},
     search::{Answer, Limits, search},
@@ -15,7 +15,7 @@ use crate::linear::{
 };
 
 /// Judges one string.
-pub fn judge(key: &str, mut accesses: Vec<Access<'_>>, limits: Limits) -> KeyVerdict {
+pub fn judge(key: &str, mut accesses: Vec<Access<'_>>, limits: Limits<'_>) -> KeyVerdict {
     accesses.retain(|access| access.kind != Kind::Add || !access.text.is_empty());
     match decide(&accesses, limits) {
         Answer::Linearizable => KeyVerdict::Linearizable,
@@ -23,7 +23,10 @@ pub fn judge(key: &str, mut accesses: Vec<Access<'_>>, limits: Limits) -> KeyVer
         Answer::Violation(_) => {
             shrink(&mut accesses, |access| access.is_read(), decide, limits);
             let reads = reads(&accesses);
-            shrink(&mut accesses, |change| !reads.iter().any(|read| shows(read, change)), decide, limits);
+            // Each change is compared with each read, which takes too long if many reads are left.
+            if reads.len() <= WITNESS_MAX {
+                shrink(&mut accesses, |change| !reads.iter().any(|read| shows(read, change)), decide, limits);
+            }
             let (anomaly, why) = explain(key, &accesses);
             violated(anomaly, why, &accesses)
         }
@@ -52,11 +55,9 @@ fn explain(key: &str, witness: &[Access<'_>]) -> (&'static str, String) {
             let why = format!("{text:?} was read from {key:?}, but the changes until then cannot form it");
             return ("phantom-read", why);
         }
-        let is_replaced = |change: &Access<'_>| {
-            changes
-                .iter()
-                .any(|write| write.kind == Kind::Write && write.ret >= change.call && shows(text, write))
-        };
+        let shown_writes = changes.iter().filter(|write| write.kind == Kind::Write && shows(text, write));
+        let replaced = shown_writes.map(|write| write.ret).max();
+        let is_replaced = |change: &Access<'_>| replaced >= Some(change.call);
         let is_missed =
             |change: &Access<'_>| change.ret < read.call && !shows(text, change) && !is_replaced(change);
         if let Some(Access { index: writer, text, .. }) = changes.iter().find(|change| is_missed(change)) {
@@ -71,7 +72,7 @@ fn explain(key: &str, witness: &[Access<'_>]) -> (&'static str, String) {
     ("non-linearizable", why)
 }
 
-fn decide(accesses: &[Access<'_>], limits: Limits) -> Answer {
+fn decide(accesses: &[Access<'_>], limits: Limits<'_>) -> Answer {
     let mut strings = Strings::new(reads(accesses));
     let mut pieces = Pieces::new(accesses);
     if let Some(at) = accesses.iter().position(|access| access.is_read() && !pieces.observe(access.text)) {

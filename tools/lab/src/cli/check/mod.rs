@@ -2,24 +2,24 @@
 
 use std::{
     fs::File,
-    io::{self, BufReader, BufWriter, IsTerminal, Write},
+    io::{self, BufReader, BufWriter, Write},
     path::{Path, PathBuf},
     process::ExitCode,
-    sync::mpsc,
-    thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use clap::Args;
 use quorate_check::{
-    self as check, History, Model, Options, Recording, Verdict,
+    self as check, History, Model, Options, Progress, Recording, Verdict,
     format::{self, Format, Hints, jepsen},
 };
 use quorate_commands::{Failure, GlobalArgs, OutputForm, byte_size, output};
 use quorate_types::input::text::unreadable;
 
+use self::progress::{Counted, with_progress};
 use super::wrap;
 
+mod progress;
 mod verdict;
 
 #[derive(Debug, Args)]
@@ -41,7 +41,7 @@ pub struct CheckArgs {
     /// Skip this unknown field of Jepsen's rows, because it does not change their meaning. Can be repeated.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     ignore_field: Vec<String>,
-    /// Time limit for searches. Anything undecided by then is reported as unknown.
+    /// Time limit for the check, once the history is read. Anything undecided by then is reported as unknown.
     #[arg(long, value_parser = quorate_commands::duration, default_value = "60s", value_name = "TIME")]
     pub deadline: Duration,
     /// Memory limit for searches, such as 512MiB.
@@ -65,7 +65,8 @@ pub(super) fn check(args: &CheckArgs, global: &GlobalArgs, out: &mut dyn Write) 
     if matches!(args.export, Some(Format::Jsonl)) && args.key.is_some() {
         return Err(Failure::usage("--key needs --export edn"));
     }
-    let mut recording = with_progress("reading", || read(args))?;
+    let bytes = Progress::default();
+    let mut recording = with_progress(|| progress::reading(&bytes), || read(args, &bytes))?;
     recording.set_initial(&args.initial).map_err(|why| Failure::usage(format!("--initial: {why}")))?;
     if let (Some(format), Some(path)) = (args.export, &args.out) {
         let history = recording.into_history().map_err(|why| file_error(&args.file, &why))?;
@@ -78,11 +79,11 @@ pub(super) fn check(args: &CheckArgs, global: &GlobalArgs, out: &mut dyn Write) 
         memory_bytes_max: args.memory,
         ..Options::default()
     };
-    let findings = with_progress("checking", || recording.check(&options));
+    let findings = with_progress(|| progress::checking(&options), || recording.check(&options));
     let (history, assumed) = (recording.history(), recording.assumptions(&findings));
     if let Some(path) = &args.report {
         let save = || check::report::save_assuming(history, &findings, &assumed, path);
-        let written = with_progress("writing the report", save);
+        let written = with_progress(|| "writing the report".to_owned(), save);
         written.map_err(|error| file_error(path, &error))?;
     }
     output::unless_closed(match global.output {
@@ -102,7 +103,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 /// What torture and Jepsen call the history in the directory of a run.
 const HISTORY_NAMES: [&str; 4] = ["history.jsonl", "history.edn", "history.txt", "jepsen.log"];
 
-fn read(args: &CheckArgs) -> Result<Recording, Failure> {
+fn read(args: &CheckArgs, bytes: &Progress) -> Result<Recording, Failure> {
     let mut hints = Hints::default();
     (hints.format, hints.model, hints.ignored_fields) = (args.format, args.model, args.ignore_field.clone());
     let recording = match &*args.file.to_string_lossy() {
@@ -111,7 +112,8 @@ fn read(args: &CheckArgs) -> Result<Recording, Failure> {
             let inside = HISTORY_NAMES.iter().map(|name| args.file.join(name)).find(|path| path.is_file());
             let file = File::open(inside.as_ref().unwrap_or(&args.file));
             let file = file.map_err(|error| file_error(&args.file, &unreadable(&args.file, &error)))?;
-            format::load(BufReader::with_capacity(BUFFER_BYTES, file), &hints)
+            bytes.expect(file.metadata().map_or(0, |metadata| metadata.len()));
+            format::load(BufReader::with_capacity(BUFFER_BYTES, Counted { file, bytes }), &hints)
         }
     };
     recording.map_err(|error| file_error(&args.file, &error))
@@ -131,35 +133,4 @@ fn export(history: &History, format: Format, key: Option<&str>, path: &Path) -> 
     };
     written.map_err(|error| file_error(path, &error))?;
     file.flush().map_err(|error| file_error(path, &error))
-}
-
-/// The delay before a step first reports progress, and the interval between updates.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Runs `work`, and reports on standard error if it takes a while.
-fn with_progress<T>(what: &str, work: impl FnOnce() -> T) -> T {
-    let started = Instant::now();
-    let in_place = io::stderr().is_terminal();
-    let (done, is_done) = mpsc::sync_channel::<()>(1);
-    thread::scope(|scope| {
-        scope.spawn(move || {
-            let mut reported = false;
-            while is_done.recv_timeout(PROGRESS_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
-                let seconds = started.elapsed().as_secs();
-                if in_place {
-                    let _ = write!(io::stderr(), "\r\x1b[K{what}: {seconds} s");
-                } else if !reported {
-                    // A log file needs the line only once.
-                    let _ = writeln!(io::stderr(), "quorate: {what}");
-                }
-                reported = true;
-            }
-            if reported && in_place {
-                let _ = write!(io::stderr(), "\r\x1b[K");
-            }
-        });
-        let result = work();
-        drop(done);
-        result
-    })
 }
