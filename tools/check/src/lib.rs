@@ -24,12 +24,14 @@
 //! time after its call, or never: a history is valid if any of these cases explains it. An
 //! inconclusive check never counts as a pass: a search that reaches its deadline or memory limit
 //! reports [`Verdict::Unknown`], and a history that proves nothing is [`Verdict::Void`].
-//! [`assumptions()`] lists what a verdict takes for granted.
+//! [`assumptions()`] lists what a verdict takes for granted, and [`Findings::coverage`] how many chances each
+//! guarantee had to fail.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod acked;
 mod append;
 mod assumptions;
+pub mod coverage;
 mod effect;
 pub mod format;
 pub mod history;
@@ -86,6 +88,7 @@ pub fn check(history: &History, options: &Options) -> Findings {
         lock::check(history, &options.remaining(began), findings);
     });
     assumptions::check_excuses(history, &mut findings);
+    coverage::keys::count(history, &mut findings);
     let mut others = findings.tiers.iter().filter(|(name, _)| **name != wellformed::TIER);
     if findings.verdict() == Verdict::Ok && others.all(|(_, tier)| tier.checked == 0) {
         let tier = findings.tier(wellformed::TIER);

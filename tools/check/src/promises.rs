@@ -2,6 +2,7 @@
 
 use super::{
     Findings,
+    coverage::Guarantee,
     history::{Fault, Nanos},
     verdict::{Violation, Worst},
 };
@@ -35,6 +36,11 @@ impl Promises<'_> {
             counts.checked += count;
             self.findings.tier(TIER).checked += count;
         }
+    }
+
+    /// Counts situations in which a faulty store would have violated a guarantee.
+    pub fn chances(&mut self, guarantee: Guarantee, count: u64) {
+        self.findings.coverage.add(guarantee, count);
     }
 
     /// Records a violation. If a fault broke the assumption about clock rates during the span in

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde::Serialize;
 
-use super::history::Nanos;
+use super::{coverage::Coverage, history::Nanos};
 
 /// Overall result of a check or a tier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -34,6 +34,7 @@ pub struct Findings {
     pub violations: Vec<Violation>,
     /// Staleness of each read that missed an acknowledged change to its keys.
     pub staleness: Vec<Staleness>,
+    pub(crate) coverage: Coverage,
 }
 
 /// Maximum number of violations kept for each anomaly and level. The rest are only counted.
@@ -135,6 +136,16 @@ impl Findings {
     /// Returns the worst verdict of all tiers.
     pub fn verdict(&self) -> Verdict {
         self.tiers.values().map(|tier| tier.verdict).max().unwrap_or_default()
+    }
+
+    /// Returns how many chances each guarantee had to fail.
+    pub fn coverage(&self) -> &Coverage {
+        &self.coverage
+    }
+
+    /// Returns the coverage, to add what a recorder knows beyond its history.
+    pub fn coverage_mut(&mut self) -> &mut Coverage {
+        &mut self.coverage
     }
 
     /// Returns why the verdict is [`Verdict::Unknown`] or [`Verdict::Void`]; `None` for the others.

@@ -3,6 +3,7 @@
 use quorate_types::{Level, Mechanism, MemberRole, NodeId, Revision};
 
 use super::{Nanos, Text};
+use crate::effect::{self, Effect};
 
 /// A request and its outcome.
 #[derive(Clone, Debug, PartialEq)]
@@ -243,6 +244,15 @@ impl Operation {
     /// Returns whether the outcome is unknown.
     pub fn is_unknown(&self) -> bool {
         matches!(self.outcome, Outcome::Unknown(_))
+    }
+
+    /// Returns the keys that the operation has changed, or may have changed if its outcome is unknown.
+    pub fn written_keys(&self) -> Vec<&Text> {
+        let mut keys = Vec::new();
+        if effect::effect(self) != Effect::None {
+            effect::changes(&self.action, |key, _| keys.push(key));
+        }
+        keys
     }
 
     /// Returns the revision in the answer, or 0 if there is none.

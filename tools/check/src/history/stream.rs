@@ -43,6 +43,15 @@ pub enum DeliveryKind {
     },
 }
 
+impl DeliveryKind {
+    /// The reason of a cancellation by the client. The watch's id may then be used for a new watch.
+    pub const CLOSED: &str = "closed";
+
+    /// Like [`DeliveryKind::CLOSED`], but the client has first waited for the events of all acknowledged writes, on a
+    /// healthy cluster. A watch that still lacks one has stalled.
+    pub const DRAINED: &str = "drained";
+}
+
 /// A change to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {

@@ -6,19 +6,22 @@
 //! finds one of the lease's keys, or when a watch reports that key's deletion. A key counts only if
 //! nothing but the lease could have deleted it.
 //!
-//! **Not late.** A leader that has seen all keep-alives expires the lease on time. An election,
-//! however, delays the expiry, in etcd by a whole TTL. This guarantee is therefore tested only if the answers
-//! show a single term, there are no faults, and no keep-alive has an unknown outcome. In that case, a
-//! linearizable read must not find any of the lease's keys once TTL + [`LATE_MAX`] has passed since the
-//! last grant or keep-alive response.
+//! **Not late.** A linearizable read must not find any of the lease's keys once TTL + [`LATE_MAX`] has passed since
+//! the last grant or keep-alive response. Faults and elections extend this allowance ([`expiry`]). The guarantee is
+//! not tested if a keep-alive has an unknown outcome. After an acknowledged revocation, the keys must be gone at once.
 
+mod expiry;
 mod keys;
 
 use std::collections::BTreeMap;
 
-use self::keys::{Keys, Observations};
+use self::{
+    expiry::LastRenewal,
+    keys::{Keys, Observations},
+};
 use super::{
     Findings,
+    coverage::Guarantee,
     history::{Action, History, Nanos, Operation, Outcome},
     promises::{Broken, Promises},
 };
@@ -37,6 +40,12 @@ pub fn check(history: &History, findings: &mut Findings) {
     if leases.is_empty() {
         return;
     }
+    findings.coverage.list(&[Guarantee::LeaseLifetime, Guarantee::LeaseExpiry]);
+    // Leases without keys, such as those of locks, cannot show the other guarantees.
+    if history.operations.iter().any(|operation| matches!(operation.action, Action::Attach { .. })) {
+        findings.coverage.list(&[Guarantee::LeaseRevocation, Guarantee::LeaseEnd, Guarantee::LeaseKeys]);
+    }
+
     let keys = Keys::new(history);
     let mut promises = Promises { findings, faults: &history.faults, subject: "leases" };
     for (id, lease) in leases {
@@ -49,6 +58,7 @@ pub fn check(history: &History, findings: &mut Findings) {
         check.not_early();
         check.not_revived();
         check.not_late();
+        check.revoked();
         check.deleted_together();
     }
 }
@@ -74,6 +84,8 @@ struct Lease<'a> {
     ended: Vec<&'a Operation>,
     /// Time of the first attempt to revoke the lease, whatever its outcome.
     revoked: Option<Nanos>,
+    /// The first revocation that was acknowledged.
+    revocation: Option<&'a Operation>,
     /// Whether a keep-alive with an unknown outcome may have extended the lease.
     is_open: bool,
 }
@@ -91,6 +103,7 @@ impl<'a> Lease<'a> {
             (Action::KeepAlive { .. }, _) => self.is_open = true,
             (Action::Revoke { .. }, _) => {
                 self.revoked = Some(self.revoked.unwrap_or(Nanos::MAX).min(operation.call));
+                self.revocation = self.revocation.or(operation.is_ok().then_some(operation));
             }
             _ => {}
         }
@@ -130,8 +143,9 @@ impl Check<'_, '_, '_> {
         let Some((end, by)) = ends.max_by_key(|(end, _)| *end) else { return };
         let revoked = self.lease.revoked;
         let first = gone.into_iter().filter(|(at, ..)| revoked.is_none_or(|revoked| revoked > *at));
-        let first = first.min_by_key(|(at, ..)| *at).filter(|(at, ..)| *at < end);
-        let Some((at, operations, evidence)) = first else { return };
+        let first = first.min_by_key(|(at, ..)| *at);
+        self.promises.chances(Guarantee::LeaseLifetime, u64::from(first.is_some()));
+        let Some((at, operations, evidence)) = first.filter(|(at, ..)| *at < end) else { return };
         let why = format!("operation {} extended lease {} until {end} ns, but {evidence}", by.index, self.id);
         let operations = [by.index].into_iter().chain(operations).collect();
         let broken = Broken { anomaly: "lease-early", why, operations, clock: Some((by.call.min(at), end)) };
@@ -140,6 +154,13 @@ impl Check<'_, '_, '_> {
 
     /// Checks that the lease was not extended after it was reported as gone.
     fn not_revived(&mut self) {
+        // `not_early` reports a keep-alive that succeeds after the lease's keys have gone.
+        if let Some(gone) = self.observations.missing.iter().map(|missing| missing.at).min() {
+            let answered = self.lease.extended.iter().map(|(by, _)| by).chain(&self.lease.ended);
+            let late = answered.filter(|keep_alive| keep_alive.call > gone).count();
+            self.promises.chances(Guarantee::LeaseEnd, late as u64);
+        }
+
         let ended = self.lease.ended.iter().min_by_key(|operation| operation.ret);
         let Some(ended) = ended else { return };
         let later = self.lease.extended.iter().find(|(by, _)| by.call > ended.ret);
@@ -155,41 +176,58 @@ impl Check<'_, '_, '_> {
         }
     }
 
-    /// Checks that the lease's keys were deleted soon after its TTL elapsed, unless a fault could
-    /// have delayed the deletion.
+    /// Checks that the lease's keys were deleted soon after its TTL elapsed.
     fn not_late(&mut self) {
-        let Some((last, ttl)) =
-            self.lease.extended.iter().max_by_key(|(by, ttl)| by.ret.saturating_add(*ttl))
-        else {
-            return;
-        };
-        let term = last.seen.map_or(0, |seen| seen.term);
-        if self.lease.is_open || term == 0 {
+        let last = self.lease.extended.iter().max_by_key(|(by, ttl)| by.ret.saturating_add(*ttl));
+        let Some(&(last, ttl)) = last else { return };
+        if self.lease.is_open || last.seen.is_none_or(|seen| seen.term == 0) {
             return;
         }
-        let over = last.ret.saturating_add(*ttl);
-        let end = over.saturating_add(ttl - self.shortest(*ttl)).saturating_add(LATE_MAX);
-        let is_undisturbed = |until: Nanos| {
-            let overlaps =
-                |from: Nanos, to: Option<Nanos>| from <= until && to.is_none_or(|to| to >= last.call);
-            !self.history.faults.iter().any(|fault| overlaps(fault.from, fault.to))
-        };
-        let reads = self.observations.found.iter().filter(|read| {
-            read.call > end && read.seen.is_some_and(|seen| seen.term == term) && is_undisturbed(read.ret)
-        });
-        let found: Vec<&Operation> = reads.copied().collect();
-        let checked =
-            self.observations.missing.iter().filter(|missing| missing.at > end).count() + found.len();
-        self.promises.checked("not-late", checked as u64);
-        if let Some(read) = found.first() {
-            let why = format!(
-                "operation {} found a key of lease {} at {} ns, but operation {} had extended the lease only \
-                 until {over} ns",
-                read.index, self.id, read.call, last.index
-            );
-            let (operations, clock) = (vec![last.index, read.index], Some((last.call, read.ret)));
-            self.promises.broken("not-late", Broken { anomaly: "lease-late", why, operations, clock });
+
+        let renewal = LastRenewal { operation: last, ttl: ttl.saturating_add(ttl - self.shortest(ttl)) };
+        let late = renewal.late_read(&self.observations.found, &self.history.faults);
+        let has_expired = self.lease.revoked.is_none() && !self.observations.missing.is_empty();
+        let tests = u64::from(has_expired || late.is_some());
+        self.promises.checked("not-late", tests);
+        self.promises.chances(Guarantee::LeaseExpiry, tests);
+
+        let Some(read) = late else { return };
+        let why = format!(
+            "operation {} found a key of lease {} at {:.3} s, but operation {} had extended the lease only until \
+             {:.3} s",
+            read.index,
+            self.id,
+            read.call as f64 / 1e9,
+            last.index,
+            last.ret.saturating_add(ttl) as f64 / 1e9
+        );
+        // A wrong clock excuses only the time that was counted, and no fault falls into that.
+        let operations = vec![last.index, read.index];
+        self.promises.broken("not-late", Broken { anomaly: "lease-late", why, operations, clock: None });
+    }
+
+    /// Checks that no read found a key of the lease after its revocation was acknowledged.
+    fn revoked(&mut self) {
+        let Some(revocation) = self.lease.revocation else { return };
+        let kept = self.observations.found.iter().find(|read| read.call > revocation.ret);
+        let is_gone = self
+            .observations
+            .missing
+            .iter()
+            .any(|missing| !missing.is_event() && missing.at > revocation.ret);
+        if is_gone || kept.is_some() {
+            self.promises.checked("revoked", 1);
+            self.promises.chances(Guarantee::LeaseRevocation, 1);
         }
+
+        let Some(read) = kept else { return };
+        let why = format!(
+            "operation {} found a key of lease {} after operation {} had revoked the lease",
+            read.index, self.id, revocation.index
+        );
+        let operations = vec![revocation.index, read.index];
+        self.promises
+            .broken("revoked", Broken { anomaly: "lease-not-revoked", why, operations, clock: None });
     }
 
     /// Checks that all keys of the lease were deleted in one revision.
@@ -198,6 +236,8 @@ impl Check<'_, '_, '_> {
             self.observations.missing.iter().filter(|missing| missing.revision > 0 && missing.is_event());
         let Some(first) = deleted.next() else { return };
         self.promises.checked("at-once", 1);
+        self.promises
+            .chances(Guarantee::LeaseKeys, u64::from(deleted.clone().any(|other| other.key != first.key)));
         if let Some(other) = deleted.find(|other| other.revision != first.revision) {
             let why = format!(
                 "the keys of lease {} were deleted in several revisions: {} at {}, {} at {}",

@@ -99,6 +99,30 @@ fn late_expiry_is_reported_unless_something_explains_it() {
 }
 
 #[test]
+fn after_a_fault_a_lease_must_expire_while_the_cluster_serves() {
+    const SECOND: u64 = 1_000_000_000;
+    let found_at = |seconds: &[u64], fault_ends: u64| {
+        let fault =
+            format!("{{\"fault\":{{\"kind\":\"kill\",\"from\":50,\"to\":{}}}}}", fault_ends * SECOND - 1);
+        let reads = seconds.iter().map(|at| read(10 + at, at * SECOND..at * SECOND + 5, true));
+        names(&Vec::from_iter([grant(2 * SECOND), attach(2, "a"), fault].into_iter().chain(reads)))
+    };
+    assert_eq!(found_at(&Vec::from_iter(1..=19), 10), ["lease-late"]);
+    assert_eq!(found_at(&Vec::from_iter(1..=18), 10), [""; 0]);
+    // Nothing shows that the cluster served between these reads.
+    assert_eq!(found_at(&[10, 60], 10), [""; 0]);
+}
+
+#[test]
+fn a_key_that_outlives_the_revocation_of_its_lease_is_reported() {
+    let revoked = |ret| {
+        [grant(100), attach(2, "a"), row(3, 30..ret, "\"f\":\"revoke\",\"lease\":7"), read(4, 50..60, true)]
+    };
+    assert_eq!(names(&revoked(40)), ["lease-not-revoked"]);
+    assert_eq!(names(&revoked(55)), [""; 0]);
+}
+
+#[test]
 fn all_keys_are_deleted_in_one_revision() {
     let two = |second: u64| {
         let keys = [grant(100), attach(2, "a"), attach(3, "b").replace(":5", ":6")];

@@ -7,15 +7,20 @@
 //! distributed locking*, 2016).
 //!
 //! If a grant does not say how long it is valid (`sure_until`), only its token is checked. Locks
-//! without any tokens are checked separately ([`mutex`]). Queue order is not checked, because histories
-//! do not contain it.
+//! without any tokens are checked separately ([`mutex`]). The order of waiters is checked only if the history has
+//! revisions ([`queue`]).
 
 mod mutex;
+mod queue;
 
-use std::collections::{BTreeMap, HashMap};
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Bound,
+};
 
 use super::{
     Findings,
+    coverage::Guarantee,
     history::{Action, History, Nanos, Operation},
     options::Options,
     promises::{Broken, Promises},
@@ -30,6 +35,7 @@ pub fn check(history: &History, options: &Options, findings: &mut Findings) {
     }
     let mut promises = Promises { findings, faults: &history.faults, subject: "locks" };
     let began = std::time::Instant::now();
+    let has_revisions = history.operations.iter().any(|operation| operation.revision() > 0);
     for (name, calls) in locks {
         if mutex::is_mutex(&calls) {
             mutex::check(name, calls, &options.remaining(began), &mut promises);
@@ -40,9 +46,17 @@ pub fn check(history: &History, options: &Options, findings: &mut Findings) {
         let mut holds = lock.holds();
         check_tokens(name, &holds, &mut promises);
         check_fencing(name, &lock, &mut promises);
+        if has_revisions {
+            check_late_writes(name, &lock, &holds, &mut promises);
+        }
         check_guards(name, &lock, &holds, &mut promises);
         holds.retain(|hold| hold.end.is_some());
         check_exclusion(name, &mut holds, &mut promises);
+        let periods = holds.iter().filter_map(|hold| Some((hold.acquired.ret, hold.end?)));
+        promises.chances(Guarantee::MutualExclusion, queue::contested(periods, &lock.requested));
+        if has_revisions {
+            queue::check_order(name, &holds, &mut promises);
+        }
     }
 }
 
@@ -59,6 +73,8 @@ fn lock_of(action: &Action) -> Option<&str> {
 /// The operations on one lock, in call order.
 #[derive(Default)]
 struct Lock<'a> {
+    /// All attempts to acquire the lock, whatever their outcome.
+    requested: Vec<&'a Operation>,
     acquired: Vec<&'a Operation>,
     renewed: Vec<&'a Operation>,
     /// All releases, whatever their outcome.
@@ -80,6 +96,9 @@ struct Hold<'a> {
 
 impl<'a> Lock<'a> {
     fn add(&mut self, operation: &'a Operation) {
+        if matches!(operation.action, Action::Acquire { .. }) {
+            self.requested.push(operation);
+        }
         match operation.action {
             Action::Acquire { .. } if operation.is_ok() => self.acquired.push(operation),
             Action::Renew { .. } if operation.is_ok() => self.renewed.push(operation),
@@ -170,6 +189,7 @@ fn check_tokens(name: &str, holds: &[Hold], promises: &mut Promises) {
     let mut tokens: Vec<(&Operation, u64)> =
         holds.iter().filter_map(|hold| Some((hold.acquired, hold.token?))).collect();
     promises.checked("token-order", tokens.len() as u64);
+    promises.chances(Guarantee::Tokens, tokens.len().saturating_sub(1) as u64);
     let mut first: HashMap<u64, &Operation> = HashMap::new();
     for (operation, token) in &tokens {
         let other = *first.entry(*token).or_insert(operation);
@@ -233,6 +253,32 @@ fn check_fencing(name: &str, lock: &Lock, promises: &mut Promises) {
                 promises.broken("fencing", broken("stale-token-write", why, operations));
             }
             _ => highest = Some((operation, token)),
+        }
+    }
+}
+
+/// Checks that guarded writes were refused if they began after a later holder had been granted the lock.
+fn check_late_writes(name: &str, lock: &Lock, holds: &[Hold], promises: &mut Promises) {
+    let grants: BTreeMap<u64, &Operation> =
+        holds.iter().filter_map(|hold| Some((hold.token?, hold.acquired))).collect();
+    promises.chances(Guarantee::Fencing, 0);
+    for write in &lock.guarded {
+        let Action::Guarded { token, done: Some(done), .. } = write.action else { continue };
+        let next = grants.range((Bound::Excluded(token), Bound::Unbounded)).next();
+        let Some((higher, grant)) = next.filter(|(_, grant)| grant.ret < write.call) else { continue };
+        promises.chances(Guarantee::Fencing, 1);
+
+        // If the later holder has written already, `check_fencing` reports this write.
+        let is_earlier_write = |other: &&Operation| {
+            matches!(other.action, Action::Guarded { token: other, done: Some(true), .. } if other > token)
+                && (1..write.revision()).contains(&other.revision())
+        };
+        if done && !lock.guarded.iter().any(is_earlier_write) {
+            let why = format!(
+                "operation {} wrote with token {token} for {name} after operation {} got token {higher}",
+                write.index, grant.index
+            );
+            promises.broken("fencing", broken("stale-token-write", why, vec![grant.index, write.index]));
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Locks without tokens or leases, such as Jepsen's mutex. They are held until they are released.
 
+use super::queue;
 use crate::{
-    history::{Action, Operation, Outcome},
+    coverage::Guarantee,
+    history::{Action, Nanos, Operation, Outcome},
     linear::mutex::{self, Answer},
     options::Options,
     promises::{Broken, Promises, TIER},
@@ -20,6 +22,7 @@ pub fn is_mutex(calls: &[&Operation]) -> bool {
 /// Checks that the lock was acquired only while it was free, and released only while it was held. A
 /// failed release has no effect.
 pub fn check(name: &str, mut calls: Vec<&Operation>, options: &Options, promises: &mut Promises) {
+    promises.chances(Guarantee::MutualExclusion, contested_holds(&calls));
     calls.retain(|call| !matches!(call.outcome, Outcome::Fail(_)));
     promises.checked("mutual-exclusion", calls.iter().filter(|call| call.is_ok()).count() as u64);
     match mutex::search(&calls, options) {
@@ -30,6 +33,17 @@ pub fn check(name: &str, mut calls: Vec<&Operation>, options: &Options, promises
             promises.findings.tier(TIER).undecided(note);
         }
     }
+}
+
+/// Counts the holds during which another client asked for the lock. A hold lasts until the next call of `release`.
+fn contested_holds(calls: &[&Operation]) -> u64 {
+    let (requests, releases): (Vec<&Operation>, Vec<&Operation>) =
+        calls.iter().partition(|call| matches!(call.action, Action::Acquire { .. }));
+    let periods = requests.iter().filter(|request| request.is_ok()).map(|grant| {
+        let next = releases.partition_point(|release| release.call < grant.ret);
+        (grant.ret, releases.get(next).map_or(Nanos::MAX, |release| release.call))
+    });
+    queue::contested(periods, &requests)
 }
 
 /// Explains why `call` cannot have succeeded. Cites the previous successful call of the same kind (acquire or

@@ -147,3 +147,25 @@ fn a_client_that_releases_a_lock_stops_relying_on_its_lease() {
     let failed = release(3, 90..150, 5).replace("\"ok\"", "\"fail\"");
     assert_eq!(names(&history(&(both + &failed))), [""; 0]);
 }
+
+#[test]
+fn a_waiter_that_overtakes_an_earlier_one_is_reported() {
+    let holder = acquire(1, 0..10, 5, 100) + &guarded(9, 11..12, 5, 8, true);
+    let served = |first: u64, second: u64, sure_until: u64| {
+        history(
+            &(holder.clone() + &acquire(2, 20..100, first, 200) + &acquire(3, 20..200, second, sure_until)),
+        )
+    };
+    assert_eq!(names(&served(6, 7, 300)), [""; 0]);
+    assert_eq!(names(&served(7, 6, 300)), ["waiter-order"]);
+    // The earlier waiter's grant may have been delayed until its lease had run out.
+    assert_eq!(names(&served(7, 6, 90)), [""; 0]);
+}
+
+#[test]
+fn a_write_after_the_next_grant_is_reported_even_if_the_next_holder_never_writes() {
+    let written =
+        |call| acquire(1, 0..10, 5, 50) + &acquire(2, 0..100, 6, 200) + &guarded(3, call..120, 5, 9, true);
+    assert_eq!(names(&history(&written(110))), ["stale-token-write"]);
+    assert_eq!(names(&history(&written(40))), [""; 0]);
+}

@@ -166,6 +166,7 @@ impl Recording {
             accumulate::check(history, judge, options, findings)
         });
         findings.tier(linear::TIER).add_note(note);
+        crate::coverage::keys::count(history, &mut findings);
         findings
     }
 }

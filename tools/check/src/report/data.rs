@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     Findings, History, Verdict,
+    coverage::Coverage,
     history::{About, FinalState, Outcome},
     verdict::{GuaranteeCounts, Tier, Violation},
 };
@@ -32,6 +33,8 @@ pub struct Page<'a> {
     guarantees: Vec<Named<'a>>,
     levels: Vec<LevelRow<'a>>,
     promises: Vec<PromiseRow<'a>>,
+    #[serde(skip)]
+    pub coverage: &'a Coverage,
     pub comparison: Comparison,
     timeline: Timeline,
     violations: Vec<ViolationRow<'a>>,
@@ -134,6 +137,7 @@ impl<'a> Page<'a> {
                 .map(|name| Named { name, meaning: glossary::guarantee(name).1 })
                 .collect(),
             promises: promises(findings),
+            coverage: findings.coverage(),
             comparison: compare(history, findings),
             timeline: timeline(history, findings),
             violations: violations(findings),
@@ -188,7 +192,8 @@ fn promises(findings: &Findings) -> Vec<PromiseRow<'_>> {
 fn headline(findings: &Findings) -> String {
     let violations: u64 = findings.tiers.values().map(|tier| tier.violations).sum();
     match findings.verdict() {
-        Verdict::Ok => "No violations were found.".to_owned(),
+        Verdict::Ok if findings.coverage().not_checked().is_empty() => "No violations were found.".to_owned(),
+        Verdict::Ok => "No violations were found, but not everything was checked.".to_owned(),
         Verdict::Unknown => "Undecided: some checks were inconclusive. No violations were found.".to_owned(),
         Verdict::Void => "Void: this history proves nothing.".to_owned(),
         Verdict::Violated if violations == 1 => "One violation was found.".to_owned(),

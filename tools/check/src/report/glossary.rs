@@ -68,13 +68,15 @@ pub fn guarantee(name: &str) -> (usize, &'static str) {
 }
 
 /// Guarantees of watches, leases and locks, in display order.
-const PROMISES: [(&str, &str, &str); 18] = [
+const PROMISES: [(&str, &str, &str); 22] = [
     ("watches", "reliable", "Every event is delivered."),
+    ("watches", "live", "On a healthy cluster, a watch reaches the last write."),
     ("watches", "unique", "No event is delivered twice."),
     ("watches", "ordered", "Events are delivered in revision order."),
     ("watches", "atomic", "All events of a revision are delivered together."),
     ("watches", "filter", "Only requested events are delivered."),
     ("watches", "bookmark", "After a progress report, no older events are delivered."),
+    ("watches", "progress", "A progress report is never behind the position of its watch."),
     ("watches", "consistent", "Events match the acknowledged writes and each other."),
     ("watches", "previous", "An event's previous value is what the key held before the change."),
     ("watches", "version", "Versions and create revisions match the earlier events."),
@@ -82,9 +84,11 @@ const PROMISES: [(&str, &str, &str); 18] = [
     ("leases", "not-early", "A lease lives for its full TTL after each acknowledged keep-alive."),
     ("leases", "not-late", "A lease's keys are deleted soon after it expires."),
     ("leases", "not-revived", "A lease that has ended is not extended again."),
+    ("leases", "revoked", "A lease's keys are gone once its revocation is acknowledged."),
     ("leases", "at-once", "All keys of a lease are deleted in one revision."),
     ("locks", "mutual-exclusion", "No two clients hold the same lock at the same time."),
     ("locks", "token-order", "Later holders have higher tokens."),
+    ("locks", "waiter-order", "Waiters get the lock in order of arrival."),
     ("locks", "fencing", "Guarded writes from a client that has lost the lock are refused."),
     ("locks", "held-while-sure", "A client does not lose a lock while its lease is still valid."),
 ];
@@ -101,7 +105,7 @@ pub fn anomaly(name: &str) -> &'static str {
     ANOMALIES.iter().find(|(known, _)| *known == name).map_or("", |(_, meaning)| meaning)
 }
 
-const ANOMALIES: [(&str, &str); 63] = [
+const ANOMALIES: [(&str, &str); 69] = [
     // Reads and writes.
     ("malformed", "The history contradicts itself, so it was recorded incorrectly."),
     ("phantom-read", "A read returned a value that was never written."),
@@ -124,6 +128,11 @@ const ANOMALIES: [(&str, &str); 63] = [
     ("wrong-answer", "The answer contradicts the changes before it."),
     ("wrong-refusal", "An operation was refused, although its conditions held."),
     ("wrong-version", "A version or create revision in the answer contradicts the changes before it."),
+    ("changed-past", "A read at an old revision differed from what was read when that revision was current."),
+    (
+        "run-failed",
+        "The test saw a failure that the history does not contain, such as a member that crashed.",
+    ),
     ("diverged", "Members at the same revision ended with different states."),
     // Levels and sessions.
     ("stale-beyond-bound", "A read was older than its staleness bound allows."),
@@ -151,6 +160,8 @@ const ANOMALIES: [(&str, &str); 63] = [
     ("duplicate-elements", "An element that was added once appears twice in a list or set."),
     // Watches.
     ("watch-gap", "A watch missed an event, but delivered later ones."),
+    ("watch-stalled", "A watch stopped delivering events, although the cluster was healthy."),
+    ("watch-progress-behind", "A watch reported progress up to a revision that it had passed already."),
     ("watch-duplicate", "A watch delivered an event twice."),
     ("watch-order", "A watch delivered events in the wrong order."),
     ("watch-atomic", "A watch delivered only some of the events of a revision."),
@@ -165,10 +176,12 @@ const ANOMALIES: [(&str, &str); 63] = [
     ("lease-early", "A lease expired early."),
     ("lease-late", "A lease's keys still existed long after its TTL had elapsed."),
     ("lease-revived", "A lease was renewed after it had ended."),
+    ("lease-not-revoked", "A lease's keys still existed after its revocation was acknowledged."),
     ("lease-split", "The keys of a lease were deleted in several revisions."),
     ("split-brain-lock", "Two clients held the same lock at the same time."),
     ("release-without-lock", "A lock was released although no client held it."),
     ("token-order", "A later holder of a lock got a smaller token than an earlier one."),
+    ("waiter-order", "A waiter got a lock before one that had joined the queue earlier."),
     ("token-reuse", "Two holders of a lock got the same token."),
     ("stale-token-write", "A guarded write was applied after its client had lost the lock."),
     ("guard-after-release", "A guarded write was applied after its client had released the lock."),
@@ -179,6 +192,7 @@ const ANOMALIES: [(&str, &str); 63] = [
 pub fn tier(name: &str) -> &'static str {
     match name {
         "client" => "Did the client under test answer, write at most once, and guard its writes?",
+        "run" => "Did the members stay up, converge, pass the drills, and keep their old revisions?",
         "t0" => "Is the history well-formed, and was every value read also written?",
         "t1" => "Does revision order explain every answer and respect real time?",
         "t2" => {

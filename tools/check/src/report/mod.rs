@@ -4,6 +4,7 @@
 //! as JSON in which every `<` is escaped, so no value can close the element that contains it. The
 //! scripts insert values only as text, never as markup.
 
+mod chances;
 mod column;
 mod comparison;
 mod data;
@@ -37,6 +38,8 @@ pub const THEME: &str = include_str!("theme.css");
 const BODY: &str = include_str!("page.html");
 /// The place in [`BODY`] of the picture of latency against staleness.
 const PICTURE: &str = "<!-- picture -->";
+/// The place in [`BODY`] of the chances that each guarantee had to fail.
+const CHANCES: &str = "<!-- chances -->";
 const STYLE: &str = include_str!("style.css");
 const SCRIPTS: [&str; 5] = [
     include_str!("base.js"),
@@ -63,6 +66,11 @@ pub fn in_words(operation: &Operation) -> String {
     format!("{}{outcome}", text.trim_end())
 }
 
+/// Returns the question that a tier answers.
+pub fn tier_meaning(name: &str) -> &'static str {
+    glossary::tier(name)
+}
+
 /// Writes the report to a file.
 pub fn save(history: &History, findings: &Findings, path: &Path) -> io::Result<()> {
     save_assuming(history, findings, &assumptions(history, findings), path)
@@ -87,6 +95,7 @@ pub fn write(history: &History, findings: &Findings, out: &mut impl Write) -> io
 
 fn write_page(page: &data::Page<'_>, out: &mut impl Write) -> io::Result<()> {
     let body = BODY.replace(PICTURE, &tradeoff::figure(&page.comparison));
+    let body = body.replace(CHANCES, &chances::section(page.coverage));
     write!(out, "{HEAD}{THEME}{STYLE}</style>\n</head>\n{body}")?;
     out.write_all(b"<script type=\"application/json\" id=\"data\">")?;
     json::write(Escaped(&mut *out), page)?;

@@ -9,7 +9,8 @@ use super::{
     known::{Change, KnownChanges},
 };
 use crate::{
-    history::{Delivery, DeliveryKind, Event},
+    coverage::Guarantee,
+    history::{Delivery, DeliveryKind, Event, Nanos},
     promises::{Broken, Promises},
 };
 
@@ -25,6 +26,10 @@ pub(super) struct WatchChecker<'a, 'b, 'c> {
     last: Revision,
     /// Revision up to which the watch has reported progress.
     progress: Revision,
+    /// The first revision that the current stream was asked for.
+    from: Revision,
+    /// When the current stream was opened, until it delivers an event.
+    opened_at: Option<Nanos>,
     is_cancelled: bool,
     /// Whether the watch was cancelled because it needed compacted events.
     compacted: bool,
@@ -46,6 +51,8 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
             start: None,
             last: 0,
             progress: 0,
+            from: 0,
+            opened_at: None,
             is_cancelled: false,
             compacted: false,
             delivered: HashSet::new(),
@@ -60,9 +67,13 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
         for delivery in deliveries {
             self.prefix = &delivery.prefix;
             match &delivery.kind {
-                DeliveryKind::Opened { from } => self.opened(*from),
+                DeliveryKind::Opened { from } => self.opened(*from, delivery.at),
                 DeliveryKind::Events(events) => events.iter().for_each(|event| self.event(event)),
                 DeliveryKind::Progress { revision } => self.progress(*revision),
+                DeliveryKind::Cancelled { why, .. } if **why == *DeliveryKind::CLOSED => self.closed(),
+                DeliveryKind::Cancelled { why, .. } if **why == *DeliveryKind::DRAINED => {
+                    self.drained(delivery.at)
+                }
                 DeliveryKind::Cancelled { compacted, .. } => self.cancelled(*compacted),
             }
         }
@@ -85,16 +96,14 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
         self.start.unwrap_or(0).max(self.last + 1)
     }
 
-    fn opened(&mut self, from: Revision) {
+    fn opened(&mut self, from: Revision, at: Nanos) {
         // A cancelled watch may skip revisions when it is reopened, and must do so after a compaction.
         // Check what it has delivered so far, then treat it as a new watch.
         if self.is_cancelled && (self.compacted || from > self.next()) {
             self.end_of_segment();
-            (self.start, self.last, self.progress) = (None, 0, 0);
-            self.delivered.clear();
-            self.keys.clear();
         }
         (self.is_cancelled, self.compacted) = (false, false);
+        (self.from, self.opened_at) = (from, Some(at));
         if from > 0 && self.start.is_none() && self.last == 0 {
             self.start = Some(from);
         }
@@ -103,6 +112,9 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
     fn event(&mut self, event: &'a Event) {
         for guarantee in ["filter", "ordered", "unique", "bookmark"] {
             self.promises.checked(guarantee, 1);
+        }
+        if let Some(opened_at) = self.opened_at.take() {
+            self.count_start(event.revision, opened_at);
         }
         let (key, revision, last) = (&*event.key, event.revision, self.last);
         if self.is_cancelled {
@@ -130,6 +142,13 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
             self.check_content(event);
             self.last = revision;
         }
+    }
+
+    /// Counts a stream that began in the past or in the future. `first` is the revision of its first event.
+    fn count_start(&mut self, first: Revision, opened_at: Nanos) {
+        let Some((current, _)) = self.known.acked.before(opened_at) else { return };
+        self.promises.chances(Guarantee::WatchCatchUp, u64::from(first <= current));
+        self.promises.chances(Guarantee::WatchFuture, u64::from(self.from > current + 1));
     }
 
     /// Checks the event's previous value, version and create revision against the events before it.
@@ -183,6 +202,18 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
             let why = format!("reported progress up to {revision} after it was cancelled");
             self.broken("cancel", "watch-after-cancel", why);
         }
+
+        // A client resumes after the reported revision, so it would get events that it has seen or did not ask for.
+        self.promises.checked("progress", 1);
+        self.promises.chances(Guarantee::WatchProgress, 1);
+        let position = self.last.max(self.from.saturating_sub(1));
+        if revision < position {
+            let why = format!(
+                "reported progress up to {revision}, although it was already past revision {position}"
+            );
+            self.broken("progress", "watch-progress-behind", why);
+        }
+
         self.start.get_or_insert(revision + 1);
         self.progress = self.progress.max(revision);
     }
@@ -192,6 +223,7 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
         let Some(left) = compacted else { return };
         self.compacted = true;
         self.promises.checked("cancel", 1);
+        self.promises.chances(Guarantee::WatchCompaction, u64::from(self.start.is_some()));
         let next = self.next();
         if self.start.is_some() && next >= left {
             let why = format!(
@@ -202,12 +234,60 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
         }
     }
 
-    /// Reports known changes that the watch has not delivered, from its start revision to the last revision
-    /// that it must have delivered in full.
+    fn closed(&mut self) {
+        self.end_of_segment();
+        self.is_cancelled = true;
+    }
+
+    /// Checks that the watch has delivered the last of the writes that were acknowledged before `at`.
+    fn drained(&mut self, at: Nanos) {
+        let (known, prefix) = (self.known, self.prefix);
+        let changes = self.start.into_iter().flat_map(|start| known.between(prefix, start, Revision::MAX));
+        let due: Vec<&Change> =
+            changes.filter(|change| change.acknowledged.is_some_and(|ret| ret < at)).collect();
+        if !due.is_empty() {
+            self.promises.checked("live", 1);
+            self.promises.chances(Guarantee::WatchLiveness, 1);
+        }
+
+        // Earlier changes that are missing are reported as gaps.
+        let end = self.complete_until();
+        let is_awaited = |change: &&Change| {
+            change.revision > end && !self.delivered.contains(&(change.revision, change.key))
+        };
+        let awaited: Vec<&Change> = due.into_iter().filter(is_awaited).collect();
+        if let Some(first) = awaited.first() {
+            let why = format!(
+                "watch {} on {prefix:?} stalled: on a healthy cluster, it never delivered {} acknowledged changes, \
+                 beginning with {} at revision {}",
+                self.watch,
+                awaited.len(),
+                first.key,
+                first.revision
+            );
+            self.promises.broken("live", broken("watch-stalled", why, Vec::from_iter(first.operation)));
+        }
+        self.closed();
+    }
+
+    /// Returns the last revision that the watch must have delivered in full. More events of the last delivered
+    /// revision may still arrive.
+    fn complete_until(&self) -> Revision {
+        self.progress.max(self.last.saturating_sub(1))
+    }
+
+    /// Checks what the watch has delivered so far, and treats what follows as a new watch.
     fn end_of_segment(&mut self) {
+        self.check_gaps();
+        (self.start, self.last, self.progress) = (None, 0, 0);
+        self.delivered.clear();
+        self.keys.clear();
+    }
+
+    /// Reports known changes that the watch has passed, but not delivered.
+    fn check_gaps(&mut self) {
         let Some(start) = self.start else { return };
-        // Exclude the last delivered revision: more of its events may still arrive.
-        let end = self.progress.max(self.last.saturating_sub(1));
+        let end = self.complete_until();
         let mut missing: BTreeMap<Revision, Vec<Change<'a>>> = BTreeMap::new();
         let mut expected = 0;
         for change in self.known.between(self.prefix, start, end) {
@@ -216,6 +296,7 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
                 missing.entry(change.revision).or_default().push(change.clone());
             }
         }
+        self.promises.chances(Guarantee::WatchEvents, expected);
         self.promises.checked("reliable", expected);
         self.promises.checked("atomic", expected);
         for (revision, changes) in missing {

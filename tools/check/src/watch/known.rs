@@ -4,7 +4,8 @@ use quorate_types::Revision;
 
 use super::broken;
 use crate::{
-    history::{Action, DeliveryKind, History, Operation, Step},
+    acked::Acked,
+    history::{Action, DeliveryKind, History, Nanos, Operation, Step},
     promises::Promises,
 };
 
@@ -16,6 +17,8 @@ pub(super) struct Change<'a> {
     pub value: Option<Option<&'a str>>,
     /// Index of the operation that made the change, if known.
     pub operation: Option<u64>,
+    /// The time at which that operation was acknowledged.
+    pub acknowledged: Option<Nanos>,
     /// A watch that delivered the change, if any.
     pub watch: Option<u64>,
 }
@@ -33,6 +36,7 @@ impl Change<'_> {
 /// All known changes, in order of revision and key.
 pub(super) struct KnownChanges<'a> {
     changes: Vec<Change<'a>>,
+    pub acked: Acked<'a>,
 }
 
 impl<'a> KnownChanges<'a> {
@@ -47,6 +51,7 @@ impl<'a> KnownChanges<'a> {
                 key: &event.key,
                 value: Some(event.value.as_deref()),
                 operation: None,
+                acknowledged: None,
                 watch: Some(delivery.watch),
             }));
         }
@@ -61,7 +66,7 @@ impl<'a> KnownChanges<'a> {
                 None => kept.push(change),
             }
         }
-        KnownChanges { changes: kept }
+        KnownChanges { changes: kept, acked: Acked::new(history) }
     }
 
     /// Returns the changes to keys with a prefix, from one revision to another, inclusive.
@@ -132,6 +137,6 @@ fn last_value<'a>(operation: &'a Operation, key: &str) -> Option<Option<&'a str>
 }
 
 fn change<'a>(operation: &Operation, key: &'a str, value: Option<Option<&'a str>>) -> Change<'a> {
-    let (revision, operation) = (operation.revision(), Some(operation.index));
-    Change { revision, key, value, operation, watch: None }
+    let (revision, acknowledged) = (operation.revision(), Some(operation.ret));
+    Change { revision, key, value, operation: Some(operation.index), acknowledged, watch: None }
 }

@@ -9,6 +9,9 @@
 //! Each watch is checked as a whole, across all its resumptions. It is compared with the known
 //! changes: those that any watch delivered, and those in acknowledged writes. A missing event goes
 //! undetected if neither source contains it.
+//!
+//! A watch may lag by any amount, so silence is a violation only once the recorder says that it has waited long
+//! enough ([`DeliveryKind::DRAINED`](crate::history::DeliveryKind::DRAINED)).
 
 mod checker;
 mod known;
@@ -18,6 +21,7 @@ use std::collections::BTreeMap;
 use self::{checker::WatchChecker, known::KnownChanges};
 use super::{
     Findings,
+    coverage::Guarantee,
     history::{Delivery, History},
     promises::{Broken, Promises},
 };
@@ -30,6 +34,14 @@ pub fn check(history: &History, findings: &mut Findings) {
     if watches.is_empty() {
         return;
     }
+    findings.coverage.list(&[
+        Guarantee::WatchEvents,
+        Guarantee::WatchLiveness,
+        Guarantee::WatchCatchUp,
+        Guarantee::WatchFuture,
+        Guarantee::WatchCompaction,
+        Guarantee::WatchProgress,
+    ]);
     let mut promises = Promises { findings, faults: &history.faults, subject: "watches" };
     let known = KnownChanges::new(history, &mut promises);
     for (watch, deliveries) in watches {

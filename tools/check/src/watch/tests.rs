@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Creates messages on a watch of `w/` from a short notation: `open 5`, `a3` (put of w/a at
-/// revision 3), `-a3` (its deletion), `progress 5`, `cancel`, `compacted 9`. The messages after
+/// revision 3), `-a3` (its deletion), `progress 5`, `cancel`, `compacted 9`, `closed`, `drained`. The messages after
 /// `other` belong to a second watch.
 fn watch(messages: &str) -> String {
     let mut rows = String::new();
@@ -25,6 +25,7 @@ fn watch(messages: &str) -> String {
             "open" => format!("\"opened\":{{\"from\":{}}}", number()),
             "progress" => format!("\"progress\":{{\"revision\":{}}}", number()),
             "cancel" => "\"cancelled\":{}".to_owned(),
+            "closed" | "drained" => format!("\"cancelled\":{{\"why\":\"{word}\"}}"),
             "compacted" => format!("\"cancelled\":{{\"compacted\":{}}}", number()),
             put => event(put),
         };
@@ -70,11 +71,16 @@ fn every_guarantee_is_checked() {
         ("open 2 a3 cancel open 4 a4", vec![]),
         ("open 2 a3 compacted 9 open 9 a9", vec![]),
         ("open 2 a3 compacted 4", vec!["watch-cancel"]),
+        ("open 2 a3 a4 closed open 3 a3", vec![]),
+        ("open 9 progress 8", vec![]),
+        ("open 9 progress 5", vec!["watch-progress-behind"]),
+        ("open 2 a4 progress 3", vec!["watch-progress-behind"]),
         // In the following cases, the second watch delivers b5 or b3.
         ("open 2 a3 a6 other open 2 a3 b5", vec!["watch-gap"]),
         ("open 2 a3 open 6 a6 other open 2 a3 b5 a6", vec!["watch-gap"]),
         ("open 2 a3 progress 5 other open 2 a3 b5", vec!["watch-gap"]),
         ("open 2 a3 other open 2 a3 b5", vec![]),
+        ("open 2 a3 a6 closed open 7 other open 2 a3 b5", vec!["watch-gap"]),
         ("open 6 a6 other open 2 a3 b5", vec![]),
         ("open 0 a6 other open 2 a3 b5", vec![]),
         ("open 2 a3 compacted 9 open 9 a9 other open 2 a3 b5 a9", vec![]),
@@ -93,6 +99,17 @@ fn an_acknowledged_write_must_be_delivered() {
     assert_eq!(names(&(messages.clone() + &write(1, "w/b", 7))), [""; 0]);
     let unknown = write(1, "w/b", 5).replace("\"ok\"", "\"info\"");
     assert_eq!(names(&(messages + &unknown)), [""; 0]);
+}
+
+#[test]
+fn a_silent_watch_has_stalled_once_the_recorder_has_waited_for_it() {
+    let anomalies = |messages| names(&(watch(messages) + &write(1, "w/a", 3) + &write(2, "w/b", 5)));
+    assert_eq!(anomalies("open 2 a3 b5 drained"), [""; 0]);
+    assert_eq!(anomalies("open 2 a3 drained"), ["watch-stalled"]);
+    assert_eq!(anomalies("open 2 open 2 drained"), ["watch-stalled"]);
+    assert_eq!(anomalies("open 2 a3 closed"), [""; 0]);
+    assert_eq!(anomalies("open 2 a3 progress 5 drained"), ["watch-gap"]);
+    assert_eq!(anomalies("open 2 compacted 6 open 6 drained"), [""; 0]);
 }
 
 #[test]

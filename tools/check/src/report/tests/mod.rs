@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     Findings, History,
+    coverage::Guarantee,
     history::{Action, Fault, FaultKind, Found, Operation, Outcome},
     verdict::{Staleness, Violation},
 };
@@ -104,6 +105,21 @@ fn a_value_cannot_close_the_element_that_contains_the_data() {
     assert!(!page.contains("<!--"));
     let detail = &data(&page)["timeline"]["operations"]["detail"][0];
     assert_eq!(detail, "→ vé→</script><script>alert(1)</script><!--");
+}
+
+#[test]
+fn the_page_says_what_was_not_checked() {
+    let mut findings = Findings::default();
+    findings.coverage_mut().add(Guarantee::Linearizability, 1200);
+    assert_eq!(data(&page(&History::default(), &findings))["headline"], "No violations were found.");
+
+    findings.coverage_mut().add(Guarantee::Durability, 0);
+    findings.coverage_mut().omit("the fault `true <x`".to_owned());
+    let page = page(&History::default(), &findings);
+    assert_eq!(data(&page)["headline"], "No violations were found, but not everything was checked.");
+    for part in [">reads after another", ">1,200<", "<li>durability: no writes", "`true &lt;x`"] {
+        assert!(page.contains(part), "{part}");
+    }
 }
 
 #[test]

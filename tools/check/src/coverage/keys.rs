@@ -1,0 +1,241 @@
+//! Counts the chances of the guarantees of reads and writes. Watches, leases and locks count theirs while they are
+//! checked.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Bound,
+};
+
+use quorate_types::Level;
+
+use super::{Coverage, Guarantee};
+use crate::{
+    Findings, append,
+    effect::{self, Effect},
+    history::{Action, Fault, FaultKind, History, Nanos, Operation, nanos},
+    linear, witness,
+};
+
+/// Counts the chances, once the tiers have run. O(n log n).
+pub fn count(history: &History, findings: &mut Findings) {
+    let has_checked = |tier: &&str| findings.tiers.get(tier).is_some_and(|tier| tier.checked > 0);
+    if ![witness::TIER, linear::TIER, append::TIER].iter().any(has_checked) {
+        return;
+    }
+    count_by_revision(history, findings);
+
+    let (writes, coverage) = (Writes::new(history), &mut findings.coverage);
+    let losses: Vec<&Fault> =
+        history.faults.iter().filter(|fault| fault.landed && has_name(fault, "lost-answer")).collect();
+    for operation in &history.operations {
+        count_read(operation, &writes, coverage);
+        count_write(operation, &writes, coverage);
+        count_lost_answer(operation, &losses, coverage);
+    }
+    count_repeated_reads(history, &writes, coverage);
+
+    let last_reads = last_reads(history, &writes);
+    for (guarantee, is_threat) in
+        [(Guarantee::Crashes, is_crash as fn(&Fault) -> bool), (Guarantee::Durability, is_power_cut)]
+    {
+        let faults = history.faults.iter().filter(|fault| fault.landed && is_threat(fault));
+        let times: Vec<Nanos> = faults.map(|fault| fault.from).collect();
+        coverage.add(guarantee, survivors(&writes, &last_reads, &times));
+    }
+}
+
+/// The acknowledged writes of each key, in the order of their answers.
+struct Writes<'a>(BTreeMap<&'a str, Vec<&'a Operation>>);
+
+impl<'a> Writes<'a> {
+    fn new(history: &'a History) -> Writes<'a> {
+        let mut by_key: BTreeMap<&str, Vec<&Operation>> = BTreeMap::new();
+        for write in history.operations.iter().filter(|write| effect::effect(write) == Effect::Applied) {
+            effect::changes(&write.action, |key, _| by_key.entry(key).or_default().push(write));
+        }
+        for writes in by_key.values_mut() {
+            writes.sort_by_key(|write| write.ret);
+        }
+        Writes(by_key)
+    }
+
+    fn of(&self, key: &str) -> &[&'a Operation] {
+        self.0.get(key).map_or(&[][..], Vec::as_slice)
+    }
+
+    fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = (&&'a str, &Vec<&'a Operation>)> {
+        let from = (Bound::Included(prefix), Bound::Unbounded);
+        self.0.range::<str, _>(from).take_while(move |(key, _)| key.starts_with(prefix))
+    }
+
+    /// Returns whether the writes of any key that the operation uses pass the test.
+    fn any(&self, operation: &Operation, test: impl Fn(&[&'a Operation]) -> bool) -> bool {
+        if let Action::Range { prefix, .. } = &operation.action {
+            return self.with_prefix(prefix).any(|(_, writes)| test(writes));
+        }
+        let mut passes = false;
+        effect::keys(&operation.action, |key| passes = passes || test(self.of(key)));
+        passes
+    }
+
+    /// Returns whether another client made the latest acknowledged write to one of the operation's keys.
+    fn follows_another_client(&self, operation: &Operation) -> bool {
+        self.any(operation, |writes| {
+            last_before(writes, operation.call).is_some_and(|write| write.session != operation.session)
+        })
+    }
+}
+
+/// Returns the last of the writes that were acknowledged before `time`.
+fn last_before<'a>(writes: &[&'a Operation], time: Nanos) -> Option<&'a Operation> {
+    writes[..writes.partition_point(|write| write.ret < time)].last().copied()
+}
+
+/// Takes over the counts of the guarantees that the tier `levels` tests only when they could fail.
+fn count_by_revision(history: &History, findings: &mut Findings) {
+    for (guarantee, level, tested) in [
+        (Guarantee::SessionReads, "session", "read-your-writes"),
+        (Guarantee::EventualReads, "eventual", "monotonic-per-member"),
+    ] {
+        if history.operations.iter().any(|read| read.level.is_some_and(|asked| asked.name() == level)) {
+            let counts = findings.guarantees.get(level).and_then(|counts| counts.get(tested));
+            let count = counts.map_or(0, |counts| counts.checked);
+            findings.coverage.add(guarantee, count);
+        }
+    }
+}
+
+fn reads(operation: &Operation) -> bool {
+    match &operation.action {
+        Action::Read { .. } | Action::Range { .. } => true,
+        Action::Txn { .. } => !effect::mutates(&operation.action),
+        _ => false,
+    }
+}
+
+fn is_strict(operation: &Operation) -> bool {
+    operation.level.is_none_or(Level::is_linearizable)
+}
+
+fn count_read(read: &Operation, writes: &Writes<'_>, coverage: &mut Coverage) {
+    if !reads(read) {
+        return;
+    }
+    let (guarantee, is_chance) = match read.level {
+        _ if is_strict(read) => (Guarantee::Linearizability, writes.follows_another_client(read)),
+        Some(Level::Lease | Level::LeaseOrIndex) => {
+            (Guarantee::LeaseReads, writes.follows_another_client(read))
+        }
+        Some(Level::Bounded { max_age }) => {
+            let bound = read.call.saturating_sub(nanos(max_age));
+            (Guarantee::BoundedReads, writes.any(read, |writes| last_before(writes, bound).is_some()))
+        }
+        _ => return,
+    };
+    coverage.add(guarantee, u64::from(read.is_ok() && is_chance));
+}
+
+fn count_write(write: &Operation, writes: &Writes<'_>, coverage: &mut Coverage) {
+    if matches!(&write.action, Action::Txn { steps, .. } if steps.len() > 1) {
+        coverage
+            .add(Guarantee::Transactions, u64::from(write.is_ok() && writes.follows_another_client(write)));
+    }
+
+    let is_conditional = match &write.action {
+        Action::Cas { .. } => true,
+        Action::Txn { when, .. } => !when.is_empty(),
+        _ => false,
+    };
+    if is_conditional && effect::mutates(&write.action) {
+        let was_refused = effect::effect(write) == Effect::None;
+        let has_met = (was_refused && writes.follows_another_client(write))
+            || writes.any(write, |writes| has_rival(write, writes));
+        coverage.add(Guarantee::Conditions, u64::from(write.is_ok() && has_met));
+    }
+}
+
+/// `losses` are the faults that lose answers. A client that retries and reports no header hides which ones it has lost.
+fn count_lost_answer(write: &Operation, losses: &[&Fault], coverage: &mut Coverage) {
+    if !effect::mutates(&write.action) {
+        return;
+    }
+    let is_during = |fault: &&Fault| fault.from <= write.call && fault.to.is_none_or(|to| write.call < to);
+    let was_repeated =
+        write.seen.map_or_else(|| write.is_ok() && losses.iter().any(is_during), |seen| seen.stored);
+    coverage.add(Guarantee::AtMostOnce, u64::from(write.is_unknown() || was_repeated));
+}
+
+/// Returns whether another client's write was acknowledged while this one was running.
+fn has_rival(write: &Operation, writes: &[&Operation]) -> bool {
+    let later = &writes[writes.partition_point(|other| other.ret < write.call)..];
+    later.iter().take_while(|other| other.ret <= write.ret).any(|other| other.session != write.session)
+}
+
+/// Counts the reads that a cache would answer wrongly, even if it forgets each key that its client writes.
+fn count_repeated_reads(history: &History, writes: &Writes<'_>, coverage: &mut Coverage) {
+    let mut cached: HashMap<(u64, &str), Nanos> = HashMap::new();
+    for operation in &history.operations {
+        effect::changes(&operation.action, |key, _| {
+            cached.remove(&(operation.session, &**key));
+        });
+        if let Action::Read { key, .. } = &operation.action
+            && operation.is_ok()
+            && is_strict(operation)
+        {
+            let since = cached.insert((operation.session, &**key), operation.ret);
+            let change = last_before(writes.of(key), operation.call);
+            let is_outdated = since.zip(change).is_some_and(|(since, change)| change.call > since);
+            coverage.add(Guarantee::Freshness, u64::from(is_outdated));
+        }
+    }
+}
+
+/// A torture run records the death of the user's client as a kill too.
+fn is_crash(fault: &Fault) -> bool {
+    let is_kill = matches!(fault.kind, FaultKind::Kill | FaultKind::KillAll);
+    (is_kill && !fault.what.starts_with("client ")) || is_power_cut(fault)
+}
+
+fn is_power_cut(fault: &Fault) -> bool {
+    has_name(fault, "power-cut")
+}
+
+/// A fault that is a special case of its kind has a description that begins with its own name.
+fn has_name(fault: &Fault, name: &str) -> bool {
+    fault.what.split(':').next() == Some(name)
+}
+
+/// Returns when the last linearizable read of each key began.
+fn last_reads<'a>(history: &'a History, writes: &Writes<'a>) -> HashMap<&'a str, Nanos> {
+    let (mut keys, mut prefixes) = (HashMap::new(), HashMap::new());
+    for read in history.operations.iter().filter(|read| effect::is_read(read) && is_strict(read)) {
+        if let Action::Range { prefix, .. } = &read.action {
+            prefixes.insert(&**prefix, read.call);
+        } else {
+            effect::keys(&read.action, |key| {
+                keys.insert(&**key, read.call);
+            });
+        }
+    }
+
+    for (prefix, call) in prefixes {
+        for (key, _) in writes.with_prefix(prefix) {
+            let last = keys.entry(*key).or_default();
+            *last = call.max(*last);
+        }
+    }
+    keys
+}
+
+/// Counts the writes that were the last of their key at one of the `times`, if the key was read afterwards.
+fn survivors(writes: &Writes<'_>, last_reads: &HashMap<&str, Nanos>, times: &[Nanos]) -> u64 {
+    let mut count = 0;
+    for (key, read) in last_reads {
+        let threatened = times.iter().filter(|time| *time < read);
+        let last = threatened.filter_map(|time| last_before(writes.of(key), *time));
+        let mut indices: Vec<u64> = last.map(|write| write.index).collect();
+        indices.dedup();
+        count += indices.len() as u64;
+    }
+    count
+}
