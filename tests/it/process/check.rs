@@ -44,6 +44,24 @@ fn the_text_output_shows_the_violation_and_its_operations() {
 }
 
 #[test]
+fn a_pass_names_its_standard_its_chances_and_what_was_not_checked() {
+    let output = check("stale-register-good.edn", &[]).expect(0).stdout;
+    for part in [
+        "The history is linearizable.",
+        "reads after another client's write",
+        "not checked: durability",
+        "Is the history well-formed",
+    ] {
+        assert!(output.contains(part), "{part}: {output}");
+    }
+    let chances = &check("stale-register-good.edn", &["-o", "json"]).json()["chances"];
+    assert_eq!(
+        (&chances["linearizability"]["count"], &chances["durability"]["count"]),
+        (&1.into(), &0.into())
+    );
+}
+
+#[test]
 fn the_error_for_an_invalid_history_gives_the_line_and_column() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("bad.jsonl");

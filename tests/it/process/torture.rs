@@ -68,6 +68,10 @@ fn a_run_opens_with_a_partition_finds_no_violation_and_writes_its_history_and_re
         history.operations.iter().filter_map(|operation| operation.part.clone()).collect();
     assert_eq!(parts.len(), 10, "expected the final reads and every workload except watches: {parts:?}");
     assert!(history.deliveries.len() > 100, "watches delivered too few events");
+    for guarantee in ["linearizability", "crashes", "watch-liveness", "watch-catch-up"] {
+        assert!(answer["chances"][guarantee]["count"].as_u64() > Some(0), "{guarantee}: {answer:#}");
+    }
+    assert!(answer["not_checked"].to_string().contains("durability"), "{answer:#}");
     assert!(!history.leaders.is_empty() && history.finals.len() == 3);
     let report = fs::read_to_string(dir.path().join("run/report.html")).expect("a report");
     assert!(report.contains("</html>") && report.contains("eventual") && report.contains(">none seen<"));

@@ -78,6 +78,23 @@ fn a_holder_that_checks_its_clock_instead_of_guarding_is_found() {
 }
 
 #[test]
+fn a_holder_that_reads_its_lock_and_then_writes_is_found() {
+    needs::require!(python());
+    let is_held = r#"any(int(kv["create_revision"]) == request["token"] for kv in call("kv/range", key=lock).get("kvs", []))"#;
+    let unguarded = format!(r#"{is_held} and bool(call("kv/put", key=key, value=value))"#);
+    let bug = ("put_if(guard, key=key, value=value) > 0", unguarded.as_str());
+    run_with_bugs(&[bug], "--workload lock --holders 6 --lock-ttl 2s --nemesis none --duration 8s")
+        .says(&["stale-token-write", "key had been deleted"]);
+}
+
+#[test]
+fn a_client_that_changes_its_keys_is_found() {
+    needs::require!(python());
+    let bug = ("str(value).encode()", r#"(("mine/" if name == "key" else "") + str(value)).encode()"#);
+    run_with_bugs(&[bug], "--workload set --nemesis none --duration 5s").says(&["or changes the keys"]);
+}
+
+#[test]
 fn a_client_that_never_reconnects_is_found() {
     needs::require!(python());
     let bug = ("ENDPOINTS.append(ENDPOINTS.pop(0))", r#"ENDPOINTS[0] = "127.0.0.1:0""#);

@@ -1,6 +1,7 @@
 //! The subcommands that test and measure a cluster. A build without the `lab` feature leaves them out.
 
 mod bench;
+mod chances;
 mod check;
 mod torture;
 mod wrap;

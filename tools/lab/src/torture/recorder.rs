@@ -11,8 +11,10 @@ use std::{
 use parking_lot::Mutex;
 use quorate_check::{
     History,
+    coverage::Guarantee,
     format::jsonl,
     history::{About, Delivery, Fault, FinalState, Leadership, Nanos, Operation, nanos},
+    verdict::Violation,
 };
 use quorate_types::{Level, Revision};
 
@@ -46,6 +48,10 @@ pub struct Tally {
     pub faults: BTreeMap<&'static str, (u64, u64)>,
     /// Drills that did not have their required outcome.
     pub violations: Vec<String>,
+    /// Violations that clients have found themselves, because the history cannot express them.
+    pub findings: Vec<Violation>,
+    /// The chances that those guarantees had to fail.
+    pub chances: BTreeMap<Guarantee, u64>,
     /// Why the run proves nothing.
     pub void: Vec<String>,
     /// What the verdict does not cover.
@@ -208,6 +214,16 @@ impl Recorder {
     /// Reports a drill that did not have its required outcome.
     pub fn violation(&self, description: String) {
         self.inner.lock().tally.violations.push(description);
+    }
+
+    /// Reports a violation that the checker cannot see in the history.
+    pub fn finding(&self, violation: Violation) {
+        self.inner.lock().tally.findings.push(violation);
+    }
+
+    /// Counts the chances that such a guarantee had to fail.
+    pub fn chances(&self, guarantee: Guarantee, count: u64) {
+        *self.inner.lock().tally.chances.entry(guarantee).or_default() += count;
     }
 
     /// Records that a client of the workloads was refused, which its role should have ruled out.

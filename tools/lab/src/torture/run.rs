@@ -23,7 +23,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    CALL_TIMEOUT, CLOCK_BOUND, Options, Store, TortureError,
+    CALL_TIMEOUT, CLOCK_BOUND, Options, Part, Store, TortureError,
     access::{self, GUEST, Revocations, Rotations, WORKER},
     cluster::{Certificates, Cluster, Spec},
     deployment::{compare_members, faults::UserFaults, record_hashes},
@@ -32,8 +32,8 @@ use super::{
     monitor::Monitor,
     nemesis::{Drill, FaultInjector, Nemesis, Plan, SharedCluster},
     recorder::{LiveStats, Recorder, Tally},
-    summary::{Conclusion, Convergence, Summary},
-    workload::Workload,
+    summary::{Conclusion, Convergence, Summary, coverage},
+    workload::{Followers, Workload, compact_regularly},
 };
 
 /// The phase of a run.
@@ -161,9 +161,14 @@ async fn run_phases(
     let recorder = recorder.map_err(TortureError::io("cannot create the history file"))?;
     let recorder = Arc::new(if fleet.is_some() { recorder.without_headers() } else { recorder });
     subject.skipped.iter().for_each(|skipped| recorder.warn(skipped.clone()));
-    testbed.inject_faults(options, subject, drills, fleet.as_ref(), &recorder, on_progress).await?;
+    let mut followers =
+        testbed.inject_faults(options, subject, drills, fleet.as_ref(), &recorder, on_progress).await?;
     on_progress(Phase::Converging, &recorder.live());
     let convergence = subject.interrupted.run_until_cancelled(testbed.converge(options, &recorder)).await;
+    if convergence == Some(Convergence::Converged) {
+        subject.interrupted.run_until_cancelled(followers.drain()).await.transpose().map_err(panicked)?;
+    }
+    followers.tasks.shutdown().await;
     if subject.cleans_up
         && let Err(error) = testbed.workload(options).delete_keys().await
     {
@@ -182,15 +187,15 @@ async fn run_phases(
     let (live, tally) = (recorder.live(), Tally { is_aborted, ..recorder.tally() });
     let history = recorder.finish().map_err(TortureError::io("cannot write the history"))?;
     let (history, mut findings) = check_history(history).await?;
+    coverage::complete(&mut findings, &history, &tally, options, subject);
     if let Some(fleet) = &fleet {
         fleet.check(&history, &mut findings);
     }
+    let summary = Summary::new(options, &history, &findings, &live, tally, convergence);
+    summary.explain_in(&mut findings);
     report::save(&history, &findings, &options.out.join("report.html"))
         .map_err(TortureError::io("cannot write the report"))?;
-    let mut not_checked = tally.not_checked.clone();
-    not_checked.extend(fleet.iter().flat_map(|fleet| fleet.not_checked()));
-    let summary = Summary::new(options, &history, &findings, &live, tally, convergence);
-    let conclusion = Conclusion::new(summary, fleet.as_deref(), not_checked);
+    let conclusion = Conclusion::new(summary, fleet.as_deref(), findings.coverage().clone());
     conclusion
         .write(&options.out.join("summary.json"))
         .map_err(TortureError::io("cannot write the summary"))?;
@@ -296,7 +301,7 @@ impl Testbed {
         }
     }
 
-    /// Runs the [`Phase::Faults`] and [`Phase::Healing`] phases.
+    /// Runs the [`Phase::Faults`] and [`Phase::Healing`] phases. Returns the watches that are still running.
     async fn inject_faults(
         &self,
         options: &Options,
@@ -305,14 +310,26 @@ impl Testbed {
         fleet: Option<&Arc<Fleet>>,
         recorder: &Arc<Recorder>,
         on_progress: &dyn Fn(Phase, &LiveStats),
-    ) -> Result<(), TortureError> {
+    ) -> Result<Followers, TortureError> {
         let (stop, heal) = (CancellationToken::new(), CancellationToken::new());
+        let mut followers = Followers::default();
+        followers.end.distrusts_streams = self.cluster.is_none();
         let (mut tasks, aborted) = match fleet {
             Some(fleet) => (fleet.work(recorder, &stop), fleet.aborted.clone()),
-            None => (self.workload(options).start(recorder, &stop)?, CancellationToken::new()),
+            None => {
+                (self.workload(options).start(recorder, &stop, &mut followers)?, CancellationToken::new())
+            }
         };
         let leaders = record_leaders(self.monitor.clone(), recorder.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(leaders).map(drop));
+        if options.parts.contains(&Part::Watch)
+            && options.may_draw(Nemesis::Compact)
+            && self.cluster.is_some()
+        {
+            // Compactions end with the faults, because the final hashes must cover the same revisions.
+            let compactions = compact_regularly(self.monitor.clone(), recorder.clone(), options.seed);
+            tasks.spawn(heal.clone().run_until_cancelled_owned(compactions).map(drop));
+        }
         // The user's clients could not learn a new password.
         if let Some((revocations, rotations)) = self.access_checks()?.filter(|_| fleet.is_none()) {
             let (recorder, stop) = (|| recorder.clone(), || stop.clone());
@@ -369,7 +386,8 @@ impl Testbed {
         let phase = report_until(end, recorder, |live| on_progress(Phase::Healing, live));
         aborted.run_until_cancelled(subject.interrupted.run_until_cancelled(phase)).await;
         stop.cancel();
-        join_all(tasks).await
+        join_all(tasks).await?;
+        Ok(followers)
     }
 
     /// Runs the [`Phase::Converging`] phase.

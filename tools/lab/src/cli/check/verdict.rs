@@ -7,15 +7,18 @@ use std::{
 
 use quorate_check::{
     Findings, History, Verdict,
+    coverage::Coverage,
     format::jsonl::operation_line,
-    history::Operation,
-    report::in_words,
+    history::{Action, Operation},
+    report::{in_words, tier_meaning},
     verdict::{GuaranteeCounts, Tier, Violation},
 };
 use quorate_commands::output;
 use quorate_types::terminal::escape_line;
 use serde::Serialize;
 use serde_json::Value;
+
+use crate::cli::chances;
 
 /// Output of `check`.
 #[derive(Debug, Serialize)]
@@ -26,6 +29,10 @@ pub(super) struct VerdictObject<'a> {
     assumed: &'a [String],
     tiers: &'a BTreeMap<&'static str, Tier>,
     guarantees: &'a BTreeMap<&'static str, BTreeMap<&'static str, GuaranteeCounts>>,
+    /// The chances that each guarantee had to fail.
+    chances: &'a Coverage,
+    /// The guarantees that had none.
+    not_checked: Vec<String>,
     violations: &'a [Violation],
     /// The operations that prove one violation, as JSON objects in the history format. Each has an extra
     /// field `why` with the explanation.
@@ -41,6 +48,8 @@ impl<'a> VerdictObject<'a> {
             assumed,
             tiers: &findings.tiers,
             guarantees: &findings.guarantees,
+            chances: findings.coverage(),
+            not_checked: findings.coverage().not_checked(),
             violations: &findings.violations,
             witness,
         }
@@ -81,7 +90,10 @@ pub(super) fn print(
     let violations = findings.tiers.values().map(|tier| tier.violations);
     let why = findings.inconclusive().unwrap_or_default();
     match findings.verdict() {
-        Verdict::Ok => writeln!(out, "ok: no violations in {count} operations")?,
+        Verdict::Ok => {
+            writeln!(out, "ok: no violations in {count} operations")?;
+            standard_met(history, findings).map_or(Ok(()), |standard| writeln!(out, "{standard}"))?;
+        }
         Verdict::Unknown => writeln!(out, "unknown: no violations found in {count} operations, but {why}")?,
         Verdict::Void => writeln!(out, "void: the history proves nothing: {why}")?,
         Verdict::Violated => {
@@ -91,8 +103,15 @@ pub(super) fn print(
     }
     writeln!(out)?;
     assumed.iter().try_for_each(|assumption| writeln!(out, "assumed: {}", escape_line(assumption)))?;
+    findings.coverage().not_checked().iter().try_for_each(|what| writeln!(out, "not checked: {what}"))?;
+    if findings.coverage().checked().next().is_some() {
+        writeln!(out)?;
+        chances::print(findings.coverage(), out)?;
+    }
+
     let tiers = findings.tiers.iter().map(|(name, tier)| {
-        let note = tier.note.clone().unwrap_or_default();
+        let meaning = tier_meaning(name);
+        let note = tier.note.as_ref().map_or(meaning.to_owned(), |note| format!("{meaning} ({note})"));
         let verdict = format!("{:?}", tier.verdict).to_lowercase();
         vec![(*name).to_owned(), verdict, tier.checked.to_string(), tier.violations.to_string(), note]
     });
@@ -111,6 +130,23 @@ pub(super) fn print(
         writeln!(out, "\nAlso found: {names}. For details use -o json or --report FILE.")?;
     }
     Ok(())
+}
+
+/// Names the standard that a history without violations has met, if its reads and writes were checked.
+fn standard_met(history: &History, findings: &Findings) -> Option<&'static str> {
+    let has_checked = |tier| findings.tiers.get(tier).is_some_and(|tier| tier.checked > 0);
+    let is_weak = |read: &Operation| read.level.is_some_and(|level| !level.is_linearizable());
+    if !has_checked("t1") && !has_checked("t2") && !has_checked("t3") {
+        None
+    } else if history.operations.iter().any(is_weak) {
+        Some(
+            "The history is linearizable, apart from the reads at weaker levels. Those kept their own promises.",
+        )
+    } else if history.operations.iter().any(|operation| matches!(operation.action, Action::Txn { .. })) {
+        Some("The history is linearizable, and its transactions are strictly serializable.")
+    } else {
+        Some("The history is linearizable.")
+    }
 }
 
 /// Prints a violation and its operations.

@@ -20,7 +20,7 @@ use quorate_commands::{Failure, GlobalArgs, OutputForm, note, output, progress::
 use quorate_types::Level;
 
 use self::{client::ClientArgs, deployment::DeploymentArgs};
-use super::{duration_from, wrap};
+use super::{chances, duration_from, wrap};
 use crate::torture::{
     self, Conclusion, Drill, LiveStats, Nemesis, Options, Phase, Script, Store, Subject, Summary,
     TortureError, cluster::SmallDisk, etcd, external::LockCounts,
@@ -238,13 +238,14 @@ pub(super) async fn torture(
     let (started, last_phase) = (Instant::now(), Cell::new(None));
     let mut signals = Signals::all()?;
     let starts_members = options.endpoints.is_empty();
+    let has_revisions = subject.client.is_none();
     let on_progress = move |phase, live: &LiveStats| {
         if phase == Phase::Starting && !starts_members {
             return;
         }
         let elapsed = format!("{:3.0}/{:.0}s", started.elapsed().as_secs_f64(), duration.as_secs_f64());
         let is_new = last_phase.replace(Some(phase)) != Some(phase);
-        progress.print(&progress_line(phase, &elapsed, live), is_new);
+        progress.print(&progress_line(phase, &elapsed, live, has_revisions), is_new);
     };
     let mut run = torture::run_boxed(&options, &subject, &on_progress);
     let conclusion = tokio::select! {
@@ -281,7 +282,8 @@ fn torture_failed(error: TortureError) -> Failure {
 /// The minimum interval between progress lines when standard error is not a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
-fn progress_line(phase: Phase, elapsed: &str, live: &LiveStats) -> String {
+/// Without revisions in the answers, no violation can be seen before the check.
+fn progress_line(phase: Phase, elapsed: &str, live: &LiveStats, has_revisions: bool) -> String {
     let doing = match phase {
         Phase::Starting => return "starting the members".to_owned(),
         Phase::Faults => elapsed,
@@ -294,14 +296,15 @@ fn progress_line(phase: Phase, elapsed: &str, live: &LiveStats) -> String {
         _ => "no leader".to_owned(),
     };
     let LiveStats { ok, failed, unknown, stale, faults, landed, .. } = live;
+    let violations = if has_revisions { format!(" · {stale} violations so far") } else { String::new() };
     format!(
-        "{doing} · {stale} violations so far · {ok} done, {failed} failed, {unknown} unknown · \
+        "{doing}{violations} · {ok} done, {failed} failed, {unknown} unknown · \
          {landed} of {faults} faults landed · {leader}"
     )
 }
 
 fn print(conclusion: &Conclusion, store: Store, has_logs: bool, out: &mut dyn Write) -> io::Result<()> {
-    let Conclusion { summary, locks, not_checked } = conclusion;
+    let Conclusion { summary, locks, not_checked, chances } = conclusion;
     let verdict = match summary.verdict {
         torture::Outcome::Ok if not_checked.is_empty() => "every guarantee held",
         torture::Outcome::Ok => "no violation, but not everything was checked",
@@ -331,6 +334,7 @@ fn print(conclusion: &Conclusion, store: Store, has_logs: bool, out: &mut dyn Wr
         0 => writeln!(out, "no faults were injected")?,
         _ => writeln!(out, "{faults_landed} of {faults} faults landed: {kinds}")?,
     }
+    chances::print(chances, out)?;
     let rows = summary.levels.iter().map(|(level, counts)| {
         let torture::LevelCounts { ok, failed, stale, violations, excused } = counts;
         let counts = [ok, failed, stale, violations, excused].map(|count| count.to_string());
@@ -338,7 +342,7 @@ fn print(conclusion: &Conclusion, store: Store, has_logs: bool, out: &mut dyn Wr
     });
     let head = ["LEVEL", "OK", "FAILED", "STALE", "VIOLATIONS", "EXCUSED"];
     if !summary.levels.is_empty() {
-        writeln!(out, "{}", output::table(&head, rows))?;
+        writeln!(out, "\n{}", output::table(&head, rows))?;
     }
     if let Some(LockCounts { holders, acquired, lost_by_healthy_holders, lost_by_paused_holders }) = locks {
         writeln!(

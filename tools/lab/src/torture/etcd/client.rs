@@ -15,13 +15,24 @@ use quorate_client::TlsFiles;
 use quorate_etcd_proto::etcdserverpb::ResponseHeader;
 use quorate_types::{Error, Header, NodeId, WriteAnswer, WriteEvidence, input::Address};
 use tokio::time::timeout;
-use tonic::{Request, Status, Streaming, client::Grpc, metadata::MetadataValue, transport::Channel};
+use tonic::{
+    Request, Status, Streaming,
+    client::Grpc,
+    metadata::MetadataValue,
+    transport::{Channel, Endpoint},
+};
 use tonic_prost::ProstCodec;
 
 use crate::torture::{CALL_TIMEOUT, net};
 
 /// The largest answer that is accepted.
 const ANSWER_BYTES_MAX: usize = 512 << 20;
+
+/// How many unread bytes a member can send on a stream of a congested client.
+const CONGESTED_WINDOW_BYTES: u32 = 16 << 10;
+
+/// How many watches share a stream of a congested client.
+const CONGESTED_WATCHES: i64 = 16;
 
 /// A client that never repeats a call. It uses one member until a call fails, and then the next.
 ///
@@ -30,6 +41,9 @@ const ANSWER_BYTES_MAX: usize = 512 << 20;
 pub struct EtcdClient {
     members: Arc<[(String, Channel)]>,
     current: Arc<AtomicUsize>,
+    is_pinned: bool,
+    /// How many equal watches are opened on a stream. Only the last one is reported.
+    pub(super) watches_per_stream: i64,
 }
 
 /// One call to one member.
@@ -51,7 +65,29 @@ impl EtcdClient {
             Ok((address.to_string(), net.clone().channel(&address.to_string())?))
         };
         let members = endpoints.iter().map(member).collect::<Result<_, String>>().map_err(Error::Invalid)?;
-        Ok(EtcdClient { members, current: Arc::new(AtomicUsize::new(first)) })
+        Ok(EtcdClient {
+            members,
+            current: Arc::new(AtomicUsize::new(first)),
+            is_pinned: false,
+            watches_per_stream: 1,
+        })
+    }
+
+    /// Makes the client stay with its first member, even while that has no leader.
+    pub fn pinned(self) -> EtcdClient {
+        EtcdClient { is_pinned: true, ..self }
+    }
+
+    /// Makes a slow reader of a watch hold up its member's queues, although the events are few and small. The
+    /// connections get small buffers and no TLS, and several watches compete for each stream.
+    pub fn congested(self) -> Result<EtcdClient, Error> {
+        let member = |(address, _): &(String, Channel)| {
+            let endpoint = Endpoint::from_shared(format!("http://{address}"));
+            let endpoint = endpoint.map_err(|error| Error::Invalid(format!("{address}: {error}")))?;
+            Ok((address.clone(), endpoint.initial_stream_window_size(CONGESTED_WINDOW_BYTES).connect_lazy()))
+        };
+        let members = self.members.iter().map(member).collect::<Result<_, Error>>()?;
+        Ok(EtcdClient { members, watches_per_stream: CONGESTED_WATCHES, ..self })
     }
 
     pub(super) fn ids(&self) -> impl Iterator<Item = NodeId> {
@@ -87,7 +123,8 @@ impl Call<'_> {
         Ok(self.finish(call).await?.into_inner())
     }
 
-    /// Opens a stream, and returns its first response and the rest. A member without a leader ends the stream.
+    /// Opens a stream, and returns its first response and the rest. A member without a leader ends the stream,
+    /// unless the client is pinned.
     pub async fn stream<Q, A>(
         &self,
         method: &'static str,
@@ -98,7 +135,9 @@ impl Call<'_> {
         A: Message + Default + 'static,
     {
         let (method, mut request) = (PathAndQuery::from_static(method), Request::new(requests));
-        request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+        if !self.client.is_pinned {
+            request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+        }
         self.finish(async {
             let mut rest =
                 self.grpc().await?.streaming(request, method, ProstCodec::default()).await?.into_inner();
@@ -129,7 +168,9 @@ impl Call<'_> {
             }
             Err(_) => Error::Deadline { waiting_for: format!("etcd at {endpoint}"), maybe_committed },
         };
-        self.client.current.store(self.member as usize, Ordering::Relaxed);
+        if !self.client.is_pinned {
+            self.client.current.store(self.member as usize, Ordering::Relaxed);
+        }
         Err(error)
     }
 

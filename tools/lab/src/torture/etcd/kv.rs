@@ -28,12 +28,22 @@ impl EtcdClient {
         keys: &KeyRange,
         consistency: Consistency,
     ) -> Result<(Header, RangeResult), Error> {
+        self.range_at(keys, 0, consistency).await
+    }
+
+    /// Like [`EtcdClient::range`], at an earlier revision unless that is 0.
+    pub async fn range_at(
+        &self,
+        keys: &KeyRange,
+        revision: Revision,
+        consistency: Consistency,
+    ) -> Result<(Header, RangeResult), Error> {
         let call = match consistency.route {
             Route::Member(member) => self.read_at(member),
             _ => self.read(),
         };
-        let request =
-            pb::RangeRequest { serializable: consistency.level == Level::Eventual, ..range_request(keys) };
+        let serializable = consistency.level == Level::Eventual;
+        let request = pb::RangeRequest { serializable, revision: revision as i64, ..range_request(keys) };
         let answer: pb::RangeResponse = call.unary(RANGE, request).await?;
         Ok((call.header(answer.header), range_result(answer)))
     }

@@ -2,7 +2,7 @@
 
 use std::{future::ready, time::Duration};
 
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use quorate_client::api::WatchStream;
 use quorate_etcd_proto::etcdserverpb::{self as pb, watch_request::RequestUnion};
 use quorate_types::{Error, Header, KeyRange, Level, NodeId, Revision, Watch, WatchEvent, WatchUpdate};
@@ -21,13 +21,21 @@ impl EtcdClient {
         };
         let (start_revision, prev_kv) = (start as i64, watch.prev_kv);
         let create = pb::WatchCreateRequest { key, range_end, start_revision, prev_kv, ..Default::default() };
-        let requests = stream::iter([RequestUnion::CreateRequest(create)])
+        let reported = self.watches_per_stream - 1;
+        let creations = (0..=reported).map(move |watch_id| {
+            RequestUnion::CreateRequest(pb::WatchCreateRequest { watch_id, ..create.clone() })
+        });
+        let requests = stream::iter(creations)
             .chain(progress_requests(watch.progress_interval.unwrap_or(Duration::MAX)))
             .map(|request| pb::WatchRequest { request_union: Some(request) });
         let call = self.read();
-        let (first, rest) = call.stream("/etcdserverpb.Watch/Watch", requests).await?;
+        let (first, rest): (pb::WatchResponse, _) =
+            call.stream("/etcdserverpb.Watch/Watch", requests).await?;
         let member = call.member;
-        let updates = stream::once(ready(Ok(first))).chain(rest).map(move |response| match response {
+        let responses = stream::once(ready(Ok(first))).chain(rest);
+        let responses =
+            responses.try_filter(move |response| ready(!(0..reported).contains(&response.watch_id)));
+        let updates = responses.map(move |response| match response {
             Ok(response) => update(member, start, response),
             Err(status) => Err(Error::NotReady(status.message().to_owned())),
         });

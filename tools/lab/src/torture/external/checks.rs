@@ -20,29 +20,52 @@ pub(super) fn check(history: &History, fleet: &Fleet, findings: &mut Findings) {
         findings.tier(TIER).verdict = Verdict::Void;
         findings.tier(TIER).add_note(why);
     }
-    fleet.unrecovered.lock().drain(..).for_each(|violation| findings.violated(violation));
     if let Some(Breach { why, operation }) = fleet.breach.get() {
         findings.violated(violation("broken-client", why.clone(), Vec::from_iter(*operation)));
     }
     check_versions(history, findings);
     check_guards(history, findings);
     let sessions = fleet.sessions.lock();
-    findings.violations.iter_mut().for_each(|violation| explain(violation, history, &sessions));
+    let is_elsewhere = has_written_elsewhere(history);
+    findings.violations.iter_mut().for_each(|violation| explain(violation, history, &sessions, is_elsewhere));
+}
+
+/// Returns whether the run's own reads, after the clients have ended, found none of the keys that those wrote.
+fn has_written_elsewhere(history: &History) -> bool {
+    let mut final_reads = history.operations.iter().filter_map(|operation| match &operation.action {
+        Action::Range { found: Some(found), .. } => Some(found),
+        _ => None,
+    });
+    final_reads.clone().next().is_some() && final_reads.all(Vec::is_empty)
 }
 
 /// Adds the clients, the standard and the likely cause to a violation.
-fn explain(violation: &mut Violation, history: &History, sessions: &BTreeMap<u64, usize>) {
+fn explain(
+    violation: &mut Violation,
+    history: &History,
+    sessions: &BTreeMap<u64, usize>,
+    is_elsewhere: bool,
+) {
     let (standard, cause) = match violation.anomaly {
         "broken-client" | "diverged" => return,
         "split-brain-lock" => {
             ("mutual exclusion", "`held` does not compare the clock with the lease's deadline")
         }
-        "stale-token-write" => ("fencing", "the write has no guard that the store checks"),
+        "stale-token-write" => {
+            ("fencing", "the write has no guard, or the lock is checked in a separate request")
+        }
         "token-reuse" | "token-order" => ("fencing", "the token is not the revision of the lock's key"),
         "applied-twice" => ("at most once", "a write of unknown outcome is repeated, or reported as `fail`"),
         "aborted-read" => ("linearizability", "a timeout is reported as `fail` instead of `info`"),
         "no-recovery" => ("recovery", "the client does not reconnect, or needs a longer --client-timeout"),
-        _ => ("linearizability", "a read uses a weaker level, a `cas` is not atomic, or a write is repeated"),
+        _ if is_elsewhere => (
+            "linearizability",
+            "the store under test has none of the keys, so the client ignores QUORATE_ENDPOINTS or changes the keys",
+        ),
+        _ => (
+            "linearizability",
+            "a read uses a cache or a weaker level, a `cas` is not atomic, or a write is repeated",
+        ),
     };
     let involved =
         history.operations.iter().filter(|operation| violation.operations.contains(&operation.index));

@@ -4,7 +4,7 @@
 //! the request was sent. So its hold is recorded as lasting until that request, however late the answer comes, and a
 //! client that is paused in between is not blamed.
 
-use std::{fmt::Display, sync::Arc, time::Duration};
+use std::{collections::VecDeque, fmt::Display, sync::Arc, time::Duration};
 
 use quorate_check::history::{Action, Found, Nanos, Operation};
 use quorate_types::Level;
@@ -34,7 +34,8 @@ pub struct Driver {
     values: u64,
     /// Whether any request has succeeded.
     pub has_worked: bool,
-    pub last_operation: Option<Operation>,
+    /// The client's last two operations.
+    pub last_operations: VecDeque<Operation>,
 }
 
 impl Driver {
@@ -57,7 +58,7 @@ impl Driver {
             session,
             values: 0,
             has_worked: false,
-            last_operation: None,
+            last_operations: VecDeque::new(),
         }
     }
 
@@ -140,7 +141,10 @@ impl Driver {
         }
         self.fleet.sessions.lock().insert(self.session, self.control().number);
         self.has_worked |= operation.is_ok();
-        self.last_operation = Some(operation.clone());
+        if self.last_operations.len() == 2 {
+            self.last_operations.pop_front();
+        }
+        self.last_operations.push_back(operation.clone());
         self.recorder.operation(operation, 0);
     }
 

@@ -1,20 +1,30 @@
-//! Makes a holder's write arrive after its lock has moved, while the holder's own clock says that all is well.
+//! Moves a lock just before or during its holder's guarded write, while the holder's own clock says that all is well.
 //!
 //! A write that the network delays is in the same position. But the proxies cannot tell one client's write from its
-//! rival's requests, and a user's own cluster has no proxies. So the run stops the holder briefly, and takes its lock away.
+//! rival's requests, and a user's own cluster has no proxies. So the run deletes the holder's key itself. The holder
+//! cannot know that, so it must not be asked `held` afterwards.
 
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
-use quorate_types::{Compare, CompareTarget, KeyRange, Op, Operator, Txn};
+use bytes::Bytes;
+use quorate_check::coverage::Guarantee;
+use quorate_types::{Compare, CompareTarget, KeyRange, Level, Op, Operator, Range, Revision, Txn};
+use rand::RngExt;
 use rustix::process::Signal;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Fleet, driver::Driver, protocol::Request};
+use super::{Fleet, checks::violation, driver::Driver, protocol::Request};
 use crate::torture::Part;
 
 const STEP: Duration = Duration::from_millis(10);
 
-/// Sends the guarded `write` once the rival has the lock. The holder cannot know that, so it must not be asked `held` again.
+/// The most writes that race against one deletion. Usually a few are enough, and more would only grow the history.
+const RACING_WRITES_MAX: usize = 50;
+
+/// Sends the guarded `write` once the rival has the lock. This catches a client that trusts its own clock.
 pub async fn write_late(driver: &mut Driver, lock: &str, token: u64, write: Request<'_>) {
     let (fleet, holder) = (driver.fleet.clone(), driver.control().clone());
     let deadline = Instant::now() + fleet.ttl() / 3;
@@ -26,26 +36,87 @@ pub async fn write_late(driver: &mut Driver, lock: &str, token: u64, write: Requ
         holder.interrupt(Signal::CONT, None);
     };
     let (answer, ()) = tokio::join!(driver.run(Part::Lock, write), resume);
-    fleet.has_answered_late_write.fetch_or(has_moved && answer.is_some(), Relaxed);
+    driver.recorder.chances(Guarantee::Fencing, u64::from(has_moved && answer.is_some()));
 }
 
-/// Deletes the key that was created at revision `token`, and waits for the next holder.
+/// Deletes the holder's key while the holder sends one guarded write after another. This catches a client that checks
+/// its lock in one request and writes in the next, because the deletion is almost always ordered between two such
+/// requests. Only this hold may write `key`, so that the key's revision shows whether a write followed the deletion.
+pub async fn write_while_moving(driver: &mut Driver, lock: &str, token: u64, key: &str) {
+    let fleet = driver.fleet.clone();
+    let holders_key = find_holders_key(&fleet, lock, token).await;
+    let began = Instant::now();
+    let is_guarded = write_once(driver, lock, token, key).await;
+    let Some(holders_key) = holders_key.filter(|_| is_guarded) else { return };
+
+    let delay = began.elapsed().min(fleet.ttl() / 10).mul_f64(driver.rng.random_range(0.0..1.0));
+    let has_ended = AtomicBool::new(false);
+    let deletion = async {
+        sleep(delay).await;
+        let revision = delete_holders_key(&fleet, holders_key, token).await;
+        has_ended.store(true, Relaxed);
+        revision
+    };
+    let writes = async {
+        for _ in 0..RACING_WRITES_MAX {
+            if !write_once(driver, lock, token, key).await || has_ended.load(Relaxed) {
+                break;
+            }
+        }
+    };
+    let (Some(deleted), ()) = tokio::join!(deletion, writes) else { return };
+
+    check_last_write(driver, lock, token, key, deleted).await;
+}
+
+/// Returns whether the client says that the write was applied.
+async fn write_once(driver: &mut Driver, lock: &str, token: u64, key: &str) -> bool {
+    let value = &driver.unique_value();
+    let answer = driver.run(Part::Lock, Request::Guarded { lock, token, key, value }).await;
+    answer.is_some_and(|answer| answer.done == Some(true))
+}
+
+/// Reports a write to `key` after the revision at which the holder's key was `deleted`.
+async fn check_last_write(driver: &mut Driver, lock: &str, token: u64, key: &str, deleted: Revision) {
+    let range = Range::new(KeyRange::key(key.to_owned()));
+    let Ok(read) = driver.fleet.store.range(range, Level::Linearizable.into()).await else { return };
+    let Some(written) = read.result.kvs.first().map(|kv| kv.mod_revision) else { return };
+    driver.recorder.chances(Guarantee::AtomicGuards, 1);
+
+    if written > deleted {
+        let why = format!(
+            "the holder of {lock} wrote with token {token} at revision {written}, although its lock's key had been \
+             deleted at revision {deleted}"
+        );
+        let operations = driver.last_operations.iter().map(|operation| operation.index).collect();
+        driver.recorder.finding(violation("stale-token-write", why, operations));
+    }
+}
+
+/// Deletes the holder's key, and waits for the next holder.
 async fn move_lock(fleet: &Fleet, lock: &str, token: u64) -> Option<()> {
+    delete_holders_key(fleet, find_holders_key(fleet, lock, token).await?, token).await?;
+    while fleet.tokens.lock().get(lock) <= Some(&token) {
+        sleep(STEP).await;
+    }
+    Some(())
+}
+
+/// Returns the lock's key that was created at revision `token`.
+async fn find_holders_key(fleet: &Fleet, lock: &str, token: u64) -> Option<Bytes> {
     let keys = fleet.store.list(KeyRange::prefix(lock.to_owned())).await.ok()?;
     let is_own = |rest: &[u8]| !rest.first().is_some_and(u8::is_ascii_digit);
-    let key = keys.into_iter().find(|kv| kv.create_revision == token && is_own(&kv.key[lock.len()..]))?.key;
+    Some(keys.into_iter().find(|kv| kv.create_revision == token && is_own(&kv.key[lock.len()..]))?.key)
+}
+
+/// Returns the revision of the deletion, or `None` if the key was gone or the outcome is unknown.
+async fn delete_holders_key(fleet: &Fleet, key: Bytes, token: u64) -> Option<Revision> {
     let is_same = Compare {
         keys: KeyRange::key(key.clone()),
         operator: Operator::Equal,
         target: CompareTarget::CreateRevision(token),
     };
-    fleet
-        .store
-        .txn(Txn { compares: vec![is_same], then_ops: vec![Op::delete(key)], else_ops: Vec::new() })
-        .await
-        .ok()?;
-    while fleet.tokens.lock().get(lock) <= Some(&token) {
-        sleep(STEP).await;
-    }
-    Some(())
+    let txn = Txn { compares: vec![is_same], then_ops: vec![Op::delete(key)], else_ops: Vec::new() };
+    let answer = fleet.store.txn(txn).await.ok()?;
+    answer.result.succeeded.then_some(answer.header.revision)
 }

@@ -5,14 +5,14 @@
 //! - `driver`: sends a client its operations, records them, and restarts it after it was killed.
 //! - `workload`: which operations are sent.
 //! - `nemesis`: pauses and kills clients.
-//! - `late_write`: moves a lock between a holder's last look at it and its write.
+//! - `fencing`: moves a lock between a holder's last look at it and its write.
 //! - `recovery`: requires each client to work after the faults.
 //! - `checks`: what is checked in addition to the usual tiers.
 
 mod checks;
 mod driver;
+mod fencing;
 mod instance;
-mod late_write;
 mod nemesis;
 mod protocol;
 mod recovery;
@@ -22,16 +22,13 @@ use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
     process::Command,
-    sync::{
-        Arc, OnceLock, Weak,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use quorate_check::{Findings, History, verdict::Violation};
+use quorate_check::{Findings, History};
 use quorate_commands::{SECRET_VARIABLES, launcher};
 use quorate_types::Error;
 use serde::Serialize;
@@ -101,8 +98,6 @@ pub struct Fleet {
     sessions: Mutex<BTreeMap<u64, usize>>,
     /// The token of the latest grant of each lock.
     tokens: Mutex<BTreeMap<String, u64>>,
-    has_answered_late_write: AtomicBool,
-    unrecovered: Mutex<Vec<Violation>>,
     slow_start: OnceLock<String>,
     breach: OnceLock<Breach>,
     /// Cancelled at the first breach, which ends the run.
@@ -119,8 +114,6 @@ impl Fleet {
             workload,
             sessions: Mutex::default(),
             tokens: Mutex::default(),
-            has_answered_late_write: AtomicBool::new(false),
-            unrecovered: Mutex::default(),
             slow_start: OnceLock::new(),
             out: out.to_owned(),
             started: Mutex::default(),
@@ -147,19 +140,6 @@ impl Fleet {
     /// Adds the findings that are specific to the user's clients.
     pub fn check(&self, history: &History, findings: &mut Findings) {
         checks::check(history, self, findings);
-    }
-
-    /// Names the promises of a client that this run has not put to the test.
-    pub fn not_checked(&self) -> Vec<String> {
-        let Some(locks) = self.lock_counts() else { return Vec::new() };
-        let untested = [
-            (
-                !self.has_answered_late_write.load(Relaxed),
-                "fencing: no guarded write was answered just after its lock had moved",
-            ),
-            (locks.lost_by_paused_holders == 0, "expiry: no holder lost its lock during a pause"),
-        ];
-        untested.into_iter().filter(|(applies, _)| *applies).map(|(_, what)| what.to_owned()).collect()
     }
 
     /// The time to live of a lock.

@@ -26,12 +26,12 @@ pub async fn require(driver: &mut Driver, part: Part) {
         sleep(FAILURE_PAUSE).await;
     }
     let is_store_up = fleet.store.list(KeyRange::key(key)).await.is_ok();
-    match &driver.last_operation {
+    match driver.last_operations.back() {
         Some(Operation { index, outcome: Outcome::Fail(error) | Outcome::Unknown(error), .. })
             if is_store_up && driver.has_worked =>
         {
             let why = format!("requests still failed {patience:?} after the cluster had healed: {error}");
-            fleet.unrecovered.lock().push(violation("no-recovery", why, vec![*index]));
+            driver.recorder.finding(violation("no-recovery", why, vec![*index]));
         }
         _ => driver.recorder.not_checked(format!("whether client {number} recovers")),
     }

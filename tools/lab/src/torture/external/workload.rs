@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
+use quorate_check::coverage::Guarantee;
 use rand::{RngExt, seq::IndexedRandom};
 use tokio::time::Instant;
 
-use super::{driver::Driver, late_write::write_late, protocol::Request, recovery};
+use super::{driver::Driver, fencing, protocol::Request, recovery};
 use crate::torture::Part;
 
 /// The workloads that the protocol can express.
@@ -24,6 +25,8 @@ const KEY_CLIENTS: u32 = 4;
 const KEYS: u32 = 2;
 /// How often keys are rotated, in seconds.
 const KEY_PERIOD_S: u64 = 8;
+/// One in this many turns only reads, as a cache would otherwise be cleared by its client's next write.
+const TURNS_PER_BARE_READ: u32 = 3;
 /// The longest hold, and the longest wait for a lock, as a multiple of its time to live.
 const HOLD_TTLS_MAX: u32 = 6;
 
@@ -61,7 +64,7 @@ impl Role {
 }
 
 async fn use_keys(driver: &mut Driver, parts: &[Part]) {
-    // A turn has two operations.
+    // A turn usually has two operations.
     let interval = Duration::from_secs(2) * KEY_CLIENTS / driver.fleet.workload.rate.max(1);
     let mut turn = Instant::now();
     while driver.next_turn(turn).await {
@@ -74,6 +77,9 @@ async fn use_keys(driver: &mut Driver, parts: &[Part]) {
         let (read, write) = (Request::Read { key }, Request::Write { key, value });
         if part == Part::Set {
             driver.run(part, write).await;
+            driver.run(part, read).await;
+        } else if driver.rng.random_ratio(1, TURNS_PER_BARE_READ) {
+            turn -= interval / 2;
             driver.run(part, read).await;
         } else {
             let found = driver.run(part, read).await.and_then(|answer| answer.value?);
@@ -101,16 +107,23 @@ async fn use_lock(driver: &mut Driver, number: u16) {
     let write = Request::Guarded { lock, token, key, value };
     let is_undisturbed =
         !is_lost && !driver.is_killed() && driver.control().state.lock().paused_until.is_none();
-    let written = if is_undisturbed && driver.rng.random() {
-        write_late(driver, lock, token, write).await;
-        None
-    } else {
-        driver.run(Part::Lock, write).await
+    let written = match driver.rng.random_range(0..5) {
+        0 | 1 if is_undisturbed => {
+            fencing::write_late(driver, lock, token, write).await;
+            None
+        }
+        2 | 3 if is_undisturbed => {
+            let key = format!("{key}-{token}");
+            fencing::write_while_moving(driver, lock, token, &key).await;
+            None
+        }
+        _ => driver.run(Part::Lock, write).await,
     };
     let is_lost = is_lost || written.is_some_and(|answer| answer.done == Some(false));
     let was_paused = driver.control().state.lock().interruptions != interruptions;
     driver.run(Part::Lock, Request::Release { lock, token }).await;
 
+    driver.recorder.chances(Guarantee::PausedHolders, u64::from(is_lost && was_paused));
     let mut counts = driver.fleet.locks.lock();
     counts.acquired += 1;
     counts.lost_by_paused_holders += u64::from(is_lost && was_paused);

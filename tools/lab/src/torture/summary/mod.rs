@@ -1,5 +1,6 @@
 //! The result of a run.
 
+pub mod coverage;
 mod hostile;
 
 use std::{
@@ -11,7 +12,9 @@ use std::{
 
 use quorate_check::{
     Findings, History, Verdict,
+    coverage::Coverage,
     history::{Action, Operation},
+    verdict::Violation,
 };
 use quorate_types::json;
 use serde::Serialize;
@@ -23,6 +26,9 @@ use super::{
     recorder::{LiveStats, Tally},
     workload::count_in,
 };
+
+/// The tier of what a run finds outside its history.
+pub const RUN_TIER: &str = "run";
 
 /// Whether the members reached the same state after all faults had ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,18 +126,22 @@ pub(crate) struct Conclusion {
     /// What the verdict does not cover.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub not_checked: Vec<String>,
+    /// The chances that each guarantee had to fail.
+    pub chances: Coverage,
 }
 
 impl Conclusion {
-    pub fn new(mut summary: Summary, fleet: Option<&Fleet>, mut not_checked: Vec<String>) -> Conclusion {
-        let silent = summary.levels.iter().filter(|(_, counts)| counts.ok == 0);
-        not_checked
-            .extend(silent.map(|(level, _)| format!("the level `{level}`, at which no read succeeded")));
+    pub fn new(mut summary: Summary, fleet: Option<&Fleet>, chances: Coverage) -> Conclusion {
         if fleet.is_some() {
             // Staleness is measured in revisions, which the user's clients do not report.
             summary.levels.clear();
         }
-        Conclusion { summary, locks: fleet.and_then(Fleet::lock_counts), not_checked }
+        Conclusion {
+            summary,
+            locks: fleet.and_then(Fleet::lock_counts),
+            not_checked: chances.not_checked(),
+            chances,
+        }
     }
 
     pub fn write(&self, path: &Path) -> io::Result<()> {
@@ -208,6 +218,30 @@ impl Summary {
         }
         self.violations += violations.len() as u64;
         self.reasons.extend(violations);
+    }
+
+    /// Adds the reasons that are not the checker's to the findings, so that the report has the verdict of the run.
+    pub(crate) fn explain_in(&self, findings: &mut Findings) {
+        let why = self.reasons[reasons(findings).len()..].join("; ");
+        let checkers: u64 = findings.tiers.values().map(|tier| tier.violations).sum();
+        match self.verdict {
+            Outcome::Violated if self.violations > checkers => {
+                let operations = Vec::new();
+                findings.violated(Violation {
+                    tier: RUN_TIER,
+                    anomaly: "run-failed",
+                    level: None,
+                    why,
+                    operations,
+                });
+            }
+            Outcome::Void if findings.verdict() < Verdict::Void => {
+                findings.tier(RUN_TIER).add_note(why);
+                findings.tier(RUN_TIER).verdict = Verdict::Void;
+            }
+            Outcome::Unknown if findings.verdict() == Verdict::Ok => findings.tier(RUN_TIER).undecided(why),
+            _ => {}
+        }
     }
 
     /// Writes the summary to a JSON file.

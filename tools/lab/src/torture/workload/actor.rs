@@ -7,8 +7,8 @@ use quorate_check::history::{
     Action, Condition, Expected, Found, Operation, Outcome, Seen, Step, Text, text,
 };
 use quorate_types::{
-    CallOptions, Compare, CompareTarget, Consistency, Delete, Error, Guard, KeyRange, LeaseId, Level, NodeId,
-    Op, OpResult, Operator, Put, Range, Revision, Route, Txn, TxnResult, WriteAnswer,
+    CallOptions, Compare, CompareTarget, Consistency, Delete, Error, Guard, KeyRange, KeyValue, LeaseId,
+    Level, NodeId, Op, OpResult, Operator, Put, Range, Revision, Route, Txn, TxnResult, WriteAnswer,
 };
 use rand::{RngExt, rngs::SmallRng};
 use tokio::time::{Instant, sleep_until};
@@ -37,6 +37,8 @@ pub struct Actor {
     root: String,
     process: u64,
     session: u64,
+    /// The index of the actor's latest operation.
+    last_index: u64,
     /// The highest revision that the actor has received, for session reads.
     last_revision: Revision,
     /// The number of values that the actor has generated.
@@ -59,6 +61,15 @@ pub struct Context {
     pub tag: String,
 }
 
+/// A range read that was answered.
+pub struct RangeRead {
+    /// The index of its operation.
+    pub index: u64,
+    pub prefix: Text,
+    pub revision: Revision,
+    pub kvs: Vec<KeyValue>,
+}
+
 impl Actor {
     pub fn new(part: &str, context: Context) -> Actor {
         let Context { client, recorder, mut rng, interval, stop, tag } = context;
@@ -70,6 +81,7 @@ impl Actor {
             root: format!("{part}/{tag}"),
             process,
             session,
+            last_index: 0,
             last_revision: 0,
             values: 0,
             interval,
@@ -137,6 +149,11 @@ impl Actor {
         self.stop.is_cancelled()
     }
 
+    /// Returns the token that is cancelled at the end of the run.
+    pub fn stop_token(&self) -> CancellationToken {
+        self.stop.clone()
+    }
+
     /// Runs and records an operation. `complete` adds the result to the action. `level` is `None`
     /// for writes.
     pub async fn record<T>(
@@ -168,6 +185,7 @@ impl Actor {
         if let Some(refusal) = result.as_ref().err().filter(|error| error.refusal().is_some()) {
             self.recorder.refusal(refusal);
         }
+        self.last_index = index;
         self.last_revision = self.last_revision.max(operation.revision());
         if operation.is_unknown() {
             self.process = self.recorder.next_process();
@@ -249,8 +267,8 @@ impl Actor {
         answer.await.map(|answer| answer.result.kvs.first().map(Found::from))
     }
 
-    /// Reads all keys with a prefix. Returns whether it succeeded.
-    pub async fn range(&mut self, consistency: Consistency, prefix: &str) -> bool {
+    /// Reads all keys with a prefix.
+    pub async fn range(&mut self, consistency: Consistency, prefix: &str) -> Option<RangeRead> {
         let range = Range::new(KeyRange::prefix(bytes(prefix)));
         let (action, level) = (Action::Range { prefix: prefix.into(), found: None }, Some(consistency.level));
         let client = self.client.clone();
@@ -261,7 +279,9 @@ impl Actor {
             }
             answer.seen
         });
-        answer.await.is_some()
+        let answer = answer.await?;
+        let (revision, kvs) = (answer.seen.revision, answer.result.kvs);
+        Some(RangeRead { index: self.last_index, prefix: prefix.into(), revision, kvs })
     }
 
     /// Reads all keys with a prefix, retrying if necessary.
@@ -270,7 +290,7 @@ impl Actor {
     /// `Deadline` if all attempts fail.
     pub async fn range_with_retries(&mut self, prefix: &str) -> Result<(), Error> {
         for _ in 0..FINAL_READ_ATTEMPTS {
-            if self.range(Level::Linearizable.into(), prefix).await {
+            if self.range(Level::Linearizable.into(), prefix).await.is_some() {
                 return Ok(());
             }
             tokio::time::sleep(FAILURE_PAUSE * 4).await;

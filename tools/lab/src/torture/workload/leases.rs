@@ -1,17 +1,29 @@
-//! Leases that are kept alive for a while and then expire, and the keys attached to them.
+//! Leases that are kept alive for a while and then expire or are revoked, and the keys attached to them.
 
 use std::time::Duration;
 
 use quorate_types::Level;
 use rand::RngExt;
+use tokio::time::{Instant, sleep};
 
 use super::{
     ActorList,
     actor::Actor,
-    locks::{grant, keep_alive},
+    locks::{grant, keep_alive, revoke},
 };
 
 const KEYS_PER_LEASE: u32 = 2;
+
+/// One in this many leases is revoked.
+const LEASES_PER_REVOCATION: u32 = 5;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A lease that has outlived its TTL by this much is overdue. The end of the run waits only for overdue leases.
+const OVERDUE: Duration = Duration::from_secs(3);
+
+/// How long the end of the run waits for them. The checker needs about half of this to call a lease late.
+const OVERTIME_MAX: Duration = Duration::from_secs(20);
 
 pub fn add_actors(actors: &mut ActorList) {
     for _ in 0..3 {
@@ -28,22 +40,50 @@ async fn use_leases(mut actor: Actor) {
         for key in &keys {
             actor.attach(lease, key).await;
         }
+
         for _ in 0..actor.rng.random_range(0..6) {
             if !actor.sleep(ttl / 3).await || !keep_alive(&mut actor, lease).await {
                 break;
             }
         }
-        read_until_expired(&mut actor, &keys).await;
+        let is_revoked = actor.rng.random_ratio(1, LEASES_PER_REVOCATION);
+        if is_revoked {
+            revoke(&mut actor, lease).await;
+        }
+
+        // The second key must have gone with the first, and an expired lease must stay expired.
+        if read_until_gone(&mut actor, &keys[0], ttl).await {
+            actor.read(Level::Linearizable.into(), &keys[1]).await;
+            if !is_revoked {
+                keep_alive(&mut actor, lease).await;
+            }
+        }
     }
 }
 
-/// Reads the first key until it is gone, and then the second, which must be gone too.
-async fn read_until_expired(actor: &mut Actor, keys: &[String]) {
-    while actor.sleep(Duration::from_millis(100)).await {
-        let Some(found) = actor.read(Level::Linearizable.into(), &keys[0]).await else { continue };
-        if found.is_none() {
-            actor.read(Level::Linearizable.into(), &keys[1]).await;
-            return;
+/// Reads a key of a lease that is no longer renewed. Returns false if the run ends before the key is gone.
+async fn read_until_gone(actor: &mut Actor, key: &str, ttl: Duration) -> bool {
+    let overdue = Instant::now() + ttl + OVERDUE;
+    while !actor.is_stopped() {
+        if is_gone(actor, key).await {
+            return true;
         }
     }
+
+    let stopped = Instant::now();
+    while stopped > overdue && stopped.elapsed() < OVERTIME_MAX {
+        if is_gone(actor, key).await {
+            return true;
+        }
+    }
+    false
+}
+
+/// Reads a key, and pauses unless it is gone.
+async fn is_gone(actor: &mut Actor, key: &str) -> bool {
+    let is_gone = actor.read(Level::Linearizable.into(), key).await == Some(None);
+    if !is_gone {
+        sleep(POLL_INTERVAL).await;
+    }
+    is_gone
 }

@@ -11,6 +11,7 @@ mod keys;
 mod leases;
 mod lists;
 mod locks;
+mod past;
 mod registers;
 mod watches;
 
@@ -21,13 +22,18 @@ use rand::{SeedableRng, rngs::SmallRng};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-pub use self::{actor::options, locks::count_in};
+pub use self::{
+    actor::options,
+    locks::count_in,
+    watches::{Followers, compact_regularly},
+};
 use self::{
     actor::{Actor, Context},
     client::StoreClient,
+    watches::End,
 };
 use super::{Store, etcd::EtcdClient, monitor::Monitor, recorder::Recorder};
-use quorate_check::history::{Text, text};
+use quorate_check::history::{Action, Operation, Text, text};
 use quorate_client::{ClientBuilder, Credentials, TlsFiles, env::Net};
 use quorate_types::{Delete, Error, KeyRange, Level};
 
@@ -155,6 +161,9 @@ type Role = Box<dyn FnOnce(Actor) -> BoxFuture<'static, ()> + Send>;
 struct ActorList {
     /// The consistency levels that the store has.
     levels: &'static [Level],
+    /// The active parts.
+    parts: Vec<Part>,
+    end: End,
     monitor: Monitor,
     /// The client addresses of the members.
     endpoints: Vec<String>,
@@ -167,8 +176,22 @@ struct ActorList {
 
 struct ActorSpec {
     part: Part,
-    has_session: bool,
+    connection: Connection,
+    /// Whether the actor is one of the [`Followers`].
+    is_follower: bool,
     role: Role,
+}
+
+/// How an actor's client reaches the store.
+#[derive(Clone, Copy)]
+enum Connection {
+    /// The client uses any member, and has an exactly-once session if the store offers one.
+    Any,
+    WithoutSession,
+    /// The client uses only the endpoint at this index.
+    Pinned(usize),
+    /// Unread events soon fill the connection. See [`EtcdClient::congested`].
+    Congested,
 }
 
 impl ActorList {
@@ -178,7 +201,7 @@ impl ActorList {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.push(true, role);
+        self.add_with(Connection::Any, role);
     }
 
     /// Adds an actor whose client has no session. It cannot retry unanswered writes, so more of its
@@ -187,27 +210,44 @@ impl ActorList {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.push(false, role);
+        self.add_with(Connection::WithoutSession, role);
     }
 
-    fn push<F>(&mut self, has_session: bool, role: impl FnOnce(Actor) -> F + Send + 'static)
+    /// Adds an actor that continues until the members have converged.
+    fn add_follower<F>(&mut self, connection: Connection, role: impl FnOnce(Actor, End) -> F + Send + 'static)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let end = self.end.clone();
+        let role: Role = Box::new(|actor| Box::pin(role(actor, end)));
+        self.specs.push(ActorSpec { part: self.part, connection, is_follower: true, role });
+    }
+
+    fn add_with<F>(&mut self, connection: Connection, role: impl FnOnce(Actor) -> F + Send + 'static)
     where
         F: Future<Output = ()> + Send + 'static,
     {
         let role: Role = Box::new(|actor| Box::pin(role(actor)));
-        self.specs.push(ActorSpec { part: self.part, has_session, role });
+        self.specs.push(ActorSpec { part: self.part, connection, is_follower: false, role });
     }
 }
 
 impl Workload {
     /// Starts all actors. They exit soon after `stop` is cancelled, once their last operation has
-    /// completed or timed out.
+    /// completed or timed out. The long watches are added to `followers` instead.
     ///
     /// # Errors
     /// `Invalid` if an endpoint is malformed.
-    pub fn start(&self, recorder: &Arc<Recorder>, stop: &CancellationToken) -> Result<JoinSet<()>, Error> {
+    pub fn start(
+        &self,
+        recorder: &Arc<Recorder>,
+        stop: &CancellationToken,
+        followers: &mut Followers,
+    ) -> Result<JoinSet<()>, Error> {
         let mut actors = ActorList {
             levels: self.store.levels(),
+            parts: self.parts.clone(),
+            end: followers.end.clone(),
             monitor: self.monitor.clone(),
             endpoints: self.endpoints.clone(),
             net: super::net(self.tls.clone())?,
@@ -220,15 +260,16 @@ impl Workload {
         }
         let interval = Duration::from_secs_f64(actors.specs.len() as f64 / f64::from(self.rate.max(1)));
         let mut tasks = JoinSet::new();
-        for (number, ActorSpec { part, has_session, role }) in (0u64..).zip(actors.specs) {
+        for (number, ActorSpec { part, connection, is_follower, role }) in (0u64..).zip(actors.specs) {
             let context = Context {
-                client: self.client(has_session, number as usize)?,
+                client: self.connect(connection, number as usize)?,
                 recorder: recorder.clone(),
                 rng: SmallRng::seed_from_u64(self.seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
                 interval,
                 stop: stop.clone(),
                 tag: self.tag.clone(),
             };
+            let tasks = if is_follower { &mut followers.tasks } else { &mut tasks };
             tasks.spawn(role(Actor::new(part.name(), context)));
         }
         Ok(tasks)
@@ -247,11 +288,13 @@ impl Workload {
             stop: CancellationToken::new(),
             tag: self.tag.clone(),
         };
-        let mut prefixes = BTreeSet::new();
+
+        // A listing alone would miss a prefix whose keys are all lost.
+        let mut prefixes = recorder.since(0, written_prefixes);
         for part in &self.parts {
             let keys = KeyRange::prefix(format!("{part}/{}/", self.tag));
             let keys = context.client.list(keys).await?.into_iter().map(|kv| text(&kv.key));
-            prefixes.extend(keys.filter_map(|key| Some(Text::from(&key[..=key.rfind('/')?]))));
+            prefixes.extend(keys.filter_map(|key| prefix_of(&key)));
         }
         let mut actor = Actor::new("last", context);
         for prefix in prefixes {
@@ -271,7 +314,23 @@ impl Workload {
         Ok(())
     }
 
-    /// Creates the client of actor `number`. etcd has no sessions.
+    /// Creates the client of actor `number`.
+    fn connect(&self, connection: Connection, number: usize) -> Result<StoreClient, Error> {
+        let etcd = |first| EtcdClient::new(&self.endpoints, self.tls.clone(), first);
+        match (connection, self.store) {
+            (Connection::Pinned(index), Store::Etcd) => Ok(StoreClient::Etcd(etcd(index)?.pinned())),
+            (Connection::Pinned(index), Store::Quorate) => {
+                Workload { endpoints: vec![self.endpoints[index].clone()], ..self.clone() }.client(false, 0)
+            }
+            (Connection::Congested, Store::Etcd) if self.tls.is_none() => {
+                Ok(StoreClient::Etcd(etcd(number)?.congested()?))
+            }
+            (Connection::WithoutSession, _) => self.client(false, number),
+            (Connection::Any | Connection::Congested, _) => self.client(true, number),
+        }
+    }
+
+    /// Creates a client that uses any member. etcd has no sessions, and its client begins with the endpoint `number`.
     pub(super) fn client(&self, sessions: bool, number: usize) -> Result<StoreClient, Error> {
         let tls = self.tls.clone();
         Ok(match self.store {
@@ -283,4 +342,15 @@ impl Workload {
             Store::Etcd => StoreClient::Etcd(EtcdClient::new(&self.endpoints, tls, number)?),
         })
     }
+}
+
+/// Returns the prefixes of the keys that were written to stay. The keys of leases are read while they expire.
+fn written_prefixes(operations: &[Operation]) -> BTreeSet<Text> {
+    let lasting = operations.iter().filter(|operation| !matches!(operation.action, Action::Attach { .. }));
+    lasting.flat_map(Operation::written_keys).filter_map(|key| prefix_of(key)).collect()
+}
+
+/// Returns a key up to its last slash.
+fn prefix_of(key: &str) -> Option<Text> {
+    Some(Text::from(&key[..=key.rfind('/')?]))
 }

@@ -1,72 +1,103 @@
-//! Actors that watch the keys written by other parts of the workload. Each watch is deliberately closed from
-//! time to time, and resumes after the last revision that it received.
+//! A watch as the history records it. It can span several streams, because it resumes after each one ends.
 
 use std::time::Duration;
 
 use futures::StreamExt;
 use quorate_check::history::{Delivery, DeliveryKind, Event, Text, text};
+use quorate_client::api::WatchStream;
 use quorate_types::{Error, KeyRange, Revision, Watch, WatchEvent, WatchUpdate};
-use rand::RngExt;
+use tokio::time::sleep;
 
-use super::{
-    ActorList, Part,
-    actor::{Actor, bytes},
+use crate::torture::{
+    Part,
+    workload::actor::{Actor, bytes},
 };
 
-/// The parts whose keys are watched, each by one actor.
-const WATCHED: [Part; 4] = [Part::Register, Part::Lease, Part::Txn, Part::Append];
+/// The pause after a stream has failed.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-pub fn add_actors(actors: &mut ActorList) {
-    for part in WATCHED {
-        actors.add(move |actor| watch(actor, part));
-    }
-}
-
-/// A watch as the history records it. It can span several streams, because it resumes after each one ends.
-struct RecordedWatch {
-    id: u64,
-    prefix: Text,
-    /// The next revision to receive. 0 before the first stream is created.
-    next: Revision,
-}
-
-async fn watch(mut actor: Actor, part: Part) {
-    let mut watch = RecordedWatch { id: actor.session(), prefix: actor.prefix_of(part).into(), next: 0 };
-    while actor.sleep(Duration::from_millis(100)).await {
-        let life = Duration::from_millis(actor.rng.random_range(3000..15_000));
-        let ended = tokio::time::timeout(life, follow(&actor, &mut watch)).await;
-        if let Ok(Err(error)) = ended {
-            let compacted = match error {
-                Error::Compacted { compacted, .. } => Some(compacted),
-                _ => None,
-            };
-            let why = error.reason().into();
-            watch.record(&actor, 0, DeliveryKind::Cancelled { why, compacted });
-            // The compacted events are lost, so the watch continues after them.
-            watch.next = compacted.unwrap_or(watch.next);
-        }
-    }
-}
-
-/// Records one stream until it fails or the run ends.
-async fn follow(actor: &Actor, watch: &mut RecordedWatch) -> Result<(), Error> {
-    let request = Watch {
-        start_revision: watch.next,
-        prev_kv: true,
-        progress_interval: Some(Duration::from_secs(1)),
-        ..Watch::new(KeyRange::prefix(bytes(&watch.prefix)))
-    };
-    let mut updates = actor.client.watch(request).await?;
-    while !actor.is_stopped() {
-        match updates.next().await {
-            Some(update) => watch.receive(actor, update?),
-            None => return Ok(()),
-        }
-    }
-    Ok(())
+pub struct RecordedWatch {
+    pub prefix: Text,
+    /// The next revision to receive. 0 begins at the current one.
+    pub next: Revision,
+    pub progress_interval: Option<Duration>,
+    stream: Option<WatchStream>,
+    has_failed: bool,
 }
 
 impl RecordedWatch {
+    /// Prepares a watch of a part's keys. An actor has one watch at a time, whose id is the actor's session.
+    pub fn new(actor: &Actor, part: Part) -> RecordedWatch {
+        let prefix = actor.prefix_of(part).into();
+        RecordedWatch { prefix, next: 0, progress_interval: None, stream: None, has_failed: false }
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.stream.is_some()
+    }
+
+    /// Drops the stream. The next one resumes after the last revision that was received.
+    pub fn hang_up(&mut self) {
+        self.stream = None;
+    }
+
+    /// Records updates until the future is dropped.
+    pub async fn follow(&mut self, actor: &Actor) {
+        loop {
+            self.step(actor).await;
+        }
+    }
+
+    /// Records one update, or opens a stream if there is none. No update is lost if the future is dropped.
+    pub async fn step(&mut self, actor: &Actor) {
+        let Some(stream) = &mut self.stream else { return self.open(actor).await };
+        match stream.next().await {
+            Some(Ok(update)) => self.receive(actor, update),
+            Some(Err(error)) => self.fail(actor, &error),
+            None => (self.stream, self.has_failed) = (None, true),
+        }
+    }
+
+    /// Ends the watch. `why` is one of the constants of [`DeliveryKind`].
+    pub fn end(self, actor: &Actor, why: &str) {
+        self.record(actor, 0, DeliveryKind::Cancelled { why: why.into(), compacted: None });
+    }
+
+    async fn open(&mut self, actor: &Actor) {
+        if std::mem::take(&mut self.has_failed) {
+            sleep(RETRY_PAUSE).await;
+        }
+
+        let request = Watch {
+            start_revision: self.next,
+            prev_kv: true,
+            progress_interval: self.progress_interval,
+            ..Watch::new(KeyRange::prefix(bytes(&self.prefix)))
+        };
+        match actor.client.watch(request).await {
+            Ok(stream) => self.stream = Some(stream),
+            Err(error) => {
+                // The checker needs the start revision to judge this refusal.
+                if matches!(error, Error::Compacted { .. }) {
+                    self.record(actor, 0, DeliveryKind::Opened { from: self.next });
+                }
+                self.fail(actor, &error);
+            }
+        }
+    }
+
+    fn fail(&mut self, actor: &Actor, error: &Error) {
+        let compacted = match error {
+            Error::Compacted { compacted, .. } => Some(*compacted),
+            _ => None,
+        };
+        self.record(actor, 0, DeliveryKind::Cancelled { why: error.reason().into(), compacted });
+
+        // The compacted events are lost, so the watch continues with the oldest revision that is left.
+        self.next = compacted.unwrap_or(self.next);
+        (self.stream, self.has_failed) = (None, true);
+    }
+
     fn receive(&mut self, actor: &Actor, update: WatchUpdate) {
         let (node, kind) = match update {
             WatchUpdate::Created(header) => {
@@ -88,7 +119,7 @@ impl RecordedWatch {
     }
 
     fn record(&self, actor: &Actor, node: u64, kind: DeliveryKind) {
-        let (watch, prefix) = (self.id, self.prefix.clone());
+        let (watch, prefix) = (actor.session(), self.prefix.clone());
         actor.recorder.delivery(Delivery { watch, prefix, at: actor.recorder.now(), node, kind });
     }
 }

@@ -1,0 +1,112 @@
+//! Watches that last for the whole run. They stay open after the other actors have stopped, and must then reach the
+//! last acknowledged write of their keys.
+
+use std::{pin::pin, time::Duration};
+
+use quorate_check::history::{DeliveryKind, Operation};
+use rand::RngExt;
+use tokio::{
+    task::{JoinError, JoinSet},
+    time::timeout,
+};
+use tokio_util::sync::CancellationToken;
+
+use super::recorded::RecordedWatch;
+use crate::torture::{Part, workload::actor::Actor};
+
+/// How long a watch may deliver nothing, although the members have converged and events are due.
+const SILENCE_MAX: Duration = Duration::from_secs(20);
+
+/// The step in which that time is measured. A stall of the whole machine counts as one step.
+const TICK: Duration = Duration::from_millis(100);
+
+/// The tasks of the watches.
+#[derive(Default)]
+pub struct Followers {
+    pub tasks: JoinSet<()>,
+    pub end: End,
+}
+
+/// Tells the watches when to catch up.
+#[derive(Clone, Default)]
+pub struct End {
+    converged: CancellationToken,
+    /// Whether the faults may have left a connection that is dead, but still open.
+    pub distrusts_streams: bool,
+}
+
+impl Followers {
+    /// Waits until each watch has reached the last write, or has stalled. The members must have converged.
+    pub async fn drain(&mut self) -> Result<(), JoinError> {
+        self.end.converged.cancel();
+        while let Some(ended) = self.tasks.join_next().await {
+            ended?;
+        }
+        Ok(())
+    }
+}
+
+/// Follows a part's keys with progress reports, and moves to a new stream every few seconds.
+pub async fn resume_often(mut actor: Actor, part: Part, end: End) {
+    let mut watch = RecordedWatch::new(&actor, part);
+    watch.progress_interval = Some(Duration::from_secs(1));
+    loop {
+        let life = Duration::from_millis(actor.rng.random_range(3000..15_000));
+        if end.converged.run_until_cancelled(timeout(life, watch.follow(&actor))).await.is_none() {
+            return catch_up(&actor, watch, &end).await;
+        }
+        watch.hang_up();
+    }
+}
+
+/// Follows a part's keys on one stream for as long as that works, because a new stream would hide that one has stalled.
+pub async fn stay(actor: Actor, part: Part, end: End) {
+    let mut watch = RecordedWatch::new(&actor, part);
+    end.converged.run_until_cancelled(watch.follow(&actor)).await;
+    catch_up(&actor, watch, &end).await;
+}
+
+async fn catch_up(actor: &Actor, mut watch: RecordedWatch, end: &End) {
+    // The watch's member has never answered.
+    if watch.next == 0 {
+        return;
+    }
+    let is_watched =
+        |write: &&Operation| write.written_keys().iter().any(|key| key.starts_with(&*watch.prefix));
+    let last_write = actor
+        .recorder
+        .since(0, |operations| operations.iter().filter(is_watched).map(Operation::revision).max());
+    let last_write = last_write.unwrap_or(0);
+    if end.distrusts_streams {
+        watch.hang_up();
+    }
+
+    while watch.next <= last_write && advances(actor, &mut watch).await {}
+
+    if watch.next > last_write || watch.is_open() {
+        watch.end(actor, DeliveryKind::DRAINED);
+    } else {
+        actor
+            .recorder
+            .not_checked(format!("the end of watch {}, which could not be resumed", actor.session()));
+    }
+}
+
+/// Returns whether the watch moves to a later revision within [`SILENCE_MAX`].
+async fn advances(actor: &Actor, watch: &mut RecordedWatch) -> bool {
+    let before = watch.next;
+    let mut advance = pin!(async {
+        while watch.next <= before {
+            watch.step(actor).await;
+        }
+    });
+
+    let mut silence = Duration::ZERO;
+    while silence < SILENCE_MAX {
+        if timeout(TICK, &mut advance).await.is_ok() {
+            return true;
+        }
+        silence += TICK;
+    }
+    false
+}
