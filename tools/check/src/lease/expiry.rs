@@ -14,6 +14,8 @@ pub(super) struct LastRenewal<'a> {
     pub operation: &'a Operation,
     /// The longest time that its TTL can last on the history's clock.
     pub ttl: Nanos,
+    /// The lease's keep-alives with an unknown outcome. Each may add a TTL.
+    pub open: &'a [&'a Operation],
 }
 
 impl LastRenewal<'_> {
@@ -24,14 +26,20 @@ impl LastRenewal<'_> {
     }
 
     fn late_without_faults<'r>(&self, found: &[&'r Operation], faults: &[Fault]) -> Option<&'r Operation> {
+        if !self.open.is_empty() {
+            return None;
+        }
         let end = self.operation.ret.saturating_add(self.ttl).saturating_add(LATE_MAX);
         found.iter().copied().find(|read| read.call > end && is_calm(self.operation, read, faults))
     }
 
     fn late_after_faults<'r>(&self, found: &[&'r Operation], faults: &[Fault]) -> Option<&'r Operation> {
-        let allowance = self.ttl.saturating_add(self.ttl / 2).saturating_add(LATE_MAX);
+        let lives = 1 + self.open.len() as u64;
+        let allowance = self.ttl.saturating_add(self.ttl / 2).saturating_mul(lives).saturating_add(LATE_MAX);
+        let renewed = self.open.iter().map(|open| open.ret).fold(self.operation.ret, Nanos::max);
+
         let mut served: Nanos = 0;
-        for pair in found.windows(2).filter(|pair| pair[0].call > self.operation.ret) {
+        for pair in found.windows(2).filter(|pair| pair[0].call > renewed) {
             let (earlier, read) = (pair[0], pair[1]);
             if is_calm(earlier, read, faults) {
                 served += read.call.saturating_sub(earlier.call).min(GAP_MAX);

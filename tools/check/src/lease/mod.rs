@@ -7,8 +7,8 @@
 //! nothing but the lease could have deleted it.
 //!
 //! **Not late.** A linearizable read must not find any of the lease's keys once TTL + [`LATE_MAX`] has passed since
-//! the last grant or keep-alive response. Faults and elections extend this allowance ([`expiry`]). The guarantee is
-//! not tested if a keep-alive has an unknown outcome. After an acknowledged revocation, the keys must be gone at once.
+//! the last grant or keep-alive response. Faults, elections and keep-alives with an unknown outcome extend this
+//! allowance ([`expiry`]). After an acknowledged revocation, the keys must be gone at once.
 
 mod expiry;
 mod keys;
@@ -86,8 +86,8 @@ struct Lease<'a> {
     revoked: Option<Nanos>,
     /// The first revocation that was acknowledged.
     revocation: Option<&'a Operation>,
-    /// Whether a keep-alive with an unknown outcome may have extended the lease.
-    is_open: bool,
+    /// Keep-alives with an unknown outcome. Each may extend the lease once, at any time.
+    open: Vec<&'a Operation>,
 }
 
 impl<'a> Lease<'a> {
@@ -100,7 +100,7 @@ impl<'a> Lease<'a> {
             }
             (Action::KeepAlive { ttl: Some(0), .. }, Outcome::Ok) => self.ended.push(operation),
             (Action::KeepAlive { ttl: Some(ttl), .. }, Outcome::Ok) => self.extended.push((operation, *ttl)),
-            (Action::KeepAlive { .. }, _) => self.is_open = true,
+            (Action::KeepAlive { .. }, _) => self.open.push(operation),
             (Action::Revoke { .. }, _) => {
                 self.revoked = Some(self.revoked.unwrap_or(Nanos::MAX).min(operation.call));
                 self.revocation = self.revocation.or(operation.is_ok().then_some(operation));
@@ -180,11 +180,12 @@ impl Check<'_, '_, '_> {
     fn not_late(&mut self) {
         let last = self.lease.extended.iter().max_by_key(|(by, ttl)| by.ret.saturating_add(*ttl));
         let Some(&(last, ttl)) = last else { return };
-        if self.lease.is_open || last.seen.is_none_or(|seen| seen.term == 0) {
+        if last.seen.is_none_or(|seen| seen.term == 0) {
             return;
         }
 
-        let renewal = LastRenewal { operation: last, ttl: ttl.saturating_add(ttl - self.shortest(ttl)) };
+        let longest = ttl.saturating_add(ttl - self.shortest(ttl));
+        let renewal = LastRenewal { operation: last, ttl: longest, open: &self.lease.open };
         let late = renewal.late_read(&self.observations.found, &self.history.faults);
         let has_expired = self.lease.revoked.is_none() && !self.observations.missing.is_empty();
         let tests = u64::from(has_expired || late.is_some());

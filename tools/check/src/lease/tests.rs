@@ -114,6 +114,18 @@ fn after_a_fault_a_lease_must_expire_while_the_cluster_serves() {
 }
 
 #[test]
+fn a_keep_alive_with_an_unknown_outcome_extends_a_lease_only_once() {
+    const SECOND: u64 = 1_000_000_000;
+    let found_until = |last: u64| {
+        let unknown = keep_alive(3, 30..40, 1).replace(",\"ttl\":1", "").replace("\"ok\"", "\"info\"");
+        let reads = (1..=last).map(|at| read(10 + at, at * SECOND..at * SECOND + 5, true));
+        names(&Vec::from_iter([grant(2 * SECOND), attach(2, "a"), unknown].into_iter().chain(reads)))
+    };
+    assert_eq!(found_until(12), [""; 0]);
+    assert_eq!(found_until(13), ["lease-late"]);
+}
+
+#[test]
 fn a_key_that_outlives_the_revocation_of_its_lease_is_reported() {
     let revoked = |ret| {
         [grant(100), attach(2, "a"), row(3, 30..ret, "\"f\":\"revoke\",\"lease\":7"), read(4, 50..60, true)]
