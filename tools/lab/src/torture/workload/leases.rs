@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A lease that has outlived its TTL by this much is overdue. The end of the run waits only for overdue leases.
 const OVERDUE: Duration = Duration::from_secs(3);
 
-/// How long the end of the run waits for them. The checker needs about half of this to call a lease late.
+/// How long the end of the run waits for them. The checker needs up to 15 s to call a lease late.
 const OVERTIME_MAX: Duration = Duration::from_secs(20);
 
 pub fn add_actors(actors: &mut ActorList) {

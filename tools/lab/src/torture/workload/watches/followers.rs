@@ -1,24 +1,30 @@
 //! Watches that last for the whole run. They stay open after the other actors have stopped, and must then reach the
 //! last acknowledged write of their keys.
 
-use std::{pin::pin, time::Duration};
+use std::time::Duration;
 
 use quorate_check::history::{DeliveryKind, Operation};
+use quorate_types::{KeyRange, Level, Range};
 use rand::RngExt;
 use tokio::{
     task::{JoinError, JoinSet},
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
 use super::recorded::RecordedWatch;
-use crate::torture::{Part, workload::actor::Actor};
+use crate::torture::{
+    Part,
+    workload::actor::{Actor, bytes},
+};
 
-/// How long a watch may deliver nothing, although the members have converged and events are due.
-const SILENCE_MAX: Duration = Duration::from_secs(20);
+/// A watch with events due has stalled if its client gets this many answers to reads first. Time alone would blame
+/// the store for a busy machine.
+const READS_PER_STALL: u32 = 150;
+const READ_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The step in which that time is measured. A stall of the whole machine counts as one step.
-const TICK: Duration = Duration::from_millis(100);
+/// How long to wait for either an event or those answers.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// The tasks of the watches.
 #[derive(Default)]
@@ -81,32 +87,38 @@ async fn catch_up(actor: &Actor, mut watch: RecordedWatch, end: &End) {
         watch.hang_up();
     }
 
-    while watch.next <= last_write && advances(actor, &mut watch).await {}
-
-    if watch.next > last_write || watch.is_open() {
-        watch.end(actor, DeliveryKind::DRAINED);
-    } else {
-        actor
+    while watch.next <= last_write {
+        let prefix = watch.prefix.clone();
+        let has_stalled = tokio::select! {
+            biased;
+            () = advance(actor, &mut watch) => continue,
+            served = timeout(SILENCE_MAX, read_for_a_while(actor, &prefix)) => served.is_ok(),
+        };
+        if has_stalled && watch.is_open() {
+            break;
+        }
+        let id = actor.session();
+        return actor
             .recorder
-            .not_checked(format!("the end of watch {}, which could not be resumed", actor.session()));
+            .not_checked(format!("the end of watch {id}, which could not reach its member"));
+    }
+    watch.end(actor, DeliveryKind::DRAINED);
+}
+
+/// Waits until the watch has moved to a later revision.
+async fn advance(actor: &Actor, watch: &mut RecordedWatch) {
+    let before = watch.next;
+    while watch.next <= before {
+        watch.step(actor).await;
     }
 }
 
-/// Returns whether the watch moves to a later revision within [`SILENCE_MAX`].
-async fn advances(actor: &Actor, watch: &mut RecordedWatch) -> bool {
-    let before = watch.next;
-    let mut advance = pin!(async {
-        while watch.next <= before {
-            watch.step(actor).await;
-        }
-    });
-
-    let mut silence = Duration::ZERO;
-    while silence < SILENCE_MAX {
-        if timeout(TICK, &mut advance).await.is_ok() {
-            return true;
-        }
-        silence += TICK;
+/// Returns once the actor's client has been served [`READS_PER_STALL`] times. The reads are not recorded.
+async fn read_for_a_while(actor: &Actor, key: &str) {
+    let mut answers = 0;
+    while answers < READS_PER_STALL {
+        sleep(READ_INTERVAL).await;
+        let read = actor.client.range(Range::new(KeyRange::key(bytes(key))), Level::Linearizable.into());
+        answers += u32::from(read.await.is_ok());
     }
-    false
 }

@@ -10,8 +10,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::{compactor::REVISIONS_KEPT, recorded::RecordedWatch};
 use crate::torture::{Part, workload::actor::Actor};
 
-/// How far ahead a watch may begin, in revisions.
-const LEAD_MAX: Revision = 100;
+/// How far ahead a watch may begin, in revisions. A slow store reaches only the nearer ones before the watch ends.
+const LEADS: [Revision; 4] = [4, 10, 30, 100];
 
 /// Progress reports move a watch's position, so a wrong one hides what the events alone would have shown.
 const PROGRESS_INTERVALS: [Option<Duration>; 2] = [None, Some(Duration::from_millis(100))];
@@ -27,7 +27,7 @@ pub async fn visit(mut actor: Actor, part: Part) {
         let mut watch = RecordedWatch::new(&actor, part);
         watch.next = match actor.rng.random_range(0..6) {
             0 => 0,
-            1 | 2 => actor.recorder.acknowledged() + actor.rng.random_range(2..LEAD_MAX),
+            1 | 2 => actor.recorder.acknowledged() + LEADS[actor.rng.random_range(0..LEADS.len())],
             _ => draw_old_revision(&mut actor),
         };
         watch.progress_interval = PROGRESS_INTERVALS.choose(&mut actor.rng).copied().flatten();
