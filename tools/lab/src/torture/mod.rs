@@ -5,7 +5,8 @@
 //! 1. Faults: clients run their workloads while faults are injected, several at a time.
 //! 2. Healing: all faults end, and the clients continue briefly.
 //! 3. Convergence: all members must become ready and reach the same revision before a deadline. The
-//!    run then records the hash of each member's state and reads every key once more.
+//!    run then records the hash of each member's state and reads every key once more. The long
+//!    watches must reach the last write.
 //! 4. Checking: [`quorate_check`] checks the recorded history, as `quorate check` does.
 //!
 //! The modules:
@@ -22,7 +23,7 @@
 //! - `monitor`: status requests to each member, bypassing the faulty network.
 //! - `recorder`: the history, with one clock for all clients.
 //! - `run`: the phases of a run.
-//! - `summary`: the verdict and the counts.
+//! - `summary`: the verdict, the counts, and what was not checked.
 //!
 //! The seed determines the plan of a run, but not its timing. To reproduce a failure exactly, use the
 //! simulator (docs/testing.md). A write that may have been applied is recorded as having an unknown outcome,

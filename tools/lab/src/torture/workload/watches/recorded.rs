@@ -22,6 +22,8 @@ pub struct RecordedWatch {
     pub next: Revision,
     pub progress_interval: Option<Duration>,
     stream: Option<WatchStream>,
+    /// Whether the store has confirmed the latest stream.
+    is_confirmed: bool,
     has_failed: bool,
 }
 
@@ -29,7 +31,14 @@ impl RecordedWatch {
     /// Prepares a watch of a part's keys. An actor has one watch at a time, whose id is the actor's session.
     pub fn new(actor: &Actor, part: Part) -> RecordedWatch {
         let prefix = actor.prefix_of(part).into();
-        RecordedWatch { prefix, next: 0, progress_interval: None, stream: None, has_failed: false }
+        RecordedWatch {
+            prefix,
+            next: 0,
+            progress_interval: None,
+            stream: None,
+            is_confirmed: false,
+            has_failed: false,
+        }
     }
 
     pub fn is_open(&self) -> bool {
@@ -68,6 +77,7 @@ impl RecordedWatch {
             sleep(RETRY_PAUSE).await;
         }
 
+        self.is_confirmed = false;
         let request = Watch {
             start_revision: self.next,
             prev_kv: true,
@@ -76,13 +86,7 @@ impl RecordedWatch {
         };
         match actor.client.watch(request).await {
             Ok(stream) => self.stream = Some(stream),
-            Err(error) => {
-                // The checker needs the start revision to judge this refusal.
-                if matches!(error, Error::Compacted { .. }) {
-                    self.record(actor, 0, DeliveryKind::Opened { from: self.next });
-                }
-                self.fail(actor, &error);
-            }
+            Err(error) => self.fail(actor, &error),
         }
     }
 
@@ -91,6 +95,10 @@ impl RecordedWatch {
             Error::Compacted { compacted, .. } => Some(*compacted),
             _ => None,
         };
+        if compacted.is_some() && !self.is_confirmed {
+            // The checker needs the start revision to judge this refusal.
+            self.record(actor, 0, DeliveryKind::Opened { from: self.next });
+        }
         self.record(actor, 0, DeliveryKind::Cancelled { why: error.reason().into(), compacted });
 
         // The compacted events are lost, so the watch continues with the oldest revision that is left.
@@ -101,6 +109,7 @@ impl RecordedWatch {
     fn receive(&mut self, actor: &Actor, update: WatchUpdate) {
         let (node, kind) = match update {
             WatchUpdate::Created(header) => {
+                self.is_confirmed = true;
                 if self.next == 0 {
                     self.next = header.revision + 1;
                 }
