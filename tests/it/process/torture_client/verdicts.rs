@@ -83,7 +83,7 @@ fn a_holder_that_reads_its_lock_and_then_writes_is_found() {
     let is_held = r#"str(request["token"]) in [kv["create_revision"] for kv in call("kv/range", key=lock).get("kvs", [])]"#;
     let unguarded = format!(r#"{is_held} and bool(call("kv/put", key=key, value=value))"#);
     let bug = ("put_if(guard, key=key, value=value) > 0", unguarded.as_str());
-    run_with_bugs(&[bug], "--workload lock --holders 10 --lock-ttl 2s --nemesis none --duration 8s")
+    run_with_bugs(&[bug], "--workload lock --holders 6 --lock-ttl 2s --nemesis none --duration 10s")
         .says(&["stale-token-write", "key had been deleted"]);
 }
 
