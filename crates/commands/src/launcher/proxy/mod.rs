@@ -59,6 +59,8 @@ pub struct LinkFaultId(u64);
 struct Faults {
     next_id: u64,
     active: BTreeMap<LinkFaultId, (BTreeSet<Direction>, LinkFault)>,
+    /// The active faults that make a lossy link silent. See [`Network::inject_silent_loss`].
+    silent: BTreeSet<LinkFaultId>,
     /// The number of resets in each direction. A connection closes when the count for either of its
     /// directions increases.
     resets: BTreeMap<Direction, u64>,
@@ -73,12 +75,16 @@ struct Effect {
     seconds_per_byte: f64,
     /// The probability, per chunk, that the connection is closed.
     loss: f64,
+    /// Whether a connection that has lost a chunk stays open for now.
+    is_silent: bool,
 }
 
 impl Faults {
     fn effect(&self, direction: Direction) -> Effect {
         let mut effect = Effect::default();
-        for (_, fault) in self.active.values().filter(|(directions, _)| directions.contains(&direction)) {
+        for (id, (_, fault)) in self.active.iter().filter(|(_, (affected, _))| affected.contains(&direction))
+        {
+            effect.is_silent |= self.silent.contains(id);
             match fault {
                 LinkFault::Cut => effect.is_cut = true,
                 LinkFault::Delay(delay) => effect.delay += *delay,
@@ -99,6 +105,7 @@ impl Faults {
 #[derive(Debug, Default)]
 struct TrafficCounters {
     connections: AtomicU64,
+    chunks: AtomicU64,
     held: AtomicU64,
     delayed: AtomicU64,
     closed: AtomicU64,
@@ -188,6 +195,11 @@ impl Network {
         sum
     }
 
+    /// Returns the number of chunks that have been sent in a direction. A small message is usually one chunk.
+    pub fn chunks(&self, direction: Direction) -> u64 {
+        self.traffic.get(&direction).map_or(0, |counters| counters.chunks.load(Ordering::Relaxed))
+    }
+
     /// Injects a fault into these directions until [`Network::end`] or [`Network::heal`].
     pub fn inject(&self, directions: impl IntoIterator<Item = Direction>, fault: LinkFault) -> LinkFaultId {
         let directions = directions.into_iter().collect();
@@ -196,6 +208,20 @@ impl Network {
             faults.next_id += 1;
             id = LinkFaultId(faults.next_id);
             faults.active.insert(id, (directions, fault));
+        });
+        id
+    }
+
+    /// Like [`LinkFault::Lossy`], but a connection that loses a chunk is closed only when the fault ends. Until then,
+    /// it carries nothing more in that direction, so the receiver times out.
+    pub fn inject_silent_loss(
+        &self,
+        directions: impl IntoIterator<Item = Direction>,
+        loss: f64,
+    ) -> LinkFaultId {
+        let id = self.inject(directions, LinkFault::Lossy(loss));
+        self.faults.send_modify(|faults| {
+            faults.silent.insert(id);
         });
         id
     }
@@ -215,12 +241,16 @@ impl Network {
     pub fn end(&self, id: LinkFaultId) {
         self.faults.send_modify(|faults| {
             faults.active.remove(&id);
+            faults.silent.remove(&id);
         });
     }
 
     /// Ends all faults.
     pub fn heal(&self) {
-        self.faults.send_modify(|faults| faults.active.clear());
+        self.faults.send_modify(|faults| {
+            faults.active.clear();
+            faults.silent.clear();
+        });
     }
 
     /// Closes all connections that use these directions. New ones can be opened immediately.
@@ -364,7 +394,7 @@ async fn read_chunks(
     mut source: impl AsyncRead + Unpin,
     chunks: mpsc::Sender<Chunk>,
     flow: &Flow,
-    faults: watch::Receiver<Faults>,
+    mut faults: watch::Receiver<Faults>,
 ) -> io::Result<()> {
     let mut last_arrival = Instant::now();
     let mut buffer = vec![0; CHUNK_BYTES];
@@ -373,11 +403,13 @@ async fn read_chunks(
             0 => return Ok(()),
             len => buffer[..len].to_vec(),
         };
+        flow.counters.chunks.fetch_add(1, Ordering::Relaxed);
         let Effect { delay, seconds_per_byte, loss, .. } = faults.borrow().effect(flow.direction);
         let transmission = Duration::from_secs_f64(bytes.len() as f64 * seconds_per_byte);
         // A seed would not make losses reproducible, because chunk boundaries depend on timing.
         if loss > 0.0 && random() as f64 <= loss * u64::MAX as f64 {
             flow.counters.closed.fetch_add(1, Ordering::Relaxed);
+            let _ = faults.wait_for(|faults| !faults.effect(flow.direction).is_silent).await;
             return Err(io::ErrorKind::ConnectionReset.into());
         }
         if !(transmission + delay).is_zero() {

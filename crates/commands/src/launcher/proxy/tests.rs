@@ -43,6 +43,22 @@ async fn a_cut_stops_bytes_in_one_direction_until_it_ends() {
 }
 
 #[tokio::test]
+async fn a_silent_loss_keeps_the_connection_open_until_it_ends() {
+    let (network, mut near, mut far) = connect().await;
+    let mut byte = [0];
+
+    let loss = network.inject_silent_loss([(1, 2)], 1.0);
+    near.write_all(b"a").await.expect("a write");
+    wait_for(&network, |traffic| traffic.closed > 0).await;
+    assert_eq!([(1, 2), (2, 1)].map(|direction| network.chunks(direction)), [1, 0]);
+    far.write_all(b"b").await.expect("a write");
+    near.read_exact(&mut byte).await.expect("the other direction still works");
+
+    network.end(loss);
+    assert_eq!(far.read(&mut byte).await.expect("the end of the stream"), 0, "the byte is lost");
+}
+
+#[tokio::test]
 async fn ending_one_fault_does_not_heal_another() {
     let (network, mut near, mut far) = connect().await;
     let first = network.inject([(1, 2)], LinkFault::Cut);
