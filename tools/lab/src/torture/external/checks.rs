@@ -17,8 +17,7 @@ pub(super) fn check(history: &History, fleet: &Fleet, findings: &mut Findings) {
     findings.tier(TIER).checked = history.operations.len() as u64;
     check_coverage(history, findings);
     if let Some(why) = fleet.slow_start.get() {
-        findings.tier(TIER).verdict = Verdict::Void;
-        findings.tier(TIER).add_note(why);
+        void(findings, why.clone());
     }
     if let Some(Breach { why, operation }) = fleet.breach.get() {
         findings.violated(violation("broken-client", why.clone(), Vec::from_iter(*operation)));
@@ -78,6 +77,15 @@ pub(super) fn violation(anomaly: &'static str, why: String, operations: Vec<u64>
     Violation { tier: TIER, anomaly, level: None, why, operations }
 }
 
+/// Makes the tier void, unless a client has already violated it.
+fn void(findings: &mut Findings, why: String) {
+    let tier = findings.tier(TIER);
+    if tier.verdict != Verdict::Violated {
+        tier.verdict = Verdict::Void;
+    }
+    tier.add_note(why);
+}
+
 /// Makes the run void if some kind of request never succeeded. Only guarded writes are optional.
 fn check_coverage(history: &History, findings: &mut Findings) {
     let mut outcomes: BTreeMap<&str, &Outcome> = BTreeMap::new();
@@ -97,9 +105,7 @@ fn check_coverage(history: &History, findings: &mut Findings) {
     }
     for (name, outcome) in outcomes {
         if let Outcome::Fail(error) | Outcome::Unknown(error) = outcome {
-            let tier = findings.tier(TIER);
-            tier.verdict = Verdict::Void;
-            tier.add_note(format!("no `{name}` succeeded (the first error: {error})"));
+            void(findings, format!("no `{name}` succeeded (the first error: {error})"));
         }
     }
 }
