@@ -95,6 +95,7 @@ other_tools() {
     has shellcheck || unpack shellcheck shellcheck || missing shellcheck
     has etcd || unpack etcd etcd-server || missing etcd
     has etcdctl || unpack etcdctl etcd-client || missing etcdctl
+    system_tool mkfs.ext4 e2fsprogs
     system_tool ip iproute2
     system_tool nft nftables
     has haproxy || { libraries_of haproxy && unpack haproxy haproxy; } || missing haproxy

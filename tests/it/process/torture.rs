@@ -116,6 +116,33 @@ fn a_grown_cluster_survives_slow_links_and_a_wiped_founder() {
 }
 
 #[test]
+fn no_write_is_lost_or_repeated_when_the_power_fails_and_answers_are_lost() {
+    needs::require!(probed("root and loop devices", "losetup --find && test -w /dev/loop-control"));
+    needs::require!(probed("mkfs.ext4", "mkfs.ext4 -V"));
+    let arguments = ["--nemesis", "power-cut,lost-answer", "--workload", "set,counter", "--rate", "100"];
+    let (done, answer, dir) = torture(&[&arguments[..], &["--duration", "14s", "--seed", "1"]].concat());
+    done.expect(0);
+
+    assert!(answer["faults_by_kind"]["power-cut"][1].as_u64() >= Some(1), "{answer:#}");
+    assert!(answer["disturbed"]["power-cut"].as_u64() >= Some(1), "{answer:#}");
+    let first = &history(dir.path()).faults[0];
+    assert_eq!((first.kind, &first.nodes[..]), (FaultKind::KillAll, &[1, 2, 3][..]));
+    assert!(first.what.starts_with("power-cut: "), "{first:?}");
+    let left = fs::read_dir(dir.path().join("run/node-1/data")).expect("the mount point").count();
+    assert_eq!(left, 0, "the disk is still mounted");
+}
+
+#[test]
+fn a_sole_member_survives_kills_during_maintenance() {
+    let arguments = ["--nemesis", "compact-kill,defrag-kill", "--workload", "register", "--rate", "100"];
+    let (done, answer, dir) =
+        torture(&[&arguments[..], &["--nodes", "1", "--duration", "12s", "--seed", "1"]].concat());
+    done.expect(0);
+    assert!(answer["faults_landed"].as_u64() >= Some(1), "{answer:#}");
+    assert_eq!(history(dir.path()).finals.len(), 1);
+}
+
+#[test]
 fn a_run_without_enough_traffic_is_void() {
     let (done, answer, _) =
         torture(&["--duration", "5s", "--nemesis", "none", "--rate", "1", "--workload", "set"]);
@@ -217,7 +244,9 @@ fn invalid_options_are_refused_with_a_reason() {
         (["--nemesis", "earthquake"], "unknown nemesis \"earthquake\": expected one of all, none, kill"),
         (["--workload", "gossip"], "unknown workload \"gossip\": expected one of all, register"),
         (["--duration", "1s"], "between 5s and 1day"),
-        (["--nodes", "4"], "must be 3 or 5"),
+        (["--nodes", "4"], "must be 1, 3 or 5"),
+        (["--nodes=1", "--nemesis=partition"], "partition needs --nodes 3 or 5"),
+        (["--nemesis", "catch-up"], "catch-up applies only to etcd"),
         (["--consistency", "lease"], "--consistency does not apply to torture"),
         (["--tls-ca", "ca.pem"], "need --endpoints"),
     ] {
@@ -258,6 +287,9 @@ fn a_run_that_cannot_mount_plans_no_full_disk() {
 
     let refused = run_with("disk-full").expect(2);
     assert!(refused.stderr.contains("disk-full needs root"), "{}", refused.stderr);
+
+    let refused = run_with("power-cut").expect(2);
+    assert!(refused.stderr.contains("power-cut needs root"), "{}", refused.stderr);
 
     let done = run_with("disk-full,pause");
     assert!(done.stderr.contains("skipped a fault: disk-full"), "{}", done.stderr);

@@ -45,16 +45,17 @@ mod workload;
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
+pub(crate) use self::{
+    nemesis::Special,
+    run::{Subject, run_boxed},
+    summary::Conclusion,
+};
 pub use self::{
     nemesis::{Drill, Nemesis, Script},
     recorder::LiveStats,
     run::{Phase, run, run_with_drills},
     summary::{HostileImpact, LevelCounts, Outcome, Summary},
     workload::Part,
-};
-pub(crate) use self::{
-    run::{Subject, run_boxed},
-    summary::Conclusion,
 };
 use quorate_client::{
     TlsFiles,
@@ -99,7 +100,7 @@ fn net(tls: Option<TlsFiles>) -> Result<Arc<dyn Net>, Error> {
 pub struct Options {
     /// The binary whose `serve` subcommand runs a member.
     pub program: PathBuf,
-    /// The number of members to start: 3 or 5.
+    /// The number of members to start: 1, 3 or 5.
     pub nodes: u64,
     /// Client addresses of an existing cluster. If there are any, the run starts no members and
     /// injects no faults.

@@ -204,6 +204,11 @@ impl Monitor {
         }
     }
 
+    /// Defragments a member's files. Quorate also offers this only through etcd's API.
+    pub(crate) async fn defragment(&self, id: NodeId) -> Result<(), Error> {
+        EtcdClient::new(&[self.addr(id)?.to_owned()], self.tls.clone(), 0)?.defragment().await
+    }
+
     /// Returns the current leader and its term. If several members claim leadership, the one with the
     /// highest term wins.
     pub async fn leader(&self) -> Option<(NodeId, u64)> {

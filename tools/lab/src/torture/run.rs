@@ -30,7 +30,7 @@ use super::{
     etcd,
     external::{Fleet, Program},
     monitor::Monitor,
-    nemesis::{Drill, FaultInjector, Nemesis, Plan, SharedCluster},
+    nemesis::{Drill, FaultInjector, Menu, Nemesis, Plan, SharedCluster, Special, disturbed_requests},
     recorder::{LiveStats, Recorder, Tally},
     summary::{Conclusion, Convergence, Summary, coverage},
     workload::{Followers, Workload, compact_regularly},
@@ -56,6 +56,7 @@ pub enum Phase {
 pub(crate) struct Subject {
     pub store: Store,
     pub drills: Vec<Drill>,
+    pub specials: Vec<Special>,
     /// Whether the run enables authentication on the members that it starts.
     pub with_auth: bool,
     /// The user for an existing cluster.
@@ -195,7 +196,8 @@ async fn run_phases(
     summary.explain_in(&mut findings);
     report::save(&history, &findings, &options.out.join("report.html"))
         .map_err(TortureError::io("cannot write the report"))?;
-    let conclusion = Conclusion::new(summary, fleet.as_deref(), findings.coverage().clone());
+    let mut conclusion = Conclusion::new(summary, fleet.as_deref(), findings.coverage().clone());
+    conclusion.disturbed = disturbed_requests(&history);
     conclusion
         .write(&options.out.join("summary.json"))
         .map_err(TortureError::io("cannot write the summary"))?;
@@ -257,7 +259,8 @@ impl Testbed {
             small_disks: options.may_draw(Nemesis::DiskFull),
         };
         let founders = if drills.contains(&Drill::Wipe) { 1 } else { options.nodes };
-        let mut cluster = Cluster::found(spec, store, founders, Some(group.id())).await?;
+        let can_lose_power = subject.specials.contains(&Special::PowerCut);
+        let mut cluster = Cluster::found(spec, store, founders, Some(group.id()), can_lose_power).await?;
         if subject.with_auth {
             cluster.log_in(access::credentials(ROOT))?;
             let keys: Vec<_> =
@@ -359,16 +362,15 @@ impl Testbed {
             let observer = injector.clone();
             let crashes = async move { observer.report_crashes().await };
             tasks.spawn(stop.clone().run_until_cancelled_owned(crashes).map(drop));
+            let menu = Menu { nemeses: options.nemeses.clone(), specials: subject.specials.clone() };
             let plan = match (options.script, fleet) {
                 (Some(script), _) => Plan::scripted(script, options.duration),
-                (None, Some(fleet)) => {
-                    Plan::for_clients(&options.nemeses, fleet.ttl(), options.duration, options.seed)
-                }
-                (None, None) => Plan::random(&options.nemeses, options.duration, options.seed),
+                (None, Some(fleet)) => Plan::for_clients(&menu, fleet.ttl(), options.duration, options.seed),
+                (None, None) => Plan::random(&menu, options.duration, options.seed),
             };
             let (drills, seed) = (drills.to_vec(), options.seed);
             let is_random = options.script.is_none() && fleet.is_none();
-            let opening = if is_random { options.nemeses.clone() } else { Vec::new() };
+            let opening = if is_random { menu } else { Menu::default() };
             let weak_levels = options.weak_levels(self.store);
             faults.spawn(async move {
                 let opened = injector.open(&opening, &weak_levels).await;
@@ -380,6 +382,7 @@ impl Testbed {
         heal.cancel();
         join_all(faults).await?;
         if let Some(injector) = &injector {
+            injector.check_undone()?;
             injector.heal_all().await;
         }
         let end = recorder.elapsed() + HEALING_TIME;

@@ -15,7 +15,8 @@ use crate::{
 };
 
 /// The default of `--nemesis` with `--client`: the faults that a client notices.
-const FAULTS: [&str; 10] = [
+const FAULTS: [&str; 11] = [
+    "lost-answer",
     "pause",
     "client",
     "partition",

@@ -2,10 +2,11 @@
 
 mod client;
 mod deployment;
+mod possible;
 
 use std::{
     cell::Cell,
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     env,
     io::{self, Write},
     path::PathBuf,
@@ -22,8 +23,8 @@ use quorate_types::Level;
 use self::{client::ClientArgs, deployment::DeploymentArgs};
 use super::{chances, duration_from, wrap};
 use crate::torture::{
-    self, Conclusion, Drill, LiveStats, Nemesis, Options, Phase, Script, Store, Subject, Summary,
-    TortureError, cluster::SmallDisk, etcd, external::LockCounts,
+    self, Conclusion, Drill, LiveStats, Nemesis, Options, Phase, Script, Special, Store, Subject, Summary,
+    TortureError, etcd, external::LockCounts,
 };
 
 #[derive(Debug, Args)]
@@ -34,7 +35,7 @@ pub struct TortureArgs {
     /// The program that runs a member [default: this one, or etcd from the PATH]
     #[arg(long, value_name = "PATH")]
     program: Option<PathBuf>,
-    /// Number of members to start: 3 or 5 [default: 3]
+    /// Number of members to start: 1, 3 or 5 [default: 3]
     #[arg(long, value_parser = parse_nodes, value_name = "N")]
     pub nodes: Option<u64>,
     /// How long to inject faults.
@@ -74,9 +75,10 @@ pub struct TortureArgs {
 
 fn parse_nodes(text: &str) -> Result<u64, String> {
     match text {
+        "1" => Ok(1),
         "3" => Ok(3),
         "5" => Ok(5),
-        _ => Err("must be 3 or 5".to_owned()),
+        _ => Err("must be 1, 3 or 5".to_owned()),
     }
 }
 
@@ -115,6 +117,8 @@ fn without_password(arguments: impl Iterator<Item = String>) -> Vec<String> {
 /// of it.
 const OPERATIONS_MAX: u64 = 20_000_000;
 
+type Faults = (Vec<Nemesis>, Vec<Special>, Vec<Drill>);
+
 impl TortureArgs {
     fn options(&self, global: &GlobalArgs) -> Result<(Options, Subject), Failure> {
         let program = match (&self.program, self.store) {
@@ -134,7 +138,7 @@ impl TortureArgs {
         }
         let mut faults = self.fault_names(&endpoints);
         let client = self.client.program(&mut faults)?;
-        let (nemeses, drills) = self.faults(&faults, &endpoints)?;
+        let (nemeses, specials, drills) = self.faults(&faults, &endpoints)?;
         let target = self.duration.as_secs() * (u64::from(self.rate) + self.client.extra_rate());
         if target > OPERATIONS_MAX {
             return Err(Failure::usage(format!(
@@ -170,6 +174,7 @@ impl TortureArgs {
         let mut subject = Subject {
             store: self.store,
             drills,
+            specials,
             with_auth: self.auth,
             credentials,
             client,
@@ -181,7 +186,7 @@ impl TortureArgs {
             let named = [&self.nemesis[..], &self.workload[..]].concat();
             etcd::restrict(&mut options, &mut subject, &named).map_err(Failure::usage)?;
         }
-        leave_out_impossible_faults(&mut options, &mut subject)?;
+        possible::restrict(&mut options, &mut subject, &self.nemesis)?;
         Ok((options, subject))
     }
 
@@ -194,35 +199,21 @@ impl TortureArgs {
     }
 
     /// Returns the faults of members. They require a cluster that this command has started itself.
-    fn faults(&self, names: &[String], endpoints: &[String]) -> Result<(Vec<Nemesis>, Vec<Drill>), Failure> {
+    fn faults(&self, names: &[String], endpoints: &[String]) -> Result<Faults, Failure> {
         let own = endpoints.is_empty();
-        let is_chosen = |drill: &Drill| names.iter().any(|name| name == "all" || name == drill.name());
-        let drills: Vec<Drill> = Drill::ALL.iter().copied().filter(is_chosen).collect();
+        let is_chosen = |wanted: &str| names.iter().any(|name| name == "all" || name == wanted);
+        let drills: Vec<Drill> = Drill::ALL.iter().copied().filter(|drill| is_chosen(drill.name())).collect();
+        let specials: Vec<_> = Special::ALL.into_iter().filter(|special| is_chosen(special.name())).collect();
         let others = names.iter().filter(|name| drills.iter().all(|drill| drill.name() != *name));
+        let others = others.filter(|name| specials.iter().all(|special| special.name() != *name));
         let nemeses = parse_names(&others.cloned().collect::<Vec<_>>(), &Nemesis::ALL)?;
-        let has_faults = !nemeses.is_empty() || !drills.is_empty();
+        let has_faults = !nemeses.is_empty() || !specials.is_empty() || !drills.is_empty();
         if !own && (has_faults || self.script.is_some() || self.nodes.is_some()) {
             let why = "--nemesis, --script and --nodes cannot be combined with --endpoints: use --fault for your own cluster";
             return Err(Failure::usage(why.to_owned()));
         }
-        Ok((nemeses, drills))
+        Ok((nemeses, specials, drills))
     }
-}
-
-/// Removes the faults that this process lacks the rights to inject, so that others get their time.
-fn leave_out_impossible_faults(options: &mut Options, subject: &mut Subject) -> Result<(), Failure> {
-    if !options.nemeses.contains(&Nemesis::DiskFull) || SmallDisk::can_mount() {
-        return Ok(());
-    }
-
-    let why = "disk-full needs root, to mount a small disk";
-    options.nemeses.retain(|nemesis| *nemesis != Nemesis::DiskFull);
-    if options.nemeses.is_empty() && subject.drills.is_empty() && subject.client.is_none() {
-        return Err(Failure::usage(format!("{why}: run as root, or choose another fault")));
-    }
-
-    subject.skipped = Some(format!("skipped a fault: {why}"));
-    Ok(())
 }
 
 pub(super) async fn torture(
@@ -303,8 +294,16 @@ fn progress_line(phase: Phase, elapsed: &str, live: &LiveStats, has_revisions: b
     )
 }
 
+fn describe_disturbed(counts: &BTreeMap<&str, u64>) -> String {
+    let kinds: Vec<_> = counts.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
+    match counts.values().sum::<u64>() {
+        0 => "no fault disturbed a request on keys".to_owned(),
+        sum => format!("faults disturbed {sum} requests on keys: {}", kinds.join(", ")),
+    }
+}
+
 fn print(conclusion: &Conclusion, store: Store, has_logs: bool, out: &mut dyn Write) -> io::Result<()> {
-    let Conclusion { summary, locks, not_checked, chances } = conclusion;
+    let Conclusion { summary, locks, not_checked, chances, disturbed } = conclusion;
     let verdict = match summary.verdict {
         torture::Outcome::Ok if not_checked.is_empty() => "every guarantee held",
         torture::Outcome::Ok => "no violation, but not everything was checked",
@@ -333,6 +332,9 @@ fn print(conclusion: &Conclusion, store: Store, has_logs: bool, out: &mut dyn Wr
     match faults {
         0 => writeln!(out, "no faults were injected")?,
         _ => writeln!(out, "{faults_landed} of {faults} faults landed: {kinds}")?,
+    }
+    if *faults > 0 {
+        writeln!(out, "{}", describe_disturbed(disturbed))?;
     }
     chances::print(chances, out)?;
     let rows = summary.levels.iter().map(|(level, counts)| {

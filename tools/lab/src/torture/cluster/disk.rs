@@ -14,11 +14,11 @@ use rustix::{
 /// The name of the file used to fill the disk.
 const BALLAST: &str = "ballast";
 
-/// A tmpfs of 512 MiB, mounted over a member's data directory. Dropping it unmounts it.
-pub struct SmallDisk(PathBuf);
+/// A file system that is mounted over a member's data directory. Dropping it unmounts it.
+pub struct SmallDisk(pub(super) PathBuf);
 
 impl SmallDisk {
-    /// Mounts a disk at `path`. Returns `None` if mounting fails, which usually means that the
+    /// Mounts a tmpfs of 512 MiB at `path`. Returns `None` if mounting fails, which usually means that the
     /// process is not root.
     pub fn mount(path: &Path) -> Option<SmallDisk> {
         let mounted =
@@ -49,7 +49,9 @@ impl SmallDisk {
 
     /// Frees the space that [`SmallDisk::fill`] took.
     pub fn empty(&self) -> io::Result<()> {
-        fs::remove_file(self.0.join(BALLAST))
+        fs::remove_file(self.0.join(BALLAST))?;
+        // Otherwise a power cut could bring the file back.
+        fs::File::open(&self.0)?.sync_all()
     }
 }
 

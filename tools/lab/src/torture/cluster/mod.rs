@@ -5,6 +5,8 @@ mod certificates;
 mod command;
 mod disk;
 mod etcd;
+mod image;
+mod power;
 mod socks;
 
 use std::{
@@ -12,14 +14,16 @@ use std::{
     fs, io,
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
+    process::Command,
+    sync::Arc,
     time::Duration,
 };
 
 use quorate_commands::launcher::{self, MemberDir};
 pub use quorate_commands::launcher::{Process, peak_mib, ports, proxy};
 
-pub(crate) use self::command::Admission;
 pub use self::{certificates::Certificates, disk::SmallDisk};
+pub(crate) use self::{command::Admission, image::ImageDisk};
 use self::{proxy::Network, socks::Routers};
 use super::{Store, TortureError, monitor::Monitor};
 use quorate_client::pb::v1::MemberRole;
@@ -69,6 +73,8 @@ struct Member {
     /// `None` after the member was killed or stopped.
     process: Option<Process>,
     disk: Option<SmallDisk>,
+    /// Replaces `disk` if the member can lose power.
+    image: Option<Arc<ImageDisk>>,
 }
 
 /// A running cluster. Dropping it kills all members.
@@ -93,7 +99,7 @@ impl Cluster {
     /// minute.
     pub async fn start(spec: Spec) -> Result<Cluster, TortureError> {
         let founders = spec.nodes;
-        Cluster::found(spec, Store::Quorate, founders, None).await
+        Cluster::found(spec, Store::Quorate, founders, None, false).await
     }
 
     /// Like [`Cluster::start`], but every member joins an existing process group, so that one signal ends them all.
@@ -102,7 +108,7 @@ impl Cluster {
     /// The same as for [`Cluster::start`].
     pub async fn start_in_group(spec: Spec, group: u32) -> Result<Cluster, TortureError> {
         let founders = spec.nodes;
-        Cluster::found(spec, Store::Quorate, founders, Some(group)).await
+        Cluster::found(spec, Store::Quorate, founders, Some(group), false).await
     }
 
     /// The flags that members get when they are next launched.
@@ -111,12 +117,13 @@ impl Cluster {
     }
 
     /// Like [`Cluster::start`], but only the first `founders` members found the cluster. The other voters join
-    /// it.
+    /// it. With `can_lose_power`, each member gets a disk that allows power cuts.
     pub(crate) async fn found(
         spec: Spec,
         store: Store,
         founders: u64,
         group: Option<u32>,
+        can_lose_power: bool,
     ) -> Result<Cluster, TortureError> {
         let mut members = BTreeMap::new();
         for id in 1..=spec.nodes + spec.replicas {
@@ -125,7 +132,7 @@ impl Cluster {
                 _ if id <= spec.nodes => Admission::Voter,
                 _ => Admission::Replica,
             };
-            members.insert(id, Member::prepare(&spec, id, admission)?);
+            members.insert(id, Member::prepare(&spec, id, admission, can_lose_power)?);
         }
         let peer_addrs = members.iter().map(|(id, member)| (*id, member.peer_addr.clone())).collect();
         let client_addrs = members.iter().map(|(id, member)| (*id, member.client_addr.clone())).collect();
@@ -151,6 +158,11 @@ impl Cluster {
         for id in founders + 1..=cluster.spec.nodes + cluster.spec.replicas {
             cluster.launch(id)?;
             cluster.wait_ready(id).await?;
+        }
+        // An etcd that does not sync would otherwise forget its peers at the first power cut, and never serve the reads
+        // that show which writes it has lost.
+        if store == Store::Etcd {
+            cluster.ids().into_iter().try_for_each(|id| cluster.sync_disk(id))?;
         }
         Ok(cluster)
     }
@@ -188,7 +200,18 @@ impl Cluster {
 
     /// The small disk of a member, if it has one.
     pub fn disk(&self, id: NodeId) -> Option<&SmallDisk> {
-        self.members.get(&id)?.disk.as_ref()
+        let member = self.members.get(&id)?;
+        let image = member.image.as_deref().filter(|_| self.spec.small_disks);
+        member.disk.as_ref().or(image.map(ImageDisk::mounted))
+    }
+
+    /// Makes all changes to a member's files so far survive a power cut.
+    pub(crate) fn sync_disk(&self, id: NodeId) -> Result<(), TortureError> {
+        if self.members.get(&id).is_none_or(|member| member.image.is_none()) {
+            return Ok(());
+        }
+        let synced = image::run(Command::new("sync").arg("-f").arg(self.data_dir(id)));
+        synced.map_err(TortureError::io("cannot sync a member's disk"))
     }
 
     fn dir(&self, id: NodeId) -> MemberDir {
@@ -373,15 +396,22 @@ fn empty_dir(dir: &Path) -> io::Result<()> {
 }
 
 impl Member {
-    fn prepare(spec: &Spec, id: NodeId, admission: Admission) -> Result<Member, TortureError> {
+    fn prepare(
+        spec: &Spec,
+        id: NodeId,
+        admission: Admission,
+        can_lose_power: bool,
+    ) -> Result<Member, TortureError> {
         let dir = MemberDir::new(&spec.dir, id);
         let data = dir.data();
         fs::create_dir_all(&data).map_err(TortureError::io("cannot create a member's directory"))?;
-        let disk = spec.small_disks.then(|| SmallDisk::mount(&data)).flatten();
+        let image = can_lose_power.then(|| ImageDisk::create(&data, spec.small_disks)).transpose();
+        let image = image.map_err(TortureError::io("cannot create a member's disk"))?.map(Arc::new);
+        let disk = (spec.small_disks && image.is_none()).then(|| SmallDisk::mount(&data)).flatten();
         let addr = || {
             let none = || io::Error::new(io::ErrorKind::AddrInUse, "no free port on the loopback interface");
             ports::free_addr().ok_or_else(none).map_err(TortureError::io("cannot choose a member's address"))
         };
-        Ok(Member { peer_addr: addr()?, client_addr: addr()?, dir, admission, process: None, disk })
+        Ok(Member { peer_addr: addr()?, client_addr: addr()?, dir, admission, process: None, disk, image })
     }
 }

@@ -26,6 +26,11 @@ impl EtcdClient {
         })
     }
 
+    pub async fn defragment(&self) -> Result<(), Error> {
+        let (call, method) = (self.write(), "/etcdserverpb.Maintenance/Defragment");
+        call.unary::<_, pb::DefragmentResponse>(method, pb::DefragmentRequest {}).await.map(drop)
+    }
+
     /// Returns the hash of each member's state at `revision`.
     pub async fn final_states(&self, revision: Revision, limit: Duration) -> Result<Vec<FinalState>, Error> {
         let (mut states, mut compacted) = (Vec::new(), BTreeSet::new());

@@ -1,4 +1,4 @@
-//! Injects clock skew, full disks, file corruption and compactions.
+//! Injects clock skew, full disks and file corruption.
 
 use std::{
     fs, io,
@@ -12,14 +12,11 @@ use quorate_types::NodeId;
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 
 use super::{FaultInjector, Injected, Nemesis, PlannedFault, plan::Target};
-use crate::torture::{TortureError, cluster::Cluster, workload::options};
+use crate::torture::{TortureError, cluster::Cluster};
 
 /// The most that [`Nemesis::Clock`] changes a clock's rate. The rates of two members differ by at most twice
 /// this amount, which is less than [`CLOCK_BOUND`](crate::torture::CLOCK_BOUND).
 const SKEW_WITHIN_BOUND: f64 = 0.02;
-
-/// The number of revisions that a compaction keeps.
-const REVISIONS_KEPT: u64 = 500;
 
 /// A disk with less free space than this counts as full. [`FaultInjector::fill_disk`] always leaves less than
 /// this free.
@@ -121,19 +118,6 @@ impl FaultInjector {
         let damage = damage(file, &mut rng).map_err(TortureError::io("cannot damage a file"))?;
         Ok(format!("n{id}: {damage} in {}", file.strip_prefix(&data).unwrap_or(file).display()))
     }
-
-    /// Compacts old revisions. The fault counts as effective if the leader had not compacted them yet.
-    pub(super) async fn compact(&self) -> Injected {
-        let monitor = self.cluster.lock().await.monitor().clone();
-        let revision = self.recorder.acknowledged().saturating_sub(REVISIONS_KEPT).max(1);
-        let status = match monitor.leader().await {
-            Some((leader, _)) => monitor.status(leader).await.ok(),
-            None => None,
-        };
-        let is_new = status.is_some_and(|status| status.compact_revision < revision);
-        let compacted = monitor.compact(revision, options()).await;
-        Injected::new(format!("compaction at revision {revision}"), &[], is_new && compacted.is_ok())
-    }
 }
 
 /// The directories whose files the `corrupt` fault may damage. A member can rebuild them from its log and its
@@ -187,7 +171,8 @@ fn back_up(cluster: &Cluster, id: NodeId) -> Result<(), TortureError> {
 
 fn restore(cluster: &Cluster, id: NodeId) -> Result<(), TortureError> {
     let (data, backup) = (cluster.data_dir(id), cluster.data_dir(id).with_extension("backup"));
-    DAMAGED_DIRS.iter().try_for_each(|dir| replace_dir(&backup.join(dir), &data.join(dir)))
+    DAMAGED_DIRS.iter().try_for_each(|dir| replace_dir(&backup.join(dir), &data.join(dir)))?;
+    cluster.sync_disk(id)
 }
 
 /// Replaces the directory `to` with a copy of `from`. Removes `to` if `from` does not exist.

@@ -5,16 +5,22 @@
 //! died or stopped, traffic was blocked, or the disk was full. A run whose faults have no effect
 //! proves nothing.
 
+mod answers;
 mod bandwidth;
+mod catch_up;
 mod drill;
 mod hostile;
+mod impact;
 mod machine;
+mod maintenance;
 mod members;
 mod network;
 mod opening;
 mod plan;
+mod power;
 mod processes;
 mod sickness;
+mod special;
 mod wipe;
 
 use std::{
@@ -29,13 +35,23 @@ use parking_lot::Mutex;
 use tokio::{task::JoinSet, time::sleep};
 use tokio_util::sync::CancellationToken;
 
+use self::plan::Target;
 pub use self::{
     drill::Drill,
-    plan::{Plan, PlannedFault, Script, outlasting},
+    impact::disturbed_requests,
+    plan::{Menu, Plan, PlannedFault, Script, outlasting},
+    special::Special,
 };
-use super::{cluster::Cluster, recorder::Recorder};
+use super::{
+    TortureError,
+    cluster::{Cluster, proxy::CLIENTS},
+    recorder::Recorder,
+};
 use quorate_check::history::{Fault, FaultKind, Nanos};
 use quorate_types::NodeId;
+
+/// How long the clients' traffic is measured, to find the member that they use most.
+const TRAFFIC_SAMPLE: Duration = Duration::from_millis(100);
 
 /// A kind of fault, as chosen with `--nemesis`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -171,8 +187,9 @@ impl FromStr for Nemesis {
         all.find(|nemesis| nemesis.name() == text).ok_or_else(|| {
             let names = Nemesis::ALL.map(Nemesis::name).join(", ");
             let drills = Drill::ALL.iter().map(|drill| drill.name()).collect::<Vec<_>>().join(", ");
+            let specials = Special::ALL.map(Special::name).join(", ");
             format!(
-                "unknown nemesis {text:?}: expected one of all, none, {names}, {drills}, clock-beyond, \
+                "unknown nemesis {text:?}: expected one of all, none, {names}, {specials}, {drills}, clock-beyond, \
                  client-pause, client-kill"
             )
         })
@@ -204,6 +221,8 @@ struct Affected {
     attacked: bool,
     /// The sum of all jumps of each member's clock.
     jumped: BTreeMap<NodeId, Duration>,
+    /// Why a fault could not be undone. The store is not to blame for what follows.
+    failure: Option<String>,
 }
 
 /// An injected fault that has ended.
@@ -261,51 +280,87 @@ impl FaultInjector {
     async fn inject(&self, planned: PlannedFault) {
         let Some(nodes) = self.reserve(&planned).await else { return };
         let from = self.recorder.now();
-        let injected = match planned.nemesis {
-            Nemesis::Kill | Nemesis::KillAll => self.kill(planned.duration, &nodes).await,
-            Nemesis::Restart | Nemesis::RollingRestart => self.restart(&nodes).await,
-            Nemesis::Pause => self.pause(&planned, &nodes).await,
-            Nemesis::Clock | Nemesis::ClockBeyond => self.skew_clock(&planned, &nodes).await,
-            Nemesis::DiskFull => self.fill_disk(&planned, &nodes).await,
-            Nemesis::Corrupt => self.corrupt(&planned, &nodes).await,
-            Nemesis::Compact => self.compact().await,
-            Nemesis::Hostile => self.attack(&planned, &nodes).await,
-            Nemesis::Members => self.change_members(&planned).await,
-            _ => self.disturb_network(&planned, &nodes).await,
+        let injected = match planned.special {
+            None => self.inject_plain(&planned, &nodes).await,
+            Some(Special::LostAnswer) => self.lose_answers(planned.duration).await,
+            Some(Special::PowerCut) => self.cut_power(planned.duration, &nodes).await,
+            Some(Special::CompactKill) => self.kill_in_compaction(&planned, nodes[0]).await,
+            Some(Special::DefragKill) => self.kill_in_defragmentation(&planned, nodes[0]).await,
+            Some(Special::CatchUp) => self.force_snapshot(nodes[0]).await,
         };
         self.release(planned.nemesis, &nodes);
-        self.record(planned.nemesis, from, injected);
+        self.record(planned.nemesis, planned.special, from, injected);
+    }
+
+    async fn inject_plain(&self, planned: &PlannedFault, nodes: &[NodeId]) -> Injected {
+        match planned.nemesis {
+            Nemesis::Kill | Nemesis::KillAll => self.kill(planned.duration, nodes).await,
+            Nemesis::Restart | Nemesis::RollingRestart => self.restart(nodes).await,
+            Nemesis::Pause => self.pause(planned, nodes).await,
+            Nemesis::Clock | Nemesis::ClockBeyond => self.skew_clock(planned, nodes).await,
+            Nemesis::DiskFull => self.fill_disk(planned, nodes).await,
+            Nemesis::Corrupt => self.corrupt(planned, nodes).await,
+            Nemesis::Compact => self.compact(planned).await,
+            Nemesis::Hostile => self.attack(planned, nodes).await,
+            Nemesis::Members => self.change_members(planned).await,
+            _ => self.disturb_network(planned, nodes).await,
+        }
     }
 
     /// Records a fault that has just ended.
-    fn record(&self, nemesis: Nemesis, from: Nanos, injected: Injected) {
+    fn record(&self, nemesis: Nemesis, special: Option<Special>, from: Nanos, injected: Injected) {
         let Injected { what, nodes, landed, breaks } = injected;
-        let kind = nemesis.fault_kind();
-        let to = Some(self.recorder.now());
-        self.recorder.fault(kind.name(), Fault { kind, what, nodes, from, to, landed, breaks });
+        let (kind, to) = (nemesis.fault_kind(), Some(self.recorder.now()));
+        let (name, what) = match special {
+            Some(special) => (special.name(), special.describe(&what)),
+            None => (kind.name(), what),
+        };
+        self.recorder.fault(name, Fault { kind, what, nodes, from, to, landed, breaks });
+    }
+
+    /// Returns the member that a target stands for at this moment.
+    async fn aim(&self, target: Target) -> Option<NodeId> {
+        if target != Target::Busiest {
+            let monitor = self.cluster.lock().await.monitor().clone();
+            return target.resolve(monitor.leader().await.map(|(leader, _)| leader), self.nodes);
+        }
+
+        let before = self.client_traffic().await;
+        sleep(TRAFFIC_SAMPLE).await;
+        let after = self.client_traffic().await;
+        after.into_iter().max_by_key(|(id, chunks)| chunks - before[id]).map(|(id, _)| id)
+    }
+
+    /// Returns how much the clients have sent to each member.
+    async fn client_traffic(&self) -> BTreeMap<NodeId, u64> {
+        let cluster = self.cluster.lock().await;
+        cluster.ids().into_iter().map(|id| (id, cluster.network().chunks((CLIENTS, id)))).collect()
     }
 
     /// Chooses the members that a fault affects, and marks them as affected until
     /// [`FaultInjector::release`]. Returns `None` if the fault must not happen now.
     async fn reserve(&self, planned: &PlannedFault) -> Option<Vec<NodeId>> {
-        let monitor = self.cluster.lock().await.monitor().clone();
-        let leader = monitor.leader().await.map(|(leader, _)| leader);
-        let nemesis = planned.nemesis;
+        let (nemesis, target) = (planned.nemesis, self.aim(planned.target).await);
+        // A member that keeps its power could give the others back what they have lost.
+        let all = match planned.special {
+            Some(Special::PowerCut) => self.cluster.lock().await.ids(),
+            _ => (1..=self.nodes).collect(),
+        };
         let mut affected = self.affected.lock();
         if nemesis.disables_all_members() {
             if !affected.disabled.is_empty() {
                 return None;
             }
-            let all: Vec<NodeId> = (1..=self.nodes).collect();
             affected.disabled.extend(all.iter().map(|id| (*id, nemesis)));
             return Some(all);
         }
-        let target = planned.target.resolve(leader, self.nodes)?;
+        let target = target?;
         if nemesis.skews_a_clock() && affected.skewed.contains(&target) {
             return None;
         }
         if nemesis.disables_a_member() {
-            let minority = (self.nodes as usize - 1) / 2;
+            // A sole member may be disabled too.
+            let minority = ((self.nodes as usize - 1) / 2).max(1);
             if affected.disabled.len() >= minority || affected.disabled.contains_key(&target) {
                 return None;
             }
@@ -360,6 +415,11 @@ impl FaultInjector {
             cluster.ids()
         };
         self.start(&nodes).await;
+    }
+
+    /// Fails if a fault could not be undone.
+    pub fn check_undone(&self) -> Result<(), TortureError> {
+        self.affected.lock().failure.clone().map_or(Ok(()), |why| Err(TortureError::Broken(why)))
     }
 
     /// Waits for the duration of a fault, or until all faults must end.

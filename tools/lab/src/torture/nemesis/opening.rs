@@ -1,4 +1,5 @@
-//! The faults with which a random plan opens: the leader is isolated, and then a member is killed.
+//! The faults with which a random plan opens: the leader is isolated, a member is killed, all members lose power, and
+//! answers are lost.
 //!
 //! A short run draws only a few of the many kinds of faults. Without a partition, it would show no difference
 //! between the consistency levels. The opening waits for conditions instead of times, so that a busy machine shows
@@ -11,7 +12,7 @@ use quorate_types::{Level, NodeId};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    FaultInjector, Injected, Nemesis,
+    FaultInjector, Injected, Menu, Nemesis, PlannedFault, Special,
     plan::{QUIET_TIME, RECOVERY_TIME},
     processes::names,
 };
@@ -24,15 +25,20 @@ const WAIT_MAX: Duration = Duration::from_secs(8);
 /// An isolation can miss, for example if the leader changes just before it. It is then repeated while the run lasts.
 const ISOLATIONS_MAX: usize = 3;
 const KILL_TIME: Duration = Duration::from_millis(1500);
+const LOSS_TIME: Duration = Duration::from_millis(1500);
+const POWER_CUT_TIME: Duration = Duration::from_millis(200);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl FaultInjector {
-    /// Injects the faults of the opening that are among `nemeses`, even if the run's time is over. `weak_levels` are
+    /// Injects the faults of the opening that are on the `menu`, even if the run's time is over. `weak_levels` are
     /// the levels at which the isolated leader should be seen to serve stale reads. Returns the time from the start of
     /// the run to the end of the opening, or zero if the opening has no faults.
-    pub async fn open(&self, nemeses: &[Nemesis], weak_levels: &[Level]) -> Duration {
-        let [isolates, kills] = [Nemesis::Partition, Nemesis::Kill].map(|nemesis| nemeses.contains(&nemesis));
-        if !isolates && !kills {
+    pub async fn open(&self, menu: &Menu, weak_levels: &[Level]) -> Duration {
+        let [isolates, kills] =
+            [Nemesis::Partition, Nemesis::Kill].map(|nemesis| menu.nemeses.contains(&nemesis));
+        let [loses_answers, cuts_power] =
+            [Special::LostAnswer, Special::PowerCut].map(|special| menu.specials.contains(&special));
+        if !(isolates || kills || loses_answers || cuts_power) {
             return Duration::ZERO;
         }
         sleep(QUIET_TIME.saturating_sub(self.recorder.elapsed())).await;
@@ -41,7 +47,18 @@ impl FaultInjector {
         }
         if kills {
             let (member, from) = (self.wait_for_leader().await, self.recorder.now());
-            self.record(Nemesis::Kill, from, self.kill(KILL_TIME, &[member]).await);
+            self.record(Nemesis::Kill, None, from, self.kill(KILL_TIME, &[member]).await);
+        }
+        if cuts_power {
+            self.inject(PlannedFault::new(Nemesis::KillAll, Some(Special::PowerCut), POWER_CUT_TIME)).await;
+        }
+        if loses_answers && !self.heal.is_cancelled() {
+            self.inject(PlannedFault::new(
+                Special::LostAnswer.nemesis(),
+                Some(Special::LostAnswer),
+                LOSS_TIME,
+            ))
+            .await;
         }
         self.recorder.elapsed()
     }
@@ -86,7 +103,7 @@ impl FaultInjector {
         let landed = cluster.network().traffic(&links).held > before.held;
         cluster.network().end(cut);
         let what = format!("{} | {}", names(&[leader]), names(&others));
-        self.record(Nemesis::Partition, from, Injected::new(what, &[leader], landed));
+        self.record(Nemesis::Partition, None, from, Injected::new(what, &[leader], landed));
     }
 
     /// Returns the leader, or member 1 if none is found in time.

@@ -3,13 +3,26 @@
 use std::time::Duration;
 
 use quorate_types::NodeId;
-use rand::{
-    RngExt, SeedableRng,
-    rngs::SmallRng,
-    seq::{IndexedRandom, SliceRandom},
-};
+use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::SliceRandom};
 
-use super::Nemesis;
+use super::{Nemesis, Special};
+
+/// The faults that a run may inject, apart from drills.
+#[derive(Clone, Debug, Default)]
+pub struct Menu {
+    pub nemeses: Vec<Nemesis>,
+    pub specials: Vec<Special>,
+}
+
+/// A nemesis, or a special case of it.
+type Kind = (Nemesis, Option<Special>);
+
+impl Menu {
+    fn kinds(&self) -> Vec<Kind> {
+        let specials = self.specials.iter().map(|special| (special.nemesis(), Some(*special)));
+        self.nemeses.iter().map(|nemesis| (*nemesis, None)).chain(specials).collect()
+    }
+}
 
 /// The member that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,13 +31,16 @@ pub enum Target {
     Leader,
     /// The follower with this index, modulo the number of followers.
     Follower(u64),
+    /// The member to which the clients send the most at that moment.
+    Busiest,
 }
 
 impl Target {
-    /// Returns the member's id. `None` if the target is the leader and there is none.
+    /// Returns the member's id. `None` if the target is the leader and there is none, or if it depends on the traffic.
     pub fn resolve(self, leader: Option<NodeId>, nodes: u64) -> Option<NodeId> {
         match self {
             Target::Leader => leader,
+            Target::Busiest => None,
             Target::Follower(number) => {
                 let followers: Vec<NodeId> = (1..=nodes).filter(|id| Some(*id) != leader).collect();
                 followers.get(number as usize % followers.len().max(1)).copied()
@@ -40,6 +56,8 @@ pub struct PlannedFault {
     pub start: Duration,
     /// The kind of fault.
     pub nemesis: Nemesis,
+    /// The special case of `nemesis`, if the fault is one.
+    pub special: Option<Special>,
     /// The affected member.
     pub target: Target,
     /// How long the fault lasts.
@@ -96,6 +114,12 @@ const OUTAGES: [Nemesis; 4] = [Nemesis::Pause, Nemesis::Client, Nemesis::Kill, N
 /// In [`Plan::for_clients`], the duration of the other faults.
 const DISTURBANCE_TIME: Duration = Duration::from_millis(1500);
 
+/// The time that [`Plan::random`] sets aside for [`Special::CatchUp`].
+const CATCH_UP_TIME: Duration = Duration::from_secs(3);
+
+/// How long answers are lost at a time, in the opening of [`Plan::for_clients`].
+const LOSS_TIME: Duration = Duration::from_secs(5);
+
 /// The time after a fault that must not overlap the next one.
 pub(super) const RECOVERY_TIME: Duration = Duration::from_secs(1);
 
@@ -104,49 +128,77 @@ pub fn outlasting(ttl: Duration) -> Duration {
     ttl + Duration::from_millis(2500)
 }
 
+impl PlannedFault {
+    /// Plans a fault of the member that the clients use most, at the start of the run.
+    pub(super) fn new(nemesis: Nemesis, special: Option<Special>, duration: Duration) -> PlannedFault {
+        let (start, target) = (Duration::ZERO, Target::Busiest);
+        PlannedFault { start, nemesis, special, target, duration, seed: 0, recovery: None }
+    }
+
+    /// Plans a fault with a random target and random details.
+    fn draw(
+        (nemesis, special): Kind,
+        start: Duration,
+        duration: Duration,
+        rng: &mut SmallRng,
+    ) -> PlannedFault {
+        let target = match rng.random_range(0..5) {
+            _ if special == Some(Special::CatchUp) => Target::Follower(rng.random()),
+            0 | 1 => Target::Leader,
+            2 | 3 => Target::Busiest,
+            _ => Target::Follower(rng.random()),
+        };
+        let hits_all = special == Some(Special::PowerCut) && rng.random();
+        let nemesis = if hits_all { Nemesis::KillAll } else { nemesis };
+        PlannedFault { start, nemesis, special, target, duration, seed: rng.random(), recovery: None }
+    }
+}
+
 impl Plan {
-    /// Generates a random plan of overlapping faults, chosen from `nemeses`, that spans
-    /// `run_duration`.
-    pub fn random(nemeses: &[Nemesis], run_duration: Duration, seed: u64) -> Plan {
+    /// Generates a random plan of overlapping faults that spans `run_duration`. Each kind is planned once before any
+    /// is planned again.
+    pub fn random(menu: &Menu, run_duration: Duration, seed: u64) -> Plan {
         let (mut rng, mut faults, mut start) = (SmallRng::seed_from_u64(seed), Vec::new(), QUIET_TIME);
-        while let Some(nemesis) = nemeses.choose(&mut rng).copied().filter(|_| start < run_duration) {
-            let mut duration = Duration::from_millis(rng.random_range(800..6000));
-            if nemesis == Nemesis::Hostile {
-                // Long enough to overlap with several other faults.
-                duration *= 5;
+        let mut kinds = menu.kinds();
+        while start < run_duration && !kinds.is_empty() {
+            kinds.shuffle(&mut rng);
+            for kind in &kinds {
+                let mut duration = Duration::from_millis(rng.random_range(800..6000));
+                if kind.0 == Nemesis::Hostile {
+                    // Long enough to overlap with several other faults.
+                    duration *= 5;
+                }
+                let mut fault = PlannedFault::draw(*kind, start, duration, &mut rng);
+                if fault.special == Some(Special::CatchUp) {
+                    // The other members can fill their log only while no further fault stops them.
+                    fault.recovery = Some(RECOVERY_TIME);
+                    start += CATCH_UP_TIME;
+                }
+                faults.push(fault);
+                start += Duration::from_millis(rng.random_range(800..4500));
             }
-            let target = match rng.random_range(0..5) {
-                0..=2 => Target::Leader,
-                _ => Target::Follower(rng.random()),
-            };
-            faults.push(PlannedFault {
-                start,
-                nemesis,
-                target,
-                duration,
-                seed: rng.random(),
-                recovery: None,
-            });
-            start += Duration::from_millis(rng.random_range(800..4500));
         }
+        faults.retain(|fault| fault.start < run_duration);
         Plan { faults }
     }
 
-    /// Generates a plan for testing clients. Outages that outlast a lock's `ttl` alternate with the other faults.
-    /// No faults overlap, so a client that fails over can keep its lock.
-    pub fn for_clients(nemeses: &[Nemesis], ttl: Duration, run_duration: Duration, seed: u64) -> Plan {
-        let (mut rng, mut faults, mut start) = (SmallRng::seed_from_u64(seed), Vec::new(), QUIET_TIME);
-        let mut others: Vec<_> = nemeses.iter().filter(|nemesis| !OUTAGES.contains(nemesis)).collect();
+    /// Generates a plan for testing clients. After the opening, outages that outlast a lock's `ttl` alternate with the
+    /// other faults. These do not overlap, so a client that fails over can keep its lock.
+    pub fn for_clients(menu: &Menu, ttl: Duration, run_duration: Duration, seed: u64) -> Plan {
+        let (mut rng, kinds) = (SmallRng::seed_from_u64(seed), menu.kinds());
+        let is_outage = |(nemesis, special): &Kind| special.is_none() && OUTAGES.contains(nemesis);
+        let mut others: Vec<Kind> = kinds.iter().copied().filter(|kind| !is_outage(kind)).collect();
         others.shuffle(&mut rng);
-        let outages = OUTAGES.iter().filter(|outage| nemeses.contains(outage));
-        let mut outages = outages.map(|outage| (*outage, outlasting(ttl))).cycle();
-        let mut others = others.into_iter().map(|other| (*other, DISTURBANCE_TIME)).cycle();
-        let recovery = Some(RECOVERY_TIME);
-        while start < run_duration && !nemeses.is_empty() {
-            for (nemesis, duration) in outages.next().into_iter().chain(others.next()) {
-                let target =
-                    if rng.random_ratio(1, 3) { Target::Leader } else { Target::Follower(rng.random()) };
-                faults.push(PlannedFault { start, nemesis, target, duration, seed: rng.random(), recovery });
+        let outages = OUTAGES.iter().filter(|outage| menu.nemeses.contains(outage));
+        let mut outages = outages.map(|outage| ((*outage, None), outlasting(ttl))).cycle();
+        let mut others = others.into_iter().map(|other| (other, DISTURBANCE_TIME)).cycle();
+
+        let mut faults = opening_for_clients(menu);
+        let mut start = faults.last().map_or(QUIET_TIME, |last| last.start + last.duration + RECOVERY_TIME);
+        while start < run_duration && !kinds.is_empty() {
+            for (kind, duration) in outages.next().into_iter().chain(others.next()) {
+                let fault = PlannedFault::draw(kind, start, duration, &mut rng);
+                faults.push(PlannedFault { recovery: Some(RECOVERY_TIME), ..fault });
                 start += duration + RECOVERY_TIME;
             }
         }
@@ -162,11 +214,48 @@ impl Plan {
         let planned = |(seed, (start, nemesis, target, duration)): (u64, &ScriptedFault)| PlannedFault {
             start: run_duration.mul_f64(*start),
             nemesis: *nemesis,
+            special: None,
             target: *target,
             duration: run_duration.mul_f64(*duration),
             seed,
             recovery: None,
         };
         Plan { faults: (0..).zip(faults).map(planned).collect() }
+    }
+}
+
+/// Loses answers, first alone and then during a partition. The errors make clients change members, so that some arrive
+/// at the isolated member after its data has become stale.
+fn opening_for_clients(menu: &Menu) -> Vec<PlannedFault> {
+    if !menu.specials.contains(&Special::LostAnswer) {
+        return Vec::new();
+    }
+    let recovery = Some(RECOVERY_TIME);
+    let loss = PlannedFault::new(Special::LostAnswer.nemesis(), Some(Special::LostAnswer), LOSS_TIME);
+    let mut faults = vec![PlannedFault { start: QUIET_TIME, recovery, ..loss.clone() }];
+
+    if menu.nemeses.contains(&Nemesis::Partition) {
+        let start = QUIET_TIME + LOSS_TIME + RECOVERY_TIME;
+        let partition = PlannedFault::new(Nemesis::Partition, None, LOSS_TIME);
+        faults.extend([PlannedFault { start, ..loss }, PlannedFault { start, recovery, ..partition }]);
+    }
+    faults
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn no_kind_is_repeated_before_each_was_planned() {
+        let menu = Menu { nemeses: Nemesis::ALL.to_vec(), specials: Special::ALL.to_vec() };
+        for seed in 0..20 {
+            let plan = Plan::random(&menu, Duration::from_secs(120), seed);
+            let name = |fault: &PlannedFault| fault.special.map_or(fault.nemesis.name(), Special::name);
+            let names: BTreeSet<_> = plan.faults[..menu.kinds().len()].iter().map(name).collect();
+            assert_eq!(names.len(), menu.kinds().len(), "seed {seed}");
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{os::unix::process::ExitStatusExt, time::Duration};
 
+use futures::future::join_all;
 use quorate_types::NodeId;
 use rustix::process::Signal;
 use tokio::time::{Instant, sleep};
@@ -64,11 +65,7 @@ impl FaultInjector {
                 self.recorder.warn(error.to_string());
             }
         }
-        let mut ready = true;
-        for id in nodes {
-            ready &= self.wait_ready(*id).await;
-        }
-        ready
+        join_all(nodes.iter().map(|id| self.wait_ready(*id))).await.into_iter().all(|is_ready| is_ready)
     }
 
     /// Waits until a member is ready. Returns false if it exits or takes too long. Does not keep

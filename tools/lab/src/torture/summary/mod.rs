@@ -128,6 +128,8 @@ pub(crate) struct Conclusion {
     pub not_checked: Vec<String>,
     /// The chances that each guarantee had to fail.
     pub chances: Coverage,
+    /// For each kind of fault, how many requests failed or were slow during such a fault.
+    pub disturbed: BTreeMap<&'static str, u64>,
 }
 
 impl Conclusion {
@@ -141,6 +143,7 @@ impl Conclusion {
             locks: fleet.and_then(Fleet::lock_counts),
             not_checked: chances.not_checked(),
             chances,
+            disturbed: BTreeMap::new(),
         }
     }
 

@@ -1,0 +1,74 @@
+//! Leaves out the faults that a run cannot inject, so that others get their time.
+
+use quorate_commands::Failure;
+
+use crate::torture::{
+    Nemesis, Options, Special, Store, Subject,
+    cluster::{ImageDisk, SmallDisk},
+};
+
+/// The faults that need a second member, or may need one to recover.
+const NEED_PEERS: [Nemesis; 5] =
+    [Nemesis::Partition, Nemesis::OneWay, Nemesis::Slow, Nemesis::Corrupt, Nemesis::Members];
+
+/// Fails if the user has `named` a fault that does not apply, or if no fault is left.
+pub(super) fn restrict(
+    options: &mut Options,
+    subject: &mut Subject,
+    named: &[String],
+) -> Result<(), Failure> {
+    let before = names(options, subject);
+    let refuse_named = |after: Vec<&str>, why: &str| {
+        let is_refused = |name: &&String| before.contains(&name.as_str()) && !after.contains(&name.as_str());
+        named.iter().find(is_refused).map_or(Ok(()), |name| Err(Failure::usage(format!("{name} {why}"))))
+    };
+
+    if subject.store == Store::Quorate {
+        subject.specials.retain(|special| *special != Special::CatchUp);
+        let why = "applies only to etcd: Quorate's members already need a snapshot after a partition";
+        refuse_named(names(options, subject), why)?;
+    }
+    if subject.with_auth {
+        subject.specials.retain(|special| *special != Special::DefragKill);
+        refuse_named(names(options, subject), "cannot be combined with --auth: leave one out")?;
+    }
+    if options.nodes == 1 {
+        if options.script.is_some() {
+            return Err(Failure::usage("--script needs --nodes 3 or 5"));
+        }
+        options.nemeses.retain(|nemesis| !NEED_PEERS.contains(nemesis));
+        subject.specials.retain(|special| *special != Special::CatchUp);
+        subject.drills.clear();
+        refuse_named(names(options, subject), "needs --nodes 3 or 5")?;
+    }
+    leave_out_privileged(options, subject)
+}
+
+fn names(options: &Options, subject: &Subject) -> Vec<&'static str> {
+    let nemeses = options.nemeses.iter().map(|nemesis| nemesis.name());
+    let specials = subject.specials.iter().map(|special| special.name());
+    nemeses.chain(specials).chain(subject.drills.iter().map(|drill| drill.name())).collect()
+}
+
+/// Removes the faults that this process lacks the rights to inject.
+fn leave_out_privileged(options: &mut Options, subject: &mut Subject) -> Result<(), Failure> {
+    let mut reasons = Vec::new();
+    if options.nemeses.contains(&Nemesis::DiskFull) && !SmallDisk::can_mount() {
+        options.nemeses.retain(|nemesis| *nemesis != Nemesis::DiskFull);
+        reasons.push("disk-full needs root, to mount a small disk");
+    }
+    if subject.specials.contains(&Special::PowerCut) && !ImageDisk::is_possible() {
+        subject.specials.retain(|special| *special != Special::PowerCut);
+        reasons.push("power-cut needs root and mkfs.ext4, to mount a disk image");
+    }
+    if reasons.is_empty() {
+        return Ok(());
+    }
+
+    if names(options, subject).is_empty() && subject.client.is_none() {
+        return Err(Failure::usage(format!("{}: run as root, or choose another fault", reasons.join("; "))));
+    }
+    let skipped = reasons.iter().map(|why| format!("skipped a fault: {why}"));
+    subject.skipped = Some(subject.skipped.take().into_iter().chain(skipped).collect::<Vec<_>>().join("; "));
+    Ok(())
+}

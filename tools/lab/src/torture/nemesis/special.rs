@@ -1,0 +1,66 @@
+//! The faults that [`Nemesis`] cannot name, because a released enum gets no new variants.
+
+use std::fmt;
+
+use quorate_check::history::Fault;
+
+use super::Nemesis;
+
+/// A special case of a [`Nemesis`], with a name of its own. The history records it under the kind of that nemesis,
+/// and its description begins with its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Special {
+    /// Loses the answers to some requests that the members have carried out.
+    LostAnswer,
+    /// Kills one member or all, and discards what they have not synced.
+    PowerCut,
+    /// Kills a member during a compaction.
+    CompactKill,
+    /// Kills a member during its defragmentation.
+    DefragKill,
+    /// Isolates a follower until it needs a snapshot to catch up.
+    CatchUp,
+}
+
+impl Special {
+    pub const ALL: [Special; 5] =
+        [Special::LostAnswer, Special::PowerCut, Special::CompactKill, Special::DefragKill, Special::CatchUp];
+
+    /// The name on the command line and in the summary.
+    pub fn name(self) -> &'static str {
+        match self {
+            Special::LostAnswer => "lost-answer",
+            Special::PowerCut => "power-cut",
+            Special::CompactKill => "compact-kill",
+            Special::DefragKill => "defrag-kill",
+            Special::CatchUp => "catch-up",
+        }
+    }
+
+    /// The nemesis that decides which members the fault may affect, and which other faults it may overlap. A power
+    /// cut of all members is a [`Nemesis::KillAll`] instead.
+    pub(super) fn nemesis(self) -> Nemesis {
+        match self {
+            Special::LostAnswer => Nemesis::Drop,
+            Special::PowerCut | Special::CompactKill | Special::DefragKill => Nemesis::Kill,
+            Special::CatchUp => Nemesis::Partition,
+        }
+    }
+
+    /// Returns the description for the history.
+    pub(super) fn describe(self, what: &str) -> String {
+        format!("{self}: {what}")
+    }
+
+    /// Returns the special case that a fault in a history is, if any.
+    pub(super) fn of(fault: &Fault) -> Option<Special> {
+        let (name, _) = fault.what.split_once(": ")?;
+        Special::ALL.into_iter().find(|special| special.name() == name)
+    }
+}
+
+impl fmt::Display for Special {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
