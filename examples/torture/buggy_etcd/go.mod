@@ -1,0 +1,3 @@
+module quorate/buggy_etcd
+
+go 1.24
