@@ -73,7 +73,7 @@ wheel: compiler ## Build the Python package in target/dist: make wheel [PROFILE=
 	@$(WHEEL)
 
 ##@ Develop
-.PHONY: test test-all test-slow test-sim test-python test-browser test-hosts check lint check-macos fix proto deps compiler
+.PHONY: test test-all test-slow test-sim test-python test-browser test-hosts test-planted check lint check-macos fix proto deps compiler
 .PHONY: all-tiers checked real-time-tests
 
 # Runs a command, and then lists the checks and tests that it has skipped.
@@ -84,7 +84,7 @@ BOTH = $(MAKE) --no-print-directory --assume-old=deps --keep-going -j2
 test: compiler ## Run the fast tests, which need only Rust and a C compiler
 	@$(LIST_SKIPS) scripts/test/rust.sh fast
 
-test-all: deps ## Run `make test` and the next five targets
+test-all: deps ## Run `make test` and the next six targets
 	@$(LIST_SKIPS) $(MAKE) --no-print-directory all-tiers
 
 test-slow: deps ## Run the slow Rust tests, mostly on real processes
@@ -102,6 +102,9 @@ test-browser: deps ## Test the console and the playground in Chromium
 test-hosts: deps ## Run a few of the cases of `make hosts`; needs root
 	@$(LIST_SKIPS) scripts/test/hosts.sh --short
 
+test-planted: deps ## Check that torture finds each planted bug; one needs root
+	@$(LIST_SKIPS) scripts/test/track-record.sh --short
+
 all-tiers:
 	@$(BOTH) test checked
 	@$(BOTH) test-sim real-time-tests
@@ -110,7 +113,7 @@ checked:
 	@CARGO_TERM_QUIET=true nice -n 19 scripts/build.sh checked >/dev/null
 
 real-time-tests:
-	@MAKEFLAGS= $(MAKE) --no-print-directory --assume-old=deps --keep-going test-browser test-python test-hosts test-slow
+	@MAKEFLAGS= $(MAKE) --no-print-directory --assume-old=deps --keep-going test-browser test-python test-hosts test-planted test-slow
 
 check: deps ## Run all format checks, linters and type checkers
 	@$(LIST_SKIPS) $(BOTH) lint check-macos
@@ -139,7 +142,7 @@ compiler:
 	@scripts/deps.sh --build
 
 ##@ Test under faults
-.PHONY: sim sweep mutants model torture hosts chaos powercut
+.PHONY: sim sweep mutants model torture track-record hosts chaos powercut
 
 sim: compiler ## Simulate a cluster from a seed: make sim SEED=7 [NODES=5] [TRACE=1] [ARGS='--mutant …']
 	@scripts/test/sim.sh run --seed $(or $(SEED),1) $(if $(filter file,$(origin NODES)),,--nodes $(NODES)) $(if $(TRACE),--trace) $(ARGS)
@@ -157,6 +160,9 @@ torture: build ## Inject faults into real processes, and check the history: make
 	"$(TARGET)/release/quorate" torture --duration $(or $(MINUTES),1)m $(if $(SEED),--seed $(SEED)) --nodes $(NODES) \
 		--out $(or $(OUT),target/torture/$(shell date +%Y%m%d-%H%M%S)) $(ARGS)
 
+track-record: deps $(if $(QUORATE_BIN),,build) ## Count how often torture finds known bugs: make track-record [ARGS='--runs 1 read-cache etcd-3.5.1']
+	@QUORATE_BIN="$(or $(QUORATE_BIN),$(TARGET)/release/quorate)" $(LIST_SKIPS) scripts/test/track-record.sh $(ARGS)
+
 hosts: deps ## Test on separate hosts, with DNS and a balancer; needs root: make hosts [ARGS=torture MINUTES=10]
 	@REQUIRE_ALL=1 $(LIST_SKIPS) scripts/test/hosts.sh $(ARGS)
 
@@ -166,7 +172,6 @@ chaos: compiler ## Kill members under load, in a release build: make chaos ROUND
 		$(CARGO) test --locked --test it -- --nocapture --test-threads=1 process::chaos
 
 powercut: build ## Simulate power cuts; needs root: make powercut ROUNDS=20
-	$(CARGO) build --release --locked --example load
 	@scripts/test/powercut.sh --rounds $(or $(ROUNDS),20)
 
 ##@ Test with other software
