@@ -10,12 +10,8 @@
 //! to a new address. Nothing here has a clock, a lock or a socket. `node/identity` makes the calls and takes the steps,
 //! and the model in `tools/model` runs the same functions against an operator who makes mistakes.
 //!
-//! # Promises
-//!
-//! 1. **One serves.** Replicas that share a list and reach each other end with at most one serving cluster.
-//! 2. **A healthy majority goes on.** No process outside a quorum that has all its cluster's writes stops a member of that
-//!    quorum. The exceptions are a successor, and a rival while the quorum lacks a majority of the list.
-//! 3. **Nothing is deleted.** Only an operator deletes data that was set aside.
+//! The decision record states what the rules promise, and their limits. Each rule has a script in `decision/tests/scripts`,
+//! which is the easiest way to see what it does.
 //!
 //! # Words
 //!

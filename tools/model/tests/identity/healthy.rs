@@ -1,4 +1,6 @@
 //! Which members nothing may stop. This is judged by what has really happened, and not by what a member can know.
+//!
+//! Each exception here is an assumption under "Promises" in docs/adr/0036-identity.md.
 
 use std::collections::BTreeSet;
 
