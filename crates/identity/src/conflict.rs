@@ -118,7 +118,7 @@ impl Conflict {
         Conflict { cause: ConflictCause::LostWrites, is_serving: true, clusters: Vec::new(), text }
     }
 
-    /// Describes a leader with another history to a member that does not give way to it.
+    /// Describes a leader with another history to a member that goes on without it.
     pub(crate) fn ignored_leader(id: NodeId, address: &str) -> Conflict {
         let text = format!(
             "member {id} leads at {address} without writes that this cluster has committed, for example because its \

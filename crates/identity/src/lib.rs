@@ -20,7 +20,7 @@
 //! - A *successor* was recovered or restored from another cluster, for a list that has that cluster's members.
 //! - A member that *stands aside* keeps running, but refuses requests and takes no part in Raft.
 //! - A *copy* is a second process with the data of one member, the *original*.
-//! - A *fork* is a second history of one cluster. A *survivor* has stopped, because it has writes that its cluster lacks.
+//! - A *fork* is a second history of one cluster. A member is *ahead* if it has writes that its cluster has lost.
 //! - A *milestone* is an early entry of a term. It lets members compare logs that have been purged.
 #![allow(missing_docs, reason = "most items are public only for the other crates of a member")]
 

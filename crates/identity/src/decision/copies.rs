@@ -3,7 +3,7 @@
 use crate::{Answer, Data, IdentityRefusal, Record};
 
 impl Record {
-    /// Returns a refusal if this process must give way to another that runs the same member.
+    /// Returns a refusal if this process must exit, because another runs the same member.
     pub(super) fn copy(&self, data: &Data) -> Option<IdentityRefusal> {
         let address = self
             .original_at_home(data)
@@ -12,13 +12,13 @@ impl Record {
         Some(IdentityRefusal::Copy { id: self.settings.id, address: address.clone() })
     }
 
-    /// A starting process gives way to one that answers at the address in its data.
+    /// A starting process exits if another answers at the address in its data.
     fn original_at_home<'a>(&self, data: &'a Data) -> Option<&'a String> {
         let home = data.members.get(&self.settings.id).filter(|_| data.is_starting)?;
         self.answers_at(home).any(|answer| self.runs_this_member(data, answer)).then_some(home)
     }
 
-    /// A process gives way only if no member finds it at its address. The members can disagree while DNS changes, or
+    /// A process exits only if no member finds it at its address. The members can disagree while DNS changes, or
     /// because one of them has the wrong data.
     fn original_found_by_members(&self) -> Option<&String> {
         if self.found.iter().any(|found| found.process == self.settings.process) {
@@ -27,7 +27,7 @@ impl Record {
         self.found.first().map(|found| &found.address)
     }
 
-    /// A sole voter needs nobody's consent to move, so it gives way to a process that serves anywhere on its list.
+    /// A sole voter needs nobody's consent to move, so it exits if another process serves as this member anywhere on its list.
     fn original_of_sole_voter(&self, data: &Data) -> Option<&String> {
         if !data.is_sole_voter(self.settings.id) {
             return None;

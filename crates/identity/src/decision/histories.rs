@@ -22,7 +22,7 @@ struct Fork<'a> {
 impl Record {
     /// Returns a refusal if the cluster has gone on without writes that this member has committed.
     pub(super) fn lost_writes(&self, data: &Data) -> Option<IdentityRefusal> {
-        let has_lost = self.forks(data).any(|fork| self.gives_way_to(data, &fork));
+        let has_lost = self.forks(data).any(|fork| self.is_outvoted_by(data, &fork));
         has_lost.then(|| IdentityRefusal::LostWrites(Conflict::own_loss(data.revision)))
     }
 
@@ -36,7 +36,7 @@ impl Record {
         (self.is_removed || is_believed).then_some(IdentityRefusal::Removed)
     }
 
-    /// Returns a report about a member with another history, which has given way or has yet to.
+    /// Returns a report about a member with another history, which has exited or has yet to.
     pub(super) fn other_history(&self, data: &Data) -> Option<Conflict> {
         if let Some(fork) = self.forks(data).next() {
             return Some(Conflict::ignored_leader(fork.answer.member_id, fork.address));
@@ -71,7 +71,7 @@ impl Record {
         })
     }
 
-    fn gives_way_to(&self, data: &Data, fork: &Fork<'_>) -> bool {
+    fn is_outvoted_by(&self, data: &Data, fork: &Fork<'_>) -> bool {
         // Old copies of removed members have no say, unless they are on the list. There, both sides must count the same
         // voters, or each could find itself the larger one.
         let counts = |(id, address): &&(NodeId, String)| {
@@ -90,7 +90,7 @@ impl Record {
         let their_id = fork.answer.member_id;
         let has_replaced_them = data.has_removed(their_id) && their_id < self.settings.id;
 
-        // Of two equal sides, one goes on if it knows the other, and is unknown to it. It has the newer membership.
+        // In a tie, the side whose voters include or have replaced the other's wins, because its membership is newer.
         let knows_them = ours != voters || has_replaced_them;
         let wins_tie = knows_them && !fork.has_this_member;
 

@@ -23,7 +23,7 @@ pub struct Side {
     voters: BTreeSet<String>,
     origin: Option<Box<Origin>>,
     /// The clusters for which one of its members stands aside, even while they are silent.
-    gives_way_to: BTreeSet<ClusterId>,
+    stands_aside_for: BTreeSet<ClusterId>,
 }
 
 /// Why one cluster outranks another. The first reason that applies to either of them decides.
@@ -62,7 +62,7 @@ impl Side {
 
     /// Whether this cluster was serving first. The other one remembers that while this one restarts.
     fn was_before(&self, other: &Side) -> bool {
-        self.is_serving || other.gives_way_to.contains(&self.cluster_id)
+        self.is_serving || other.stands_aside_for.contains(&self.cluster_id)
     }
 
     pub fn has_majority(&self) -> bool {
@@ -79,7 +79,7 @@ impl Side {
         self.revision = self.revision.max(answer.revision);
         self.is_serving |= answer.is_serving;
         self.voters.extend(answer.voters.iter().cloned());
-        self.gives_way_to.extend(&answer.gives_way_to);
+        self.stands_aside_for.extend(&answer.stands_aside_for);
 
         // A member of release 0.1.4 passes the origin on without its list.
         if let Some(origin) = &answer.origin
@@ -123,7 +123,7 @@ impl Record {
     fn is_rival(&self, side: &Side, own: &Side) -> bool {
         let competes = side.claims_this_member
             || self.memory.descends_from(side.cluster_id)
-            || own.gives_way_to.contains(&side.cluster_id);
+            || own.stands_aside_for.contains(&side.cluster_id);
         side.succeeds(own) || (self.settings.is_replica() && competes)
     }
 
@@ -203,7 +203,7 @@ impl Record {
         Answer {
             cluster_id: data.cluster_id,
             is_serving: self.is_serving(),
-            gives_way_to: self.memory.winners(),
+            stands_aside_for: self.memory.winners(),
             revision: data.revision,
             origin: self.memory.origin.clone(),
             voters: self.voter_addresses().into_iter().cloned().collect(),

@@ -12,8 +12,8 @@ pub enum Target {
     /// The address of a member of this cluster. The call names the cluster and that member, so that a process which has
     /// lost the member's data learns of it.
     Member(NodeId, String),
-    /// The same, with a call that names nobody. The membership of a starting member may be years old, so its call must not
-    /// make a newcomer at that address believe that it has lost its data.
+    /// The address of a member, for a call that names nobody. The membership of a starting member may be years old, so its
+    /// call must not make a newcomer at that address believe that it has lost its data.
     InPlaceOf(NodeId, String),
     /// An address in the settings, at which only the member with this id may answer.
     Expected(NodeId, String),
@@ -56,7 +56,7 @@ pub struct Answer {
     pub log_format: u32,
     pub is_serving: bool,
     /// The clusters for which it stands aside, even while they are silent.
-    pub gives_way_to: BTreeSet<ClusterId>,
+    pub stands_aside_for: BTreeSet<ClusterId>,
     /// Whether it has started at another address than its data had for it.
     pub has_moved: bool,
     /// Whether it has refused a call of the asking member, because it knows that member as removed.

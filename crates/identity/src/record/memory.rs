@@ -1,4 +1,4 @@
-//! What a member keeps on disk, so that a supervisor's retries never turn a refusal into a win.
+//! Decisions that are kept on disk, so that a restart cannot reverse them.
 
 use std::collections::BTreeSet;
 

@@ -137,7 +137,7 @@ impl Record {
             self.memory.origin.clone_from(&answer.origin);
         }
 
-        // A survivor that serves among the same voters has been repaired.
+        // A member that was ahead has been repaired if it serves among the same voters.
         if answer.is_serving && self.voter_addresses().into_iter().eq(&answer.voters) {
             self.memory.survivors.retain(|(id, _)| *id != answer.member_id);
         }

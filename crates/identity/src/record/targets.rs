@@ -54,7 +54,7 @@ impl Record {
             targets.extend(self.unexplained_entries(data).map(Entry::target));
         }
 
-        // Such a leader may have joined after this member's data ends. Its answer says which of the two must give way.
+        // Such a leader may have joined after this member's data ends. Its answer says which of the two must exit.
         for (address, (id, _)) in &self.contradictions {
             targets.push(Target::InPlaceOf(*id, address.clone()));
         }

@@ -189,7 +189,7 @@ pub fn answer(reply: IdentifyReply) -> Answer {
         log_format: reply.format,
         // An older release never stands aside.
         is_serving: reply.is_serving.unwrap_or(reply.initialized),
-        gives_way_to: reply.gives_way_to.into_iter().collect(),
+        stands_aside_for: reply.gives_way_to.into_iter().collect(),
         has_moved: reply.has_moved,
         reports_removal: false,
         leader,

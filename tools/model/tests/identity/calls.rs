@@ -155,7 +155,7 @@ impl World {
             founders: peers.len() as u32,
             peers,
             is_serving: process.is_serving,
-            gives_way_to: store.map(|store| store.memory.winners()).unwrap_or_default(),
+            stands_aside_for: store.map(|store| store.memory.winners()).unwrap_or_default(),
             has_moved: process.has_moved,
             leader: self.leader(from, at, rules),
             origin: origin.filter(|_| rules.has(Rule::SuccessorWins)),

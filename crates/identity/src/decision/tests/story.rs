@@ -276,7 +276,7 @@ fn with_data(answer: Answer, cluster_id: ClusterId, args: &mut Arguments) -> Ans
         cluster_id,
         has_data: true,
         is_serving: args.flag("serving"),
-        gives_way_to: args.number("stands_aside_for").into_iter().collect(),
+        stands_aside_for: args.number("stands_aside_for").into_iter().collect(),
         has_moved: args.flag("has_moved"),
         reports_removal: args.flag("reports_removal"),
         leader,
