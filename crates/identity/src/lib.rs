@@ -17,7 +17,8 @@
 //!
 //! - The *list* is the setting `peers`. A cluster *claims* an address that its list or its voters have.
 //! - A *rival* is another cluster that claims this member. A *stranger* is one that does not. Each is a *side* of the list.
-//! - A *successor* was recovered or restored from another cluster, for a list that has that cluster's members.
+//! - A *successor* was recovered or restored from another cluster, and first ran with one of its members on the list.
+//!   Any other restored cluster is a *drill*.
 //! - A member that *stands aside* keeps running, but refuses requests and takes no part in Raft.
 //! - A *copy* is a second process with the data of one member, the *original*.
 //! - A *fork* is a second history of one cluster. A member is *ahead* if it has writes that its cluster has lost.

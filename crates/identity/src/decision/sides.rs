@@ -47,10 +47,10 @@ impl Side {
 
     /// Whether this cluster was recovered or restored in order to replace `other`, and not as a drill.
     fn succeeds(&self, other: &Side) -> bool {
-        let Some(origin) = self.origin.as_ref().filter(|it| it.predecessors.contains(&other.cluster_id))
-        else {
+        let Some(origin) = &self.origin else { return false };
+        if origin.is_drill() || !origin.predecessors.contains(&other.cluster_id) {
             return false;
-        };
+        }
 
         // Without a list, the only sign is that it has taken the place of a voter.
         if origin.list.is_empty() {

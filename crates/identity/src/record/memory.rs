@@ -11,10 +11,10 @@ use super::answer::Answer;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Origin {
     pub predecessors: BTreeSet<ClusterId>,
-    /// The peer address at which the new cluster first ran. Empty for a drill on a spare machine.
+    /// The peer address at which the new cluster first ran. Empty until then, and for good if the cluster is a drill.
     pub address: String,
-    /// The peer addresses in its settings at that time, and until then those of the members in the backup. Release 0.1.4
-    /// has recorded none.
+    /// The peer addresses in its settings at that time. While `address` is empty, it has those of the members in the backup.
+    /// Release 0.1.4 has recorded none.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub list: BTreeSet<String>,
 }
@@ -25,14 +25,29 @@ impl Origin {
         Origin { predecessors, address: String::new(), list: members }
     }
 
-    /// Records where the new cluster first runs. `list` includes `own`.
+    /// Decides whether the new cluster is a successor or a drill. `list` has the peer addresses in its settings, and `own`.
+    ///
+    /// A drill's list has none of the backup's members. The drill keeps their addresses, so that a first start which is
+    /// interrupted and repeated comes to the same decision.
     pub fn note_first_start(&mut self, own: &str, list: BTreeSet<String>) {
-        // A lone member on a spare machine takes no voter's place, even if the old cluster later grows onto that machine.
-        let is_on_spare = !self.list.is_empty() && !self.list.contains(own);
-        let is_drill = is_on_spare && list.len() == 1;
+        let is_drill = !self.list.is_empty() && self.list.is_disjoint(&list);
+        if is_drill {
+            self.address.clear();
+            return;
+        }
 
-        self.address = if is_drill { String::new() } else { own.to_owned() };
+        self.address = own.to_owned();
         self.list = list;
+    }
+
+    /// Whether a cluster that has run is a drill, which succeeds no cluster.
+    pub fn is_drill(&self) -> bool {
+        self.address.is_empty()
+    }
+
+    /// Returns the clusters that a recovery from this cluster's data replaces too. The recovery of a drill is still a drill.
+    pub fn inherited(self, has_run: bool) -> BTreeSet<ClusterId> {
+        if has_run && self.is_drill() { BTreeSet::new() } else { self.predecessors }
     }
 }
 

@@ -92,7 +92,7 @@ impl Survivor {
             let members = [(config.id, own.clone())].into();
             let new = Config { data_dir: dir.join(RECOVERED), members, ..config };
             let backup = Location::parse(&work.join(BACKUP).to_string_lossy())?;
-            let predecessors = identity.memory().origin.unwrap_or_default().predecessors;
+            let predecessors = identity.memory().origin.unwrap_or_default().inherited(identity.initialized);
             let restored = restore_after(predecessors, &new, &backup, RestorePoint::Newest)?;
             dir.replace()?;
             Ok((restored, own))

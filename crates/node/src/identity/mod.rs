@@ -176,7 +176,13 @@ impl BootstrapHandler for OwnIdentity {
         if self.lifecycle.has_been_ready() {
             record.observe_ready();
         }
-        let origin = record.memory().origin.clone().unwrap_or_default();
+
+        // Release 0.1.5 would take a drill for a successor because of its list.
+        let mut origin = record.memory().origin.clone().unwrap_or_default();
+        if origin.is_drill() {
+            origin.list.clear();
+        }
+
         IdentifyReply {
             cluster_id,
             initialized,

@@ -11,7 +11,11 @@ use super::{
     serve::{assert_has_greeting, cluster, serve, three},
     voters,
 };
-use crate::support::{SOON, eventually};
+use crate::support::{
+    SOON,
+    cli::{self, Done},
+    eventually,
+};
 
 async fn restart(machine: &mut Machine, peers: &str) {
     machine.stop().await;
@@ -23,6 +27,22 @@ async fn assert_refused(machine: &mut Machine, peers: &str, reason: &str) {
     serve(machine, peers, &[]);
     assert_eq!(machine.exit_code().await, Some(3));
     assert!(machine.log().lines().last().unwrap().contains(reason));
+}
+
+/// Writes the key `greeting`, and returns the path of a backup that has it.
+async fn back_up_greeting(machine: &Machine) -> String {
+    machine.wait_until_ready().await;
+    machine.cli(&["put", "greeting", "hello"]).expect(0);
+
+    let backup = machine.dir.path().join("backup").display().to_string();
+    machine.cli(&["backup", "save", &backup]).expect(0);
+    backup
+}
+
+fn restore(machine: &Machine, backup: &str, peers: &str) -> Done {
+    let data = machine.data().display().to_string();
+    cli::run(&["restore", backup, "--data-dir", &data, "--peers", peers, "--advertise-peer", &machine.peer])
+        .expect(0)
 }
 
 async fn wait_until_healthy(machine: &Machine) {
@@ -96,6 +116,35 @@ async fn a_drill_does_not_displace_the_cluster_that_grows_onto_its_machine() {
 
     spare.kill();
     wait_until_only_the_outsider_is_missed(&machines[0]).await;
+}
+
+#[tokio::test]
+async fn a_drill_on_two_machines_does_not_displace_the_cluster_that_grows_onto_both() {
+    let (mut machines, all) = three();
+    let (drill_peers, own) = (list(&machines[1..]), machines[0].peer.clone());
+    serve(&mut machines[0], &own, &[]);
+    let backup = back_up_greeting(&machines[0]).await;
+
+    restore(&machines[1], &backup, &drill_peers);
+    machines[1..].iter_mut().for_each(|machine| serve(machine, &drill_peers, &[]));
+    voters(&machines[1..], &[]).await;
+    machines[1..].iter_mut().for_each(Machine::kill);
+
+    // The drill also rehearses a recovery, which must not make it a successor either.
+    let [production, emptied, forgotten] = &mut machines;
+    recover(emptied);
+    serve(emptied, &drill_peers, &[]);
+    emptied.wait_until_ready().await;
+    emptied.stop().await;
+    forgotten.mount(&emptied.unmount());
+
+    restart(production, &all).await;
+    serve(emptied, &all, &[]);
+    emptied.wait_until_ready().await;
+    serve(forgotten, &all, &[]);
+    conflict(forgotten, false).await;
+    conflict(production, true).await;
+    production.cli(&["put", "k", "v"]).expect(0);
 }
 
 #[tokio::test]

@@ -142,6 +142,7 @@ impl World {
         }
         let mut origin = store.and_then(|store| store.memory.origin.clone());
         if let Some(origin) = origin.as_mut().filter(|_| !rules.has(Rule::SuccessorIsForAList)) {
+            origin.address = address(at);
             origin.list.extend(peers.clone());
         }
 

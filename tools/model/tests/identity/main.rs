@@ -182,6 +182,8 @@ mod small {
         with_a_wrong_volume: wrong_volume();
         with_growth_onto_used_disks: growth();
         with_growth_onto_a_restore_drill: drill();
+        with_growth_onto_a_drill_of_two: drill_of_two();
+        with_growth_onto_a_recovered_drill: recovered_drill();
         with_a_restore_beside_its_cluster: refused_restore();
         with_a_restore_beside_a_cluster_that_moves: refused_restore_and_a_spare();
         with_a_rolled_back_founder: rolled_back_founder();
@@ -227,6 +229,7 @@ mod without {
         remembering_a_removal: removal(), Rules(&[Rule::RemovalIsRemembered]), FOUNDED_BY_INTENT;
         ignoring_strangers: stranger(), Rules(&[Rule::StrangersAreIgnored]), MAJORITY_SERVES;
         the_list_of_a_successor: drill(), Rules(&[Rule::SuccessorIsForAList]), MAJORITY_SERVES;
+        telling_a_drill_from_a_successor: drill_of_two(), Rules(&[Rule::SuccessorIsForAList]), MAJORITY_SERVES;
         remembering_a_refused_restore: refused_restore(), Rules(&[Rule::RefusalLasts]), REFUSAL_LASTS;
         remembering_a_refused_copy: copy_of_a_sole_replica(), Rules(&[Rule::RefusalLasts]), REFUSAL_LASTS;
         remembering_a_refused_fork: rolled_back_founder(), Rules(&[Rule::RefusalLasts]), REFUSAL_LASTS;

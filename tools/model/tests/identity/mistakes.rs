@@ -6,7 +6,7 @@ use quorate_identity::{Memory, Origin};
 
 use crate::{
     rules::Rules,
-    world::{Cut, Disk, Host, Process, Store, World},
+    world::{Cut, Disk, Host, Past, Process, Store, World, address},
 };
 
 /// The write with which the first cluster began. Its backup has only this one.
@@ -48,8 +48,8 @@ pub enum Mistake {
         name: Host,
         to: Host,
     },
-    /// A backup is restored on a spare machine, which lists only itself.
-    Drill(Host),
+    /// A backup is restored on the first of some spare machines, which list only each other.
+    Drill(BTreeSet<Host>),
     /// A partition. A machine that starts behind it has a late network.
     Cut(Cut),
 }
@@ -72,7 +72,8 @@ impl World {
         }
         if !self.has_staging() {
             mistakes.extend(spare.iter().map(|host| Mistake::EditList(*host, self.hosts().collect())));
-            mistakes.extend(spare.first().map(|host| Mistake::Drill(*host)));
+            let drills = (1..=spare.len()).map(|size| spare[..size].iter().copied().collect());
+            mistakes.extend(drills.map(Mistake::Drill));
         }
         if self.cut.is_none() {
             // Each partition appears once, as the side without the last machine.
@@ -159,7 +160,7 @@ impl World {
                 self.mount(host, Disk { store: Some(store), left: None });
             }
             Mistake::Recover(host) => self.recover(host),
-            Mistake::Restore(host) => self.prepare(host, [1].into(), FIRST_WRITE),
+            Mistake::Restore(host) => self.restore(host),
             Mistake::EditList(host, list) => self.edit_list(host, list),
             Mistake::Remove(host) => {
                 let (leader, id) = (self.leader_of(host).expect("a leader"), self.store_mut(host).id);
@@ -174,9 +175,11 @@ impl World {
                 self.machines[name].process = None;
                 self.machines[name].misdirected_to = Some(to);
             }
-            Mistake::Drill(host) => {
-                self.make(Mistake::Restore(host), rules);
-                self.edit_list(host, [host].into());
+            Mistake::Drill(hosts) => {
+                self.restore(*hosts.first().expect("a machine"));
+                for host in &hosts {
+                    self.edit_list(*host, hosts.clone());
+                }
             }
             Mistake::Cut(cut) => self.cut = Some(cut),
         }
@@ -216,14 +219,27 @@ impl World {
     }
 
     pub fn recover(&mut self, host: Host) {
-        let Store { cluster, writes, memory, .. } = self.store_mut(host).clone();
-        let earlier = memory.origin.into_iter().flat_map(|origin| origin.predecessors);
-        self.prepare(host, earlier.chain([cluster]).collect(), writes);
+        let Store { cluster, members, writes, memory, is_prepared, past, .. } = self.store_mut(host).clone();
+        let mut predecessors = memory.origin.map(|it| it.inherited(!is_prepared)).unwrap_or_default();
+        predecessors.insert(cluster);
+
+        let mut replaces = past.replaces;
+        replaces.insert(cluster);
+        let past = Past { replaces, in_backup: members.into_values().collect(), ..Past::default() };
+        self.prepare(host, predecessors, writes, past);
     }
 
-    fn prepare(&mut self, host: Host, predecessors: BTreeSet<u64>, writes: u64) {
-        let memory = Memory::new(Some(Origin { predecessors, ..Origin::default() }), BTreeSet::new());
-        let store = Store { is_prepared: true, memory, ..self.new_cluster([(1, host)].into(), writes) };
+    /// Restores the backup of the first cluster.
+    fn restore(&mut self, host: Host) {
+        let past = Past { replaces: [1].into(), in_backup: self.first_members.clone(), ..Past::default() };
+        self.prepare(host, [1].into(), FIRST_WRITE, past);
+    }
+
+    fn prepare(&mut self, host: Host, predecessors: BTreeSet<u64>, writes: u64, past: Past) {
+        let origin = Origin::restored(predecessors, past.in_backup.iter().map(|at| address(*at)).collect());
+        let memory = Memory::new(Some(origin), BTreeSet::new());
+
+        let store = Store { is_prepared: true, memory, past, ..self.new_cluster([(1, host)].into(), writes) };
         self.mount(host, Disk { store: Some(store), left: None });
     }
 }

@@ -1,6 +1,8 @@
 //! What a process does: it starts, and in each round it asks its targets and takes the step that the real decision
 //! returns.
 
+use std::mem;
+
 use quorate_identity::{IdentityRefusal, MoveStep, Step};
 
 use crate::{
@@ -80,7 +82,12 @@ impl World {
             if let Some(origin) = &mut prepared.memory.origin {
                 origin.note_first_start(&own, list.into_iter().collect());
             }
-            prepared.past.made_for = founders;
+
+            let past = &mut prepared.past;
+            if mem::take(&mut past.in_backup).is_disjoint(&founders) {
+                past.replaces.clear();
+            }
+            past.made_for = founders;
             return;
         }
         let first = self.new_cluster((1..).zip(founders).collect(), 0);
@@ -106,7 +113,8 @@ impl World {
             store.members.insert(store.highest_id, host);
         });
         let Store { cluster, members, highest_id, writes, past, .. } = self.store_mut(leader).clone();
-        let past = Past { is_copied: past.is_copied, made_for: past.made_for, ..Past::default() };
+        let Past { is_copied, replaces, made_for, .. } = past;
+        let past = Past { is_copied, replaces, made_for, ..Past::default() };
         let store = Store { cluster, id: highest_id, members, highest_id, writes, past, ..Store::default() };
         self.machines[host].disk.store = Some(store);
 

@@ -143,7 +143,8 @@ impl World {
         let succeeds = |(at, other): &&(Host, &Store)| {
             let on_its_list = || answering.iter().filter(|(at, _)| other.past.made_for.contains(at));
             let is_on_its_list = |cluster| on_its_list().any(|(_, store)| store.cluster == cluster);
-            self.descends_from(*at, host) && is_on_its_list(own.cluster) && is_on_its_list(other.cluster)
+            let is_meant_to = self.descends_from(*at, host) && other.past.replaces.contains(&own.cluster);
+            is_meant_to && is_on_its_list(own.cluster) && is_on_its_list(other.cluster)
         };
 
         let seen = answering.iter().find(succeeds).map(|(at, _)| *at);

@@ -69,7 +69,25 @@ pub fn copy_of_a_sole_replica() -> Search {
 
 /// Three replicas grow onto a machine that has run a restore drill.
 pub fn drill() -> Search {
-    Search::running(3, 4, 1).after([Mistake::Drill(3)]).settled().relisted(4).only(is_cut_or_crash)
+    Search::running(3, 4, 1).after([Mistake::Drill([3].into())]).settled().relisted(4).only(is_cut_or_crash)
+}
+
+/// A restore drill has run on two machines. Three replicas grow onto both, and only the first is emptied.
+pub fn drill_of_two() -> Search {
+    grown_onto_drill(Search::running(3, 5, 1).after([Mistake::Drill([3, 4].into())]))
+}
+
+/// Like [`drill_of_two`], but the drill has also rehearsed a recovery.
+pub fn recovered_drill() -> Search {
+    let drill = Search::running(3, 5, 1).after([Mistake::Drill([3, 4].into())]).settled();
+    grown_onto_drill(drill.after([Mistake::LoseDisk(3), Mistake::Recover(4)]))
+}
+
+/// Stops the drill, and grows onto its first machine. The second is about to start with the drill's data.
+fn grown_onto_drill(drill: Search) -> Search {
+    let stopped = drill.settled().after([Mistake::LoseDisk(3), Mistake::EditList(4, [].into())]);
+    let with_all = |host| Mistake::EditList(host, (0..5).collect());
+    stopped.after((0..4).map(with_all)).settled().after([with_all(4)]).only(is_crash)
 }
 
 /// A backup is restored on one replica of a running cluster.

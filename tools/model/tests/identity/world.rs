@@ -25,6 +25,8 @@ pub struct World {
     /// How many clusters have been founded, and how many writes committed.
     pub clusters: u64,
     pub writes: u32,
+    /// The machines on which the first cluster began. Its backup names them as its members.
+    pub first_members: BTreeSet<Host>,
     /// The machines that have stored a write since the last mistake. Clients write once after each.
     pub written: BTreeSet<Host>,
     /// Whether a volume has gone back in time. No protocol can hide that.
@@ -86,6 +88,10 @@ pub struct Store {
 pub struct Past {
     /// Whether the data comes from a snapshot or a copy of a volume, and has not followed the real cluster since.
     pub is_copied: bool,
+    /// The clusters that an operator has recovered or restored this one to replace. A drill replaces none.
+    pub replaces: BTreeSet<u64>,
+    /// The machines of the members in the backup, until the restored data has run.
+    pub in_backup: BTreeSet<Host>,
     /// The list with which the cluster first ran, if it was recovered or restored.
     pub made_for: BTreeSet<Host>,
     /// The machine at which this member has last seen a successor of its cluster.
@@ -160,6 +166,10 @@ impl World {
     /// Returns the data of the first member of a new cluster, which has one write more than `writes`.
     pub fn new_cluster(&mut self, members: BTreeMap<u64, Host>, writes: Writes) -> Store {
         self.clusters += 1;
+        if self.clusters == 1 {
+            self.first_members = members.values().copied().collect();
+        }
+
         let (highest_id, writes) = (members.len() as u64, writes | self.new_write());
         Store { cluster: self.clusters, id: 1, members, highest_id, writes, ..Store::default() }
     }
