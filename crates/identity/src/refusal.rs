@@ -148,7 +148,7 @@ impl Refused {
     fn reason(&self) -> String {
         match self.cause {
             RefusedCause::OldClusterRuns => {
-                "the cluster that it was recovered or restored from was still running".to_owned()
+                "it was recovered or restored, and another cluster was still running".to_owned()
             }
             RefusedCause::Copy => {
                 format!(

@@ -29,7 +29,7 @@ pub enum Wait {
     Unlisted(Vec<String>),
     /// Several clusters answer, and none of them serves.
     SeveralClusters(Vec<Side>),
-    /// This replica's data was restored from a cluster that was running, and may still be at these addresses.
+    /// This replica's data was restored, and has found a cluster running that may still be at these addresses.
     OldCluster(Vec<String>),
     /// The cluster has no leader, and the voters at these addresses are missing.
     NoLeader(Vec<String>),
@@ -91,7 +91,7 @@ impl fmt::Display for Wait {
             ),
             Wait::OldCluster(addresses) => write!(
                 f,
-                "this replica's data was recovered or restored from a cluster that an earlier start found running, \
+                "this replica's data was recovered or restored, but there is a cluster that an earlier start found running, \
                  and that may still be at {}. To join that cluster, run `quorate set-aside` here. To replace it, run \
                  `quorate set-aside` on those replicas, and start them. If they are gone for good, delete the file `{}` \
                  in the data directory, and restart (docs/runbook.md#refused-start)",

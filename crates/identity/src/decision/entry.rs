@@ -98,18 +98,16 @@ impl Record {
         self.bootstrap_unless_called(Some(cluster_id))
     }
 
-    /// Restored data that has found its old cluster running needs evidence that the cluster is gone. Silence is none.
+    /// Restored data that has found a cluster running needs evidence that the cluster is gone. Silence is none.
     fn step_after_refusal(&self, refused: &Refused) -> Option<Step> {
         if refused.found_at.is_empty() {
             return Some(Step::Stop(IdentityRefusal::Earlier(refused.clone())));
         }
 
-        let is_old = |answer: &Answer| answer.cluster().is_some_and(|id| self.memory.descends_from(id));
-        let may_be_old = |address: &&String| self.answers_at(address).all(is_old);
-
-        // The old cluster may have moved on from where it was found. Outside the list, nothing would displace it.
+        // The cluster may have moved on from where it was found. Outside the list, nothing would displace it.
         let listed = self.settings.addresses().filter(|at| **at != self.settings.own);
-        let pending: Vec<_> = listed.filter(may_be_old).cloned().collect();
+        let may_have_data = |address: &&String| self.answers_at(address).all(|answer| answer.has_data);
+        let pending: Vec<_> = listed.filter(may_have_data).cloned().collect();
 
         (!pending.is_empty()).then_some(Step::Wait(Wait::OldCluster(pending)))
     }

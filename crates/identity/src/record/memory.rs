@@ -96,14 +96,14 @@ pub struct Refused {
     pub cluster_id: ClusterId,
     pub member_id: NodeId,
     pub cause: RefusedCause,
-    /// The addresses at which the original or the old cluster has answered.
+    /// The addresses at which the original or the running cluster has answered.
     pub found_at: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RefusedCause {
-    /// The data was recovered or restored from a cluster that was still running.
+    /// The data was recovered or restored, and has found a cluster running.
     OldClusterRuns,
     /// Another process was running this member at another address.
     Copy,

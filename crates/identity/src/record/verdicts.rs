@@ -44,15 +44,11 @@ impl Record {
         let refused = |cluster_id, cause, found_at| Refused { cluster_id, member_id, cause, found_at };
 
         let lasting = match (&self.directory, refusal) {
-            // Restored data can displace only the cluster that it came from.
-            (Directory::Restored(own), IdentityRefusal::StillAnswers(old))
-                if self.memory.descends_from(old.cluster_id) =>
-            {
-                refused(*own, RefusedCause::OldClusterRuns, old.addresses.clone())
+            // Restored data would displace its old cluster, and any other that lacks a majority of the list.
+            (Directory::Restored(own), IdentityRefusal::StillAnswers(running)) => {
+                refused(*own, RefusedCause::OldClusterRuns, running.addresses.clone())
             }
-            (Directory::Restored(own), IdentityRefusal::StillCalls(old))
-                if self.memory.descends_from(old.cluster_id) =>
-            {
+            (Directory::Restored(own), IdentityRefusal::StillCalls(_)) => {
                 refused(*own, RefusedCause::OldClusterRuns, BTreeSet::new())
             }
             // A process at the member's own address may be the original, which must serve again once the copy is gone.

@@ -170,6 +170,28 @@ async fn a_refused_recovery_waits_until_its_old_cluster_has_given_up_its_data() 
 }
 
 #[tokio::test]
+async fn a_second_restore_does_not_win_while_the_first_restarts() {
+    let ([mut first, mut second, _], peers) = three();
+    let own = first.peer.clone();
+    serve(&mut first, &own, &[]);
+    let backup = back_up_greeting(&first).await;
+    first.lose_disk();
+
+    restore(&first, &backup, &peers);
+    restore(&second, &backup, &peers);
+    serve(&mut first, &peers, &[]);
+    first.wait_until_ready().await;
+    assert_refused(&mut second, &peers, "another one is still running").await;
+
+    first.stop().await;
+    serve(&mut second, &peers, &[]);
+    second.wait_for_log(&["an earlier start found running"]).await;
+    serve(&mut first, &peers, &[]);
+    assert_has_greeting(&first, &[]);
+    assert!(!second.is_ready().await);
+}
+
+#[tokio::test]
 async fn a_stranger_on_the_list_earns_only_a_warning() {
     let ([mut own, mut stranger, _], peers) = three();
     run_alone(&mut own).await;

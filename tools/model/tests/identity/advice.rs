@@ -16,7 +16,7 @@ const SWEEPS_MAX: usize = 12;
 const ADVICE_MAX: usize = 6;
 
 impl World {
-    fn replicas(&self) -> Vec<Host> {
+    pub fn replicas(&self) -> Vec<Host> {
         self.hosts().filter(|host| !self.machines[*host].list.is_empty()).collect()
     }
 

@@ -186,6 +186,7 @@ mod small {
         with_growth_onto_a_recovered_drill: recovered_drill();
         with_a_restore_beside_its_cluster: refused_restore();
         with_a_restore_beside_a_cluster_that_moves: refused_restore_and_a_spare();
+        with_a_restore_on_every_replica: restore_on_all();
         with_a_rolled_back_founder: rolled_back_founder();
         with_a_rolled_back_founder_and_a_spare: rolled_back_founder_with_spare();
         with_a_fork_of_removed_members: fork_of_removed_members();
@@ -231,6 +232,7 @@ mod without {
         the_list_of_a_successor: drill(), Rules(&[Rule::SuccessorIsForAList]), MAJORITY_SERVES;
         telling_a_drill_from_a_successor: drill_of_two(), Rules(&[Rule::SuccessorIsForAList]), MAJORITY_SERVES;
         remembering_a_refused_restore: refused_restore(), Rules(&[Rule::RefusalLasts]), REFUSAL_LASTS;
+        remembering_a_second_restore: restore_on_all(), Rules(&[Rule::RefusalLasts]), REFUSAL_LASTS;
         remembering_a_refused_copy: copy_of_a_sole_replica(), Rules(&[Rule::RefusalLasts]), REFUSAL_LASTS;
         remembering_a_refused_fork: rolled_back_founder(), Rules(&[Rule::RefusalLasts]), REFUSAL_LASTS;
         comparing_logs: rolled_back_founder(), Rules(&[Rule::LogsAreCompared]), DATA_KEPT;

@@ -35,6 +35,8 @@ pub enum Mistake {
     RunAlone(Host),
     Recover(Host),
     Restore(Host),
+    /// A backup is restored on every replica, as one does with etcd.
+    RestoreAll,
     EditList(Host, BTreeSet<Host>),
     /// `quorate member remove`, while the supervisor goes on.
     Remove(Host),
@@ -74,6 +76,9 @@ impl World {
             mistakes.extend(spare.iter().map(|host| Mistake::EditList(*host, self.hosts().collect())));
             let drills = (1..=spare.len()).map(|size| spare[..size].iter().copied().collect());
             mistakes.extend(drills.map(Mistake::Drill));
+        }
+        if self.clusters > 0 && used.len() > 1 && !self.has_staging() {
+            mistakes.push(Mistake::RestoreAll);
         }
         if self.cut.is_none() {
             // Each partition appears once, as the side without the last machine.
@@ -161,6 +166,11 @@ impl World {
             }
             Mistake::Recover(host) => self.recover(host),
             Mistake::Restore(host) => self.restore(host),
+            Mistake::RestoreAll => {
+                for host in self.replicas() {
+                    self.restore(host);
+                }
+            }
             Mistake::EditList(host, list) => self.edit_list(host, list),
             Mistake::Remove(host) => {
                 let (leader, id) = (self.leader_of(host).expect("a leader"), self.store_mut(host).id);

@@ -83,9 +83,7 @@ impl World {
             Step::Bootstrap(None) if disk.left.is_some() || !self.answering(host).is_empty() => {
                 Some(FOUNDED_BY_INTENT)
             }
-            Step::Bootstrap(Some(_)) if was_refused && self.has_healthy_predecessor(host) => {
-                Some(REFUSAL_LASTS)
-            }
+            Step::Bootstrap(Some(_)) if was_refused && self.has_data_on_list(host) => Some(REFUSAL_LASTS),
             Step::Join(_) if !self.listed(host).iter().any(lists_host) => Some(JOINED_BY_INTENT),
             Step::Serve(_) if was_refused => Some(REFUSAL_LASTS),
             Step::Serve(_) if past.successor_at.is_some() => Some(RECOVERY_LASTS),
@@ -97,7 +95,6 @@ impl World {
     }
 
     fn extend_past(&mut self, host: Host, step: &Step) {
-        let meets_predecessor = self.answering(host).iter().all(|(at, _)| self.descends_from(host, *at));
         let Some(own) = &mut self.machines[host].disk.store else { return };
         let has_moved = own.members.get(&own.id) != Some(&host);
         let past = &mut own.past;
@@ -106,7 +103,7 @@ impl World {
             Step::Bootstrap(_) => past.refused_on = None,
             Step::Serve(_) => past.has_given_way = false,
             Step::StandAside(_) => past.has_given_way = true,
-            Step::Stop(IdentityRefusal::StillAnswers(_)) if meets_predecessor => past.refused_on = Some(host),
+            Step::Stop(IdentityRefusal::StillAnswers(_)) => past.refused_on = Some(host),
             Step::Stop(IdentityRefusal::Copy { .. }) if has_moved => past.refused_on = Some(host),
             Step::Stop(IdentityRefusal::LostWrites(_)) if own.members.len() == 1 => {
                 past.refused_on = Some(host);
@@ -130,10 +127,9 @@ impl World {
         is_incumbent && is_uncontested && !self.has_rolled_back
     }
 
-    fn has_healthy_predecessor(&self, host: Host) -> bool {
-        self.listed(host)
-            .into_iter()
-            .any(|at| self.descends_from(host, at) && self.healthy_quorum(at).is_some())
+    /// Whether another machine on the list of `host` has the data of a cluster, even if it is down.
+    fn has_data_on_list(&self, host: Host) -> bool {
+        self.listed(host).into_iter().any(|at| at != host && self.store(at).is_some())
     }
 
     /// Updates [`Past::successor_at`](crate::world::Past::successor_at) with the machines that answer now.

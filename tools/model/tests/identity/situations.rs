@@ -95,6 +95,11 @@ pub fn refused_restore() -> Search {
     Search::running(3, 3, 2).after([Mistake::Restore(0)]).only(is_cut_or_crash)
 }
 
+/// A backup is restored on all three replicas.
+pub fn restore_on_all() -> Search {
+    Search::running(3, 3, 2).after([Mistake::RestoreAll]).only(is_cut_or_crash)
+}
+
 /// A restore is refused because of a sole replica, which another listed machine may then replace.
 pub fn refused_restore_and_a_spare() -> Search {
     let restored = [Mistake::Restore(1), Mistake::EditList(1, (0..3).collect())];

@@ -98,7 +98,7 @@ pub struct Past {
     pub successor_at: Option<Host>,
     /// Whether the member has rightly given way to another cluster or history, and has not served since.
     pub has_given_way: bool,
-    /// The machine on which this data was refused, because the cluster or the member that it came from was running.
+    /// The machine on which this data was refused, because a cluster or the member that it came from was running.
     pub refused_on: Option<Host>,
 }
 
