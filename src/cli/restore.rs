@@ -26,6 +26,7 @@ pub(super) async fn run(
     super::variable_warnings(true).into_iter().for_each(note);
     let config = args.config.load().map_err(Failure::usage)?;
     let has_others = config.members.len() > 1;
+    let has_replicas = config.peers.len() > 1;
     let data_dir = config.data_dir.clone();
     let point = match (args.revision, args.time) {
         (Some(revision), _) => RestorePoint::Revision(revision),
@@ -46,6 +47,12 @@ pub(super) async fn run(
     super::owner::note_if_roots(&data_dir);
     if has_others {
         note("now start all members with `quorate serve`; the other members need empty data directories");
+    }
+    if has_replicas {
+        note(
+            "unlike with etcd, restore on one replica only: run `quorate set-aside` on the others, and then start all \
+             with `quorate serve`",
+        );
     }
     Ok(ExitCode::SUCCESS)
 }

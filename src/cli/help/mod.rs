@@ -110,7 +110,8 @@ Examples:
   quorate backup inspect monday.backup -o json";
 
 pub(super) const RESTORE: &str = "\
-Takes the options and variables of `quorate serve`. Restore on the member with the lowest id, and start \
+Takes the options and variables of `quorate serve`. Unlike with etcd, restore on one member only: any \
+replica with --peers, or else the member with the lowest id. Start \
 the others with empty data directories: they replicate the restored data. The cluster gets a new id. Its \
 revisions begin far above the old ones, which are compacted. Leases are reset to their full time \
 to live. The data directory must be empty. Exit code 2 if it is not, or if the backup is damaged.

@@ -177,7 +177,7 @@ async fn a_second_restore_does_not_win_while_the_first_restarts() {
     let backup = back_up_greeting(&first).await;
     first.lose_disk();
 
-    restore(&first, &backup, &peers);
+    assert!(restore(&first, &backup, &peers).stderr.contains("restore on one replica only"));
     restore(&second, &backup, &peers);
     serve(&mut first, &peers, &[]);
     first.wait_until_ready().await;
