@@ -46,6 +46,20 @@ impl Record {
         Some(Conflict::reported_loss(*id, *revision))
     }
 
+    /// Returns the id and the address of another member that leads, although this member's data makes it the only voter.
+    ///
+    /// That data is then old, and this member must not campaign: it would win alone, and take writes that its cluster never
+    /// gets. A leader with another history is weighed as a fork instead.
+    pub fn leader_of_sole_voter(&self) -> Option<(NodeId, &String)> {
+        let data = self.data().filter(|data| data.is_sole_voter(self.settings.id) && !data.has_been_ready)?;
+
+        let leads = |(address, answer): &(&String, &Answer)| {
+            let is_leader = self.leader_at(data, address, answer).is_some();
+            is_leader && !data.has_removed(answer.member_id) && !self.has_other_history(address)
+        };
+        self.answers_of_others().find(leads).map(|(address, answer)| (answer.member_id, address))
+    }
+
     /// Whether the leader at `address` is known to lack entries that this member has committed.
     pub fn has_other_history(&self, address: &str) -> bool {
         let lacks_commits = |answer: &Answer| answer.leader.as_ref().is_some_and(|it| it.lacks_commits);
@@ -56,19 +70,23 @@ impl Record {
     fn forks<'a>(&'a self, data: &'a Data) -> impl Iterator<Item = Fork<'a>> {
         let own = &self.settings.own;
         self.answers_of_others().filter_map(move |(address, answer)| {
-            let leader = answer.leader.as_ref().filter(|_| answer.cluster_id == data.cluster_id)?;
+            let leader = self.leader_at(data, address, answer)?;
             let has_called = self.contradictions.get(address) == Some(&(answer.member_id, leader.term));
             let is_forked = has_called || leader.lacks_commits;
-
-            // A name can lead to a process that has nothing to do with it. Copies of this member have their own rules.
-            let belongs_there = answer.voters.contains(address) && answer.member_id != self.settings.id;
             let claims = has_called || answer.claims(own) || self.is_removed || answer.reports_removal;
 
-            if !(is_forked && belongs_there && claims) {
+            if !(is_forked && claims) {
                 return None;
             }
             Some(Fork { address, answer, leader, has_this_member: answer.voters.contains(own) })
         })
+    }
+
+    /// Returns what an answer says about its leadership, if it comes from another member of this cluster.
+    fn leader_at<'a>(&self, data: &Data, address: &String, answer: &'a Answer) -> Option<&'a Leader> {
+        // A name can lead to a process that has nothing to do with it. Copies of this member have their own rules.
+        let belongs_there = answer.voters.contains(address) && answer.member_id != self.settings.id;
+        answer.leader.as_ref().filter(|_| answer.cluster_id == data.cluster_id && belongs_there)
     }
 
     fn is_outvoted_by(&self, data: &Data, fork: &Fork<'_>) -> bool {

@@ -1,6 +1,6 @@
 //! One wrong process beside a healthy cluster. The cluster goes on, and the wrong process stays refused.
 
-use std::{array, fs};
+use std::{array, fs, path::PathBuf};
 
 use rustix::process::Signal;
 
@@ -91,6 +91,41 @@ async fn a_snapshot_that_has_reused_a_term_takes_no_entries_of_the_real_cluster(
     fork.exit_code().await;
     assert_refused(fork, &own, "has gone on without some of its writes").await;
     assert_has_greeting(&others[0], &[]);
+}
+
+/// Starts a sole replica, and grows it to three. Then it loses its disk, and joins again under another id.
+/// Returns a snapshot of the sole replica, whose machine is down.
+async fn outgrown_snapshot(machines: &mut [Machine; 3], peers: &str) -> PathBuf {
+    run_alone(&mut machines[0]).await;
+    let snapshot = machines[0].unmount();
+    machines[0].mount(&snapshot);
+
+    // The leader must keep its office on a loaded machine.
+    let patient = ["--election-timeout-min", "1500ms", "--election-timeout-max", "2s"];
+    machines.iter_mut().for_each(|machine| serve(machine, peers, &patient));
+    voters(machines, &[]).await;
+
+    machines[0].lose_disk();
+    serve(&mut machines[0], peers, &patient);
+    voters(machines, &[]).await;
+    machines[0].stop().await;
+    machines[1].cli(&["put", "greeting", "hello"]).expect(0);
+    snapshot
+}
+
+#[tokio::test]
+async fn the_old_snapshot_of_a_sole_replica_takes_no_write_beside_a_leader() {
+    // The leader calls this address as another member, so only its answer can hold the snapshot back.
+    let (mut machines, peers) = three();
+    let snapshot = outgrown_snapshot(&mut machines, &peers).await;
+    let old = &mut machines[0];
+
+    old.mount(&snapshot);
+    serve(old, &peers, &[]);
+    old.wait_for_log(&["data makes it the only voter"]).await;
+    let put = cli::run(&["--endpoints", &old.client, "--timeout", "1s", "put", "k", "v"]);
+    assert_ne!(put.code, Some(0));
+    assert!(!old.log().contains("that the rest of its cluster has lost"));
 }
 
 #[tokio::test]
@@ -280,7 +315,7 @@ async fn a_name_that_leads_to_staging_stops_no_member_of_production() {
 async fn a_survivor_serves_again_once_the_others_have_their_volumes_back() {
     let (mut machines, peers) = cluster(&[]).await;
     machines.iter_mut().for_each(Machine::kill);
-    let start_on = |machines: &mut [Machine], volumes: &[std::path::PathBuf]| {
+    let start_on = |machines: &mut [Machine], volumes: &[PathBuf]| {
         machines.iter_mut().for_each(Machine::kill);
         for (machine, volume) in machines.iter_mut().zip(volumes) {
             machine.mount(volume);

@@ -83,7 +83,10 @@ impl World {
                         | Step::Wait(Wait::HasLeft(_) | Wait::OldCluster(_))
                 )
         });
-        if let Some((host, _)) = refused {
+        // A sole voter that holds back, and that no leader has called, gives the same advice.
+        let holds_back =
+            |host: &&Host| self.machines[**host].process.as_ref().is_some_and(|it| it.holds_back);
+        if let Some(host) = refused.map(|(host, _)| host).or(steps.keys().find(holds_back)) {
             self.mount(*host, Disk::default());
             return true;
         }

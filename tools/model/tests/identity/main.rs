@@ -237,6 +237,7 @@ mod without {
         remembering_a_refused_fork: rolled_back_founder(), Rules(&[Rule::RefusalLasts]), REFUSAL_LASTS;
         comparing_logs: rolled_back_founder(), Rules(&[Rule::LogsAreCompared]), DATA_KEPT;
         weighing_forks: rolled_back_founder(), Rules(&[Rule::ForksAreWeighed]), MAJORITY_SERVES;
+        holding_a_sole_voter_back: rolled_back_founder(), Rules(&[Rule::SoleVoterWaits]), NO_NEEDLESS_FORK;
         checking_the_address: misdirected_name(), Rules(&[Rule::AddressIsChecked]), MAJORITY_SERVES;
         keeping_what_is_set_aside: removed_survivor(), Rules(&[Rule::AsideIsKept]), DATA_KEPT;
         asking_the_own_name: shared_name(), Rules(&[Rule::OwnNameIsAsked]), ONE_SERVES;

@@ -6,7 +6,7 @@ use std::mem;
 use quorate_identity::{IdentityRefusal, MoveStep, Step};
 
 use crate::{
-    properties::DATA_KEPT,
+    properties::{DATA_KEPT, NO_NEEDLESS_FORK},
     rules::{Rule, Rules},
     world::{Disk, Host, Past, Process, Store, World},
 };
@@ -44,6 +44,7 @@ impl World {
             step => step,
         };
         self.judge_step(host, &step);
+        let must_hold_back = self.must_hold_back(host);
         let stands_aside = matches!(step, Step::StandAside(_));
         record.observe_step(&step);
         if let Some(store) = &mut self.machines[host].disk.store {
@@ -54,6 +55,10 @@ impl World {
             let process = self.process_mut(host);
             (process.has_decided, process.stands_aside) = (true, stands_aside);
             process.is_serving = record.is_serving();
+            process.holds_back = rules.has(Rule::SoleVoterWaits) && record.leader_of_sole_voter().is_some();
+        }
+        if must_hold_back && matches!(step, Step::Serve(_)) && self.quorum(host).is_some() {
+            self.breaks(NO_NEEDLESS_FORK);
         }
         match &step {
             Step::Bootstrap(_) => self.bootstrap(host),

@@ -34,6 +34,10 @@ impl World {
     /// that it finds at the candidate's address.
     pub fn quorum(&self, host: Host) -> Option<BTreeSet<Host>> {
         let own = self.active(host).filter(|own| own.members.contains_key(&own.id))?;
+        if self.machines[host].process.as_ref()?.holds_back {
+            return None;
+        }
+
         let votes = |at: &Host| {
             let is_behind = self.store(*at).is_some_and(|voter| voter.writes & !own.writes == 0);
             is_behind && self.dials(*at, own.id).is_none_or(|found| found == host)

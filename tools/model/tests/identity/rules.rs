@@ -32,6 +32,8 @@ pub enum Rule {
     LogsAreCompared,
     /// A leader with another history stops a member only if enough voters follow it.
     ForksAreWeighed,
+    /// A sole voter does not campaign while another member of its cluster leads.
+    SoleVoterWaits,
     /// A process says nothing about the cluster's members if it was called by the name of another.
     AddressIsChecked,
     /// Data that was set aside is neither deleted nor overwritten.

@@ -108,6 +108,8 @@ pub struct Process {
     pub has_been_ready: bool,
     pub stands_aside: bool,
     pub is_serving: bool,
+    /// Whether it leaves the leadership to another member, although its data makes it the only voter.
+    pub holds_back: bool,
     pub has_moved: bool,
     /// The moves that it has followed, and that its log does not have yet.
     pub followed: BTreeMap<u64, Host>,

@@ -314,6 +314,10 @@ fn found_at(address: String) -> Found {
 }
 
 fn describe_serving(record: &Record) -> String {
+    if let Some((id, _)) = record.leader_of_sole_voter() {
+        return format!("leave the leadership to member {id}");
+    }
+
     let strangers = record.strangers();
     if strangers.is_empty() {
         return "serve".to_owned();
