@@ -26,6 +26,19 @@ impl Record {
         has_lost.then(|| IdentityRefusal::LostWrites(Conflict::own_loss(data.revision)))
     }
 
+    /// Returns the ids and the addresses of the voters that have gone on without this member's writes. This member's own
+    /// data may be too old to name any of them.
+    pub fn voters_of_winning_forks(&self) -> BTreeSet<(NodeId, String)> {
+        let Some(data) = self.data() else { return BTreeSet::new() };
+
+        let mut voters = BTreeSet::new();
+        for fork in self.forks(data).filter(|fork| self.is_outvoted_by(data, fork)) {
+            voters.insert((fork.answer.member_id, fork.address.clone()));
+            voters.extend(fork.leader.followers.iter().cloned());
+        }
+        voters
+    }
+
     /// Returns a refusal if this member was removed. A fork assigns ids that this history has too, and may remove them. So
     /// no report counts while there is one.
     pub(super) fn removal(&self, data: &Data) -> Option<IdentityRefusal> {

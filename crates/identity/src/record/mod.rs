@@ -95,7 +95,22 @@ impl Record {
         };
         self.answers.retain(|address, _| is_asked(address));
         self.memory.rivals.retain(|rival| is_asked(&rival.address));
-        self.memory.survivors.retain(|(id, _)| data.members.contains_key(id));
+
+        // The data of a former member is gone from the cluster's addresses once members serve at all of them.
+        let are_all_served = !self.memory.survivors.is_empty() && self.are_all_addresses_served(data);
+        self.memory.survivors.retain(|(id, _)| data.members.contains_key(id) || !are_all_served);
+    }
+
+    /// Whether a current member serves at each other address of the list and of the voters.
+    fn are_all_addresses_served(&self, data: &Data) -> bool {
+        let serves = |answer: &Answer| {
+            let is_member =
+                answer.cluster_id == data.cluster_id && data.members.contains_key(&answer.member_id);
+            is_member && answer.is_serving
+        };
+
+        let addresses = self.settings.peers.iter().chain(self.voter_addresses());
+        addresses.filter(|at| **at != self.settings.own).all(|at| self.answers_at(at).any(serves))
     }
 
     /// Notes the outcome of asking `address`, for each host behind it.
@@ -198,10 +213,12 @@ impl Record {
 
     /// Notes that the member `id` has stopped, because it has writes up to `revision` that this cluster has lost.
     pub fn observe_survivor(&mut self, id: NodeId, revision: Revision) {
-        if self.data().is_some_and(|data| data.members.contains_key(&id)) {
-            self.memory.survivors.retain(|(known, _)| *known != id);
-            self.memory.survivors.push((id, revision));
-        }
+        let Directory::Member(data) = &self.directory else { return };
+
+        // An old snapshot can have an id that is no member's any more. One such report is enough for the alert.
+        let is_member = |id: &NodeId| data.members.contains_key(id);
+        self.memory.survivors.retain(|(known, _)| *known != id && (is_member(known) || is_member(&id)));
+        self.memory.survivors.push((id, revision));
     }
 
     /// Notes that the member has been ready since its start.

@@ -129,6 +129,26 @@ async fn the_old_snapshot_of_a_sole_replica_takes_no_write_beside_a_leader() {
 }
 
 #[tokio::test]
+async fn the_writes_of_an_old_snapshot_raise_the_alert_until_its_replica_has_joined_again() {
+    let (mut machines, peers) = three();
+    let snapshot = outgrown_snapshot(&mut machines, &peers).await;
+    let [old, others @ ..] = &mut machines;
+
+    // With a list of one, the snapshot asks nobody.
+    old.mount(&snapshot);
+    run_alone(old).await;
+    serve(old, &peers, &[]);
+    assert_eq!(old.exit_code().await, Some(3));
+    for other in others.iter() {
+        assert_eq!(conflict(other, true).await["cause"], "lost_writes");
+    }
+
+    old.unmount();
+    serve(old, &peers, &[]);
+    wait_until_healthy(&others[0]).await;
+}
+
+#[tokio::test]
 async fn a_drill_does_not_displace_the_cluster_that_grows_onto_its_machine() {
     let (mut machines, peers) = cluster(&[]).await;
     let mut spare = Machine::new();

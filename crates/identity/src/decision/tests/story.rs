@@ -9,21 +9,26 @@
 //! | `call` | Another cluster calls this process as one of its members |
 //! | `append` | The leader at this address sends entries that contradict committed ones |
 //! | `found` | The other members find another process as this member, each at one of these addresses |
+//! | `report` | The member with the usual id of this address says that it has writes which the cluster has lost |
 //! | `removed` | The member applies its own removal |
 //! | `move` | The member at this address announces another. The block shows the verdict about that move |
 //!
 //! Unless a command says otherwise, a process has the list `peers="a,b,c"`, its data is of `cluster=7`, and its voters are
 //! those on its list. An answer has the list of the process that asks.
 
-use std::{collections::BTreeMap, error::Error, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    error::Error,
+    path::Path,
+};
 
 use goldenscript::{Block, Command, Context, Runner};
 use quorate_types::{ClusterId, Revision};
 
 use super::arguments::{Arguments, usual_id, with_ids};
 use crate::{
-    Answer, Call, Data, Directory, Found, Leader, Memory, Move, MoveStep, Origin, Record, Settings, Step,
-    Witness, listed,
+    Answer, Call, Data, Directory, Found, IdentityRefusal, Leader, Memory, Move, MoveStep, Origin, Record,
+    Settings, Step, Witness, listed,
 };
 
 const USUAL_CLUSTER: ClusterId = 7;
@@ -56,6 +61,7 @@ impl Runner for Story {
             "call" => self.call(&mut args),
             "append" => self.append(&args.address()),
             "found" => self.found(&mut args),
+            "report" => self.record().observe_survivor(usual_id(&args.address()), REVISION),
             "removed" => self.record().observe_removal(),
             "move" => self.judge_move(&mut args),
             name => return Err(format!("unknown command {name}").into()),
@@ -216,6 +222,7 @@ impl Story {
     /// Takes the next step as a member does, and describes it.
     fn take_step(&mut self) -> String {
         let record = self.record();
+        record.set_directory(record.directory.clone());
         let step = record.next_step();
         record.observe_step(&step);
         if let Directory::Member(data) = &mut record.directory {
@@ -231,7 +238,7 @@ impl Story {
             Step::Serve(None) => describe_serving(record),
             Step::Serve(Some(conflict)) => with_message("serve, and report", &conflict.to_string()),
             Step::StandAside(conflict) => with_message("stand aside", &conflict.to_string()),
-            Step::Stop(refusal) => with_message("exit", &refusal.explain(&record.settings, Path::new("DIR"))),
+            Step::Stop(refusal) => describe_exit(record, &refusal),
         }
     }
 
@@ -323,6 +330,13 @@ fn describe_serving(record: &Record) -> String {
         return "serve".to_owned();
     }
     format!("serve, and warn about {}", listed(strangers.iter().map(|(address, _)| address)))
+}
+
+fn describe_exit(record: &Record, refusal: &IdentityRefusal) -> String {
+    let told: BTreeSet<_> =
+        record.voters_of_winning_forks().into_iter().map(|(_, address)| address).collect();
+    let step = if told.is_empty() { "exit".to_owned() } else { format!("tell {}, and exit", listed(told)) };
+    with_message(&step, &refusal.explain(&record.settings, Path::new("DIR")))
 }
 
 /// Adds the sentence of a message that gives the reason for a step. Between clusters, that is the verdict.

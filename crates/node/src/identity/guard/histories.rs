@@ -103,10 +103,15 @@ impl IdentityGuard {
     pub(super) async fn report_lost_writes(&self) {
         let request =
             IdentifyRequest { lost_revision: Some(self.state.view().revision), ..IdentifyRequest::default() };
-        let others = self.other_members();
-        let reports = others.iter().map(|(id, address)| {
+
+        // A sole voter has no other members, and an old membership has too few. The ids may differ too, so each address
+        // gets a connection of its own.
+        let mut recipients = self.own_identity.record.lock().voters_of_winning_forks();
+        recipients.extend(self.other_members());
+
+        let reports = recipients.iter().map(|(id, address)| async move {
             let report = async move |mut client: PeerClient| client.identify(request).await;
-            self.calls.call(Via::Member(*id), address, report)
+            self.calls_anywhere().call(Via::Member(*id), address, report).await
         });
         let _ = timeout(self.leadership.timeouts().first_answers(), join_all(reports)).await;
     }

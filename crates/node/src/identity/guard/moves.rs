@@ -73,7 +73,7 @@ impl IdentityGuard {
 
     /// Returns calls that name this cluster, but go to the given address. The member's own connections would lead to the
     /// address in the membership.
-    fn calls_anywhere(&self) -> Calls {
+    pub(super) fn calls_anywhere(&self) -> Calls {
         let (config, env) = (&self.base.config, &self.base.env);
         let clients = PeerClients::new(config.id, self.base.cluster_id, env.net(), config.peer_dial.clone());
         Calls::new(config, env).with_members(clients.into())
