@@ -48,6 +48,12 @@ impl LogStore {
         Commitment { vote: state.vote, committed }
     }
 
+    /// Returns the commitment of the only voter. It has committed its whole log, although a crash may have made it forget that.
+    pub fn commitment_of_sole_voter(&self) -> Commitment {
+        let known = self.commitment();
+        Commitment { committed: self.last().or(known.committed), ..known }
+    }
+
     /// Describes this log for the members that follow `vote`. Returns `None` if this member has voted again since.
     pub fn describe_for(
         &self,

@@ -434,6 +434,10 @@ async fn append<L: LeaderHandler>(
     context.peers.pulse.beat();
     context.health.record_append(append.vote.leader_id.term, from, majority_delay_us);
     if let Some(acknowledged) = acknowledged.filter(|entry| context.log.has_forgotten(*entry, &append.vote)) {
+        // An old disk may also have taken writes of its own since, which an append beyond its log cannot show.
+        if let Some(address) = &address {
+            context.leader.compare_log(from, address).await.map_err(refuse)?;
+        }
         return Err(refuse(context.leader.has_forgotten(acknowledged)));
     }
     let (purpose, bytes) = Purpose::of_append(&append);

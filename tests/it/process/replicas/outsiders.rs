@@ -149,6 +149,34 @@ async fn the_writes_of_an_old_snapshot_raise_the_alert_until_its_replica_has_joi
 }
 
 #[tokio::test]
+async fn an_old_snapshot_reports_its_writes_to_a_leader_that_remembers_its_longer_log() {
+    let (mut machines, peers) = three();
+    run_alone(&mut machines[0]).await;
+    let snapshot = machines[0].unmount();
+    machines[0].mount(&snapshot);
+    machines.iter_mut().for_each(|machine| serve(machine, &peers, &[]));
+    let ids = voters(&machines, &[]).await;
+
+    let [old, others @ ..] = &mut machines;
+    others[0].cli(&["transfer-leader", &ids[1].to_string()]).expect(0);
+    old.cli(&["put", "greeting", "hello"]).expect(0);
+    assert_has_greeting(old, &[]);
+    old.kill();
+
+    // With a list of one, the snapshot asks nobody, like a member with `members`.
+    others.iter().for_each(|machine| machine.signal(Signal::STOP));
+    let own = old.peer.clone();
+    old.mount(&snapshot);
+    serve(old, &own, &[]);
+    old.wait_until_ready().await;
+    old.cli(&["put", "greeting", "forked"]).expect(0);
+    others.iter().for_each(|machine| machine.signal(Signal::CONT));
+
+    assert_eq!(old.exit_code().await, Some(3));
+    assert_eq!(conflict(&others[0], true).await["cause"], "lost_writes");
+}
+
+#[tokio::test]
 async fn a_drill_does_not_displace_the_cluster_that_grows_onto_its_machine() {
     let (mut machines, peers) = cluster(&[]).await;
     let mut spare = Machine::new();

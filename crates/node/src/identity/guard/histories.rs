@@ -20,7 +20,11 @@ impl IdentityGuard {
     /// Asks a target. The answer of a leader of this cluster says whether it lacks entries that this member has committed.
     pub(super) async fn ask_and_compare(&self, target: &Target) -> BTreeMap<String, Result<Answer, String>> {
         // The leader's description need not include what is committed during the call.
-        let before = self.log.commitment();
+        let before = if self.leadership.is_only_voter() {
+            self.log.commitment_of_sole_voter()
+        } else {
+            self.log.commitment()
+        };
         let replies = self.calls.comparing(before.index()).ask(target).await;
 
         // A fork can report a removal too, so a report counts only together with the answer that shows whose it is.
