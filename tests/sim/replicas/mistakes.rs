@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use quorate::{Config, Node};
+use quorate::{CallOptions, Config, MemberChange, Node, NodeId};
 use rand::{RngExt, seq::IteratorRandom};
 use tokio::time::sleep;
 use turmoil::Sim;
@@ -106,6 +106,35 @@ impl Fleet {
         }
         replica.complaint = Some(why);
     }
+
+    /// Does what the runbook's "Member down" says if a swap has left a member whose address another has taken.
+    pub(super) async fn remove_displaced_member(&self, node: &Node) {
+        let Some(id) = self.displaced_member(node) else { return };
+
+        let removed = node.change_members(MemberChange::Remove(id), false, CallOptions::default()).await;
+        self.trace.event("operator", format!("removes the displaced member {id}: {}", removed.is_ok()));
+    }
+
+    /// Returns a member that shares its address with another, and is missing although all replicas are ready.
+    fn displaced_member(&self, node: &Node) -> Option<NodeId> {
+        let facts = self.facts();
+        if !facts.has_swapped || !node.is_leader() {
+            return None;
+        }
+
+        let cluster = node.header("").cluster_id;
+        let mut running = Vec::new();
+        for host in &facts.wanted {
+            let ready =
+                facts.replicas[*host].ready_node().filter(|it| it.header("").cluster_id == cluster)?;
+            running.push(ready.id());
+        }
+
+        let members = node.members();
+        let (present, missing): (Vec<_>, Vec<_>) = members.iter().partition(|it| running.contains(&it.id));
+        let displaced = missing.iter().find(|it| present.iter().any(|other| other.peer_addr == it.peer_addr));
+        displaced.map(|it| it.id)
+    }
 }
 
 impl Operator {
@@ -189,6 +218,7 @@ impl Operator {
             return;
         }
         [a, b].into_iter().for_each(|host| self.stop(sim, host));
+        self.fleet.facts().has_swapped = true;
         let (of_a, of_b) = (self.copy(a), self.copy(b));
         for (host, volume) in [(a, of_b), (b, of_a)] {
             self.mount(sim, host, volume, "mounts another replica's volume on");

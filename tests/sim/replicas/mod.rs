@@ -63,6 +63,8 @@ struct Facts {
     /// When the last fault ended, and all replicas got the same list.
     healed: Option<Duration>,
     is_majority_lost: bool,
+    /// Whether the operator has ever swapped two volumes.
+    has_swapped: bool,
     coverage: BTreeMap<String, u64>,
 }
 

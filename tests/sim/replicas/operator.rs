@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use quorate::Node;
+use quorate::{Node, NodeId};
 use rand::{
     RngExt, SeedableRng,
     rngs::SmallRng,
@@ -147,16 +147,19 @@ impl Operator {
         }
     }
 
-    /// Returns the hosts of the voters, if a leader has just proved that it knows them and they are not about to be fewer.
-    pub(super) fn voters(&self, now: Duration) -> Option<Vec<usize>> {
+    /// Returns the id and the host of each voter, if a leader has just proved that it knows them and they are not about to
+    /// be fewer.
+    fn voters(&self, now: Duration) -> Option<Vec<(NodeId, usize)>> {
         let facts = self.fleet.facts();
         let writers = facts.replicas.iter().filter(|replica| now < replica.last_write + ms(450));
         let is_kept = |node: &Node| Some(node.header("").cluster_id) == facts.cluster;
         let leader =
             writers.filter_map(|replica| replica.node()).find(|node| node.is_leader() && is_kept(node))?;
         let voters = leader.members().into_iter().filter(|member| member.voter);
-        let hosts =
-            voters.filter_map(|member| (0..HOSTS).find(|host| super::address(*host) == member.peer_addr));
+        let hosts = voters.filter_map(|member| {
+            let host = (0..HOSTS).find(|host| super::address(*host) == member.peer_addr)?;
+            Some((member.id, host))
+        });
         // Until the followers have the end of a joint consensus too, they need a majority of the former voters.
         (facts.changing_voters().is_empty() && now > self.last_leaving + REMOVAL_LINGERS)
             .then(|| hosts.collect())
@@ -173,7 +176,16 @@ impl Operator {
         }
         let lost =
             (0..HOSTS).filter(|other| *other == host || self.fleet.facts().replicas[*other].is_lost).count();
-        self.voters(now).is_some_and(|voters| lost * 2 < voters.len())
+        let Some(voters) = self.voters(now) else { return false };
+        let displaced = voters.iter().filter(|(id, at)| self.is_displaced(*id, *at)).count();
+        (lost + displaced) * 2 < voters.len()
+    }
+
+    /// Whether a swap has given the machine of the member `id` to another member, which has been ready there.
+    fn is_displaced(&self, id: NodeId, host: usize) -> bool {
+        let facts = self.fleet.facts();
+        let has_other_member = || self.member_on_disk(host).is_some_and(|(_, other)| other != id);
+        facts.has_swapped && !facts.replicas[host].is_lost && has_other_member()
     }
 
     /// Returns the cluster and the id in a replica's data directory, if it has run Raft.
@@ -270,7 +282,7 @@ impl Operator {
         let has_data = |host: &usize| {
             self.member_on_disk(*host).is_some() && !self.fleet.facts().replicas[*host].is_lost
         };
-        let survivor = voters.into_iter().flatten().rfind(has_data);
+        let survivor = voters.into_iter().flatten().map(|(_, host)| host).rfind(has_data);
         self.fleet.facts().is_majority_lost = survivor.is_some();
         for host in wanted {
             match survivor {

@@ -180,6 +180,7 @@ async fn write(fleet: &Fleet, host: usize, node: &Node) {
             *last = now();
             facts.replicas[host].last_write = now();
         }
+        fleet.remove_displaced_member(node).await;
         if tokio::time::timeout(ms(400), leave.notified()).await.is_ok() {
             let left = node.leave().await;
             fleet.trace.event(&name(host), format!("leaves: {left:?}"));

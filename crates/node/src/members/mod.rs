@@ -9,7 +9,6 @@
 //! they survive a leader change.
 
 mod addresses;
-mod displaced;
 mod moves;
 mod plan;
 mod replicas;

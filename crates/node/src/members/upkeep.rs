@@ -97,12 +97,6 @@ impl MembershipChanges {
                 Err(error) => refused = Err(error),
             }
         }
-
-        if let Some(id) = self.displaced_member(membership).await {
-            let _changing = self.members.begin_change().ok_or_else(in_progress)?;
-            self.make_change(&MemberChange::Remove(id), false, &call).await?;
-            info!(id, "removed a member whose address another has taken, and whose data no replica has");
-        }
         refused
     }
 }

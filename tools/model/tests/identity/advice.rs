@@ -59,6 +59,14 @@ impl World {
 
     /// Follows the most specific advice among the messages. Returns false if there is none.
     fn follow_advice(&mut self, steps: &BTreeMap<Host, Step>, chosen: Host) -> bool {
+        // A sole voter that holds back, and that no leader has called, asks to have its data set aside.
+        let holds_back =
+            |host: &&Host| self.machines[**host].process.as_ref().is_some_and(|it| it.holds_back);
+        if let Some(host) = steps.keys().find(holds_back) {
+            self.mount(*host, Disk::default());
+            return true;
+        }
+
         let everybody: BTreeSet<_> = steps.keys().copied().collect();
         let has_other_list =
             |host: &Host| self.machines[*host].list != everybody || self.machines[*host].shares_name;
@@ -83,10 +91,7 @@ impl World {
                         | Step::Wait(Wait::HasLeft(_) | Wait::OldCluster(_))
                 )
         });
-        // A sole voter that holds back, and that no leader has called, gives the same advice.
-        let holds_back =
-            |host: &&Host| self.machines[**host].process.as_ref().is_some_and(|it| it.holds_back);
-        if let Some(host) = refused.map(|(host, _)| host).or(steps.keys().find(holds_back)) {
+        if let Some((host, _)) = refused {
             self.mount(*host, Disk::default());
             return true;
         }
