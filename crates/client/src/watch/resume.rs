@@ -22,8 +22,9 @@ use crate::{
 };
 
 /// The progress interval used when the caller does not set one. It keeps the cursor ahead of compaction even
-/// if the watched keys rarely change.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
+/// if the watched keys rarely change. It is half of the shortest history that a member keeps by default, so that the
+/// watch can still move to another member.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A watch that resumes on another member if the current one fails.
 pub struct ResumingWatch {

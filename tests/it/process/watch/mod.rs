@@ -10,6 +10,7 @@
 //! build as `QUORATE_TEST_BIN`.
 
 mod command;
+mod quiet;
 mod readers;
 mod rebuilt;
 
