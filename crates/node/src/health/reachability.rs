@@ -7,7 +7,7 @@ use futures::future::join_all;
 use quorate_raft::{
     peers::{Observation, Probe, VoterSets, is_quorum},
     timeouts::PROBE_INTERVAL,
-    wire::IdentifyRequest,
+    wire::{IdentifyReply, IdentifyRequest},
 };
 use quorate_telemetry::{info, warn};
 use quorate_types::{Error, NodeId};
@@ -106,7 +106,7 @@ impl Monitor {
             round_trip,
             distance: round_trip.saturating_sub(starvation),
             index_bytes_max: reply.index_bytes_max,
-            has_disk_room: reply.has_disk_room,
+            has_disk_room: !reports_shortage(&reply),
             disk_left: reply.disk_left,
         })
     }
@@ -165,6 +165,11 @@ impl Monitor {
     }
 }
 
+/// Whether a member says that its disk has too little room. A member that is still starting leaves out both fields.
+fn reports_shortage(reply: &IdentifyReply) -> bool {
+    !reply.has_disk_room && reply.disk_left.is_some()
+}
+
 /// Whether a probe shows that a member has just been lost, or has just returned. Only that is logged.
 fn is_news(failed_before: u32, has_succeeded: bool) -> bool {
     let was_lost = failed_before >= FAILURES_UNTIL_LOST;
@@ -183,4 +188,11 @@ fn an_outage_is_reported_twice_and_a_single_failure_never() {
         if is_news(failed_before, probe == '+') { '!' } else { '.' }
     };
     assert_eq!("+-+-----++".chars().map(report).collect::<String>(), "....!...!.");
+}
+
+#[test]
+fn a_member_that_is_starting_reports_no_shortage() {
+    let starting = IdentifyReply::default();
+    assert!(!reports_shortage(&starting));
+    assert!(reports_shortage(&IdentifyReply { disk_left: Some(1 << 20), ..starting }));
 }

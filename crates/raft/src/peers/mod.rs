@@ -46,6 +46,7 @@ pub struct Probe {
     pub distance: Duration,
     /// The peer's limit on the memory for the index, or 0 if its release does not report it.
     pub index_bytes_max: u64,
+    /// False only if the peer has reported a shortage.
     pub has_disk_room: bool,
     /// The peer's free bytes beyond its reserve, or `None` if its release does not report them.
     pub disk_left: Option<u64>,
