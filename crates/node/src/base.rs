@@ -59,3 +59,10 @@ impl Base {
         sleep_until(self.next_tick(interval))
     }
 }
+
+/// Whether a wall-clock time can be true. A machine without a battery boots with a time from long before 2026, the year of
+/// the first release.
+pub fn is_clock_set(since_1970: Duration) -> bool {
+    const START_OF_2026: Duration = Duration::from_secs(1_767_225_600);
+    since_1970 >= START_OF_2026
+}

@@ -84,4 +84,9 @@ impl Clock for SimClock {
     fn suspended(&self) -> Duration {
         self.state().suspended
     }
+
+    fn since_1970(&self) -> Duration {
+        const START_OF_2027: Duration = Duration::from_secs(1_798_761_600);
+        START_OF_2027 + self.state().at(now())
+    }
 }

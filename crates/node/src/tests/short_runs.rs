@@ -13,6 +13,8 @@ const HOUR: Duration = Duration::from_hours(1);
 struct Clocks {
     since_boot: Duration,
     wall: Duration,
+    /// Whether the wall clock counts from 1970 at each boot.
+    is_wall_unset: bool,
 }
 
 impl Clock for Clocks {
@@ -25,7 +27,7 @@ impl Clock for Clocks {
     }
 
     fn since_1970(&self) -> Duration {
-        SystemClock.since_1970() + self.wall
+        if self.is_wall_unset { HOUR } else { SystemClock.since_1970() + self.wall }
     }
 }
 
@@ -172,4 +174,20 @@ async fn history_ages_across_the_restarts_of_a_server() {
     let is_compacted = || node.inner.state.view().compact_revision == recorded.revision;
     eventually("the history is compacted", || is_compacted().then_some(())).await;
     node.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_run_with_a_clock_that_was_never_set_makes_no_history_old() {
+    let mut store = Store::new(PeerAccess::Private);
+    let mut compacted = Vec::new();
+
+    for is_wall_unset in [false, true, false, false] {
+        store.clocks.is_wall_unset = is_wall_unset;
+        let node = store.open_after(0).await;
+        fill(&node, 3).await;
+        compacted.push(node.inner.state.view().compact_revision);
+        node.shutdown().await.unwrap();
+    }
+
+    assert_eq!(compacted, [compacted[0]; 4]);
 }

@@ -12,7 +12,7 @@ use quorate_types::{Error, FIRST_REVISION};
 use tokio::time::sleep;
 
 use super::Writes;
-use crate::base::IDLE_TICK;
+use crate::base::{IDLE_TICK, is_clock_set};
 
 /// The interval between records. A point-in-time restore can miss writes made up to one interval
 /// before the requested time.
@@ -38,6 +38,11 @@ impl Writes {
     /// Records the time if this member leads, the last record is an interval old, and clients have written since.
     pub async fn record_time_if_due(&self) {
         let now = self.base.env.clock().since_1970();
+        if !is_clock_set(now) {
+            // This time would replace all recorded ones, and make the whole history look old.
+            return;
+        }
+
         let last = self.state.times().last();
 
         // Ticks are not exact, and the wall clock may have gone back.

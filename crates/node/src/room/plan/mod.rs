@@ -12,6 +12,7 @@ use quorate_store::state::{IndexUse, RevisionTimes};
 use quorate_types::Revision;
 
 use super::ages::Records;
+use crate::base::is_clock_set;
 
 /// The time between two plans while the index is more than half full.
 pub const QUICK_INTERVAL: Duration = Duration::from_millis(100);
@@ -194,8 +195,13 @@ impl Planner {
 
     /// Learns the ages of the revisions from before this member's start. `unix_ms` is the wall-clock time at `now`.
     pub fn inherit_ages(&mut self, now: Moment, unix_ms: u64, times: &RevisionTimes) {
+        // An earlier release may have recorded the time of a clock that was not set.
+        let revision_at = |unix_ms| {
+            let recorded = times.at(unix_ms)?;
+            is_clock_set(Duration::from_millis(recorded.unix_ms)).then_some(recorded.revision)
+        };
         for records in self.aged.iter_mut().chain(&mut self.expendable) {
-            records.inherit(now, unix_ms, |unix_ms| Some(times.at(unix_ms)?.revision));
+            records.inherit(now, unix_ms, revision_at);
         }
     }
 
