@@ -135,9 +135,28 @@ impl PeerClients {
     /// Returns the client for the member `target`. `addr` is the fallback if no newer address is known.
     /// The error says why the address cannot be used.
     pub fn to(&self, target: NodeId, addr: &str) -> Result<PeerClient, String> {
+        self.client(target, addr, |dialled, meant_for| self.link(target, dialled, meant_for))
+    }
+
+    /// Like [`PeerClients::to`], but the client has a connection of its own, on which no other message delays its calls.
+    pub fn on_new_connection(&self, target: NodeId, addr: &str) -> Result<PeerClient, String> {
+        self.client(target, addr, |dialled, meant_for| {
+            let dialer = Dialer::new(self.net.clone(), &Address::tidy(dialled))?;
+            Ok(self.new_link(target, dialer, meant_for))
+        })
+    }
+
+    /// Builds a client. `link` gets the address to dial, and the address that the member advertises.
+    fn client(
+        &self,
+        target: NodeId,
+        addr: &str,
+        link: impl FnOnce(&str, &str) -> Result<Arc<Link>, String>,
+    ) -> Result<PeerClient, String> {
         let newest = self.members.peer_addr(target);
         let addr = newest.as_deref().unwrap_or(addr);
-        let link = self.link(target, self.dial_overrides.get(&target).map_or(addr, String::as_str), addr)?;
+        let link = link(self.dial_overrides.get(&target).map_or(addr, String::as_str), addr)?;
+
         let grpc = GrpcClient::new(link.channel.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -196,15 +215,19 @@ impl PeerClients {
             Some(known) => return Ok(known.link.clone()),
             None => Dialer::new(self.net.clone(), &Address::tidy(addr))?,
         };
-        let envelope = Envelope { cluster_id: self.cluster_id, from: self.me, to: target };
-        let meant_for = Address::tidy(meant_for).parse().ok();
-        let channel = PeerChannel::new(dialer.clone().channel(), self.traffic.with(target), meant_for);
-        let link = Link::new(channel, envelope, self.pacing);
+        let link = self.new_link(target, dialer.clone(), meant_for);
         links.insert(
             target,
             Dialled { addr: addr.to_owned(), link: link.clone(), at: Instant::now(), dialer },
         );
         Ok(link)
+    }
+
+    fn new_link(&self, target: NodeId, dialer: Arc<Dialer>, meant_for: &str) -> Arc<Link> {
+        let envelope = Envelope { cluster_id: self.cluster_id, from: self.me, to: target };
+        let meant_for = Address::tidy(meant_for).parse().ok();
+        let channel = PeerChannel::new(dialer.channel(), self.traffic.with(target), meant_for);
+        Link::new(channel, envelope, self.pacing)
     }
 }
 

@@ -261,6 +261,15 @@ impl Peers {
         }
     }
 
+    /// The distance to a majority while all links work. A voter that is unreachable counts with its last known distance.
+    pub fn usual_distance_to_quorum(&self) -> Duration {
+        let table = self.table.lock();
+        let distance_to = |id: &NodeId| {
+            if *id == self.me { Some(Duration::ZERO) } else { Some(table.row(*id).last_probe?.distance) }
+        };
+        longest_in_quorum(&table.voters, distance_to).unwrap_or_default()
+    }
+
     /// What a follower has recently reported about its health.
     pub fn health(&self, peer: NodeId) -> Option<HealthReport> {
         let row = self.row(peer);

@@ -1,6 +1,6 @@
 //! Decides whether a leader gives way, and to whom. A transfer cannot be undone, so the successor must do better.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use quorate_raft::{
     health::{SLOWER_BY, Sickness},
@@ -9,6 +9,7 @@ use quorate_raft::{
 };
 use quorate_types::NodeId;
 
+use super::links::BetterConnected;
 use crate::leader::transfer::Candidate;
 
 /// The minimum pause between two handovers by this member. Each further handover doubles the pause, up to
@@ -18,6 +19,12 @@ const PAUSE_MAX: Duration = Duration::from_mins(5);
 
 /// How long a leader that is still above its disk reserve waits, because purging the log may end the shortage.
 const TIGHT_FOR: Duration = Duration::from_secs(5);
+
+/// How long a link must be broken before leadership moves to a distant site, because it does not return by itself.
+const BROKEN_FOR_DISTANT: Duration = Duration::from_secs(30);
+
+/// A successor is at a distant site if it is this much farther away than twice the usual distance to a majority.
+const SITE_DISTANCE: Duration = Duration::from_millis(25);
 
 #[derive(Clone, Debug)]
 pub struct Situation {
@@ -30,13 +37,14 @@ pub struct Situation {
     /// This member's distance from a majority. From `distance_max` on, a leader cannot accept writes.
     pub distance: Duration,
     pub distance_max: Duration,
+    /// This member's distance from a majority while all links work.
+    pub usual_distance: Duration,
     /// Whether the last answer of a quorum is too old for Raft to accept a write.
     pub is_refusing_writes: bool,
     pub headroom: Headroom,
     /// Whether a quorum has the disk space for the entries of a successor.
     pub can_quorum_follow: bool,
-    /// The voters that reach every voter which this leader reaches, and at least one more.
-    pub better_connected: BTreeSet<NodeId>,
+    pub better_connected: BetterConnected,
     pub candidates: Vec<Candidate>,
 }
 
@@ -48,7 +56,9 @@ pub enum Reason {
     TooFar(Duration),
     ShortOfSpace,
     /// The leader cannot reach a voter that another one reaches. That voter's clients may be unable to go elsewhere.
-    BrokenLink,
+    BrokenLink {
+        unreachable: NodeId,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,8 +72,26 @@ pub enum Step {
 pub struct Decider {
     tight_since: Option<Duration>,
     broken_since: Option<Duration>,
-    /// When this member has last handed over, and the pause that follows.
-    last: Option<(Duration, Duration)>,
+    /// The pause after a handover for this member's own trouble.
+    own_pause: Pause,
+    /// The pause after a handover for a broken link. The fault may be another member's, so it must not delay a handover
+    /// for this member's own trouble.
+    link_pause: Pause,
+}
+
+/// When this member has last handed over, and how long the pause after that is.
+#[derive(Default)]
+struct Pause(Option<(Duration, Duration)>);
+
+impl Pause {
+    fn is_over(&self, now: Duration) -> bool {
+        self.0.is_none_or(|(at, length)| now - at >= length)
+    }
+
+    fn begin(&mut self, now: Duration) {
+        let recent = self.0.filter(|(at, _)| now - *at < PAUSE_MAX * 2);
+        self.0 = Some((now, recent.map_or(PAUSE_MIN, |(_, length)| PAUSE_MAX.min(length * 2))));
+    }
 }
 
 impl Decider {
@@ -71,24 +99,28 @@ impl Decider {
         self.tight_since = (situation.headroom < Headroom::Ample).then(|| self.tight_since.unwrap_or(now));
         self.broken_since =
             (!situation.better_connected.is_empty()).then(|| self.broken_since.unwrap_or(now));
-
         let reasons = self.reasons(situation, now);
+
         if !situation.leads {
             // If the problem persists after this member has handed over, leading did not cause it. Forget the pause,
             // so that the member can hand over at once if it is elected again.
             let has_outlasted = |at| !reasons.is_empty() && now - at > situation.timeouts.slow_for() * 2;
-            self.last.take_if(|(at, _)| has_outlasted(*at));
+            self.own_pause.0.take_if(|(at, _)| has_outlasted(*at));
             return Step::Nothing;
         }
-        let has_paused = self.last.is_none_or(|(at, pause)| now - at >= pause);
-        let mut due = reasons.into_iter().filter(|reason| has_paused || reason.serves_nobody());
-        let step =
-            due.find_map(|reason| Some(Step::HandOver { successor: situation.successor(reason)?, reason }));
-        if step.is_some() {
-            let recent = self.last.filter(|(at, _)| now - *at < PAUSE_MAX * 2);
-            self.last = Some((now, recent.map_or(PAUSE_MIN, |(_, pause)| PAUSE_MAX.min(pause * 2))));
+
+        let broken_for = self.broken_since.map_or(Duration::ZERO, |since| now - since);
+        for reason in reasons {
+            let is_link = matches!(reason, Reason::BrokenLink { .. });
+            let pause = if is_link { &mut self.link_pause } else { &mut self.own_pause };
+            if (pause.is_over(now) || reason.serves_nobody())
+                && let Some(successor) = situation.successor(reason, broken_for)
+            {
+                pause.begin(now);
+                return Step::HandOver { successor, reason };
+            }
         }
-        step.unwrap_or(Step::Nothing)
+        Step::Nothing
     }
 
     fn reasons(&self, situation: &Situation, now: Duration) -> Vec<Reason> {
@@ -98,11 +130,12 @@ impl Decider {
         // A voter that has just returned may be reached by another member a moment sooner than by this one.
         let is_broken = self.broken_since.is_some_and(|since| now - since >= situation.timeouts.give_up());
 
+        let unreachable = situation.better_connected.values().next().filter(|_| is_broken);
         let reasons = [
             situation.sickness.map(Reason::Sick),
             is_too_far.then_some(Reason::TooFar(situation.distance)),
             is_short.then_some(Reason::ShortOfSpace),
-            is_broken.then_some(Reason::BrokenLink),
+            unreachable.map(|id| Reason::BrokenLink { unreachable: *id }),
         ];
         reasons.into_iter().flatten().collect()
     }
@@ -116,7 +149,7 @@ impl Reason {
 
 impl Situation {
     /// Returns the fittest candidate that would not have the same trouble, and is neither sick nor too far away.
-    fn successor(&self, reason: Reason) -> Option<NodeId> {
+    fn successor(&self, reason: Reason, broken_for: Duration) -> Option<NodeId> {
         let helps = |candidate: &&Candidate| {
             // This is the distance to a majority without the leader. It is huge if there is no such majority.
             let distance = candidate.health.map(|report| Duration::from_micros(report.quorum_round_trip_us));
@@ -127,8 +160,10 @@ impl Situation {
                 Reason::Sick(_) => can_win_alone && self.would_commit_sooner(candidate),
                 Reason::TooFar(_) => can_win_alone,
                 // A successor with less space would soon hand back.
-                Reason::BrokenLink => {
-                    self.better_connected.contains(&candidate.id)
+                Reason::BrokenLink { .. } => {
+                    let is_distant = candidate.distance > self.usual_distance * 2 + SITE_DISTANCE;
+                    self.better_connected.contains_key(&candidate.id)
+                        && (!is_distant || broken_for >= BROKEN_FOR_DISTANT)
                         && can_win_alone
                         && candidate.is_caught_up
                         && candidate.headroom >= self.headroom

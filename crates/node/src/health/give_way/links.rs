@@ -2,10 +2,17 @@
 //!
 //! The regular probes would need several seconds to show a link that drops packets. So a leader asks for itself, but only
 //! while a voter leaves its appends unanswered.
+//!
+//! The leader's own connection is at a disadvantage, because a call on it waits behind every append that was lost. So a
+//! voter counts as unreachable only if new connections fail too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures::future::join_all;
+use futures::{
+    StreamExt,
+    future::{join_all, ready},
+    stream::FuturesUnordered,
+};
 use quorate_raft::wire::IdentifyRequest;
 use quorate_types::NodeId;
 use tokio::time::timeout;
@@ -15,12 +22,20 @@ use super::Monitor;
 /// Voters with their peer addresses.
 type Voters = BTreeMap<NodeId, String>;
 
+/// How many new connections are tried at once. Each needs several packets to arrive, so a single one would often fail on
+/// a link that only loses some of them.
+const NEW_CONNECTIONS: usize = 8;
+
+/// The voters that reach every voter which this leader reaches, and at least one more. Each comes with one of those.
+pub type BetterConnected = BTreeMap<NodeId, NodeId>;
+
 impl Monitor {
-    /// Returns the voters that reach every voter which this leader reaches, and at least one more.
-    pub(super) async fn better_connected(&self) -> BTreeSet<NodeId> {
+    /// Compares this leader's links with its followers'. New connections are tried only to the `suspects`, which looked
+    /// unreachable last time. A voter that is simply down is never among them.
+    pub(super) async fn better_connected(&self, suspects: &BTreeSet<NodeId>) -> BetterConnected {
         // A sick leader has a more urgent reason to give way.
         if !self.leadership.leads() || self.health.is_sick() {
-            return BTreeSet::new();
+            return BetterConnected::new();
         }
 
         let voter_sets = self.leadership.voters();
@@ -31,22 +46,39 @@ impl Monitor {
         let others = voters.keys().copied().filter(|id| *id != self.base.config.id);
         let (following, silent): (Vec<_>, Vec<_>) = others.partition(follows);
         if silent.is_empty() {
-            return BTreeSet::new();
+            return BetterConnected::new();
         }
 
         // A voter that is starting, or whose disk hangs, answers these calls although it answers no append.
         let own = self.reached_by(self.base.config.id, &voters);
         let of_followers = join_all(following.iter().map(|id| self.reached_by(*id, &voters)));
-        let (mut own, of_followers) = tokio::join!(biased; own, of_followers);
+        let redialled = join_all(suspects.iter().map(|id| self.redial(*id, &voters)));
+        let (mut own, of_followers, redialled) = tokio::join!(biased; own, of_followers, redialled);
         own.extend(&following);
+        own.extend(redialled.into_iter().flatten());
 
-        let is_better = |reached: &BTreeSet<NodeId>| reached.is_superset(&own) && reached.len() > own.len();
-        following
-            .into_iter()
-            .zip(of_followers)
-            .filter(|(_, reached)| is_better(reached))
-            .map(|(id, _)| id)
-            .collect()
+        let mut better = BetterConnected::new();
+        for (follower, reached) in following.into_iter().zip(of_followers) {
+            if reached.is_superset(&own)
+                && let Some(unreached) = reached.difference(&own).next()
+            {
+                better.insert(follower, *unreached);
+            }
+        }
+        better
+    }
+
+    /// Returns `voter` if it answers in time on any new connection.
+    async fn redial(&self, voter: NodeId, voters: &Voters) -> Option<NodeId> {
+        let addr = voters.get(&voter)?;
+        let ask = |_| async move {
+            let Ok(mut peer) = self.peer_clients.on_new_connection(voter, addr) else { return false };
+            peer.identify(IdentifyRequest::default()).await.is_ok()
+        };
+
+        let attempts: FuturesUnordered<_> = (0..NEW_CONNECTIONS).map(ask).collect();
+        let has_answered = timeout(self.peers.timeouts().answer(), attempts.any(ready)).await;
+        (has_answered == Ok(true)).then_some(voter)
     }
 
     /// Returns the voters that answer a call from the voter `from` in time.

@@ -10,10 +10,13 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration}
 
 use quorate_raft::space::Purpose;
 use quorate_telemetry::warn;
-use quorate_types::{NodeId, mutant::Mutant};
+use quorate_types::mutant::Mutant;
 use tokio::time::{Instant, timeout_at};
 
-use self::decision::{Decider, Reason, Situation, Step};
+use self::{
+    decision::{Decider, Reason, Situation, Step},
+    links::BetterConnected,
+};
 use super::Monitor;
 use crate::{base::IDLE_TICK, leader::distance::round_trip_max};
 
@@ -23,6 +26,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 pub async fn give_way(monitor: Arc<Monitor>) -> Infallible {
     let Monitor { base, leadership, health, .. } = &*monitor;
     let (mut sickness, mut decider) = (health.changes(), Decider::default());
+    let mut suspects = BTreeSet::new();
     loop {
         let interval = match (health.is_sick(), leadership.leads()) {
             (true, _) => leadership.timeouts().examination(),
@@ -34,9 +38,10 @@ pub async fn give_way(monitor: Arc<Monitor>) -> Infallible {
         // A leader that falls sick must not wait for the answers.
         let better_connected = tokio::select! {
             biased;
-            _ = sickness.changed() => BTreeSet::new(),
-            found = monitor.better_connected() => found,
+            _ = sickness.changed() => BetterConnected::new(),
+            found = monitor.better_connected(&suspects) => found,
         };
+        suspects = better_connected.values().copied().collect();
 
         let Step::HandOver { successor, reason } =
             decider.decide(&monitor.situation(better_connected), base.first_tick.elapsed())
@@ -48,8 +53,11 @@ pub async fn give_way(monitor: Arc<Monitor>) -> Infallible {
             Reason::TooFar(round_trip) => {
                 warn!(?round_trip, successor, "this leader is too far from a majority, and gives way");
             }
-            Reason::BrokenLink => {
-                warn!(successor, "this leader cannot reach a voter that another one reaches, and gives way")
+            Reason::BrokenLink { unreachable } => {
+                warn!(
+                    unreachable,
+                    successor, "this leader cannot reach a voter that another one reaches, and gives way"
+                )
             }
             Reason::ShortOfSpace => warn!(successor, "this leader is short of disk space, and gives way"),
         }
@@ -59,7 +67,7 @@ pub async fn give_way(monitor: Arc<Monitor>) -> Infallible {
 }
 
 impl Monitor {
-    fn situation(&self, better_connected: BTreeSet<NodeId>) -> Situation {
+    fn situation(&self, better_connected: BetterConnected) -> Situation {
         let (leads, distance_max) = (self.leadership.leads(), round_trip_max(&self.base.config));
         let has_space = self.space.check(Purpose::Follow).is_ok();
         Situation {
@@ -69,6 +77,7 @@ impl Monitor {
             delay: self.health.own_delay(),
             majority_delay: self.health.majority_delay(),
             distance: self.peers.summary().distance_to_quorum,
+            usual_distance: self.peers.usual_distance_to_quorum(),
             distance_max,
             is_refusing_writes: self.leadership.is_cut_off_for(distance_max),
             headroom: self.space.headroom(),

@@ -38,10 +38,11 @@ fn healthy() -> Situation {
         majority_delay: Some(ms(2)),
         distance: ms(1),
         distance_max: ms(330),
+        usual_distance: ms(1),
         is_refusing_writes: false,
         headroom: Headroom::Ample,
         can_quorum_follow: true,
-        better_connected: BTreeSet::new(),
+        better_connected: BetterConnected::new(),
         candidates: vec![candidate(2), candidate(3)],
     }
 }
@@ -106,9 +107,31 @@ fn late_answers_without_a_distance_are_no_reason() {
     assert_eq!(hand_overs(60, |_| Situation { is_refusing_writes: true, ..healthy() }), [0; 0]);
 }
 
+/// The leader cannot reach member 3, and member 2 can.
+fn broken() -> Situation {
+    Situation { better_connected: [(2, 3)].into(), ..healthy() }
+}
+
+#[test]
+fn handovers_for_a_broken_link_do_not_delay_that_of_a_sick_leader() {
+    assert_eq!(hand_overs(42, |at| if at < 40 { broken() } else { sick(false) }), [1, 6, 16, 36, 40]);
+}
+
+#[test]
+fn only_a_long_break_moves_leadership_to_a_distant_site() {
+    let via_distant =
+        || Situation { candidates: vec![Candidate { distance: ms(60), ..candidate(2) }], ..broken() };
+    assert_eq!(hand_overs(60, |at| if at % 10 < 3 { via_distant() } else { healthy() }), [0; 0]);
+    assert_eq!(hand_overs(31, |_| via_distant()), [30]);
+    assert_eq!(
+        hand_overs(2, |_| Situation { usual_distance: ms(50), ..via_distant() }),
+        [1],
+        "all sites are distant"
+    );
+}
+
 #[test]
 fn only_a_lasting_broken_link_is_a_reason_and_it_has_the_same_pauses() {
-    let broken = || Situation { better_connected: [2].into(), ..healthy() };
     assert_eq!(hand_overs(60, |at| if at % 2 == 0 { broken() } else { healthy() }), [0; 0]);
     assert_eq!(hand_overs(60, |_| broken()), [1, 6, 16, 36]);
 
@@ -149,7 +172,7 @@ proptest! {
             prop_assert!(match reason {
                 Reason::Sick(_) => is_sick && successor.health.unwrap().delay_us * 4 <= 300_000,
                 Reason::TooFar(_) => is_refusing_writes && successor.distance < situation.distance,
-                Reason::BrokenLink => false,
+                Reason::BrokenLink { .. } => false,
                 Reason::ShortOfSpace => headroom == FULL && successor.headroom > headroom,
             }, "{reason:?}");
         }
