@@ -4,7 +4,13 @@
 //! Reopening the database immediately could therefore fail. Retrying the open is not an option, because sled
 //! reports a held lock like any other I/O error.
 
-use std::{fs::File, io, path::Path, thread, time::Duration};
+use std::{
+    fs::{File, TryLockError},
+    io,
+    path::Path,
+    thread,
+    time::Duration,
+};
 
 /// The pause between attempts to lock the file.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
@@ -15,18 +21,21 @@ const ATTEMPTS_MAX: u32 = 1000;
 /// database.
 ///
 /// # Errors
-/// `WouldBlock`: the database is still in use after 5 s.
+/// `WouldBlock`: the database is still in use after 5 s. Any other error is the file system's.
 pub(crate) fn wait(dir: &Path) -> io::Result<()> {
     wait_attempts(&dir.join("db"), ATTEMPTS_MAX)
 }
 
 fn wait_attempts(path: &Path, attempts: u32) -> io::Result<()> {
-    let Ok(file) = File::open(path) else { return Ok(()) };
+    // NFS grants an exclusive lock only on a file that is open for writing.
+    let Ok(file) = File::options().write(true).open(path) else { return Ok(()) };
+
     for _ in 0..attempts {
-        if file.try_lock().is_ok() {
-            return file.unlock();
+        match file.try_lock() {
+            Ok(()) => return file.unlock(),
+            Err(TryLockError::WouldBlock) => thread::park_timeout(RETRY_INTERVAL),
+            Err(TryLockError::Error(error)) => return Err(error),
         }
-        thread::park_timeout(RETRY_INTERVAL);
     }
     Err(io::Error::new(io::ErrorKind::WouldBlock, format!("{} is in use", path.display())))
 }

@@ -14,6 +14,7 @@ mod disk_space;
 mod divergence;
 mod end;
 mod exactly_once;
+mod file_systems;
 mod grpc;
 mod guarantees;
 mod leases;

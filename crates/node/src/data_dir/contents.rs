@@ -7,7 +7,7 @@ use std::{
 };
 
 use quorate_identity::{IdentityRefusal, Refused};
-use quorate_store::{FileLock, atomic_file::ignore_not_found};
+use quorate_store::atomic_file::ignore_not_found;
 use quorate_telemetry::warn;
 
 use super::{error::DataError, placeholders::is_placeholder};
@@ -146,6 +146,12 @@ fn has_set_data_aside(path: &Path) -> bool {
     })
 }
 
+/// Asks for a shared lock, because NFS grants no exclusive one on a file that is open only for reading.
 fn is_locked(path: &Path) -> bool {
-    File::open(path.join(LOCK)).is_ok_and(|file| matches!(FileLock::new(file), Err(TryLockError::WouldBlock)))
+    let Ok(file) = File::open(path.join(LOCK)) else { return false };
+    let is_locked = matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
+
+    // A child process that shares the open file would keep the lock.
+    let _ = file.unlock();
+    is_locked
 }
