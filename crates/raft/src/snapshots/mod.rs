@@ -306,7 +306,10 @@ impl SnapshotStore {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.dir)? {
             let path = entry?.path();
-            if path.file_name().is_some_and(|name| name.to_string_lossy().ends_with(suffix)) {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+
+            // macOS keeps the attributes of a file in `._NAME`.
+            if name.ends_with(suffix) && !name.starts_with('.') {
                 found.push(path);
             }
         }

@@ -39,3 +39,23 @@ async fn with_the_locks_of_nfs() {
 
     assert_has_its_data(&cluster).await;
 }
+
+/// Adds the files that macOS leaves in an archive or a shared folder.
+fn litter(dir: &Path) {
+    for entry in fs::read_dir(dir).unwrap().map(Result::unwrap).collect::<Vec<_>>() {
+        if entry.path().is_dir() {
+            litter(&entry.path());
+        }
+        fs::write(dir.join(format!("._{}", entry.file_name().display())), "attributes").unwrap();
+    }
+    fs::write(dir.join(".DS_Store"), "icons").unwrap();
+}
+
+#[tokio::test]
+async fn with_hidden_files_of_macos_in_every_folder() {
+    let mut cluster = stopped_member().await;
+    litter(&cluster.data_dir(1));
+    cluster.launch(1, &[]);
+
+    assert_has_its_data(&cluster).await;
+}

@@ -161,7 +161,7 @@ fn name(number: u64) -> String {
 /// Lists the numbers of the segments in `dir`, in order.
 ///
 /// # Errors
-/// `InvalidData`: a segment is missing. `Unsupported`: a file is neither a segment nor one of `others`.
+/// `InvalidData`: a segment is missing. `Unsupported`: a file is not a segment, hidden or one of `others`.
 pub fn numbers(dir: &Path, others: &[&str]) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -170,6 +170,8 @@ pub fn numbers(dir: &Path, others: &[&str]) -> io::Result<Vec<u64>> {
             found.to_str().and_then(|found| found.strip_suffix(EXTENSION)?.strip_suffix('.')?.parse().ok());
         match number {
             Some(number) => numbers.push(number),
+            // Other programs leave hidden files, such as `.DS_Store` on macOS and `.nfs0001` on NFS.
+            None if found.as_encoded_bytes().starts_with(b".") => {}
             None if others.iter().any(|other| found == **other) => {}
             None => {
                 let text = format!(
