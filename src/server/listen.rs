@@ -5,6 +5,7 @@ use std::{
     net::{SocketAddr, ToSocketAddrs},
     pin::Pin,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use futures::{Stream, StreamExt};
@@ -16,6 +17,10 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 use tonic::transport::server::TcpIncoming;
 
 use super::ServerError;
+
+/// The kernel probes a connection that has been idle for this long. HTTP/1.1 has no pings, so a NAT would otherwise
+/// forget a quiet watch, and the watch of a dead host would stay open.
+const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 
 const PROBES_FIELD: &str = "listen_probes";
 
@@ -98,7 +103,9 @@ pub(super) struct Listener {
 impl Listener {
     pub fn new(listener: TcpListener) -> io::Result<Listener> {
         let address = listener.local_addr()?;
-        Ok(Listener { address, incoming: TcpIncoming::from(listener).with_nodelay(Some(true)), _guard: None })
+        let incoming =
+            TcpIncoming::from(listener).with_nodelay(Some(true)).with_keepalive(Some(TCP_KEEPALIVE));
+        Ok(Listener { address, incoming, _guard: None })
     }
 
     fn guarded(listener: TcpListener) -> io::Result<Listener> {
@@ -121,6 +128,16 @@ mod tests {
 
     fn config(listen_client: String) -> Config {
         Config { listen_client, ..Config::default() }
+    }
+
+    #[tokio::test]
+    async fn an_accepted_connection_has_tcp_keep_alive() {
+        let mut listener =
+            Listener::new(TcpListener::bind("127.0.0.1:0").await.expect("a port")).expect("open");
+        let _client = TcpStream::connect(listener.address).await.expect("a connection");
+        let accepted = listener.next().await.expect("a connection").expect("no error");
+
+        assert_eq!(socket2::SockRef::from(&accepted).keepalive().ok(), Some(true));
     }
 
     #[tokio::test]
