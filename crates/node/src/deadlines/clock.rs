@@ -1,5 +1,5 @@
 //! The clock on which leases run out. It stands still while no client can renew a lease: while the leader has no
-//! quorum, has yet to take the leases over, or does not run at all.
+//! quorum, has yet to take the leases over, or does not run at all. Only in a lone store do pauses count.
 //!
 //! It never runs faster than the machine's clock, so no lease ends early.
 
@@ -20,6 +20,8 @@ struct Tick {
     at: Moment,
     reading: Moment,
     is_running: bool,
+    /// Whether a pause of the process counts, because every holder of a lease is paused with it.
+    counts_pauses: bool,
     /// Time that the clock counted during an outage, before the outage was noticed. The clock cannot run backwards,
     /// so it compensates by standing still for this long after it resumes.
     owed: Duration,
@@ -28,7 +30,8 @@ struct Tick {
 impl Tick {
     /// How much of the time until `now` counts, if none is owed.
     fn served(&self, now: Moment) -> Duration {
-        if self.is_running { now.since(self.at).min(STEP_MAX) } else { Duration::ZERO }
+        let step_max = if self.counts_pauses { Duration::MAX } else { STEP_MAX };
+        if self.is_running { now.since(self.at).min(step_max) } else { Duration::ZERO }
     }
 
     fn reading_at(&self, now: Moment) -> Moment {
@@ -61,14 +64,20 @@ impl ServiceClock {
 
     /// Advances the clock to `now`, and decides whether it runs until the next tick. `unserved_for` is `None` while
     /// clients can renew their leases. Otherwise the clock stops, and the value says how long ago renewals became
-    /// impossible.
-    pub fn tick(&self, now: Moment, unserved_for: Option<Duration>) {
+    /// impossible. With `counts_pauses`, all the time until the next tick counts, even if the machine sleeps.
+    pub fn tick(&self, now: Moment, unserved_for: Option<Duration>, counts_pauses: bool) {
         let mut last = self.0.lock();
-        let tick = last.unwrap_or(Tick { at: now, reading: now, is_running: true, owed: Duration::ZERO });
+        let tick = last.unwrap_or(Tick {
+            at: now,
+            reading: now,
+            is_running: true,
+            counts_pauses,
+            owed: Duration::ZERO,
+        });
         let counted_in_vain = unserved_for.filter(|_| tick.is_running).unwrap_or_default();
         let tick = tick.moved_to(now);
-        *last =
-            Some(Tick { is_running: unserved_for.is_none(), owed: tick.owed.max(counted_in_vain), ..tick });
+        let owed = tick.owed.max(counted_in_vain);
+        *last = Some(Tick { is_running: unserved_for.is_none(), counts_pauses, owed, ..tick });
     }
 }
 
@@ -77,17 +86,27 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_sleep_counts_in_a_lone_store_even_before_the_next_tick() {
+        let (clock, at) = (ServiceClock::default(), |hours| Moment::from_origin(Duration::from_hours(hours)));
+        clock.tick(at(1), None, true);
+        assert_eq!(clock.read(at(9)), at(9), "a renewal must not start its countdown before the sleep");
+
+        clock.tick(at(9), None, false);
+        assert_eq!(clock.read(at(17)), at(9) + STEP_MAX, "the store has got clients");
+    }
+
+    #[test]
     fn outages_and_pauses_do_not_count() {
         let (clock, at) = (ServiceClock::default(), |ms| Moment::from_origin(Duration::from_millis(ms)));
         let ticks = |times: std::ops::RangeInclusive<u64>, unserved_for| {
-            times.step_by(50).for_each(|ms| clock.tick(at(ms), unserved_for));
+            times.step_by(50).for_each(|ms| clock.tick(at(ms), unserved_for, false));
         };
         ticks(0..=1650, None);
         assert_eq!(clock.read(at(1680)), at(1680));
         ticks(1700..=8950, Some(Duration::from_millis(700)));
         ticks(9000..=10_000, None);
         assert_eq!(clock.read(at(10_000)), at(2000), "the quorum was lost from 1 s to 9 s");
-        clock.tick(at(60_000), None);
+        clock.tick(at(60_000), None, false);
         assert_eq!(clock.read(at(60_000)), at(2250), "the process was paused");
         let granted = clock.wake(at(60_900));
         assert_eq!(

@@ -56,7 +56,7 @@ pub async fn run(leases: Arc<Leases>, ticker: Ticker) -> Infallible {
 pub async fn count_time(leases: Arc<Leases>, mut ticker: Ticker) -> Infallible {
     loop {
         let unserved_for = leases.unserved_for().filter(|_| !Mutant::OutageCounted.is_on());
-        leases.deadlines.clock.tick(leases.base.env.now(), unserved_for);
+        leases.deadlines.clock.tick(leases.base.env.now(), unserved_for, leases.is_lone_store());
         leases.next_check(&mut ticker).await;
     }
 }

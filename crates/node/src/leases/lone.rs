@@ -15,13 +15,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl Leases {
     pub fn is_lone_store(&self) -> bool {
-        self.lone_clock_file().is_some()
+        self.clock_file.is_some()
+            && !self.has_clients.load(Relaxed)
+            && self.leadership.membership().nodes().count() == 1
     }
 
     pub(super) fn lone_clock_file(&self) -> Option<ClockFile> {
-        let file = self.clock_file.as_ref()?;
-        let is_alone = !self.has_clients.load(Relaxed) && self.leadership.membership().nodes().count() == 1;
-        is_alone.then(|| file.clone())
+        self.clock_file.as_ref().filter(|_| self.is_lone_store()).cloned()
     }
 
     /// Keeps the time after this run from counting, because clients outlive the program and wait for it to return.
