@@ -45,6 +45,9 @@ const RENEWALS_PER_TTL: u32 = 20;
 /// The timeout of the read that finds out who holds a busy lock. The holder is only named in a message.
 const INSPECT_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// A supervisor often signals this process just after its command has ended. The lock would then stay for its whole TTL.
+const RELEASE_WAIT_AFTER_SIGNAL: Duration = Duration::from_millis(750);
+
 /// The time to send the request that closes the session. A distant cluster answers later, and nothing depends on that
 /// answer: a session that stays open expires by itself.
 const SESSION_CLOSE_WAIT: Duration = Duration::from_millis(5);
@@ -266,10 +269,16 @@ impl<'a> Holder<'a, '_> {
         job::run_locked(self.args, &self.context.global, guard, &mut self.signals, monitor).await
     }
 
+    /// After a first signal, the release gets a little more time. A second one abandons it at once.
     async fn release(&mut self, guard: LockGuard<Client>) -> Result<(), Error> {
+        let interrupted = async {
+            let first = self.signals.next().await;
+            timeout(RELEASE_WAIT_AFTER_SIGNAL, self.signals.next()).await.unwrap_or(first)
+        };
+
         tokio::select! {
             released = guard.release() => released,
-            signal = self.signals.next() => Err(Error::Deadline {
+            signal = interrupted => Err(Error::Deadline {
                 waiting_for: format!("an answer to the release, interrupted by {signal}"),
                 maybe_committed: true,
             }),
