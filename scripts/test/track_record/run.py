@@ -128,7 +128,7 @@ class Runner:
         return address
 
     def run(self, case: Case, seed: int) -> Result:
-        """Runs torture once. Its output is kept if it is a surprise, or shows a bug of a release."""
+        """Runs torture once, and keeps its output."""
         out = OUT / f"{case.name}-{seed}"
         shutil.rmtree(out, ignore_errors=True)
         with ExitStack() as stack:
@@ -144,9 +144,7 @@ class Runner:
             result = Result("error", done.stderr.splitlines()[-1:] + done.stdout.splitlines())
 
         report = f"{case.name}, seed {seed}: {' '.join([result.verdict, *sorted(result.anomalies())])}"
-        if result.is_right(case):
-            shutil.rmtree(out)
-        else:
+        if not result.is_right(case):
             report += f"; see {out}" + "".join(f"\n    {reason[:300]}" for reason in result.reasons)
         print(report, file=sys.stderr, flush=True)
         return result
