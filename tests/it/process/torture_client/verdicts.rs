@@ -88,6 +88,18 @@ fn a_holder_that_reads_its_lock_and_then_writes_is_found() {
 }
 
 #[test]
+fn a_lock_that_outlives_its_dead_holder_is_found() {
+    needs::require!(python());
+    let bugs = [
+        ("put_if(guard, key=lock, lease=self.lease)", "put_if(guard, key=lock)"),
+        (r#"call("lease/revoke", ID=self.lease)"#, r#"call("kv/deleterange", key=lock)"#),
+    ];
+    let options =
+        "--workload lock --holders 2 --lock-ttl 2s --nemesis client-kill --duration 10s --client-timeout 8s";
+    run_with_bugs(&bugs, options).says(&["no-recovery", "never expires"]);
+}
+
+#[test]
 fn a_client_that_changes_its_keys_is_found() {
     needs::require!(python());
     let bug = ("str(value).encode()", r#"(("mine/" if name == "key" else "") + str(value)).encode()"#);

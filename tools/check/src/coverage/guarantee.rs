@@ -62,6 +62,8 @@ pub enum Guarantee {
     AtomicGuards,
     /// A paused holder notices its loss.
     PausedHolders,
+    /// The lock of a dead holder is freed.
+    DeadHolders,
 }
 
 impl Guarantee {
@@ -186,6 +188,9 @@ impl Guarantee {
                 "A guard and its write are atomic.",
                 "locks that moved during guarded writes",
             ),
+            Guarantee::DeadHolders => {
+                ("dead-holders", "A dead holder's lock is freed.", "holders that were killed")
+            }
             Guarantee::PausedHolders => {
                 ("expiry", "A paused holder notices its loss.", "locks that were lost during a pause")
             }

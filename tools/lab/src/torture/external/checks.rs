@@ -56,7 +56,10 @@ fn explain(
         "token-reuse" | "token-order" => ("fencing", "the token is not the revision of the lock's key"),
         "applied-twice" => ("at most once", "a write of unknown outcome is repeated, or reported as `fail`"),
         "aborted-read" => ("linearizability", "a timeout is reported as `fail` instead of `info`"),
-        "no-recovery" => ("recovery", "the client does not reconnect, or needs a longer --client-timeout"),
+        "no-recovery" => (
+            "recovery",
+            "the client does not reconnect, a dead holder's lock never expires, or --client-timeout is too short",
+        ),
         _ if is_elsewhere => (
             "linearizability",
             "the store under test has none of the keys, so the client ignores QUORATE_ENDPOINTS or changes the keys",

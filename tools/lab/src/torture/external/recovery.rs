@@ -1,5 +1,7 @@
 //! Requires each client to work again after all faults have ended.
 
+use std::time::Duration;
+
 use quorate_check::history::{Operation, Outcome};
 use quorate_types::KeyRange;
 use tokio::time::{Instant, sleep};
@@ -11,21 +13,24 @@ use super::{
 };
 use crate::torture::Part;
 
-/// Repeats a request of the client's workload until it succeeds. A client that has never worked is not blamed.
-pub async fn require(driver: &mut Driver, part: Part) {
+/// After elections, the lease of a dead holder can last this many times its time to live.
+const EXPIRY_TTLS_MAX: u32 = 2;
+
+/// Repeats a request for a key or a lock until it succeeds. A client that has never worked is not blamed.
+pub async fn require(driver: &mut Driver, part: Part, key: &str) {
     let (fleet, number) = (driver.fleet.clone(), driver.control().number);
-    let (patience, began) = (fleet.program.timeout, Instant::now());
-    let key = driver.key(part, format_args!("recovery/{number}"));
+    let expiry = if part == Part::Lock { fleet.ttl() * EXPIRY_TTLS_MAX } else { Duration::ZERO };
+    let (patience, began) = (fleet.program.timeout + expiry, Instant::now());
     if driver.is_killed() {
         return driver.recorder.not_checked(format!("whether client {number} recovers"));
     }
     while began.elapsed() < patience {
-        if fleet.aborted.is_cancelled() || works(driver, part, &key).await {
+        if fleet.aborted.is_cancelled() || works(driver, part, key).await {
             return;
         }
         sleep(FAILURE_PAUSE).await;
     }
-    let is_store_up = fleet.store.list(KeyRange::key(key)).await.is_ok();
+    let is_store_up = fleet.store.list(KeyRange::key(key.to_owned())).await.is_ok();
     match driver.last_operations.back() {
         Some(Operation { index, outcome: Outcome::Fail(error) | Outcome::Unknown(error), .. })
             if is_store_up && driver.has_worked =>

@@ -50,13 +50,17 @@ impl Role {
         match self {
             Role::Keys(parts) => {
                 use_keys(&mut driver, &parts).await;
-                recovery::require(&mut driver, parts[0]).await;
+                let key = driver.key(parts[0], format_args!("recovery/{}", driver.control().number));
+                recovery::require(&mut driver, parts[0], &key).await;
             }
             Role::Lock(number) => {
                 while driver.next_turn(Instant::now() + POLL_INTERVAL).await {
                     use_lock(&mut driver, number).await;
                 }
-                recovery::require(&mut driver, Part::Lock).await;
+
+                // A new name would not show a lock that a dead holder keeps forever.
+                let lock = driver.key(Part::Lock, number);
+                recovery::require(&mut driver, Part::Lock, &lock).await;
             }
         }
         driver.finish().await;
@@ -102,6 +106,7 @@ async fn use_lock(driver: &mut Driver, number: u16) {
     driver.control().state.lock().holds_lock = true;
     let is_lost = hold(driver, Request::Held { lock, token }).await;
     driver.control().state.lock().holds_lock = false;
+    driver.recorder.chances(Guarantee::DeadHolders, u64::from(driver.is_killed()));
 
     let (key, value) = (&driver.key(Part::Lock, format_args!("data/{number}")), &driver.unique_value());
     let write = Request::Guarded { lock, token, key, value };

@@ -41,7 +41,12 @@ fn list_workloads(coverage: &mut Coverage, options: &Options, subject: &Subject)
         let guarantees: &[Guarantee] = match (part, &subject.client) {
             (Part::Watch, _) => &[Guarantee::WatchEvents],
             (Part::Txn, _) => &[Guarantee::OldRevisions],
-            (Part::Lock, Some(_)) => &[Guarantee::Fencing, Guarantee::AtomicGuards, Guarantee::PausedHolders],
+            (Part::Lock, Some(_)) => &[
+                Guarantee::Fencing,
+                Guarantee::AtomicGuards,
+                Guarantee::PausedHolders,
+                Guarantee::DeadHolders,
+            ],
             _ => &[],
         };
         for guarantee in guarantees {
