@@ -81,12 +81,12 @@ follow. Then the cluster heals, and the recorded history is checked. \
 With --endpoints the workloads run against an existing cluster, and --fault gives the commands that break it. Writes to --out: \
 history.jsonl (for `quorate check`), report.html, summary.json, and the log of each member.
 
-Exit codes: 0 all guarantees held, 1 a guarantee was violated, 2 inconclusive (the checker did \
+Exit codes: 0 no guarantee was violated, 1 a guarantee was violated, 2 inconclusive (the checker did \
 not finish, there was too little traffic, or the faults showed no effect), 3 the run failed.
 
 Nemeses (--nemesis, comma-separated; `all` selects everything except clock-beyond):
   kill kill-all restart rolling-restart pause partition one-way slow drop reset client clock
-  disk-full corrupt compact hostile members
+  disk-full corrupt compact hostile members lost-answer power-cut compact-kill defrag-kill
   bandwidth and wipe run alone: a large write must succeed, and a wiped member must refuse to start
   clock-beyond exceeds the clock drift that leases assume; its violations are excused
 Workloads (--workload, comma-separated, or `all`):

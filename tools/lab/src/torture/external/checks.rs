@@ -47,15 +47,18 @@ fn explain(
 ) {
     let (standard, cause) = match violation.anomaly {
         "broken-client" | "diverged" => return,
-        "split-brain-lock" => {
-            ("mutual exclusion", "`held` does not compare the clock with the lease's deadline")
-        }
+        "split-brain-lock" => (
+            "mutual exclusion",
+            "`held` trusts a flag or a failed renewal instead of the lease's deadline, or `release` ends another holder's lock",
+        ),
         "stale-token-write" => {
             ("fencing", "the write has no guard, or the lock is checked in a separate request")
         }
         "token-reuse" | "token-order" => ("fencing", "the token is not the revision of the lock's key"),
         "applied-twice" => ("at most once", "a write of unknown outcome is repeated, or reported as `fail`"),
-        "aborted-read" => ("linearizability", "a timeout is reported as `fail` instead of `info`"),
+        "aborted-read" => {
+            ("linearizability", "a timeout is reported as `fail` or `swapped: false`, instead of `info`")
+        }
         "no-recovery" => (
             "recovery",
             "the client does not reconnect, a dead holder's lock never expires, or --client-timeout is too short",
@@ -63,6 +66,10 @@ fn explain(
         _ if is_elsewhere => (
             "linearizability",
             "the store under test has none of the keys, so the client ignores QUORATE_ENDPOINTS or changes the keys",
+        ),
+        "lost-write" => (
+            "linearizability",
+            "a write is acknowledged before the store has applied it, or a read uses a cache or a weaker level",
         ),
         _ => (
             "linearizability",
