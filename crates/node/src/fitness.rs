@@ -65,6 +65,11 @@ impl Node {
             || self.inner.peers.stands_aside()
     }
 
+    /// Returns whether the leader's heartbeats, or on a leader the answers of a quorum, are overdue.
+    pub fn is_contact_overdue(&self) -> bool {
+        !self.inner.leadership.leaderless_for().is_zero()
+    }
+
     /// Returns whether no leader with a quorum has answered this member for several election timeouts. Unlike
     /// [`Node::is_out_of_touch`], it is false for a member that is merely slow to apply its log, or is starting.
     pub fn lacks_leader(&self) -> bool {

@@ -9,7 +9,7 @@ import (
 )
 
 // A member repeats a candidate's position every second. After this much silence, it is paused or cut off.
-const silenceMax = 2 * time.Second
+const silenceMax = 1500 * time.Millisecond
 
 // How often a leader checks that its key has not been deleted.
 const checkInterval = time.Second

@@ -25,7 +25,8 @@ async fn clean_up(node: &Node, acquire: &Acquire, options: &mut CallOptions) -> 
     Ok(claim.map_or(CleanUp::Entry, CleanUp::Claim))
 }
 
-/// Repeats the last position, so that a client can tell a long wait from a member that is paused or cut off.
+/// Repeats the last position, so that a client can tell a long wait from a member that is paused or cut off. The
+/// repeats stop as soon as contact is overdue, which leaves the client time to move before the leader withdraws its call.
 fn with_repeats(
     progress: BoxStream<'static, Result<LockProgress, Error>>,
     node: Node,
@@ -34,7 +35,9 @@ fn with_repeats(
         let next = loop {
             match timeout(REPEAT_INTERVAL, node.unless_stuck(progress.try_next())).await {
                 Ok(next) => break next?,
-                Err(_) if last.is_some() && !node.is_out_of_touch() => break last,
+                Err(_) if last.is_some() && !node.is_contact_overdue() && !node.is_out_of_touch() => {
+                    break last;
+                }
                 Err(_) => {}
             }
         };
