@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	_ "google.golang.org/grpc/health" // Without this, gRPC ignores the health check of the service config.
@@ -25,6 +26,13 @@ import (
 const attemptTimeout = time.Second
 
 const retryPause = 50 * time.Millisecond
+
+// By default, gRPC waits up to two minutes before it reconnects to a member that has been down. The next failure may
+// come sooner.
+var reconnection = grpc.ConnectParams{
+	Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second},
+	MinConnectTimeout: 20 * time.Second,
+}
 
 //go:embed service_config.json
 var serviceConfig string
@@ -63,6 +71,7 @@ func dial(endpoints string) (*grpc.ClientConn, error) {
 	return grpc.NewClient("members:///quorate",
 		grpc.WithResolvers(list),
 		grpc.WithDefaultServiceConfig(serviceConfig),
+		grpc.WithConnectParams(reconnection),
 		grpc.WithTransportCredentials(insecure.NewCredentials()))
 }
 
