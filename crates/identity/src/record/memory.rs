@@ -25,7 +25,7 @@ impl Origin {
         Origin { predecessors, address: String::new(), list: members }
     }
 
-    /// Decides whether the new cluster is a successor or a drill. `list` has the peer addresses in its settings, and `own`.
+    /// Decides whether the new cluster is a successor or a drill. `list` has `own`, and the peer addresses in its settings.
     ///
     /// A drill's list has none of the backup's members. The drill keeps their addresses, so that a first start which is
     /// interrupted and repeated comes to the same decision.

@@ -80,8 +80,8 @@ impl LeaderTracker {
         if has_one_voter { Some(Duration::ZERO) } else { metrics.last_quorum_acked.map(|at| at.elapsed()) }
     }
 
-    /// Adds the time since the last health examination to [`LeaderTracker::leaderless_for`]. A longer time than
-    /// examinations can be apart was a pause of this process, and does not count.
+    /// Adds the time since the last health examination to [`LeaderTracker::leaderless_for`]. An unusually long gap
+    /// between two examinations was a pause of this process, so only its beginning counts.
     pub fn count_leaderless_time(&self, passed: Duration) {
         let ran_for = passed.min(self.peers.pulse.overdue_after());
         let before = Duration::from_micros(self.contact.lost_for_us.load(Ordering::Relaxed));

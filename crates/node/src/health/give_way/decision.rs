@@ -20,7 +20,7 @@ const PAUSE_MAX: Duration = Duration::from_mins(5);
 /// How long a leader that is still above its disk reserve waits, because purging the log may end the shortage.
 const TIGHT_FOR: Duration = Duration::from_secs(5);
 
-/// How long a link must be broken before leadership moves to a distant site, because it does not return by itself.
+/// How long a link must be broken before leadership moves to a distant site. Leadership does not move back by itself.
 const BROKEN_FOR_DISTANT: Duration = Duration::from_secs(30);
 
 /// A successor is at a distant site if it is this much farther away than twice the usual distance to a majority.

@@ -26,7 +26,8 @@ type Voters = BTreeMap<NodeId, String>;
 /// a link that only loses some of them.
 const NEW_CONNECTIONS: usize = 8;
 
-/// The voters that reach every voter which this leader reaches, and at least one more. Each comes with one of those.
+/// The voters that reach every voter which this leader reaches, and at least one more. Each is mapped to a voter that it
+/// reaches and the leader does not.
 pub type BetterConnected = BTreeMap<NodeId, NodeId>;
 
 impl Monitor {
