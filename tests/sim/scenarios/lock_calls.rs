@@ -41,17 +41,17 @@ pub fn scenarios() -> Vec<Scenario> {
             Box::pin(async move { report_error(&s, shutdowns(&s).await) })
         }),
         Scenario::new("waiters_while_the_leader_is_paused", 3, |s| {
-            Box::pin(async move { report_error(&s, queue_during(&s, Outage::LeaderPaused).await) })
+            Box::pin(async move { report_error(&s, queue_during(&s, Paused::Leader).await) })
         })
         .with_real_keepalive()
         .catches(Mutant::ResumedLeaderEvicts, "order of waiters: "),
         Scenario::new("waiters_while_all_members_are_paused", 3, |s| {
-            Box::pin(async move { report_error(&s, queue_during(&s, Outage::AllPaused).await) })
+            Box::pin(async move { report_error(&s, queue_during(&s, Paused::All).await) })
         })
         .with_real_keepalive()
         .catches(Mutant::ResumedLeaderEvicts, "order of waiters: "),
         Scenario::new("waiters_while_a_follower_is_paused", 3, |s| {
-            Box::pin(async move { report_error(&s, queue_during(&s, Outage::FollowerPaused).await) })
+            Box::pin(async move { report_error(&s, queue_during(&s, Paused::Follower).await) })
         })
         .with_real_keepalive(),
     ]
@@ -177,15 +177,15 @@ async fn shutdown(stage: &Stage, client: &Client, api: LockApi, id: u64) -> Resu
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Outage {
-    LeaderPaused,
-    FollowerPaused,
-    AllPaused,
+enum Paused {
+    Leader,
+    Follower,
+    All,
 }
 
 /// Clients wait at both followers, through each service. After the outage, only those at a paused follower may have
 /// left the queue, and they must have.
-async fn queue_during(stage: &Stage, outage: Outage) -> Result<(), Error> {
+async fn queue_during(stage: &Stage, paused: Paused) -> Result<(), Error> {
     let (client, name) = (client(stage).await, "queue");
     let leader = stage.leader(None).await;
     let followers = stage.others(leader);
@@ -196,7 +196,7 @@ async fn queue_during(stage: &Stage, outage: Outage) -> Result<(), Error> {
         for id in followers.clone() {
             let locker = Locker::new(client.clone(), Arc::new(SimNet::without_pings()), api, name);
             let waiter = Contender { locker, lease: session(&client).await? };
-            if outage != Outage::FollowerPaused || id != followers[0] {
+            if paused != Paused::Follower || id != followers[0] {
                 expected.push(waiter.lease);
             }
             tokio::spawn(async move { waiter.acquire(id, 3 * LONG_SILENCE).await });
@@ -204,10 +204,10 @@ async fn queue_during(stage: &Stage, outage: Outage) -> Result<(), Error> {
         }
     }
 
-    let paused = match outage {
-        Outage::LeaderPaused => vec![leader],
-        Outage::FollowerPaused => vec![followers[0]],
-        Outage::AllPaused => vec![1, 2, 3],
+    let paused = match paused {
+        Paused::Leader => vec![leader],
+        Paused::Follower => vec![followers[0]],
+        Paused::All => vec![1, 2, 3],
     };
     paused.iter().for_each(|id| stage.member(*id).pause());
     sleep(LONG_SILENCE).await;
