@@ -53,6 +53,7 @@ mod witness;
 use std::time::Instant;
 
 use self::index::Index;
+use self::options::Job;
 pub use self::{
     assumptions::assumptions,
     history::History,
@@ -66,6 +67,11 @@ pub use self::{
 /// answers contain revisions. Otherwise the checker has to search for a valid order of the operations,
 /// for at most [`Options::deadline`].
 pub fn check(history: &History, options: &Options) -> Findings {
+    run(history, &Job { options: options.clone(), progress: Progress::default() })
+}
+
+fn run(history: &History, job: &Job) -> Findings {
+    let options = &job.options;
     let began = Instant::now();
     let mut findings = Findings::default();
     let index = Index::new(history);
@@ -78,14 +84,12 @@ pub fn check(history: &History, options: &Options) -> Findings {
     // Among witnesses of one size, the first is shown, and T3 explains lists better than T2.
     timed(&mut findings, append::TIER, |findings| append::check(history, began + options.deadline, findings));
     if options.model.is_none_or(Model::is_linear) {
-        timed(&mut findings, linear::TIER, |findings| {
-            linear::check(&index, &options.remaining(began), findings)
-        });
+        timed(&mut findings, linear::TIER, |findings| linear::check(&index, &job.remaining(began), findings));
     }
     timed(&mut findings, promises::TIER, |findings| {
         watch::check(history, findings);
         lease::check(history, findings);
-        lock::check(history, &options.remaining(began), findings);
+        lock::check(history, &job.remaining(began), findings);
     });
     assumptions::check_excuses(history, &mut findings);
     coverage::keys::count(history, &mut findings);

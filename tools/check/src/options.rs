@@ -11,7 +11,7 @@ use std::{
 use crate::Progress;
 
 /// Options that control a check.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// Data model of the history. `None` runs every tier that applies to the history.
     pub model: Option<Model>,
@@ -23,8 +23,6 @@ pub struct Options {
     pub memory_bytes_max: u64,
     /// Number of threads for tier T2. Default: one per core.
     pub threads: usize,
-    /// Receives the number of operations that the searches have put in order.
-    pub progress: Progress,
 }
 
 /// Default for [`Options::deadline`].
@@ -39,15 +37,24 @@ impl Default for Options {
             deadline: DEADLINE_DEFAULT,
             memory_bytes_max: MEMORY_BYTES_DEFAULT,
             threads: thread::available_parallelism().map_or(1, NonZero::get),
-            progress: Progress::default(),
         }
     }
 }
 
-impl Options {
-    /// Returns the options for the rest of a check that `began` earlier.
-    pub(crate) fn remaining(&self, began: Instant) -> Options {
-        Options { deadline: self.deadline.saturating_sub(began.elapsed()), ..self.clone() }
+/// A check that is running.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Job {
+    pub options: Options,
+    /// Receives the number of operations that the searches have put in order.
+    pub progress: Progress,
+}
+
+impl Job {
+    /// Returns the job with the time that is left, if it `began` earlier.
+    pub fn remaining(&self, began: Instant) -> Job {
+        let mut rest = self.clone();
+        rest.options.deadline = self.options.deadline.saturating_sub(began.elapsed());
+        rest
     }
 }
 

@@ -43,7 +43,7 @@ use self::{
 use super::{
     history::Nanos,
     index::{Index, Key},
-    options::{Model, Options},
+    options::{Job, Model},
     progress::Progress,
     verdict::{Findings, Violation},
 };
@@ -59,24 +59,24 @@ const AFTER_VIOLATION: Duration = Duration::from_secs(5);
 /// Maximum number of operations that are listed for a violation.
 const WITNESS_MAX: usize = 30;
 
-/// Checks the keys whose changes are all in the history, on [`Options::threads`] threads.
-pub fn check(index: &Index<'_>, options: &Options, findings: &mut Findings) {
+/// Checks the keys whose changes are all in the history, on [`Options::threads`](crate::Options::threads) threads.
+pub fn check(index: &Index<'_>, job: &Job, findings: &mut Findings) {
     let elements = Elements::new(index);
     elements.check(findings);
     findings.tier(TIER).checked = elements.len() as u64;
     if let Some(note) = elements.note() {
         findings.tier(TIER).add_note(note);
     }
-    if options.model == Some(Model::Set) {
+    if job.options.model == Some(Model::Set) {
         return;
     }
-    let deadline = Instant::now() + options.deadline;
+    let deadline = Instant::now() + job.options.deadline;
     let keys = (0..index.len() as Key).filter(|key| index.is_known(*key) && !elements.has(*key));
-    check_groups(index, keys.map(|key| vec![key]).collect(), options, deadline, findings);
+    check_groups(index, keys.map(|key| vec![key]).collect(), job, deadline, findings);
     // Groups are checked only if no single key shows a violation, because single-key violations are
     // easier to explain.
     if findings.tier(TIER).violations == 0 {
-        check_groups(index, group::groups(index, &elements), options, deadline, findings);
+        check_groups(index, group::groups(index, &elements), job, deadline, findings);
     }
 }
 
@@ -84,7 +84,7 @@ pub fn check(index: &Index<'_>, options: &Options, findings: &mut Findings) {
 fn check_groups(
     index: &Index<'_>,
     groups: Vec<Vec<Key>>,
-    options: &Options,
+    job: &Job,
     deadline: Instant,
     findings: &mut Findings,
 ) {
@@ -92,9 +92,9 @@ fn check_groups(
     // Start with the longest histories, so that the threads finish at about the same time.
     projections.sort_by_key(|projection| std::cmp::Reverse(projection.ops.len()));
     findings.tier(TIER).checked += projections.len() as u64;
-    options.progress.expect(projections.iter().map(|projection| projection.ops.len() as u64).sum());
+    job.progress.expect(projections.iter().map(|projection| projection.ops.len() as u64).sum());
     let mut unknown = Vec::new();
-    for (keys, answer) in Pool::new(index, options, deadline, projections).run() {
+    for (keys, answer) in Pool::new(index, job, deadline, projections).run() {
         match answer {
             KeyVerdict::Linearizable => {}
             KeyVerdict::Violated(violation) => findings.violated(violation),
@@ -152,16 +152,11 @@ struct Pool<'a, 'b> {
 }
 
 impl<'a, 'b> Pool<'a, 'b> {
-    fn new(
-        index: &'b Index<'a>,
-        options: &'b Options,
-        deadline: Instant,
-        projections: Vec<Projection<'a>>,
-    ) -> Self {
-        let threads = options.threads.clamp(1, projections.len().max(1));
-        let bytes_max = options.memory_bytes_max / threads as u64;
+    fn new(index: &'b Index<'a>, job: &'b Job, deadline: Instant, projections: Vec<Projection<'a>>) -> Self {
+        let threads = job.options.threads.clamp(1, projections.len().max(1));
+        let bytes_max = job.options.memory_bytes_max / threads as u64;
         let projections = projections.into_iter().map(|projection| Mutex::new(Some(projection))).collect();
-        let (progress, next) = (&options.progress, AtomicUsize::new(0));
+        let (progress, next) = (&job.progress, AtomicUsize::new(0));
         Pool { index, bytes_max, progress, threads, projections, next, deadline: Mutex::new(deadline) }
     }
 

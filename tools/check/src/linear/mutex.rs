@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     history::{Action, Operation},
-    options::Options,
+    options::Job,
 };
 
 /// Whether a valid order exists.
@@ -23,7 +23,7 @@ pub enum Answer<'a> {
 }
 
 /// Searches for a valid order. `calls` must be sorted by time and must exclude failed calls.
-pub fn search<'a>(calls: &[&'a Operation], options: &Options) -> Answer<'a> {
+pub fn search<'a>(calls: &[&'a Operation], job: &Job) -> Answer<'a> {
     let mut values = Values::new(vec![false]);
     let held = values.of_text(0, "held");
     let op = |(at, operation): (u32, &&Operation)| {
@@ -39,10 +39,10 @@ pub fn search<'a>(calls: &[&'a Operation], options: &Options) -> Answer<'a> {
         }
     };
     let ops: Vec<Op<'_>> = (0..).zip(calls).map(op).collect();
-    options.progress.expect(ops.len() as u64);
-    let progress = options.progress.part(ops.len());
-    let deadline = Instant::now() + options.deadline;
-    let limits = Limits { deadline, bytes_max: options.memory_bytes_max, progress: Some(&progress) };
+    job.progress.expect(ops.len() as u64);
+    let progress = job.progress.part(ops.len());
+    let deadline = Instant::now() + job.options.deadline;
+    let limits = Limits { deadline, bytes_max: job.options.memory_bytes_max, progress: Some(&progress) };
     match search::search(&ops, &mut values, ABSENT, limits) {
         search::Answer::Linearizable => Answer::Valid,
         search::Answer::Violation(at) => Answer::Violation(calls[at]),

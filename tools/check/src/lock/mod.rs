@@ -22,11 +22,11 @@ use super::{
     Findings,
     coverage::Guarantee,
     history::{Action, History, Nanos, Operation},
-    options::Options,
+    options::Job,
     promises::{Broken, Promises},
 };
 
-pub fn check(history: &History, options: &Options, findings: &mut Findings) {
+pub fn check(history: &History, job: &Job, findings: &mut Findings) {
     let mut locks: BTreeMap<&str, Vec<&Operation>> = BTreeMap::new();
     for operation in &history.operations {
         if let Some(name) = lock_of(&operation.action) {
@@ -38,7 +38,7 @@ pub fn check(history: &History, options: &Options, findings: &mut Findings) {
     let has_revisions = history.operations.iter().any(|operation| operation.revision() > 0);
     for (name, calls) in locks {
         if mutex::is_mutex(&calls) {
-            mutex::check(name, calls, &options.remaining(began), &mut promises);
+            mutex::check(name, calls, &job.remaining(began), &mut promises);
             continue;
         }
         let mut lock = Lock::default();

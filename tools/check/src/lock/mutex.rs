@@ -5,7 +5,7 @@ use crate::{
     coverage::Guarantee,
     history::{Action, Nanos, Operation, Outcome},
     linear::mutex::{self, Answer},
-    options::Options,
+    options::Job,
     promises::{Broken, Promises, TIER},
 };
 
@@ -21,11 +21,11 @@ pub fn is_mutex(calls: &[&Operation]) -> bool {
 
 /// Checks that the lock was acquired only while it was free, and released only while it was held. A
 /// failed release has no effect.
-pub fn check(name: &str, mut calls: Vec<&Operation>, options: &Options, promises: &mut Promises) {
+pub fn check(name: &str, mut calls: Vec<&Operation>, job: &Job, promises: &mut Promises) {
     promises.chances(Guarantee::MutualExclusion, contested_holds(&calls));
     calls.retain(|call| !matches!(call.outcome, Outcome::Fail(_)));
     promises.checked("mutual-exclusion", calls.iter().filter(|call| call.is_ok()).count() as u64);
-    match mutex::search(&calls, options) {
+    match mutex::search(&calls, job) {
         Answer::Valid => {}
         Answer::Violation(call) => promises.broken("mutual-exclusion", broken(name, &calls, call)),
         Answer::Unknown(why) => {

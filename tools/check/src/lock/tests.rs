@@ -39,7 +39,7 @@ fn guarded(index: u64, times: Range<u64>, token: u64, revision: u64, done: bool)
 
 fn names(history: &History) -> Vec<&'static str> {
     let mut findings = Findings::default();
-    check(history, &Options::default(), &mut findings);
+    check(history, &Job::default(), &mut findings);
     findings.violations.iter().map(|violation| violation.anomaly).collect()
 }
 
@@ -70,7 +70,7 @@ fn excessive_clock_drift_excuses_a_violation() {
     });
     assert_eq!(names(&history), [""; 0]);
     let mut findings = Findings::default();
-    check(&history, &Options::default(), &mut findings);
+    check(&history, &Job::default(), &mut findings);
     let counts = findings.counts("locks", "mutual-exclusion");
     assert_eq!((counts.violations, counts.excused), (1, 1));
     assert!(counts.assumption.is_some() && counts.worst.is_some());

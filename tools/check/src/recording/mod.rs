@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, time::Instant};
 
 pub(crate) use self::timing::Timing;
 use crate::{
-    Findings, History, Options, Verdict, assumptions,
+    Findings, History, Job, Options, Progress, Verdict, assumptions,
     linear::{
         self,
         accumulate::{self, counter, string},
@@ -92,7 +92,13 @@ impl Recording {
 
     /// Checks the history. If the recording or initial values are the likely cause of a violation, its explanation says so.
     pub fn check(&self, options: &Options) -> Findings {
-        let mut findings = self.check_each_order(options);
+        self.check_with_progress(options, &Progress::default())
+    }
+
+    /// Checks the history like [`Recording::check`], and counts the operations that the searches have put in order.
+    pub fn check_with_progress(&self, options: &Options, progress: &Progress) -> Findings {
+        let job = Job { options: options.clone(), progress: progress.clone() };
+        let mut findings = self.check_each_order(&job);
         let verdict = findings.verdict();
         let is_unit_doubtful = timing::rests_on_doubtful_unit(&self.history, &findings);
         let tier = findings.tier(wellformed::TIER);
@@ -133,12 +139,11 @@ impl Recording {
 
     /// If the times contradict the order of the rows, either may be right. No tolerance can tell which, because the
     /// unit of the times is not certain. So the verdict is unknown if it depends on the choice.
-    fn check_each_order(&self, options: &Options) -> Findings {
+    fn check_each_order(&self, job: &Job) -> Findings {
         let began = Instant::now();
-        let by_rows = self.check_history(&self.history, options);
+        let by_rows = self.check_history(&self.history, job);
         let Timing::DisorderedRows(places) = &self.timing else { return by_rows };
-        let by_time =
-            self.check_history(&timing::reordered(&self.history, places), &options.remaining(began));
+        let by_time = self.check_history(&timing::reordered(&self.history, places), &job.remaining(began));
         let (mut findings, why) = match (by_rows.verdict(), by_time.verdict()) {
             (Verdict::Violated, Verdict::Ok) => {
                 (by_time, "the order of the rows shows a violation, and :time none")
@@ -154,16 +159,16 @@ impl Recording {
         findings
     }
 
-    fn check_history(&self, history: &History, options: &Options) -> Findings {
+    fn check_history(&self, history: &History, job: &Job) -> Findings {
         let (judge, note): (accumulate::Judge, _) = match self.accumulator {
-            None => return crate::check(history, options),
+            None => return crate::run(history, job),
             Some(Accumulator::Counter) => (counter::judge, "the keys are counters"),
             Some(Accumulator::String) => (string::judge, "the keys are strings"),
         };
         let mut findings = Findings::default();
         crate::timed(&mut findings, wellformed::TIER, |findings| wellformed::check_rows(history, findings));
         crate::timed(&mut findings, linear::TIER, |findings| {
-            accumulate::check(history, judge, options, findings)
+            accumulate::check(history, judge, job, findings)
         });
         findings.tier(linear::TIER).add_note(note);
         crate::coverage::keys::count(history, &mut findings);

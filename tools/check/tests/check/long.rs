@@ -108,7 +108,8 @@ fn a_very_stale_read_of_a_list_has_short_witnesses() {
 
 #[test]
 fn the_progress_counts_every_operation_once() {
-    let options = Options::default();
-    assert_eq!(load(register(0..5_000)).check(&options).verdict(), Verdict::Ok);
-    assert_eq!(options.progress.get(), (10_000, 10_000));
+    let progress = quorate_check::Progress::default();
+    let findings = load(register(0..5_000)).check_with_progress(&Options::default(), &progress);
+    assert_eq!(findings.verdict(), Verdict::Ok);
+    assert_eq!(progress.get(), (10_000, 10_000));
 }

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     effect::{self, Change, Effect},
     history::{Action, History, Nanos},
-    options::Options,
+    options::Job,
     verdict::Findings,
 };
 
@@ -59,19 +59,19 @@ impl<'a> Access<'a> {
 pub type Judge = fn(&str, Vec<Access<'_>>, Limits<'_>) -> KeyVerdict;
 
 /// Checks that each key is linearizable.
-pub fn check(history: &History, judge: Judge, options: &Options, findings: &mut Findings) {
-    let mut deadline = Instant::now() + options.deadline;
+pub fn check(history: &History, judge: Judge, job: &Job, findings: &mut Findings) {
+    let mut deadline = Instant::now() + job.options.deadline;
     let (mut unread, mut unknown) = (0, vec![]);
     let keys = by_key(history);
-    options.progress.expect(keys.values().map(|accesses| accesses.len() as u64).sum());
+    job.progress.expect(keys.values().map(|accesses| accesses.len() as u64).sum());
     for (key, mut accesses) in keys {
-        let progress = options.progress.part(accesses.len());
+        let progress = job.progress.part(accesses.len());
         unread += drop_unread(&mut accesses);
         if accesses.is_empty() {
             continue;
         }
         findings.tier(TIER).checked += 1;
-        let limits = Limits { deadline, bytes_max: options.memory_bytes_max, progress: Some(&progress) };
+        let limits = Limits { deadline, bytes_max: job.options.memory_bytes_max, progress: Some(&progress) };
         match judge(key, accesses, limits) {
             KeyVerdict::Linearizable => {}
             KeyVerdict::Unknown(why) => unknown.push(format!("{key:?}: {why}")),

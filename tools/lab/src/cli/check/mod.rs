@@ -79,7 +79,9 @@ pub(super) fn check(args: &CheckArgs, global: &GlobalArgs, out: &mut dyn Write) 
         memory_bytes_max: args.memory,
         ..Options::default()
     };
-    let findings = with_progress(|| progress::checking(&options), || recording.check(&options));
+    let operations = Progress::default();
+    let check = || recording.check_with_progress(&options, &operations);
+    let findings = with_progress(|| progress::checking(&operations, options.deadline), check);
     let (history, assumed) = (recording.history(), recording.assumptions(&findings));
     if let Some(path) = &args.report {
         let save = || check::report::save_assuming(history, &findings, &assumed, path);

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate_check::{Options, Progress};
+use quorate_check::Progress;
 
 /// The delay before a step first reports progress, and the interval between updates in a terminal.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -53,12 +53,10 @@ pub(super) fn reading(bytes: &Progress) -> String {
 }
 
 /// Returns the status of the check. Only its searches can take long, and count their operations.
-pub(super) fn checking(options: &Options) -> String {
-    match options.progress.get() {
+pub(super) fn checking(operations: &Progress, deadline: Duration) -> String {
+    match operations.get() {
         (_, 0) => "checking".to_owned(),
-        (done, total) => {
-            format!("checking, for at most {:?}: {done} of {total} operations", options.deadline)
-        }
+        (done, total) => format!("checking, for at most {deadline:?}: {done} of {total} operations"),
     }
 }
 
