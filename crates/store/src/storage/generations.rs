@@ -59,8 +59,8 @@ pub trait Generations: Send + Sync + 'static {
     /// is dropped.
     fn adopt(&self, fresh: FreshGeneration) -> Result<Arc<dyn Engine>, EngineError>;
 
-    /// Moves the damaged current generation aside and returns its new path. Afterwards no generation is
-    /// current.
+    /// Moves the damaged current generation aside and returns its new path, if it could be kept. Afterwards no
+    /// generation is current.
     fn set_aside(&self) -> Result<Option<PathBuf>, EngineError>;
 }
 
@@ -186,8 +186,12 @@ impl Generations for DiskGenerations {
             && self.path(generation).exists()
         {
             let to = self.damaged_path(generation);
-            fs::rename(self.path(generation), &to).map_err(error)?;
-            moved = Some(to);
+            match fs::rename(self.path(generation), &to) {
+                Ok(()) => moved = Some(to),
+                // An overlay file system does not rename the folders of its lower layer. The next start removes this one.
+                Err(refusal) if refusal.kind() == io::ErrorKind::CrossesDevices => {}
+                Err(other) => return Err(error(other)),
+            }
         }
         ignore_not_found(fs::remove_file(self.directory.join(CURRENT))).map_err(error)?;
         open.current = Weak::new();

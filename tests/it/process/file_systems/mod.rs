@@ -2,6 +2,8 @@
 
 use std::{fs, path::Path, process::Command};
 
+use tempfile::{NamedTempFile, TempPath};
+
 use crate::support::{
     cli,
     cluster::{Cluster, Spec},
@@ -22,22 +24,62 @@ async fn assert_has_its_data(cluster: &Cluster) {
     assert_eq!(cluster.cli(&["get", "greeting"]).expect(0).stdout.trim(), "hello");
 }
 
+/// Compiles a library of this folder, which makes a process behave as on another file system.
+fn imitation(name: &str) -> TempPath {
+    let library = NamedTempFile::new().unwrap().into_temp_path();
+    let mut compiler = Command::new("cc");
+    compiler.args(["-shared", "-fPIC", "-Wall", "-Werror", "-o"]).arg(&library);
+    compiler.arg(root().join(format!("tests/it/process/file_systems/{name}.c"))).arg("-ldl");
+    cli::finish(compiler).expect(0);
+    library
+}
+
+fn launch_with(cluster: &mut Cluster, library: &Path) {
+    let mut serve = cluster.serve_command(1, &[]);
+    serve.env("LD_PRELOAD", library);
+    cluster.spawn(1, serve);
+}
+
 #[tokio::test]
 async fn with_the_locks_of_nfs() {
     needs::require!(tool("cc"));
-    let dir = tempfile::tempdir().unwrap();
-    let library = dir.path().join("nfs_locks.so");
-    let mut compiler = Command::new("cc");
-    compiler.args(["-shared", "-fPIC", "-Wall", "-Werror", "-o"]).arg(&library);
-    compiler.arg(root().join("tests/it/process/file_systems/nfs_locks.c")).arg("-ldl");
-    cli::finish(compiler).expect(0);
-
+    let nfs = imitation("nfs_locks");
     let mut cluster = stopped_member().await;
-    let mut serve = cluster.serve_command(1, &[]);
-    serve.env("LD_PRELOAD", &library);
-    cluster.spawn(1, serve);
+    launch_with(&mut cluster, &nfs);
 
     assert_has_its_data(&cluster).await;
+}
+
+#[tokio::test]
+async fn after_an_overlay_has_refused_to_move_its_data() {
+    needs::require!(tool("cc"));
+    let overlay = imitation("overlay");
+    let mut cluster = stopped_member().await;
+
+    for words in [&["set-aside"][..], &["recover", "--yes"]] {
+        let mut command = cli::command();
+        command.args(words).arg("--data-dir").arg(cluster.data_dir(1)).env("LD_PRELOAD", &overlay);
+        let done = cli::finish(command);
+        assert_ne!(done.code, Some(0), "{done:?}");
+        assert!(done.stderr.contains("copy the data directory to one volume"), "{done:?}");
+    }
+
+    launch_with(&mut cluster, &overlay);
+    assert_has_its_data(&cluster).await;
+}
+
+#[tokio::test]
+async fn with_a_damaged_state_on_an_overlay() {
+    needs::require!(tool("cc"));
+    let overlay = imitation("overlay");
+    let mut cluster = stopped_member().await;
+    fs::write(cluster.data_dir(1).join("state/00000001/db"), vec![0xa5; 1 << 20]).unwrap();
+    fs::write(cluster.data_dir(1).join("state/00000001/conf"), "not the settings that sled has written")
+        .unwrap();
+    launch_with(&mut cluster, &overlay);
+
+    assert_has_its_data(&cluster).await;
+    assert!(cluster.log(1).contains("rebuilding it"), "{}", cluster.log(1));
 }
 
 /// Adds the files that macOS leaves in an archive or a shared folder.

@@ -2,7 +2,7 @@
 //! directory itself stays, because it may be a mount point. Nothing is copied, overwritten or deleted.
 //!
 //! The subdirectory's name ends with `.partial` until it has everything. After a crash, the next process that opens the
-//! data directory completes the move.
+//! data directory completes the move. A move that fails is undone, so that the member can still start.
 
 use std::{
     fs, io,
@@ -68,7 +68,16 @@ impl DataDir {
         Ok(())
     }
 
-    fn cannot_move(&self, occasion: Occasion, error: io::Error) -> StartError {
+    fn cannot_move(&self, occasion: Occasion, mut error: io::Error) -> StartError {
+        // An overlay file system does not rename the folders of its lower layer, and no system renames a mount point.
+        if matches!(error.kind(), io::ErrorKind::CrossesDevices | io::ErrorKind::ResourceBusy) {
+            let cause = "a folder of the data comes from a container's image, or is a mount point";
+            error = io::Error::new(
+                error.kind(),
+                format!("{error}: {cause}: copy the data directory to one volume"),
+            );
+        }
+
         self.cannot("move the data to", &self.join(&occasion.partial_name()), error)
     }
 }
@@ -90,13 +99,39 @@ fn begin(dir: &Path, occasion: Occasion) -> io::Result<()> {
 fn complete(dir: &Path, occasion: Occasion) -> io::Result<PathBuf> {
     let partial = dir.join(occasion.partial_name());
     for name in entries_to_move(dir, occasion)? {
-        move_entry(&name, dir, &partial)?;
+        if let Err(error) = move_entry(&name, dir, &partial) {
+            // The first error names the cause. If this fails too, the next start tries the move again.
+            let _ = undo(dir, &partial);
+            return Err(error);
+        }
     }
 
     let target = dir.join(occasion.next_name(dir)?);
     fs::rename(partial, &target)?;
     sync_dir(dir)?;
     Ok(target)
+}
+
+/// Moves everything back out of the `partial` subdirectory, and removes it.
+fn undo(dir: &Path, partial: &Path) -> io::Result<()> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(partial)? {
+        names.push(entry?.file_name().to_string_lossy().into_owned());
+    }
+
+    // A name in both places means that the directory has other data by now. The two must not be mixed.
+    if names.iter().any(|name| dir.join(name).exists()) {
+        return Ok(());
+    }
+
+    // The identity comes last, so that no member starts on a part of its data.
+    names.sort_by_key(|name| name == IDENTITY);
+    for name in names {
+        move_entry(&name, partial, dir)?;
+    }
+
+    fs::remove_dir(partial)?;
+    sync_dir(dir)
 }
 
 /// Lists what is left to move. The identity comes first, because no release starts on data that lacks it.
