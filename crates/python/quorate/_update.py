@@ -28,6 +28,9 @@ _DOUBLINGS_MAX = 3
 _PAUSE_MAX = 0.25
 """The seconds of the longest pause after a conflict."""
 
+_ATTEMPT_MAX = 0.5
+"""The most seconds that are set aside for the next attempt. A longer one has waited for a takeover or an election."""
+
 _LEADER_PAUSE = 0.05
 """The seconds before a key is read again, while the cluster has no leader."""
 
@@ -128,9 +131,11 @@ class Update:
                 awaited = f"other writers to leave key {self._key!r} alone (conflicts: {conflicts + 1})"
             except LeaseNotFound:
                 awaited = f"key {self._key!r} to be deleted with its lease, which has ended or comes from a backup"
-            longest = min((monotonic() - began) * 2 ** min(conflicts, _DOUBLINGS_MAX), _PAUSE_MAX)
+
+            attempt = min(monotonic() - began, _ATTEMPT_MAX)
+            longest = min(attempt * 2 ** min(conflicts, _DOUBLINGS_MAX), _PAUSE_MAX)
             pause = _random.uniform(0, longest)
-            if pause + monotonic() - began + _WRITE_TIME_MIN >= self._left():
+            if pause + attempt + _WRITE_TIME_MIN >= self._left():
                 raise create("deadline", f"timed out waiting for {awaited}", retryable=True)
             await self._poll(Latch().opened(), pause)
             conflicts += 1

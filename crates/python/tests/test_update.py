@@ -33,6 +33,17 @@ def test_a_conflict_repeats_the_function(store):
     assert (store.update("count", change).text, seen) == ("8", [None, b"7", b"7"])
 
 
+def test_one_slow_attempt_does_not_end_an_update(store):
+    def change(old):
+        if old is None:
+            # As during a takeover, the first attempt uses more than half of the time, and then loses.
+            time.sleep(3.2)
+            store.put("count", "7")
+        return increment(old)
+
+    assert store.update("count", change, timeout=6).text == "8"
+
+
 def test_endless_conflicts_write_nothing(store):
     def change(_):
         store.put("key", "theirs")

@@ -60,6 +60,25 @@ async fn updates_of_one_key_through_one_handle_do_not_conflict() -> Result<(), E
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn one_slow_attempt_does_not_end_an_update() -> Result<(), Error> {
+    let cluster = embedded::start_with(1, embedded::memory_log).await?;
+    let node = cluster.node(1);
+
+    // As during an election, the first attempt uses more than half of the time, and then loses.
+    let change = |old: Option<Bytes>| {
+        old.unwrap_or_else(|| {
+            std::thread::sleep(Duration::from_millis(3200));
+            let theirs = node.put("key", "theirs").into_future();
+            tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(theirs)).unwrap();
+            "mine".into()
+        })
+    };
+
+    assert_eq!(node.update("key", change).timeout(Duration::from_secs(6)).await?.result, "theirs");
+    Ok(())
+}
+
 #[tokio::test]
 async fn a_burst_that_outlasts_its_timeout_stays_in_order_and_blames_its_own_queue() -> Result<(), Error> {
     let (cluster, runs) = (embedded::start_with(1, embedded::memory_log).await?, AtomicU64::new(0));

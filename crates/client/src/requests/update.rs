@@ -27,6 +27,9 @@ const DOUBLINGS_MAX: u32 = 3;
 /// The longest pause after a conflict.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
+/// The most time that is set aside for the next attempt. An attempt that took longer has probably waited for an election.
+const ATTEMPT_MAX: Duration = Duration::from_millis(500);
+
 /// The pause before a key is read again, while the cluster has no leader.
 const LEADER_PAUSE: Duration = Duration::from_millis(50);
 
@@ -202,7 +205,7 @@ impl<'a> Update<'a> {
             if let Some(WriteAnswer { header, write, .. }) = self.replace(old, encoded).await? {
                 return Ok(WriteAnswer { header, result: value, write });
             }
-            self.back_off(began.elapsed()).await?;
+            self.back_off(began.elapsed().min(ATTEMPT_MAX)).await?;
         }
     }
 
