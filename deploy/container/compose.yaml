@@ -3,6 +3,8 @@
 
 x-member: &member
   image: quorate
+  # The image is built here. No registry has it.
+  pull_policy: never
   restart: unless-stopped
   # Longer than the member takes to stop.
   stop_grace_period: 15s
