@@ -5,12 +5,14 @@ use std::{
     io::{BufRead, BufReader},
     path::Path,
     process::{Child, Command, Stdio},
+    time::Duration,
 };
 
 use quorate_client::recipes::{LockOptions, Recipes};
 use quorate_lab::torture::cluster::proxy::{CLIENTS, LinkFault, Network};
 use rustix::process::Signal;
 use serde_json::Value;
+use tokio::time::sleep;
 
 use crate::support::{
     SOON,
@@ -355,6 +357,29 @@ async fn a_command_that_ignores_signals_is_killed_before_its_lock_expires() {
     assert_gone_before_next_holder(&cluster, "stubborn", job);
     network.heal();
     assert_eq!(holder.exit_code(), Some(3));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_signal_just_after_the_end_of_the_command_leaves_no_lock() {
+    let cluster = super::candidate::one_member().await;
+    let arguments = ["lock", "job", "--ttl", "1h", "--", "sh", "-c", "echo $$; read line"];
+    let (mut lock, network) = quorate_by_proxy(&cluster, &arguments).await;
+    lock.stdin(Stdio::piped());
+    let mut holder = start(lock);
+    let (job, _output) = line(&mut holder);
+
+    // The delay keeps the release on its way while the signal arrives.
+    network.inject([(CLIENTS, 1)], LinkFault::Delay(Duration::from_millis(400)));
+    drop(holder.0.stdin.take());
+    while is_running(job.parse().expect("a process id")) {
+        sleep(Duration::from_millis(5)).await;
+    }
+    sleep(Duration::from_millis(200)).await;
+    signal(holder.0.id(), Signal::TERM);
+
+    holder.exit_code();
+    drop(network);
+    cluster.cli(&["lock", "inspect", "job"]).expect(1);
 }
 
 #[tokio::test]
