@@ -209,7 +209,14 @@ impl Job<'_> {
         let cause = tokio::select! {
             biased;
             cause = monitor => cause,
-            _ = job.command_exit() => return None,
+            _ = job.command_exit() => {
+                // While this process was paused, its supervisor may have ended the command to protect the lock.
+                let was_killed = job.exit_status().map(shell_exit_code).is_some_and(|code| SIGNAL_CODES.contains(&code));
+                if !was_killed || guard.remaining() > guard.ttl() / TERM_FRACTION {
+                    return None;
+                }
+                Interruption::LockExpiring
+            }
             cause = Interruption::next(guard, TERM_FRACTION, self.signals) => cause,
         };
         tracing::debug!("terminating the command: {}", cause.reason());
