@@ -21,16 +21,16 @@ use super::{
     auth::rules::Facts,
     compaction::Progress,
     format::{
-        block::{self, Record, RecordId, RecordMeta, RecordReader},
+        block::{Record, RecordId, RecordMeta, RecordReader},
         digest::SetDigest,
         head::{self, Head},
     },
-    index::{Deleted, Index, cache::RecordCache},
+    index::{Deleted, Index, build, cache::RecordCache},
     leases::{Leases, journal::Journal},
     read::holds::Holds,
     times::RevisionTimes,
 };
-use crate::storage::{Engine, Key};
+use crate::storage::Engine;
 
 /// The number of index keys visited each time the lock is taken. Visiting this many takes about 100 µs at
 /// most.
@@ -156,12 +156,12 @@ pub(crate) struct Core {
 
 impl Core {
     /// Loads the state from the engine, along with the lease journal that the writer appends to. Scans all
-    /// records to build the index.
-    pub fn open(engine: Arc<dyn Engine>) -> Result<(Core, Journal), Corruption> {
+    /// records to build the index, and tells `on_progress` the percentage that is done.
+    pub fn open(engine: Arc<dyn Engine>, on_progress: &dyn Fn(usize)) -> Result<(Core, Journal), Corruption> {
         let (head, content) = Head::load(&*engine)?;
         let membership = head::load_membership(&*engine)?;
         let head = if Mutant::AppliedTwice.is_on() { one_entry_earlier(head) } else { head };
-        let (index, found) = build_index(&*engine, head)?;
+        let (index, found) = build::from_engine(&*engine, head.revision, on_progress)?;
         let progress = Progress::load(&*engine)?;
         let added = found.plus(progress.removed);
         if let Some(content) = content
@@ -258,26 +258,6 @@ impl Core {
 fn one_entry_earlier(head: Head) -> Head {
     let before = |at: LogId| Some(LogId { index: at.index.checked_sub(1)?, ..at });
     Head { applied: head.applied.and_then(before), ..head }
-}
-
-fn build_index(engine: &dyn Engine, head: Head) -> Result<(Index, SetDigest), Corruption> {
-    let (mut index, mut found) = (Index::default(), SetDigest::default());
-    let mut last = RecordId::default();
-    for block in block::scan(engine, RecordId::default(), &Key::blocks_end()) {
-        for record in block?.records()? {
-            let id = record.meta.id();
-            if id <= last || id.main > head.revision {
-                return Err(Corruption::Damaged(format!(
-                    "record {}.{} is out of order: it follows {}.{}, and the head is at revision {}",
-                    id.main, id.sub, last.main, last.sub, head.revision
-                )));
-            }
-            last = id;
-            found.add(id);
-            index.insert(&record.key, record.meta, None);
-        }
-    }
-    Ok((index, found))
 }
 
 /// Iterates in order over a key range as of a given revision. Looks up the keys one chunk

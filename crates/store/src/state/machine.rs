@@ -82,7 +82,15 @@ impl StateMachine {
     /// Opens the state in an engine; a new engine holds an empty store. Scans all records to build
     /// the index.
     pub fn open(engine: Arc<dyn Engine>) -> Result<StateMachine, Corruption> {
-        let (core, journal) = Core::open(engine)?;
+        StateMachine::open_with_progress(engine, &|_| {})
+    }
+
+    /// Opens the state like [`StateMachine::open`], and tells `on_progress` what percentage of the index is built.
+    pub fn open_with_progress(
+        engine: Arc<dyn Engine>,
+        on_progress: &dyn Fn(usize),
+    ) -> Result<StateMachine, Corruption> {
+        let (core, journal) = Core::open(engine, on_progress)?;
         let is_auth_enabled = core.published.read().leases.auth.is_enabled().into();
         let core = RwLock::new(Arc::new(core));
         Ok(StateMachine { shared: Arc::new(SharedCore { core, is_auth_enabled }), journal })

@@ -9,6 +9,7 @@
 //! put, because of cache misses; a [`Hint`] lets the put skip the walk. The slot of a removed key is reused,
 //! so the size of the slab tracks the peak number of keys, at 40 bytes each.
 
+pub mod build;
 pub mod cache;
 pub mod key_history;
 pub mod tombstones;
