@@ -16,7 +16,7 @@
 
 use std::{collections::VecDeque, io, os::unix::fs::FileExt, path::Path};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use super::{
     LOCK_FILE,
@@ -52,7 +52,7 @@ pub struct Recovered {
 #[derive(Debug, Default)]
 struct Tail {
     offset: usize,
-    bytes: Bytes,
+    bytes: Vec<u8>,
 }
 
 /// Reads all segments, erases a torn write, and removes segments that were prepared but never used.
@@ -74,9 +74,17 @@ pub fn recover(dir: &Path, owner: Owner, watermark: &Watermark) -> io::Result<Re
     // write to the newest one was torn, that segment also counts as unused.
     let mut recovered = Recovered { owner, ..Recovered::default() };
     let mut unused = take_unused(&mut segments)?;
+    let mut buffer = BytesMut::new();
     while let Some(mut segment) = segments.pop_front() {
+        // Reuse the buffer, because clearing a new one takes about as long as reading into it.
+        buffer.resize(segment.size, 0);
+        segment.file.read_exact_at(&mut buffer, 0)?;
+        let bytes = buffer.freeze();
+
         let is_newest = segments.is_empty();
-        segment.used = recovered.read_segment(&segment, segment.read()?.into(), is_newest)?;
+        segment.used = recovered.read_segment(&segment, bytes.clone(), is_newest)?;
+        buffer = bytes.try_into_mut().unwrap_or_default();
+
         match segment.used {
             0 => unused.push(segment),
             _ => recovered.segments.push_back(segment),
@@ -153,7 +161,7 @@ impl Recovered {
             return Err(damaged(format!("{} is empty, but a later segment is not", segment.name())));
         }
         if used > 0 {
-            self.tail = Tail { offset: group_offset, bytes: bytes.slice(group_offset..used) };
+            self.tail = Tail { offset: group_offset, bytes: bytes[group_offset..used].to_vec() };
         }
         Ok(used)
     }
