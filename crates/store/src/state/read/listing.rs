@@ -256,7 +256,12 @@ impl Listing {
     ) -> Result<Option<Vec<KeyValue>>, ReadError> {
         let mut stored_order: Vec<_> = (0..records.len()).collect();
         stored_order.sort_unstable_by_key(|position| records[*position].0);
-        let (mut reader, mut buffer) = (RecordReader::new(&*core.engine), Vec::new());
+
+        // A buffer that had to grow would be copied again and again. The first page has no estimate worth trusting.
+        let expected_bytes = if self.taken == 0 { 0 } else { records.len() * self.pair_bytes };
+        let mut buffer = Vec::with_capacity(expected_bytes.min(bytes_max));
+
+        let mut reader = RecordReader::new(&*core.engine);
         let mut spans = vec![(RecordMeta::tombstone(RecordId::default()), [0; 3]); records.len()];
         for position in stored_order {
             let (id, key) = &records[position];
