@@ -58,7 +58,7 @@ impl Survivor {
             .ok_or_else(|| Error::Invalid(format!("{} contains no member data", data_dir.display())))?;
         let config = Config { id: identity.node_id, log_store: identity.log_store, ..config };
         let recovered =
-            recover(&Disks, &config, &dir, &identity).map_err(|error| error.explain(dir.path()))?;
+            recover(&Disks, &config, &dir, &identity, &|_| {}).map_err(|error| error.explain(dir.path()))?;
         Ok(Survivor { config, identity, recovered, dir })
     }
 

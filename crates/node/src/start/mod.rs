@@ -3,6 +3,7 @@
 mod first_release;
 mod overdue;
 mod parts;
+mod progress;
 
 use std::{
     collections::BTreeMap,
@@ -42,7 +43,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::first_release::refuse_first_release_peers;
+use self::{first_release::refuse_first_release_peers, progress::Progress};
 use crate::{
     Node,
     base::Base,
@@ -239,23 +240,28 @@ impl Starting {
         let Founded { cluster_id, members: first_members } = self.await_cluster(is_restored, link).await?;
         refuse_first_release_peers(&self.config, &self.dir, &self.env).await?;
 
-        link.activity.send_replace("recovering its data".to_owned());
-        let recovered = self.recover().await?;
+        let progress = Progress::begin(&link.activity);
+        let recovered = self.recover(&progress).await?;
         let has_voted = recovered.log.state().vote.is_some();
         if has_voted {
             // An earlier run may have stopped after its first vote but before recording that Raft had
             // started.
             self.identity.record_initialized()?;
         }
+
         let (base, process) = (self.base(cluster_id), self.own_identity.process());
         let (handles, applier) =
             Handles::open(base, &self.identity, process, self.audit_log.clone(), recovered)?;
+
         // The promise must be on disk before Raft starts and sends it to a leader.
         let promise = self.identity.record_promise()?;
-        let raft = self.run_raft(has_voted, handles.network(), handles.log.clone(), applier).await?;
+        progress.set_step("applying the log");
+        let raft = Box::pin(self.run_raft(has_voted, handles.network(), handles.log.clone(), applier));
+        let raft = progress.logged(raft).await?;
         if let Some(has_peers) = self.has_peers.clone() {
             self.lifecycle.spawn_finite("first peer", private::watch_for_peers(raft.clone(), has_peers));
         }
+
         let vote_guard = self.vote_guard(has_voted, promise, &raft).await?;
         let (inner, tasks) = parts::assemble(self, &handles, &raft, vote_guard);
         if let Err(refusal) = inner.guard.check_at_start().await {
@@ -263,6 +269,7 @@ impl Starting {
             let _ = raft.shutdown().await;
             return Err(refusal);
         }
+
         context.get_or_init(|| peers::context(&handles, &inner, vote_guard));
         if let Some(members) = first_members {
             initialize(&inner.identity, &raft, members).await?;
@@ -271,6 +278,7 @@ impl Starting {
         if has_voted && inner.leases.is_lone_store() {
             link.abandoned.run_until_cancelled(overdue::catch_up(&inner)).await;
         }
+
         info!(id = inner.base.config.id, cluster_id, "member started");
         Ok(Node::trusted(inner))
     }
@@ -417,14 +425,19 @@ impl Starting {
             .map_err(|fatal| self.dir.explain_report(format!("raft: {fatal}")))
     }
 
-    async fn recover(&self) -> Result<RecoveredState, StartError> {
+    async fn recover(&self, progress: &Progress) -> Result<RecoveredState, StartError> {
         let (stores, config, dir) = (self.stores.clone(), self.config.clone(), self.dir.clone());
         let identity = self.identity.identity();
         let identity = identity.ok_or_else(|| Error::NotReady("it has no identity".to_owned()))?;
-        let recovering = blocking(move || recover(&*stores, &config, &dir, &identity));
-        let recovered = recovering
+
+        let steps = progress.clone();
+        let recovering =
+            blocking(move || recover(&*stores, &config, &dir, &identity, &|step| steps.set_step(step)));
+        let recovered = progress
+            .logged(recovering)
             .await
             .unwrap_or_else(|panic| Err(DataError::Unrecoverable(format!("recovery failed: {panic}"))));
+
         match &recovered {
             Ok(_) => self.identity.record_lost_entry(None)?,
             Err(DataError::LostEntries { entry: Some(entry), .. }) => {

@@ -61,14 +61,20 @@ pub struct RecoveredState {
     pub bytes_since_snapshot: u64,
 }
 
+/// Receives the step that a recovery has reached, as a phrase for people.
+pub type OnStep<'a> = &'a dyn Fn(&str);
+
 /// Opens the storage in a data directory. Blocks on disk I/O.
 pub fn recover(
     stores: &dyn Stores,
     config: &Config,
     dir: &DataDir,
     identity: &Identity,
+    on_step: OnStep,
 ) -> Result<RecoveredState, DataError> {
     check_space(dir)?;
+
+    on_step("reading the log");
     let owner = Owner { cluster_id: identity.cluster_id, node_id: identity.node_id };
     let log = stores.log(config, &dir.join("log"), owner).map_err(|error| match error.is_damage() {
         true => DataError::LostEntries { why: error.to_string(), entry: None },
@@ -83,15 +89,19 @@ pub fn recover(
         )));
     }
     check_first_entry(&*log)?;
+
+    // Check the snapshots before the state, because opening that changes its files.
     let fail = |error: io::Error| DataError::store("snapshots", error);
     let snapshots = SnapshotStore::open(dir.join("snapshots")).map_err(fail)?;
     refuse_newer_snapshot(&snapshots).map_err(fail)?;
     first_release::complete_installation(&*log, &snapshots).map_err(fail)?;
     check_reaches(&*log, identity.lost_entry, "this member")?;
     snapshots.recover_received(state.purged).map_err(fail)?;
+
     let generations = stores.generations(config, &dir.join("state"));
-    let machine = open_state(&*generations, &snapshots, &*log)?;
+    let machine = open_state(&*generations, &snapshots, &*log, on_step)?;
     refuse_newer_cluster(&machine)?;
+
     let newest = snapshots.newest().map_err(fail)?;
     let bytes_since_snapshot = bytes_since(newest.as_ref(), machine.applied(), &*log);
     info!(applied = ?machine.applied(), log = ?state, bytes_since_snapshot, "recovered");
@@ -153,6 +163,7 @@ fn open_state(
     generations: &dyn Generations,
     snapshots: &SnapshotStore,
     log: &dyn RaftLog,
+    on_step: OnStep,
 ) -> Result<StateMachine, DataError> {
     let snapshot = snapshots.newest().map_err(|e| DataError::store("the newest snapshot", e))?;
     let covered = snapshot.as_ref().and_then(SnapshotFile::position);
@@ -161,13 +172,20 @@ fn open_state(
     if !Mutant::LostLogRebuilt.is_on() {
         checked?;
     }
-    let why = match generations.open_current().map_err(Corruption::from).and_then(StateMachine::open) {
+
+    on_step("opening the state");
+    let on_progress = |percent| on_step(&format!("indexing the keys, {percent} % done"));
+    let engine = generations.open_current().map_err(Corruption::from);
+    let opened = engine.and_then(|engine| StateMachine::open_with_progress(engine, &on_progress));
+
+    let why = match opened {
         Ok(machine) => match check_reaches(log, machine.applied(), "its state") {
             Err(DataError::LostEntries { why, .. }) if Mutant::LostLogRebuilt.is_on() => why,
             Err(error) => return Err(error),
             Ok(()) => match gap(machine.applied(), &log.state()) {
                 Some(why) => why,
                 None => {
+                    on_step("checking the newest snapshot");
                     check_spare_snapshot(snapshots, snapshot.as_ref(), machine.applied())
                         .map_err(|e| DataError::store("the newest snapshot", e))?;
                     return newer_of(machine, snapshots, generations)
@@ -180,7 +198,9 @@ fn open_state(
         }
         Err(damage) => damage.to_string(),
     };
+
     warn!(why, "the state is damaged or ends before the log begins: moving it aside and rebuilding it");
+    on_step("rebuilding the state");
     rebuild(generations, snapshots, log)
 }
 

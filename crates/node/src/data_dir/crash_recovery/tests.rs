@@ -52,7 +52,7 @@ fn no_snapshots(dir: &Path) -> SnapshotStore {
 /// applied index, or `None` for an empty state.
 fn recovered(state_to: u64, log: &dyn RaftLog) -> Result<Option<u64>, DataError> {
     let dir = tempfile::tempdir().expect("a directory");
-    let machine = open_state(&state_at(state_to), &no_snapshots(dir.path()), log)?;
+    let machine = open_state(&state_at(state_to), &no_snapshots(dir.path()), log, &|_| {})?;
     Ok(machine.applied().map(|at| at.index))
 }
 
@@ -112,7 +112,7 @@ fn a_missing_first_entry_is_reported_as_lost() {
 fn a_snapshot_ahead_of_the_log_proves_that_the_log_lost_entries() {
     let dir = tempfile::tempdir().expect("a directory");
     let snapshots = snapshot_at(dir.path(), 3, None);
-    let refused = open_state(&state_at(1), &snapshots, &*log_of(&[1, 1, 1], None)).err();
+    let refused = open_state(&state_at(1), &snapshots, &*log_of(&[1, 1, 1], None), &|_| {}).err();
     let why =
         "its newest snapshot had reached entry 3 (term 1), but the log ends at entry 2 (term 1)".to_owned();
     let Some(DataError::LostEntries { why: said, entry }) = refused else { panic!("{refused:?}") };
@@ -142,7 +142,8 @@ fn damaged_state() -> MemoryGenerations {
 fn a_damaged_state_is_rebuilt() {
     let dir = tempfile::tempdir().expect("a directory");
     let log = log_of(&[1, 1, 1, 1], None);
-    let machine = open_state(&damaged_state(), &no_snapshots(dir.path()), &*log).expect("a complete log");
+    let machine =
+        open_state(&damaged_state(), &no_snapshots(dir.path()), &*log, &|_| {}).expect("a complete log");
     assert_eq!(machine.applied(), None, "the log is replayed from the start");
 }
 
@@ -179,7 +180,8 @@ fn a_damaged_snapshot_that_is_not_needed_is_set_aside() {
         let dir = tempfile::tempdir().expect("a directory");
         let snapshots = snapshot_at(dir.path(), 2, Some(offset));
         let log = log_of(&[1, 1, 1, 1], Some(1));
-        let machine = open_state(&state_at(state_to), &snapshots, &*log).expect("state and log suffice");
+        let machine =
+            open_state(&state_at(state_to), &snapshots, &*log, &|_| {}).expect("state and log suffice");
         assert_eq!(machine.applied().map(|at| at.index), Some(state_to));
         // The body of a snapshot that is older than the state is checked later.
         let is_unread = offset == usize::MAX && state_to > 2;
@@ -192,7 +194,7 @@ fn a_damaged_snapshot_is_not_needed_if_the_log_is_complete() {
     for offset in OFFSETS {
         let dir = tempfile::tempdir().expect("a directory");
         let snapshots = snapshot_at(dir.path(), 2, Some(offset));
-        let machine = open_state(&damaged_state(), &snapshots, &*log_of(&[1, 1, 1, 1], None));
+        let machine = open_state(&damaged_state(), &snapshots, &*log_of(&[1, 1, 1, 1], None), &|_| {});
         let machine = machine.expect("the log suffices");
         assert_eq!(machine.applied(), None, "the log is replayed from the start");
         assert!(snapshots.needs_replacement());
@@ -204,7 +206,8 @@ fn a_damaged_snapshot_that_is_needed_fails_recovery_and_is_kept() {
     for offset in OFFSETS {
         let dir = tempfile::tempdir().expect("a directory");
         let snapshots = snapshot_at(dir.path(), 2, Some(offset));
-        let refused = open_state(&damaged_state(), &snapshots, &*log_of(&[1, 1, 1, 1], Some(1))).err();
+        let refused =
+            open_state(&damaged_state(), &snapshots, &*log_of(&[1, 1, 1, 1], Some(1)), &|_| {}).err();
         let Some(error @ DataError::Store { .. }) = refused else {
             panic!("expected a refusal: {refused:?}")
         };
@@ -242,9 +245,25 @@ impl Generations for FullDisk {
 fn a_full_disk_is_not_mistaken_for_a_damaged_state() {
     let dir = tempfile::tempdir().expect("a directory");
     let generations = FullDisk::default();
-    let refused = open_state(&generations, &no_snapshots(dir.path()), &*log_of(&[1, 1], None)).err();
+    let refused = open_state(&generations, &no_snapshots(dir.path()), &*log_of(&[1, 1], None), &|_| {}).err();
     let Some(error @ DataError::Store { .. }) = refused else { panic!("expected a refusal: {refused:?}") };
     let why = error.to_string();
     assert!(why.starts_with("state: cannot open the state: "), "{why}");
     assert!(!generations.0.load(Ordering::SeqCst), "an intact state was set aside");
+}
+
+#[test]
+fn each_step_is_reported() {
+    let steps_with = |state: MemoryGenerations| {
+        let (dir, steps) = (tempfile::tempdir().unwrap(), std::cell::RefCell::new(Vec::new()));
+        let on_step = |step: &str| steps.borrow_mut().push(step.to_owned());
+        open_state(&state, &no_snapshots(dir.path()), &*log_of(&[1, 1], None), &on_step).unwrap();
+        steps.into_inner()
+    };
+
+    assert_eq!(
+        steps_with(state_at(1)),
+        ["opening the state", "indexing the keys, 0 % done", "checking the newest snapshot"]
+    );
+    assert_eq!(steps_with(damaged_state()).last().unwrap(), "rebuilding the state");
 }
