@@ -228,16 +228,16 @@ class Cluster:
             time.sleep(0.1)
         sys.exit("error: the cluster has no leader")
 
+    def cpu_seconds(self) -> float:
+        """Returns the CPU time that all running members have used."""
+        stats = [Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in self.pids()]
+        return sum(int(stat[11]) + int(stat[12]) for stat in stats) / os.sysconf("SC_CLK_TCK")
+
     def cpu_percent(self, seconds: float) -> float:
         """Measures the CPU use of all members for this long, in percent of a core."""
-
-        def ticks() -> int:
-            stats = [Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in self.pids()]
-            return sum(int(stat[11]) + int(stat[12]) for stat in stats)
-
-        before = ticks()
+        before = self.cpu_seconds()
         time.sleep(seconds)
-        return 100 * (ticks() - before) / os.sysconf("SC_CLK_TCK") / seconds
+        return 100 * (self.cpu_seconds() - before) / seconds
 
     def memory_mib(self, name: str = "VmRSS") -> list[float]:
         """Returns a field of /proc/PID/status for each member."""

@@ -3,9 +3,10 @@
 
 need_quorate
 need_etcd
+need_etcdctl
 FLEET_BIN=${FLEET_BIN:-$RELEASE_DIR/examples/fleet}
 need FLEET_BIN bench-size
 go -C tests/etcd-failover build -buildvcs=false -o "$WORK/fleet" ./fleet
 ulimit -n "$(ulimit -Hn)"
-run_python python3 scripts/bench/size/size.py --quorate "$QUORATE_BIN" --etcd "$ETCD_BIN" --dir "$WORK" \
-    --go-fleet "$WORK/fleet" --rust-fleet "$FLEET_BIN" "$@"
+run_python python3 scripts/bench/size/size.py --quorate "$QUORATE_BIN" --etcd "$ETCD_BIN" --etcdctl "$ETCDCTL_BIN" \
+    --dir "$WORK" --go-fleet "$WORK/fleet" --rust-fleet "$FLEET_BIN" "$@"

@@ -7,10 +7,11 @@ is that of the largest.
 import argparse
 import json
 import os
+import statistics
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +19,8 @@ from rig import Cluster, default_environment, within
 
 Figures = Iterator[tuple[str, float]]
 MIB = 1 << 20
+OVERWRITE_SECONDS = 25
+CALM_CPU_PERCENT = 10
 
 
 def written_mib(folder: Path) -> float:
@@ -68,24 +71,47 @@ def fleet(cluster: Cluster, program: str, size: int) -> Figures:
 
 
 def gigabyte(cluster: Cluster, options: argparse.Namespace) -> Figures:
-    def bench(workload: str) -> Any:
+    def bench(workload: str, seconds: int) -> Any:
         endpoints, pids = ",".join(cluster.endpoints), ",".join(map(str, cluster.pids()))
         words = [f"--etcd={endpoints}", f"--server-pids={pids}", f"--keys={options.keys}", "--value-size=4096"]
-        command = [options.quorate, "-o", "json", "bench", workload, *words, "--warmup=3s", "--duration=5s"]
+        command = [options.quorate, "-o", "json", "bench", workload, *words, "--warmup=3s", f"--duration={seconds}s"]
         return json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
 
-    before, gets = written_mib(cluster.folder), bench("get")
+    def restart(member: int) -> float:
+        cluster.kill(member)
+        cluster.start(member)
+        return seconds_until(lambda: cluster.serves(member, 0.3))
+
+    before, gets = written_mib(cluster.folder), bench("get", 5)
     yield "gets per second", gets["ops_per_s"]
     yield "CPU per get, µs", gets["server_cpu_us_per_op"]
     yield "memory, MiB", max(cluster.memory_mib("VmHWM"))
     yield "written per member while loading, MiB", (written_mib(cluster.folder) - before) / len(cluster.ids)
     used = sum(file.stat().st_blocks for file in cluster.folder.rglob("*")) * 512 / MIB
     yield "disk used per member, MiB", used / len(cluster.ids)
+
     follower = cluster.leader() % len(cluster.ids) + 1
-    cluster.kill(follower)
-    cluster.start(follower)
-    yield "restart after a kill, s", seconds_until(lambda: cluster.serves(follower, 0.3))
-    yield "puts per second", bench("put")["ops_per_s"]
+    yield "restart after a kill, s", restart(follower)
+
+    # Overwrites scatter the values of neighbouring keys over the files.
+    yield "puts per second", bench("put", OVERWRITE_SECONDS)["ops_per_s"]
+    yield from list_keys(cluster, options)
+    yield "restart after overwrites and a kill, s", restart(cluster.leader() % len(cluster.ids) + 1)
+
+
+def list_keys(cluster: Cluster, options: argparse.Namespace) -> Figures:
+    """Lists a fifth of the keys, with their values, in one call."""
+    endpoint = cluster.endpoints[cluster.leader() - 1]
+    etcdctl = [options.etcdctl, f"--endpoints={endpoint}", "--command-timeout=2m", "--write-out=protobuf"]
+    command = [*etcdctl, "get", "--prefix", "bench/", f"--limit={options.keys // 5}"]
+
+    # Work that the overwrites have left must not count for the list.
+    within(60, lambda: cluster.cpu_percent(1) < CALM_CPU_PERCENT, 0)
+
+    began, cpu_before = time.monotonic(), cluster.cpu_seconds()
+    subprocess.run(command, stdout=subprocess.DEVNULL, check=True)
+    yield "list of a fifth of the keys, s", time.monotonic() - began
+    yield "CPU for that list, s", cluster.cpu_seconds() - cpu_before
 
 
 CASES: dict[str, Callable[[Cluster, argparse.Namespace], Figures]] = {
@@ -105,19 +131,26 @@ def measure(case: str, is_etcd: bool, options: argparse.Namespace) -> dict[str, 
         return dict(CASES[case](cluster, options))
 
 
+def medians(rounds: Sequence[dict[str, float]]) -> dict[str, float]:
+    return {name: statistics.median(figures[name] for figures in rounds) for name in rounds[0]}
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    for path in "--quorate", "--etcd", "--go-fleet", "--rust-fleet", "--dir":
+    for path in "--quorate", "--etcd", "--etcdctl", "--go-fleet", "--rust-fleet", "--dir":
         parser.add_argument(path, required=True, help=argparse.SUPPRESS)
     parser.add_argument("--cases", nargs="+", choices=CASES, default=list(CASES))
     parser.add_argument("--programs", type=int, default=5000, help="the size of a fleet")
     parser.add_argument("--keys", type=int, default=250_000, help="the number of values of 4 KiB")
     parser.add_argument("--without-etcd", action="store_true")
+    parser.add_argument("--rounds", type=int, default=1, help="the table shows the medians of this many rounds")
     options = parser.parse_args()
+
     print("| case | figure | etcd | Quorate | ratio |\n|---|---|---|---|---|")
     for case in options.cases:
-        etcd = measure(case, True, options)
-        for name, ours in measure(case, False, options).items():
+        rounds = [(measure(case, True, options), measure(case, False, options)) for _ in range(options.rounds)]
+        etcd, quorate = (medians(figures) for figures in zip(*rounds, strict=True))
+        for name, ours in quorate.items():
             theirs = f"{etcd[name]:,.1f}" if name in etcd else ""
             ratio = f"{ours / etcd[name]:.2f}" if etcd.get(name) else ""
             print(f"| {case} | {name} | {theirs} | {ours:,.1f} | {ratio} |", flush=True)
