@@ -1,4 +1,7 @@
 //! Tests docs/limits.md against the default configuration, the constants, and the names that errors report.
+//!
+//! The page has only the limits that a user can meet in an error (the tables "limit"), or must plan for (the tables
+//! "plan for").
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -14,6 +17,22 @@ use crate::support::repository::{files, member_sources, report, root};
 
 const PAGE: &str = "docs/limits.md";
 const NAMES: &str = "name in the error";
+
+/// Only a cluster that comes from 0.1.0 reports these limits, so [`UPGRADE_PAGE`] describes them.
+const OLD_LIMITS: [Limit; 3] = [Limit::PrevKvAnswerBytes, Limit::EtcdRangePairs, Limit::EtcdRangeBytes];
+const UPGRADE_PAGE: &str = "docs/upgrade-from-0.1.0.md";
+
+/// The errors in which a user can meet a limit, as the page spells them.
+const ERRORS: [&str; 8] = [
+    "too_large",
+    "overloaded",
+    "invalid",
+    "deadline",
+    "compacted",
+    "unknown_outcome",
+    "INVALID_ARGUMENT",
+    "DEADLINE_EXCEEDED",
+];
 
 /// The code outside of the member whose errors can name a limit.
 const SOURCES: [&str; 4] =
@@ -34,23 +53,45 @@ fn every_configurable_limit_has_its_default() {
 
 #[test]
 fn every_fixed_limit_has_the_value_of_its_constant() {
-    let table = Table::read(PAGE, "limit");
-    report(
-        table
-            .rows
-            .iter()
-            .flat_map(|row| [check_value(row), row.require_filled("beyond it")])
-            .flatten()
-            .collect(),
-    );
+    let with_error = Table::read(PAGE, "limit");
+    let planned = Table::read(PAGE, "plan for");
+
+    let rows = with_error.rows.iter().chain(&planned.rows);
+    report(rows.filter_map(check_value).collect());
+}
+
+#[test]
+fn every_fixed_limit_causes_an_error_or_needs_planning() {
+    let mut findings: Vec<String> = Vec::new();
+
+    for row in &Table::read(PAGE, "limit").rows {
+        let has_error = row.names_in("beyond it").any(|name| ERRORS.contains(&name));
+        let expected = "which error the user gets. If there is none, move the row to a table of limits to plan for, or remove it";
+        findings.extend(row.require("beyond it", has_error, expected));
+    }
+
+    for row in &Table::read(PAGE, "plan for").rows {
+        findings.extend(row.require_filled("beyond it"));
+        findings.extend(row.require_filled("what to do"));
+    }
+
+    report(findings);
 }
 
 #[test]
 fn every_limit_of_too_large_has_a_row() {
     let (settings, fixed) = (Table::read(PAGE, "setting"), Table::read(PAGE, "limit"));
+    let upgrade = fs::read_to_string(root().join(UPGRADE_PAGE)).expect("the page on upgrades");
+
     let is_fixed = |name: &str| fixed.rows.iter().any(|row| row.names_in(NAMES).any(|listed| listed == name));
+    let is_old = |name: &str| {
+        OLD_LIMITS.iter().any(|old| old.name() == name) && upgrade.contains(&format!("`{name}`"))
+    };
+
     let names = Limit::ALL.iter().map(|limit| limit.name());
-    report(names.filter(|name| !settings.has(name) && !is_fixed(name)).map(missing).collect());
+    report(
+        names.filter(|name| !settings.has(name) && !is_fixed(name) && !is_old(name)).map(missing).collect(),
+    );
 }
 
 /// These names have no type, so they are looked up in the code.
