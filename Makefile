@@ -1,4 +1,4 @@
-# All tasks of the project. `make` without a target lists them.
+# All tasks of the project. `make` without a target lists the common ones, and `make help ALL=1` lists all.
 
 CARGO   ?= cargo
 TARGET  := $(or $(CARGO_TARGET_DIR),target)
@@ -18,9 +18,12 @@ export PYO3_NO_PYTHON := 1
 .DEFAULT_GOAL := help
 .PHONY: help
 
+# `##@` begins a group of targets that is always listed, and `##+` a group that is listed only with ALL=1.
 help:
-	@awk -F ':.*## ' '/^##@ / { printf "%s%s:\n", groups++ ? "\n" : "", substr($$0, 5) } \
-		/^[a-z0-9-]+:.*## / { sub(/: make [^ ]+ /, "\n                       ", $$2); printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' -v all='$(ALL)' '/^##[@+] / { listed = all || /^##@/ } !listed { next } \
+		/^##[@+] / { printf "%s%s:\n", groups++ ? "\n" : "", substr($$0, 5) } \
+		/^[a-z0-9-]+:.*## / { sub(/: make [^ ]+ /, "\n                       ", $$2); printf "  %-18s %s\n", $$1, $$2 } \
+		END { if (!all) print "\n`make help ALL=1` also lists single test suites, fault tests, benchmarks and release tasks." }' $(MAKEFILE_LIST)
 
 ##@ Try Quorate
 .PHONY: demo playground cluster clean-cluster contrast examples grpc-worker
@@ -73,7 +76,7 @@ wheel: compiler ## Build the Python package in target/dist: make wheel [PROFILE=
 	@$(WHEEL)
 
 ##@ Develop
-.PHONY: test test-all test-slow test-sim test-python test-browser test-hosts test-planted check lint check-macos fix proto deps compiler
+.PHONY: test test-all check lint check-macos fix proto deps compiler
 .PHONY: all-tiers checked real-time-tests
 
 # Runs a command, and then lists the checks and tests that it has skipped.
@@ -84,26 +87,8 @@ BOTH = $(MAKE) --no-print-directory --assume-old=deps --keep-going -j2
 test: compiler ## Run the fast tests, which need only Rust and a C compiler
 	@$(LIST_SKIPS) scripts/test/rust.sh fast
 
-test-all: deps ## Run `make test` and the next six targets
+test-all: deps ## Run the fast and slow Rust tests, the simulator, and the tests of Python, the browser, hosts and planted bugs
 	@$(LIST_SKIPS) $(MAKE) --no-print-directory all-tiers
-
-test-slow: deps ## Run the slow Rust tests, mostly on real processes
-	@$(LIST_SKIPS) scripts/test/rust.sh slow
-
-test-sim: deps ## Run the tests of the model and the simulator
-	@scripts/test/rust.sh sim
-
-test-python: deps ## Run the tests of the Python package: make test-python [ARGS='-k fork']
-	@$(LIST_SKIPS) scripts/test/python.sh test $(ARGS)
-
-test-browser: deps ## Test the console and the playground in Chromium
-	@$(LIST_SKIPS) scripts/test/browser.sh test $(ARGS)
-
-test-hosts: deps ## Run a few of the cases of `make hosts`; needs root
-	@$(LIST_SKIPS) scripts/test/hosts.sh --short
-
-test-planted: deps ## Check that torture finds each planted bug; one needs root
-	@$(LIST_SKIPS) scripts/test/track-record.sh --short
 
 all-tiers:
 	@$(BOTH) test checked
@@ -141,7 +126,28 @@ deps: ## Install the tools for building and checking
 compiler:
 	@scripts/deps.sh --build
 
-##@ Test under faults
+##+ Run one suite of test-all
+.PHONY: test-slow test-sim test-python test-browser test-hosts test-planted
+
+test-slow: deps ## Run the slow Rust tests, mostly on real processes
+	@$(LIST_SKIPS) scripts/test/rust.sh slow
+
+test-sim: deps ## Run the tests of the model and the simulator
+	@scripts/test/rust.sh sim
+
+test-python: deps ## Run the tests of the Python package: make test-python [ARGS='-k fork']
+	@$(LIST_SKIPS) scripts/test/python.sh test $(ARGS)
+
+test-browser: deps ## Test the console and the playground in Chromium
+	@$(LIST_SKIPS) scripts/test/browser.sh test $(ARGS)
+
+test-hosts: deps ## Run a few of the cases of `make hosts`; needs root
+	@$(LIST_SKIPS) scripts/test/hosts.sh --short
+
+test-planted: deps ## Check that torture finds each planted bug; one needs root
+	@$(LIST_SKIPS) scripts/test/track-record.sh --short
+
+##+ Test under faults
 .PHONY: sim sweep mutants model torture track-record hosts chaos powercut
 
 sim: compiler ## Simulate a cluster from a seed: make sim SEED=7 [NODES=5] [TRACE=1] [ARGS='--mutant …']
@@ -174,7 +180,7 @@ chaos: compiler ## Kill members under load, in a release build: make chaos ROUND
 powercut: build ## Simulate power cuts; needs root: make powercut ROUNDS=20
 	@scripts/test/powercut.sh --rounds $(or $(ROUNDS),20)
 
-##@ Test with other software
+##+ Test with other software
 .PHONY: etcd-robustness kubernetes-storage etcd-failover import-etcd patroni haproxy prometheus backup-s3
 
 etcd-robustness: $(if $(QUORATE_BIN),,build) ## Let etcd's robustness suite judge members under faults: make etcd-robustness [RUNS=30] [FALSIFY=read]
@@ -203,7 +209,7 @@ backup-s3: compiler ## Test backups in S3 with a local server
 	$(CARGO) build --locked --features cloud --bin quorate
 	@scripts/interop/backup-s3.sh
 
-##@ Benchmark
+##+ Benchmark
 .PHONY: bench bench-light yardsticks bench-etcd bench-distance bench-size bench-python bench-check failover growth million large soak
 
 bench: build ## Run each workload briefly on three local members: make bench [ARGS='--clients 256']
@@ -254,7 +260,7 @@ soak: build ## Check the heap of a small store, then run at full load: make soak
 	scripts/bench/run.sh heap
 	scripts/bench/run.sh measure soak --minutes $(or $(MINUTES),30)
 
-##@ Prepare a release
+##+ Prepare a release
 .PHONY: semver upgrade-test install-test deploy-test record-release playground-picture
 
 $(OLD)/Cargo.toml:
