@@ -184,6 +184,7 @@ mod small {
         with_growth_onto_a_restore_drill: drill();
         with_growth_onto_a_drill_of_two: drill_of_two();
         with_growth_onto_a_recovered_drill: recovered_drill();
+        with_a_rolled_back_drill: rolled_back_drill();
         with_a_restore_beside_its_cluster: refused_restore();
         with_a_restore_beside_a_cluster_that_moves: refused_restore_and_a_spare();
         with_a_restore_on_every_replica: restore_on_all();

@@ -90,6 +90,18 @@ fn grown_onto_drill(drill: Search) -> Search {
     stopped.after((0..4).map(with_all)).settled().after([with_all(4)]).only(is_crash)
 }
 
+/// The first of a drill's two machines is rolled back, and gets a list that also has the sole replica of production.
+pub fn rolled_back_drill() -> Search {
+    let mut search = Search::running(1, 3, 0).after([Mistake::Drill([1, 2].into())]);
+    search.first.start(1);
+    for _ in 0..2 {
+        search.first.round(1, search.rules);
+    }
+
+    let grown = search.after([Mistake::Snapshot(1)]).settled();
+    grown.rolled_back([1]).after([Mistake::EditList(1, (0..3).collect())])
+}
+
 /// A backup is restored on one replica of a running cluster.
 pub fn refused_restore() -> Search {
     Search::running(3, 3, 2).after([Mistake::Restore(0)]).only(is_cut_or_crash)
