@@ -14,8 +14,8 @@ use tokio::sync::Notify;
 use crate::{
     api::{Api, WatchStream},
     env::Env,
-    recipes::Holders,
-    requests::Turns,
+    holders::Holders,
+    turns::Turns,
 };
 
 pub(crate) type AnyStore = Arc<dyn DynStore>;

@@ -12,7 +12,10 @@ use quorate_types::{
 };
 use tokio::sync::Notify;
 
-use crate::{env::Env, recipes::Holders, requests::Turns};
+use crate::{env::Env, holders::Holders, turns::Turns};
+
+/// The timeout of a call, unless the call or the client sets another.
+pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The future returned by a call.
 pub trait AsyncResult<T>: Future<Output = Result<T, Error>> + Send {}
@@ -334,7 +337,7 @@ pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
     /// The time that a call gets if it asks for `timeout`. Requests that make several calls share it among them.
     #[doc(hidden)]
     fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
-        timeout.unwrap_or(crate::DEFAULT_TIMEOUT)
+        timeout.unwrap_or(DEFAULT_TIMEOUT)
     }
 
     /// The leases that an embedded member ends when it shuts down.

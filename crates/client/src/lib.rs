@@ -40,10 +40,12 @@ pub mod api;
 mod call;
 mod connection;
 mod credentials;
+mod holders;
 mod mirror;
 pub mod recipes;
 pub mod requests;
 mod rpc;
+mod turns;
 mod watch;
 
 use std::{
@@ -77,17 +79,16 @@ pub use quorate_common::{env, pb, tls};
 pub use quorate_types::*;
 
 use self::{
+    api::DEFAULT_TIMEOUT,
     call::{login::Tokens, retry::Budget, routing::ClusterView, session::Sessions},
     env::{Env, Net},
     tls::TlsNet,
+    turns::Turns,
     watch::SharedStream,
 };
 
 /// The largest answer that the client accepts, in bytes. Members send far smaller ones.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
-
-/// The timeout of a call, unless the call or the client sets another.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The number of retries at full speed, unless the client sets a budget.
 const DEFAULT_RETRY_BUDGET: u32 = 50;
@@ -122,7 +123,7 @@ struct Inner {
     budget: Budget,
     tokens: Tokens,
     sessions: Sessions,
-    update_turns: requests::Turns,
+    update_turns: Turns,
     /// Locked while a stream is being opened, so that concurrent watches open only one.
     watch_stream: AsyncMutex<SharedStream>,
     /// Counts the `KvApi` calls in flight: each holds a clone.
@@ -328,7 +329,7 @@ impl ClientBuilder {
             budget: Budget::new(self.retry_budget.unwrap_or(DEFAULT_RETRY_BUDGET)),
             tokens: Tokens::new(self.credentials.clone())?,
             sessions: Sessions::default(),
-            update_turns: requests::Turns::default(),
+            update_turns: Turns::default(),
             watch_stream: AsyncMutex::default(),
             kv_calls: Arc::default(),
             has_several_endpoints: unique.len() > 1,
@@ -399,7 +400,7 @@ impl api::Api for Client {
         timeout.unwrap_or(self.inner.settings.timeout)
     }
 
-    fn update_turns(&self) -> Option<&requests::Turns> {
+    fn update_turns(&self) -> Option<&Turns> {
         Some(&self.inner.update_turns)
     }
 

@@ -30,13 +30,12 @@ use tokio_util::{
     task::{AbortOnDropHandle, task_tracker::TaskTrackerToken},
 };
 
-use super::{
-    Holders, Loss,
-    holders::{dismissal, refusal},
-    leaving::LEAVING_TIME_MAX,
-    own_key::until_entry_gone,
+use super::{Loss, leaving::LEAVING_TIME_MAX, own_key::until_entry_gone};
+use crate::{
+    any_store::AnyStore,
+    env::Moment,
+    holders::{Holders, dismissal, refusal},
 };
-use crate::{any_store::AnyStore, env::Moment};
 
 /// The safety margin for clock drift is the time to live divided by this number (5%).
 const MARGIN_DIVISOR: u32 = 20;
@@ -329,8 +328,8 @@ fn check_interval(ttl: Duration) -> Duration {
 /// the lease was requested.
 async fn keep_until_lost(shared: Arc<SharedLease>, sent: Moment) {
     let tasks = async {
-        let dismissed = dismissal(&shared.api).map(|()| shared.lose(Loss::ShuttingDown));
-        let refused = refusal(&shared.api).map(|error| shared.lose(Loss::NotRenewed(Some(error))));
+        let dismissed = dismissal(shared.api.holders()).map(|()| shared.lose(Loss::ShuttingDown));
+        let refused = refusal(shared.api.holders()).map(|error| shared.lose(Loss::NotRenewed(Some(error))));
         tokio::join!(send_keep_alives(&shared, sent), check_clock(&shared), dismissed, refused)
     };
     shared.lost.run_until_cancelled(tasks).await;

@@ -26,7 +26,6 @@ pub(crate) mod candidate;
 pub mod election;
 mod entry;
 mod guard;
-mod holders;
 mod holding;
 mod keeper;
 mod kept_lease;
@@ -47,11 +46,11 @@ mod waiter;
 #[doc(hidden)]
 pub use self::candidate::lock_through_outages;
 pub use self::guard::{Leadership, LockGuard, LockOptions, Recipes};
-#[doc(hidden)]
-pub use self::holders::Holders;
 pub use self::kept_lease::KeptLease;
 #[doc(hidden)]
 pub use self::leaving::leave;
 pub use self::loss::Loss;
 pub use self::registration::Registration;
 pub use self::tenure::Tenure;
+#[doc(hidden)]
+pub use crate::holders::Holders;

@@ -10,13 +10,13 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
     backoff::Backoff,
-    holders::dismissal,
     keeper::{OwnedLease, SharedLease},
     own_key::follow,
 };
 use crate::{
     any_store::{AnyStore, erase},
     api::Api,
+    holders::dismissal,
 };
 
 /// How often the key is read, in case its watch is stuck.
@@ -90,7 +90,7 @@ impl Keeper {
             keeper.put(&[]).await?;
 
             Ok(tokio::spawn(async move {
-                let dismissed = dismissal(&api);
+                let dismissed = dismissal(api.holders());
                 tokio::select! {
                     biased;
                     () = stop.cancelled() => {}

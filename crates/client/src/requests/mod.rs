@@ -43,7 +43,6 @@ mod ready;
 mod register;
 mod steps;
 mod ttl;
-mod turns;
 #[cfg(feature = "serde")]
 pub mod typed;
 mod update;
@@ -52,8 +51,6 @@ mod write;
 
 use std::pin::Pin;
 
-#[doc(hidden)]
-pub use self::turns::Turns;
 pub use self::{
     lock::{AcquireRequest, ElectRequest, JobRequest, LockRequest},
     methods::Store,
@@ -66,6 +63,8 @@ pub use self::{
     watch::WatchRequest,
     write::{DeleteRequest, PutRequest, TxnRequest, WriteRequest},
 };
+#[doc(hidden)]
+pub use crate::turns::Turns;
 
 /// The future that a request turns into when awaited.
 type Answer<'a, T, E = crate::Error> = Pin<Box<dyn Future<Output = Result<T, E>> + Send + 'a>>;

@@ -13,11 +13,12 @@ use quorate_types::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Answer, steps::Steps, turns::Turn};
+use super::{Answer, steps::Steps};
 use crate::{
     any_store::{AnyStore, erase},
     api::Api,
     call::retry::WRITE_TIME_MIN,
+    turns::Turn,
 };
 
 /// After repeated conflicts, a pause lasts up to 2 to this power times as long as an attempt. Longer pauses would

@@ -31,7 +31,6 @@ pub use self::{
 use super::{
     LockGuard, LockOptions,
     backoff::Backoff,
-    holders::dismissal,
     holding::Holding,
     keeper::OwnedLease,
     leaving::{LEAVING_TIME_MAX, leave, leave_queue},
@@ -40,6 +39,7 @@ use super::{
 use crate::{
     any_store::{AnyStore, erase},
     api::Api,
+    holders::dismissal,
 };
 
 /// How long a waiter whose time is up still waits for its first read of the queue. Without that read, a very short wait
@@ -87,7 +87,7 @@ fn wait_for_lock<'a>(
         }
         policy.waits_for_cluster |= options.wait.is_some();
         let (began, time_up) = (Instant::now(), sleep(options.wait.unwrap_or(Duration::MAX)));
-        let dismissed = dismissal(api).shared();
+        let dismissed = dismissal(api.holders()).shared();
         let end = async {
             let deadline = time_up.deadline();
             tokio::select! {

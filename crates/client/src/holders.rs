@@ -16,8 +16,6 @@ use tokio_util::{
     task::{TaskTracker, task_tracker::TaskTrackerToken},
 };
 
-use crate::any_store::AnyStore;
-
 /// The leases that a program keeps through one member.
 #[derive(Default)]
 pub struct Holders {
@@ -49,14 +47,14 @@ impl Holders {
         self.refusal.send_replace(refusal);
     }
 
-    pub(super) fn count_lease(&self) -> TaskTrackerToken {
+    pub(crate) fn count_lease(&self) -> TaskTrackerToken {
         self.leases.token()
     }
 }
 
-/// Resolves when the member behind `api` is about to stop. Never resolves for a client.
-pub(super) fn dismissal(api: &AnyStore) -> impl Future<Output = ()> + use<> {
-    let dismissed = api.holders().map(|holders| holders.dismissed.lock().clone());
+/// Resolves when the member that has these `holders` is about to stop. Never resolves for a client, which has none.
+pub(crate) fn dismissal(holders: Option<&Holders>) -> impl Future<Output = ()> + use<> {
+    let dismissed = holders.map(|holders| holders.dismissed.lock().clone());
     async move {
         match dismissed {
             Some(dismissed) => dismissed.cancelled().await,
@@ -65,9 +63,9 @@ pub(super) fn dismissal(api: &AnyStore) -> impl Future<Output = ()> + use<> {
     }
 }
 
-/// Resolves with the reason when the member behind `api` refuses all requests. Never resolves for a client.
-pub(super) async fn refusal(api: &AnyStore) -> Error {
-    if let Some(mut refusal) = api.holders().map(|holders| holders.refusal.subscribe())
+/// Resolves with the reason when the member that has these `holders` refuses all requests. Never resolves for a client.
+pub(crate) async fn refusal(holders: Option<&Holders>) -> Error {
+    if let Some(mut refusal) = holders.map(|holders| holders.refusal.subscribe())
         && let Some(error) = refusal.wait_for(Option::is_some).await.ok().and_then(|error| error.clone())
     {
         return error;

@@ -32,7 +32,7 @@ struct Queue {
 }
 
 /// An update's position in the queue of a key. Dropping it leaves the queue.
-pub(super) struct Turn<'a> {
+pub(crate) struct Turn<'a> {
     turns: &'a Turns,
     key: Bytes,
     ticket: u64,
@@ -41,7 +41,7 @@ pub(super) struct Turn<'a> {
 
 impl Turns {
     /// Joins the queue of a key.
-    pub(super) fn join(&self, key: Bytes) -> Turn<'_> {
+    pub(crate) fn join(&self, key: Bytes) -> Turn<'_> {
         let (mut queues, is_first) = (self.0.lock(), Arc::new(Notify::new()));
         queues.last_ticket += 1;
         let ticket = queues.last_ticket;
