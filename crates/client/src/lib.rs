@@ -87,9 +87,6 @@ use self::{
     watch::SharedStream,
 };
 
-/// The largest answer that the client accepts, in bytes. Members send far smaller ones.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
-
 /// The number of retries at full speed, unless the client sets a budget.
 const DEFAULT_RETRY_BUDGET: u32 = 50;
 

@@ -10,19 +10,19 @@ use futures::{
     future::{BoxFuture, Shared},
 };
 use parking_lot::Mutex;
-use quorate_types::{CallOptions, ClusterId, Error, Refusal, Route, Secret};
+use quorate_types::{CallOptions, Error, Refusal, Route, Secret};
 use tokio::time::{Instant, timeout, timeout_at};
-use tonic::{Request, metadata::AsciiMetadataValue};
 
 use super::{boxed, retry, retry::Kind};
 use crate::{
-    Client, Credentials,
-    connection::{pipeline::Transport, services},
-    pb::{
-        convert::answer,
-        metadata::{AUTHORIZATION, BEARER, CLUSTER_ID},
-        v1,
+    Client,
+    connection::{
+        pipeline::Transport,
+        services,
+        token::{Token, attach},
     },
+    credentials::Credentials,
+    pb::{convert::answer, v1},
 };
 
 /// How often one call or watch replaces a refused token before it reports the refusal.
@@ -34,57 +34,6 @@ const LOGIN_PAUSE: Duration = Duration::from_secs(1);
 
 /// The least time that a login gets, however short the client's timeout is.
 const LOGIN_TIME_MIN: Duration = Duration::from_secs(2);
-
-/// Stands in for a token while authentication is off. Once it is on, members refuse this, and the client logs
-/// in. Without it they would take the client for the user in its certificate.
-const PLACEHOLDER: &str = "Bearer none";
-
-/// A token as it is sent.
-#[derive(Clone)]
-pub(crate) struct Token {
-    /// Counts the client's logins. Two of them can return the same text.
-    pub generation: u64,
-    value: AsciiMetadataValue,
-}
-
-impl Token {
-    fn new(generation: u64, token: &Secret) -> Result<Token, Error> {
-        let text = token.expose();
-        let invalid = || Error::Invalid("a token must be non-empty printable ASCII without spaces".into());
-        if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(invalid());
-        }
-
-        // Not marked as sensitive: header compression then sends it once per connection, not once per call.
-        let value = format!("{BEARER}{text}").parse().map_err(|_| invalid())?;
-        Ok(Token { generation, value })
-    }
-
-    fn placeholder(generation: u64) -> Token {
-        Token { generation, value: AsciiMetadataValue::from_static(PLACEHOLDER) }
-    }
-
-    fn secret(&self) -> Option<Secret> {
-        let text = self.value.to_str().ok().filter(|text| *text != PLACEHOLDER)?;
-        text.strip_prefix(BEARER).map(Secret::from)
-    }
-}
-
-/// Wraps a message in a request that carries `token`, and that only `cluster` may serve.
-pub(crate) fn request_with<M>(token: Option<&Token>, cluster: Option<ClusterId>, message: M) -> Request<M> {
-    let mut request = Request::new(message);
-    attach(token, &mut request);
-    if let Some(cluster) = cluster {
-        request.metadata_mut().insert(CLUSTER_ID, cluster.into());
-    }
-    request
-}
-
-fn attach<M>(token: Option<&Token>, request: &mut Request<M>) {
-    if let Some(token) = token {
-        request.metadata_mut().insert(AUTHORIZATION, token.value.clone());
-    }
-}
 
 /// Where a client's tokens come from.
 pub(crate) enum Tokens {

@@ -1,6 +1,7 @@
 //! The per-call retry loop. It tries members until one gives a definite response or the deadline passes.
 
 pub mod breaker;
+mod connect;
 mod erased;
 pub mod failure;
 mod hedge;
@@ -31,14 +32,18 @@ use self::{
     erased::{AnyAnswer, Rpc},
     failure::AttemptError,
     hedge::Race,
-    login::{LOGINS_MAX, Token, request_with},
+    login::LOGINS_MAX,
     retry::{Kind, Retry},
     routing::{ClusterView, Endpoint, Observation, route_of_read},
     silence::{Awaited, Work},
 };
 use super::{
     Client,
-    connection::{Connection, not_connected, pipeline::Transport},
+    connection::{
+        Connection, not_connected,
+        pipeline::Transport,
+        token::{Token, request_with},
+    },
 };
 use crate::pb::{
     convert::error::ANSWER_FROM,

@@ -5,6 +5,7 @@
 pub mod dial;
 pub mod pipeline;
 pub mod services;
+pub mod token;
 
 use std::sync::{
     Arc,
@@ -25,9 +26,11 @@ use tonic::{
     transport::{Channel, Endpoint, Uri},
 };
 
-use self::pipeline::Pipeline;
+use self::{
+    pipeline::Pipeline,
+    token::{Token, request_with},
+};
 use crate::{
-    call::login::{Token, request_with},
     env::{BoxIo, Net},
     pb::{convert::root_cause, v1},
 };
@@ -51,7 +54,7 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Starts HTTP/2 on `io`. The channel never reconnects, because another cluster may have the address by then.
-    async fn new(net: &dyn Net, address: &str, io: BoxIo) -> Result<Connection, Error> {
+    pub async fn new(net: &dyn Net, address: &str, io: BoxIo) -> Result<Connection, Error> {
         let receiving = Arc::new(Mutex::new(None));
         let received = receiving.clone();
         let io = InspectReader::new(io, move |bytes: &[u8]| {

@@ -32,16 +32,15 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
 
-use super::services;
-use crate::{
-    Client,
-    call::login::{Token, request_with},
-    pb::{
-        convert::{RequestKind, error::status_of_failure, from_status, to_status},
-        large::AnswerSize,
-        metadata::REQUEST_ID,
-        v1::{self, kv_client::KvClient, pipeline_answer::Answer, pipeline_call},
-    },
+use super::{
+    services,
+    token::{Token, request_with},
+};
+use crate::pb::{
+    convert::{RequestKind, error::status_of_failure, from_status, to_status},
+    large::AnswerSize,
+    metadata::REQUEST_ID,
+    v1::{self, kv_client::KvClient, pipeline_answer::Answer, pipeline_call},
 };
 
 /// The maximum number of calls queued for the transport. Further callers wait until there is capacity.
@@ -342,22 +341,5 @@ impl Messages {
             calls.push(v1::PipelineCall { id, ..call });
         }
         Some(v1::PipelineRequest { calls })
-    }
-}
-
-/// A guard that counts a call as in flight until dropped.
-pub(crate) struct InFlight {
-    _count: Arc<()>,
-    /// Whether enough calls are in flight to use the pipeline.
-    pub pipelined: bool,
-}
-
-impl Client {
-    /// Registers a new `KvApi` call as in flight.
-    pub(crate) fn kv_call_started(&self) -> InFlight {
-        let count = self.inner.kv_calls.clone();
-        // Exclude the client's own reference and this call's clone.
-        let others = Arc::strong_count(&count) - 2;
-        InFlight { _count: count, pipelined: others >= self.inner.settings.pipeline_above }
     }
 }

@@ -2,13 +2,12 @@
 
 use tonic::transport::Channel;
 
-use crate::{
-    ANSWER_BYTES_MAX,
-    pb::v1::{
-        auth_client::AuthClient, cluster_client::ClusterClient, kv_client::KvClient,
-        lease_client::LeaseClient,
-    },
+use crate::pb::v1::{
+    auth_client::AuthClient, cluster_client::ClusterClient, kv_client::KvClient, lease_client::LeaseClient,
 };
+
+/// The largest answer that the client accepts, in bytes. Members send far smaller ones.
+pub(crate) const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 pub fn kv(channel: Channel) -> KvClient<Channel> {
     // The previous pairs of a delete can have any size.

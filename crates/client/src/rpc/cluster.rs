@@ -14,12 +14,11 @@ use crate::{
     Client,
     call::{
         Plan, boxed,
-        login::Token,
         retry::Kind,
         routing::{Endpoint, Observation},
         silence::Work,
     },
-    connection::{Connection, not_connected, pipeline::Transport, services},
+    connection::{Connection, not_connected, pipeline::Transport, services, token::Token},
     pb::{
         convert::{self, RequestKind},
         metadata::{CLUSTER_ID, REJOINS},

@@ -1,6 +1,6 @@
 //! [`KvApi`] over gRPC.
 
-use std::future::Future;
+use std::{future::Future, sync::Arc};
 
 use futures::FutureExt;
 use prost::Message;
@@ -269,4 +269,21 @@ fn not_before(
         return Err(convert::to_status(&Error::WaitTimeout { have: revision, want: oldest }, ""));
     }
     Ok(response)
+}
+
+/// A guard that counts a call as in flight until dropped.
+struct InFlight {
+    _count: Arc<()>,
+    /// Whether enough calls are in flight to use the pipeline.
+    pipelined: bool,
+}
+
+impl Client {
+    /// Registers a new `KvApi` call as in flight.
+    fn kv_call_started(&self) -> InFlight {
+        let count = self.inner.kv_calls.clone();
+        // Exclude the client's own reference and this call's clone.
+        let others = Arc::strong_count(&count) - 2;
+        InFlight { _count: count, pipelined: others >= self.inner.settings.pipeline_above }
+    }
 }

@@ -19,14 +19,17 @@ use tonic::Streaming;
 
 use super::mailbox::{Interruption, Mailbox};
 use crate::{
-    ANSWER_BYTES_MAX, Client, Inner,
+    Client, Inner,
     call::{
         Attempts,
-        login::{Token, request_with},
         retry::Kind,
         silence::{Awaited, Work, not_responding},
     },
-    connection::{Connection, not_connected},
+    connection::{
+        Connection, not_connected,
+        services::ANSWER_BYTES_MAX,
+        token::{Token, request_with},
+    },
     pb::{
         convert::{self, RequestKind},
         v1::{self, watch_client::WatchClient, watch_request},

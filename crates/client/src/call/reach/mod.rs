@@ -11,10 +11,10 @@ use quorate_types::Error;
 use tokio::time::{Instant, timeout_at};
 
 use self::decision::{Progress, Search, Step, TargetState, decide};
-use super::{Attempts, Plan, failure::AttemptError, login::Token, routing::Endpoint, silence::Work};
+use super::{Attempts, Plan, failure::AttemptError, routing::Endpoint, silence::Work};
 use crate::{
     Client,
-    connection::{Connection, dial::Dial, not_connected},
+    connection::{Connection, dial::Dial, not_connected, token::Token},
 };
 
 /// The minimum age of a connection before it is dropped because the member behind a load balancer cannot serve. This

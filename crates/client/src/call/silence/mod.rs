@@ -21,13 +21,15 @@ pub(crate) use self::{
 };
 use super::{
     failure::AttemptError,
-    login::{Token, request_with},
     retry::{Kind, Retry},
     routing::{EndpointState, Observation},
 };
 use crate::{
     Client,
-    connection::{Connection, not_connected, services},
+    connection::{
+        Connection, not_connected, services,
+        token::{Token, request_with},
+    },
     pb::v1,
 };
 
