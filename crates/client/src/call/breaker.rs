@@ -18,7 +18,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{failure::AttemptError, silence::PATIENCE_MIN};
+use super::{failure::AttemptError, pace::PATIENCE_MIN};
 
 /// The number of calls that can be in flight right after the breaker has tripped.
 const WINDOW_MIN: usize = 8;

@@ -6,7 +6,7 @@ use futures::FutureExt;
 use quorate_types::Error;
 use tokio::time::{Instant, timeout};
 
-use super::{failure::AttemptError, login::Tokens, retry::Kind, routing::Observation, silence::Work};
+use super::{failure::AttemptError, login::Tokens, pace::Work, retry::Kind, routing::Observation};
 use crate::{
     Client,
     connection::{

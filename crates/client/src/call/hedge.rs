@@ -23,8 +23,9 @@ use tokio::{
 use super::{
     Answered, Plan,
     erased::{AnyAnswer, Rpc},
+    pace::PATIENCE_MIN,
     retry::{self, Kind, Retry},
-    silence::{Awaited, PATIENCE_MIN, Suspicion, wait_awake},
+    silence::{Awaited, Suspicion, wait_awake},
 };
 use crate::{Client, connection::Connection};
 

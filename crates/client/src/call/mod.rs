@@ -5,8 +5,10 @@ mod connect;
 mod erased;
 pub mod failure;
 mod hedge;
+mod hedge_budget;
 pub mod login;
 pub mod nearest;
+pub mod pace;
 mod reach;
 pub mod retry;
 pub mod routing;
@@ -33,9 +35,10 @@ use self::{
     failure::AttemptError,
     hedge::Race,
     login::LOGINS_MAX,
+    pace::Work,
     retry::{Kind, Retry},
     routing::{ClusterView, Endpoint, Observation, route_of_read},
-    silence::{Awaited, Work},
+    silence::Awaited,
 };
 use super::{
     Client,

@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status, metadata::MetadataValue, transport::Chann
 use crate::{
     Client,
     api::{AsyncResult, AuthApi},
-    call::{boxed, retry::Kind, silence::Work},
+    call::{boxed, pace::Work, retry::Kind},
     connection::{pipeline::Transport, services},
     pb::{
         convert::{self, answer},

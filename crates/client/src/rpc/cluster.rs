@@ -14,9 +14,9 @@ use crate::{
     Client,
     call::{
         Plan, boxed,
+        pace::Work,
         retry::Kind,
         routing::{Endpoint, Observation},
-        silence::Work,
     },
     connection::{Connection, not_connected, pipeline::Transport, services, token::Token},
     pb::{

@@ -10,7 +10,7 @@ use tonic::{Response, Status};
 use crate::{
     Client,
     api::{AsyncResult, LeaseApi},
-    call::{boxed, retry::Kind, silence::Work},
+    call::{boxed, pace::Work, retry::Kind},
     connection::{pipeline::Transport, services},
     pb::{
         convert::{self, error, lease},

@@ -22,8 +22,9 @@ use crate::{
     Client, Inner,
     call::{
         Attempts,
+        pace::Work,
         retry::Kind,
-        silence::{Awaited, Work, not_responding},
+        silence::{Awaited, not_responding},
     },
     connection::{
         Connection, not_connected,

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::state::{EndpointState, Observation};
 use crate::{
-    call::{breaker::Breaker, silence::Work},
+    call::{breaker::Breaker, pace::Work},
     connection::{Connection, dial::Dial, not_connected},
 };
 

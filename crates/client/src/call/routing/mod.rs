@@ -23,8 +23,9 @@ pub(crate) use self::{
 use self::{endpoint::Origin, state::Doubt};
 use super::{
     failure::AttemptError,
+    hedge_budget::Suspicions,
+    pace::{self, Sign, Work},
     retry::{self, Kind, Retry},
-    silence::{self, Sign, Suspicions, Work},
 };
 use crate::pb::v1;
 
@@ -135,7 +136,7 @@ impl ClusterView {
         let state = &self.endpoint(address).state;
         let round_trip = state.pace(Work::Local).usual_max().unwrap_or_default();
         let usual = state.pace(work).usual_max().or(elsewhere.map(|usual| usual + round_trip));
-        silence::patience(work, usual, round_trip)
+        pace::patience(work, usual, round_trip)
     }
 
     /// Records that `work`, which `began` at that time, has succeeded at `address`.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_types::Error;
 use tokio::time::Instant;
 
-use crate::call::silence::{self, Pace, Sign, Work};
+use crate::call::pace::{self, Pace, Sign, Work};
 
 /// How long an endpoint is ranked last after a failure.
 pub(super) const DOWN_FOR: Duration = Duration::from_secs(1);
@@ -204,9 +204,9 @@ impl EndpointState {
         self.paces.iter().any(|pace| pace.is_overtaken_since(since))
     }
 
-    /// See [`silence::patience_to_leave`].
+    /// See [`pace::patience_to_leave`].
     pub fn patience_to_leave(&self) -> Duration {
-        silence::patience_to_leave(self.pace(Work::Local).usual_max().unwrap_or_default())
+        pace::patience_to_leave(self.pace(Work::Local).usual_max().unwrap_or_default())
     }
 
     pub(super) fn doubt(&self, now: Instant) -> Doubt {

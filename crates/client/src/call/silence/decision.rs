@@ -1,29 +1,10 @@
-//! Decides when an answer is late, and when a member is silent.
+//! Decides whether a member is silent, or whether to find that out.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{PATIENCE_MIN, Pace, Work};
-
-/// The time that a member gets beyond its round trip, if there is no measurement or a mistake would be costly.
-const BENEFIT_OF_DOUBT: Duration = Duration::from_millis(200);
-
-/// Returns the time after which `work` is late. `usual` is [`Pace::usual_max`] for that work, and `round_trip` is the same
-/// for a request that takes the member no time.
-pub(crate) fn patience(work: Work, usual: Option<Duration>, round_trip: Duration) -> Duration {
-    match (work, usual) {
-        // Another dial costs little, and the first one goes on.
-        (Work::Dial, usual) => usual.unwrap_or(Duration::MAX).clamp(PATIENCE_MIN, BENEFIT_OF_DOUBT / 2),
-        (Work::Watch, _) | (_, None) => patience_to_leave(round_trip),
-        (_, Some(usual)) => usual.max(PATIENCE_MIN),
-    }
-}
-
-/// Returns how long the client must have waited before it leaves a member, if no other member has done better.
-pub(crate) fn patience_to_leave(round_trip: Duration) -> Duration {
-    BENEFIT_OF_DOUBT + round_trip
-}
+use crate::call::pace::Pace;
 
 /// What is known about one wait for a member.
 pub(super) struct Facts {
@@ -35,7 +16,7 @@ pub(super) struct Facts {
     pub receiving: Option<Instant>,
     /// When any work was overtaken, if the member has not responded at all since then.
     pub missing: Option<Instant>,
-    /// See [`Suspicions::caution`](super::Suspicions::caution).
+    /// See [`Suspicions::caution`](crate::call::hedge_budget::Suspicions::caution).
     pub caution: Option<u32>,
     /// Whether another wait for the same work has suspected the member, and is finding out.
     pub is_suspected: bool,

@@ -1,11 +1,9 @@
 //! The client's one judgement of whether a member is silent (docs/adr/0039-hedging.md).
 //!
-//! `record` has what is known, `decision` judges it, and `budget` limits false alarms. This file carries the verdicts
-//! out. It runs only while an answer is outstanding, so an idle client pays nothing.
+//! `call::pace` has what is known, `decision` judges it, and `call::hedge_budget` limits false alarms. This file carries
+//! the verdicts out. It runs only while an answer is outstanding, so an idle client pays nothing.
 
-mod budget;
 mod decision;
-mod record;
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,13 +12,9 @@ use quorate_types::Error;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::decision::{Facts, Verdict, judge};
-pub(crate) use self::{
-    budget::Suspicions,
-    decision::{patience, patience_to_leave},
-    record::{PATIENCE_MIN, Pace, Sign, Work},
-};
 use super::{
     failure::AttemptError,
+    pace::{PATIENCE_MIN, Sign, Work},
     retry::{Kind, Retry},
     routing::{EndpointState, Observation},
 };

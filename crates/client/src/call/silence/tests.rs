@@ -3,6 +3,10 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::call::{
+    hedge_budget::Suspicions,
+    pace::{Pace, patience},
+};
 
 const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)

@@ -1,4 +1,4 @@
-//! How long a member usually takes, and when it was last heard. Nothing here reads a clock.
+//! How long a member usually takes, when it was last heard, and when its answer is late. Nothing here reads a clock.
 
 use std::time::Duration;
 
@@ -7,6 +7,9 @@ use tokio::time::Instant;
 
 /// No answer is late sooner than this, because a healthy member can wait that long for a processor.
 pub(crate) const PATIENCE_MIN: Duration = Duration::from_millis(40);
+
+/// The time that a member gets beyond its round trip, if there is no measurement or a mistake would be costly.
+const BENEFIT_OF_DOUBT: Duration = Duration::from_millis(200);
 
 /// What the client waits for. Each kind is judged separately: the kinds take different times, and a member that is cut
 /// off from the others still does some of them.
@@ -115,4 +118,20 @@ impl Times {
             deviation: (self.deviation * 3 + self.mean.abs_diff(time)) / 4,
         }
     }
+}
+
+/// Returns the time after which `work` is late. `usual` is [`Pace::usual_max`] for that work, and `round_trip` is the same
+/// for a request that takes the member no time.
+pub(crate) fn patience(work: Work, usual: Option<Duration>, round_trip: Duration) -> Duration {
+    match (work, usual) {
+        // Another dial costs little, and the first one goes on.
+        (Work::Dial, usual) => usual.unwrap_or(Duration::MAX).clamp(PATIENCE_MIN, BENEFIT_OF_DOUBT / 2),
+        (Work::Watch, _) | (_, None) => patience_to_leave(round_trip),
+        (_, Some(usual)) => usual.max(PATIENCE_MIN),
+    }
+}
+
+/// Returns how long the client must have waited before it leaves a member, if no other member has done better.
+pub(crate) fn patience_to_leave(round_trip: Duration) -> Duration {
+    BENEFIT_OF_DOUBT + round_trip
 }
