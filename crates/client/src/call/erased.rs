@@ -5,12 +5,19 @@ use std::any::Any;
 use futures::future::BoxFuture;
 use prost::Message;
 use quorate_types::Error;
+use tokio::task::coop::cooperative;
 use tonic::{Request, Response, Status};
 
-use super::{Answered, Plan};
+use super::plan::Plan;
 use crate::{Client, connection::pipeline::Transport};
 
 pub(super) type AnyAnswer = Box<dyn Any + Send>;
+
+/// A response and the endpoint that gave it.
+pub(crate) struct Answered<T> {
+    pub endpoint: String,
+    pub message: T,
+}
 
 /// One call of any RPC.
 pub(super) trait Rpc: Sync {
@@ -76,6 +83,18 @@ impl Client {
     {
         self.run_at(plan, endpoint, &Typed { message: || message.clone(), send }).await.map(typed)
     }
+}
+
+/// Boxes the future of a public call, so that the call is compiled only in this crate.
+///
+/// An `async fn` is compiled again in every crate that awaits it, along with tonic's
+/// request path. The function that calls `boxed` must therefore be neither `async` nor generic over a type.
+///
+/// The call counts against the task's cooperative budget, so a loop of calls that fail at once still yields.
+pub(crate) fn boxed<'a, T>(
+    call: impl Future<Output = Result<T, Error>> + Send + 'a,
+) -> BoxFuture<'a, Result<T, Error>> {
+    Box::pin(cooperative(call))
 }
 
 fn typed<A: 'static>(answer: AnyAnswer) -> A {

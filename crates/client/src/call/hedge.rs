@@ -21,9 +21,9 @@ use tokio::{
 };
 
 use super::{
-    Answered, Plan,
-    erased::{AnyAnswer, Rpc},
+    erased::{Answered, AnyAnswer, Rpc},
     pace::PATIENCE_MIN,
+    plan::Plan,
     retry::{self, Kind, Retry},
     silence::{Awaited, Suspicion, wait_awake},
 };

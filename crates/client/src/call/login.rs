@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use quorate_types::{CallOptions, Error, Refusal, Route, Secret};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{boxed, retry, retry::Kind};
+use super::{erased::boxed, retry, retry::Kind};
 use crate::{
     Client,
     connection::{

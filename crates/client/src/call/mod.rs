@@ -1,5 +1,6 @@
 //! The per-call retry loop. It tries members until one gives a definite response or the deadline passes.
 
+mod attempts;
 pub mod breaker;
 mod connect;
 mod erased;
@@ -9,27 +10,24 @@ mod hedge_budget;
 pub mod login;
 pub mod nearest;
 pub mod pace;
+mod plan;
 mod reach;
 pub mod retry;
 pub mod routing;
 pub mod session;
 pub mod silence;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    future::Future,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use futures::future::BoxFuture;
 use quorate_types::{CallOptions, Consistency, Error, Level, NodeId, Route};
-use tokio::{
-    task::coop::cooperative,
-    time::{Instant, sleep, timeout_at},
-};
-use tonic::{Request, metadata::AsciiMetadataValue};
+use tokio::time::{Instant, sleep, timeout_at};
+use tonic::metadata::AsciiMetadataValue;
 
+pub(crate) use self::{
+    attempts::Attempts,
+    erased::{Answered, boxed},
+    plan::Plan,
+};
 use self::{
     erased::{AnyAnswer, Rpc},
     failure::AttemptError,
@@ -37,7 +35,7 @@ use self::{
     login::LOGINS_MAX,
     pace::Work,
     retry::{Kind, Retry},
-    routing::{ClusterView, Endpoint, Observation, route_of_read},
+    routing::{Endpoint, Observation, route_of_read},
     silence::Awaited,
 };
 use super::{
@@ -48,61 +46,10 @@ use super::{
         token::{Token, request_with},
     },
 };
-use crate::pb::{
-    convert::error::ANSWER_FROM,
-    metadata::{REQUEST_ID, check_options},
-};
+use crate::pb::{convert::error::ANSWER_FROM, metadata::check_options};
 
 /// How many closed connections a call replaces without counting that as a retry.
 const CLOSED_CONNECTIONS_MAX: u32 = 8;
-
-/// The parameters shared by all attempts of a call.
-pub(super) struct Plan {
-    pub kind: Kind,
-    pub route: Route,
-    pub deadline: Instant,
-    pub work: Work,
-    /// Whether the call may try a second member while it waits for the first. [`Kind::Write`] never does.
-    pub may_hedge: bool,
-    /// Whether the call bypasses the circuit breaker.
-    is_urgent: bool,
-    /// Whether the call is a login, which needs no token and must not wait for a call that does.
-    is_login: bool,
-    /// Whether the call leaves out advertised addresses while a configured endpoint responds.
-    pub keeps_to_endpoints: bool,
-    /// Whether the call ends if its member has the wrong role, because the client can reach no other member.
-    ends_at_wrong_role: bool,
-    /// If set, the first attempt goes to this endpoint, whatever the route is.
-    first_endpoint: Option<String>,
-    request_id: AsciiMetadataValue,
-}
-
-/// A response and the endpoint that gave it.
-pub(super) struct Answered<T> {
-    pub endpoint: String,
-    pub message: T,
-}
-
-/// The retry state of a call.
-#[derive(Default)]
-pub(crate) struct Attempts {
-    /// Endpoints tried in this round. A round ends when every endpoint has been tried.
-    tried: BTreeSet<String>,
-    /// Endpoints at which another retry loop of the call is waiting.
-    busy: BTreeSet<String>,
-    /// The number of backoff pauses so far.
-    pauses: u32,
-    /// The number of tokens that members have refused.
-    refused_tokens: u32,
-    /// The number of connections that turned out to be closed.
-    closed_connections: u32,
-    /// Whether the call gives up at the end of this round. Set by [`Retry::EachMemberOnce`].
-    last_round: bool,
-    /// The most informative failure so far.
-    failure: Option<AttemptError>,
-    /// Unreachable endpoints, each with the cause of its first failure.
-    connect_errors: BTreeMap<String, String>,
-}
 
 impl Client {
     /// Prepares a call that starts now.
@@ -474,83 +421,6 @@ impl Client {
         sleep(pause).await;
         Ok(())
     }
-}
-
-impl Attempts {
-    /// The most informative error of all attempts. If no endpoint could be reached, the error lists them all.
-    fn most_informative(&mut self, last: AttemptError) -> AttemptError {
-        self.record_connect_error(last.error());
-        match last.or_more_informative(self.failure.take()) {
-            AttemptError::Other(error @ Error::Connection { maybe_committed: false, .. }) => {
-                AttemptError::Other(retry::unreachable(&self.connect_errors).unwrap_or(error))
-            }
-            failure => failure,
-        }
-    }
-
-    fn record_connect_error(&mut self, error: &Error) {
-        if let Error::Connection { endpoint, why, maybe_committed: false } = error {
-            self.connect_errors.entry(endpoint.clone()).or_insert_with(|| why.clone());
-        }
-    }
-
-    fn next_pause(&mut self, jitter: f64) -> Duration {
-        let pause = retry::pause(self.pauses, jitter);
-        self.pauses += 1;
-        pause
-    }
-}
-
-impl Plan {
-    /// The addresses that count as tried in every round, because the call keeps to its configured endpoints.
-    fn left_out(&self, view: &ClusterView) -> BTreeSet<String> {
-        let left_out = view.listed().filter(|it| self.keeps_to_endpoints && it.is_advertised());
-        left_out.map(|it| it.address.clone()).collect()
-    }
-
-    pub fn doing(self, work: Work) -> Plan {
-        Plan { work, ..self }
-    }
-
-    /// Exempts a keep-alive from the circuit breaker. Otherwise the client's own load could make its
-    /// leases expire.
-    pub fn urgent(self) -> Plan {
-        Plan { is_urgent: true, ..self }
-    }
-
-    /// Marks a login. It is urgent, because keep-alives wait for it. It is not hedged, because members count failed logins.
-    fn for_login(self, first_endpoint: Option<String>) -> Plan {
-        Plan { is_login: true, may_hedge: false, first_endpoint, ..self.urgent() }
-    }
-
-    /// Whether the call needs the leader, and can afford to wait for a member that has one.
-    fn is_patient(&self) -> bool {
-        self.route == Route::Leader && !self.is_urgent
-    }
-
-    /// The time until the deadline.
-    pub fn remaining(&self) -> Duration {
-        self.deadline.saturating_duration_since(Instant::now())
-    }
-
-    /// Adds the metadata: the call's request id, and this attempt's timeout.
-    fn request(&self, mut request: Request<()>, deadline: Instant) -> Request<()> {
-        request.set_timeout(deadline.saturating_duration_since(Instant::now()));
-        request.metadata_mut().insert(REQUEST_ID, self.request_id.clone());
-        request
-    }
-}
-
-/// Boxes the future of a public call, so that the call is compiled only in this crate.
-///
-/// An `async fn` is compiled again in every crate that awaits it, along with tonic's
-/// request path. The function that calls `boxed` must therefore be neither `async` nor generic over a type.
-///
-/// The call counts against the task's cooperative budget, so a loop of calls that fail at once still yields.
-pub(super) fn boxed<'a, T>(
-    call: impl Future<Output = Result<T, Error>> + Send + 'a,
-) -> BoxFuture<'a, Result<T, Error>> {
-    Box::pin(cooperative(call))
 }
 
 /// The error of an attempt that timed out while it waited for `what`.

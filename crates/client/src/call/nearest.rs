@@ -10,7 +10,7 @@ use quorate_types::{CallOptions, Route};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Plan, retry::Kind, routing::Observation};
+use super::{plan::Plan, retry::Kind, routing::Observation};
 use crate::{
     Client,
     connection::{pipeline::Transport, services},

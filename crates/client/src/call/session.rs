@@ -16,7 +16,7 @@ use tokio::{
 };
 use tracing::debug;
 
-use super::{boxed, retry::Kind};
+use super::{erased::boxed, retry::Kind};
 use crate::{
     Client,
     api::LeaseApi,

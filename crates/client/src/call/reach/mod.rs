@@ -11,7 +11,7 @@ use quorate_types::Error;
 use tokio::time::{Instant, timeout_at};
 
 use self::decision::{Progress, Search, Step, TargetState, decide};
-use super::{Attempts, Plan, failure::AttemptError, pace::Work, routing::Endpoint};
+use super::{attempts::Attempts, failure::AttemptError, pace::Work, plan::Plan, routing::Endpoint};
 use crate::{
     Client,
     connection::{Connection, dial::Dial, not_connected, token::Token},
