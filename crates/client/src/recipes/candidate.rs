@@ -8,10 +8,13 @@ use quorate_types::{Error, LockMode, LockProgress, WorkError};
 use tokio::time::Instant;
 
 use super::{
-    LockGuard, LockOptions, Loss, Tenure,
     acquire::{Miss, Policy, acquire, log_interruptions},
     backoff::Backoff,
+    guard::LockGuard,
     lock::THE_LOCK,
+    loss::Loss,
+    options::LockOptions,
+    tenure::Tenure,
 };
 use crate::api::Api;
 

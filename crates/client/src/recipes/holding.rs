@@ -1,13 +1,14 @@
 //! A lock that is held under a lease of its own. [`LockGuard`](super::LockGuard) is its public type.
 
 use futures::future::BoxFuture;
-use quorate_types::{Acquire, CallOptions, Error, Guard, Held};
+use quorate_types::{Acquire, CallOptions, Error, Held};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    LockOptions, Loss,
     keeper::OwnedLease,
     lock::{self, CleanUp},
+    loss::{Loss, lock_lost},
+    options::LockOptions,
 };
 use crate::any_store::AnyStore;
 
@@ -64,9 +65,4 @@ impl Holding {
             }
         })
     }
-}
-
-/// The error of a holder that has lost its lock, and does not know who has it now.
-pub(super) fn lock_lost(guard: Guard) -> Error {
-    Error::LockLost { owner_key: guard.owner_key, token: guard.fencing_token, current_token: 0 }
 }

@@ -30,7 +30,7 @@ use tokio_util::{
     task::{AbortOnDropHandle, task_tracker::TaskTrackerToken},
 };
 
-use super::{Loss, leaving::LEAVING_TIME_MAX, own_key::until_entry_gone};
+use super::{leaving::LEAVING_TIME_MAX, loss::Loss, own_key::until_entry_gone};
 use crate::{
     any_store::AnyStore,
     env::Moment,

@@ -5,7 +5,7 @@ use std::{fmt, marker::PhantomData, time::Duration};
 use quorate_types::{CallOptions, Error, Granted, LeaseId};
 use tokio_util::sync::CancellationToken;
 
-use super::{Loss, keeper::OwnedLease};
+use super::{keeper::OwnedLease, loss::Loss};
 use crate::{any_store::erase, api::Api, env::Moment};
 
 /// A lease that is kept alive until it is dropped. Dropping it revokes the lease in the background.

@@ -4,7 +4,6 @@ use std::{future::Future, time::Duration};
 
 use tokio::time::{Instant, timeout_at};
 
-use super::keeper::OwnedLease;
 use crate::any_store::AnyStore;
 
 /// The total time allowed for leaving a queue and closing a session. It is short enough that a wait for a lock
@@ -16,11 +15,6 @@ pub(super) const LEAVING_TIME_MAX: Duration = Duration::from_millis(750);
 /// its steps share one limit. Returns `None` if the step does not finish in time.
 pub async fn leave<T>(since: Instant, step: impl Future<Output = T>) -> Option<T> {
     timeout_at(since + LEAVING_TIME_MAX, step).await.ok()
-}
-
-/// Revokes the lease of a waiter that gives up. Returns whether the cluster has confirmed that.
-pub(super) async fn leave_queue(since: Instant, lease: OwnedLease) -> bool {
-    leave(since, lease.revoke()).await == Some(true)
 }
 
 /// Returns the timeout for a call made by a waiter that has `time_left`. The call should time out rather than be

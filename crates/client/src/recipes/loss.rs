@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quorate_types::Error;
+use quorate_types::{Error, Guard};
 
 /// Why a lock, a leadership or a lease has ended against its holder's will.
 ///
@@ -40,4 +40,9 @@ impl fmt::Display for Loss {
             Loss::ShuttingDown => f.write_str("its member is shutting down"),
         }
     }
+}
+
+/// The error of a holder that has lost its lock, and does not know who has it now.
+pub(super) fn lock_lost(guard: Guard) -> Error {
+    Error::LockLost { owner_key: guard.owner_key, token: guard.fencing_token, current_token: 0 }
 }

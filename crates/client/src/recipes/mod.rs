@@ -32,7 +32,9 @@ mod kept_lease;
 mod leaving;
 pub mod lock;
 mod loss;
+mod methods;
 pub mod once;
+mod options;
 mod own_key;
 mod queue;
 #[doc(hidden)]
@@ -45,11 +47,13 @@ mod waiter;
 
 #[doc(hidden)]
 pub use self::candidate::lock_through_outages;
-pub use self::guard::{Leadership, LockGuard, LockOptions, Recipes};
+pub use self::guard::{Leadership, LockGuard};
 pub use self::kept_lease::KeptLease;
 #[doc(hidden)]
 pub use self::leaving::leave;
 pub use self::loss::Loss;
+pub use self::methods::Recipes;
+pub use self::options::LockOptions;
 pub use self::registration::Registration;
 pub use self::tenure::Tenure;
 #[doc(hidden)]

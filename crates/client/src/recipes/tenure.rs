@@ -13,7 +13,11 @@ use std::{
 use bytes::Bytes;
 use quorate_types::{CallOptions, Error, Guard, LeaseId, Revision};
 
-use super::{Loss, election, holding::lock_lost, keeper::SharedLease};
+use super::{
+    election,
+    keeper::SharedLease,
+    loss::{Loss, lock_lost},
+};
 use crate::{any_store::AnyStore, api::Api};
 
 /// One period of leadership, from the election to the loss or the resignation.

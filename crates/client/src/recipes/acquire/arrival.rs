@@ -11,11 +11,11 @@ use tokio::task::coop::consume_budget;
 use crate::{
     any_store::AnyStore,
     recipes::{
-        LockOptions,
         entry::{OwnEntry, queue_is_empty},
         keeper::OwnedLease,
         leaving::call_timeout,
         lock::{self, CleanUp},
+        options::LockOptions,
         waiter::WaitingCall,
     },
 };

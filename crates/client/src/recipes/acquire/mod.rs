@@ -29,11 +29,12 @@ pub use self::{
     interruptions::{Interruptions, log_interruptions},
 };
 use super::{
-    LockGuard, LockOptions,
     backoff::Backoff,
+    guard::LockGuard,
     holding::Holding,
     keeper::OwnedLease,
-    leaving::{LEAVING_TIME_MAX, leave, leave_queue},
+    leaving::{LEAVING_TIME_MAX, leave},
+    options::LockOptions,
     waiter::WaitingCall,
 };
 use crate::{
@@ -223,6 +224,11 @@ impl<E: Future<Output = (End, Instant)>> Wait<'_, E> {
             }
         }
     }
+}
+
+/// Revokes the lease of a waiter that gives up. Returns whether the cluster has confirmed that.
+async fn leave_queue(since: Instant, lease: OwnedLease) -> bool {
+    leave(since, lease.revoke()).await == Some(true)
 }
 
 fn unanswered_write() -> Error {

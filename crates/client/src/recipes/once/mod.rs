@@ -22,7 +22,10 @@ pub use self::period::{MONTH, YEAR};
 pub use self::record::{LastRun, RunState};
 #[doc(hidden)]
 pub use self::{job::Job, record::Success};
-use super::{LockOptions, Recipes, Tenure, backoff::Backoff, leaving::call_timeout, lock::check_name};
+use super::{
+    backoff::Backoff, leaving::call_timeout, lock::check_name, methods::Recipes, options::LockOptions,
+    tenure::Tenure,
+};
 use crate::{any_store::erase, api::Api};
 
 /// A success that lies this far in the future, and more than a period, shows that a clock is wrong.

@@ -22,10 +22,10 @@ use quorate_types::{
 };
 use tokio::time::{Duration, Instant};
 
-use self::wait::{Behind, Next, Wait, Woken};
+use self::wait::{Behind, Next, POLL_INTERVAL, Wait, Woken};
 use super::{
     backoff::{Backoff, retry},
-    holding::lock_lost,
+    loss::lock_lost,
     queue::{self, Awaited, Blocker, Entry, NEWEST_ENTRIES, Query, Queue},
 };
 use crate::{
@@ -33,10 +33,6 @@ use crate::{
     api::{Api, WatchStream},
 };
 
-/// The base interval at which a waiter rereads the queue. Waiters poll because a partitioned member cannot
-/// notify its watchers. A waiter with n entries ahead polls every n + 1 intervals, so those near the front
-/// react quickly and those further back add little load.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The longest time between two polls. A waiter does not notice when it moves up in the queue, so without a
 /// cap its interval would stay long.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(60);

@@ -8,12 +8,16 @@ use quorate_types::{
 };
 use tokio::time::{Duration, Instant, sleep_until, timeout_at};
 
-use super::POLL_INTERVAL;
 use crate::{
     any_store::AnyStore,
     api::WatchStream,
     env::{Env, Moment},
 };
+
+/// The base interval at which a waiter rereads the queue. Waiters poll because a partitioned member cannot
+/// notify its watchers. A waiter with n entries ahead polls every n + 1 intervals, so those near the front
+/// react quickly and those further back add little load.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A waiter that has not run for this long was frozen. The events that it then finds are of unknown age, and later ones
 /// may still be on their way. A waiter that runs looks at the clock twice in this time.

@@ -1,0 +1,47 @@
+//! What a caller chooses about a lock or an election.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_types::LockMode;
+
+/// Options for acquiring a lock or campaigning in an election.
+///
+/// ```
+/// # use std::time::Duration;
+/// use quorate_client::{LockMode, recipes::LockOptions};
+///
+/// let reader = LockOptions { mode: LockMode::Shared, ..LockOptions::new("schema") };
+/// assert_eq!(reader.ttl, Duration::from_secs(10));
+/// assert_eq!(reader.wait, None);
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LockOptions {
+    /// The name of the lock or election. Must not be empty.
+    pub name: Bytes,
+    /// How many sessions can hold the lock at the same time. Ignored by elections, which are exclusive.
+    pub mode: LockMode,
+    /// The time to live of the lease. If the holder dies, the lock is released after about this long.
+    /// Default: 10 s.
+    pub ttl: Duration,
+    /// How long to wait for the lock, also during an outage. `None` waits forever, once the call has joined the queue.
+    /// The call returns at most a second later. Zero makes a single attempt, like
+    /// [`Recipes::try_lock`](super::Recipes::try_lock).
+    pub wait: Option<Duration>,
+    /// A value that describes the holder. Shown when the lock is inspected, and to observers of an
+    /// election.
+    pub value: Bytes,
+}
+
+impl LockOptions {
+    /// Options for an exclusive lock with a 10 s lease and no wait timeout.
+    pub fn new(name: impl Into<Bytes>) -> LockOptions {
+        LockOptions {
+            name: name.into(),
+            mode: LockMode::Exclusive,
+            ttl: Duration::from_secs(10),
+            wait: None,
+            value: Bytes::new(),
+        }
+    }
+}
