@@ -12,7 +12,7 @@ use quorate_types::{
 };
 use tokio::{sync::watch, time::sleep};
 
-use super::{Snapshot, contact::Contact};
+use super::{contact::Contact, snapshot::Snapshot};
 use crate::{any_store::AnyStore, env::Moment, recipes::backoff::Backoff};
 
 /// How often the follower asks for the cluster's revision, and the watch reports its own.

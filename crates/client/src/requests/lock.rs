@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_types::{Error, LockMode, WorkError};
 use tokio::sync::Mutex;
 
-use super::Answer;
+use super::answer::Answer;
 use crate::{
     api::{Api, AsyncResult},
     recipes::{Leadership, LockGuard, LockOptions, Recipes, Tenure, candidate, once},

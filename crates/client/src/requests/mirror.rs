@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_types::{Error, KeyRange, Level};
 
-use super::Answer;
+use super::answer::Answer;
 use crate::{Mirror, any_store::erase, api::Api};
 
 /// The default memory limit of a mirror.

@@ -35,6 +35,7 @@ macro_rules! guard_method {
     };
 }
 
+mod answer;
 mod lock;
 mod methods;
 mod mirror;
@@ -48,8 +49,6 @@ pub mod typed;
 mod update;
 mod watch;
 mod write;
-
-use std::pin::Pin;
 
 pub use self::{
     lock::{AcquireRequest, ElectRequest, JobRequest, LockRequest},
@@ -65,6 +64,3 @@ pub use self::{
 };
 #[doc(hidden)]
 pub use crate::turns::Turns;
-
-/// The future that a request turns into when awaited.
-type Answer<'a, T, E = crate::Error> = Pin<Box<dyn Future<Output = Result<T, E>> + Send + 'a>>;

@@ -8,7 +8,7 @@ use quorate_types::{
     Revision, Route,
 };
 
-use super::Answer;
+use super::answer::Answer;
 use crate::api::{AsyncResult, KvApi};
 
 /// The answer to [`GetRequest`].

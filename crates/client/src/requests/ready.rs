@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_types::{CallOptions, Consistency, Error, KeyRange, Range, Refusal};
 use tokio::time::timeout;
 
-use super::Answer;
+use super::answer::Answer;
 use crate::{
     any_store::{AnyStore, erase},
     api::Api,

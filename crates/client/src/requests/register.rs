@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_types::{Error, Put};
 
-use super::Answer;
+use super::answer::Answer;
 use crate::{api::Api, recipes::Registration};
 
 /// Puts a key that stays while this process runs. Returned by [`Client::register`](crate::Client::register).

@@ -6,7 +6,7 @@ use quorate_types::{CallOptions, Error, Grant, KeyValue, LeaseId, Put, WriteAnsw
 use tokio::task::coop::{consume_budget, cooperative};
 use tracing::debug;
 
-use super::{Answer, PutRequest, steps::Steps};
+use super::{answer::Answer, steps::Steps, write::PutRequest};
 use crate::{
     any_store::{AnyStore, erase},
     api::Api,

@@ -13,7 +13,7 @@ use quorate_types::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Answer, steps::Steps};
+use super::{answer::Answer, steps::Steps};
 use crate::{
     any_store::{AnyStore, erase},
     api::Api,

@@ -3,7 +3,7 @@
 use futures::StreamExt;
 use quorate_types::{ClusterId, Error, KeyRange, Revision, Watch, WatchUpdate};
 
-use super::Answer;
+use super::answer::Answer;
 use crate::api::{WatchApi, WatchStream, started_watch};
 
 /// Opens a stream of changes. Returned by [`Client::watch`](crate::Client::watch).

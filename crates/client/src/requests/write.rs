@@ -8,7 +8,7 @@ use quorate_types::{
 };
 use tokio::task::coop::cooperative;
 
-use super::Answer;
+use super::answer::Answer;
 use crate::api::KvApi;
 
 /// A write `W`: a put, a deletion or a transaction.

@@ -33,7 +33,11 @@ pub use self::{
     read::{GetAnswer, Pair, RangeAnswer},
     watch::{Event, EventStream, WatchRequest},
 };
-use super::{PutRequest, ReadRequest, TryUpdateRequest, UpdateRequest, update::NewValue};
+use super::{
+    read::ReadRequest,
+    update::{NewValue, TryUpdateRequest, UpdateRequest},
+    write::PutRequest,
+};
 
 /// A client or a node `A` whose values have the type `T`. Returned by [`Client::typed`](crate::Client::typed).
 /// Cheap to clone. Its requests have the same options as those for bytes.

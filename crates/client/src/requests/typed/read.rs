@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use super::json::decode;
 use crate::{
     api::KvApi,
-    requests::{Answer, ReadRequest},
+    requests::{answer::Answer, read::ReadRequest},
 };
 
 /// A [`KeyValue`] whose value is a `T`.

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use super::json::decode;
 use crate::{
     api::WatchApi,
-    requests::{self, Answer},
+    requests::{answer::Answer, watch},
 };
 
 /// A change to one key.
@@ -48,13 +48,13 @@ pub type EventStream<T> = BoxStream<'static, Result<Event<T>, Error>>;
 #[must_use = "a request is sent when it is awaited"]
 #[derive(Clone, Debug)]
 pub struct WatchRequest<'a, A, T> {
-    request: requests::WatchRequest<'a, A>,
+    request: watch::WatchRequest<'a, A>,
     values: PhantomData<fn() -> T>,
 }
 
 impl<'a, A, T> WatchRequest<'a, A, T> {
     pub(super) fn new(api: &'a A, keys: KeyRange) -> Self {
-        WatchRequest { request: requests::WatchRequest::new(api, keys), values: PhantomData }
+        WatchRequest { request: watch::WatchRequest::new(api, keys), values: PhantomData }
     }
 
     /// Starts with the changes at this revision, which may be in the past or in the future. Default: the next
@@ -63,7 +63,8 @@ impl<'a, A, T> WatchRequest<'a, A, T> {
         WatchRequest { request: self.request.from_revision(revision), ..self }
     }
 
-    /// Fails in any other cluster than this one. See [`requests::WatchRequest::in_cluster`].
+    /// Fails in any other cluster than this one. See
+    /// [`requests::WatchRequest::in_cluster`](crate::requests::WatchRequest::in_cluster).
     pub fn in_cluster(self, id: ClusterId) -> Self {
         WatchRequest { request: self.request.in_cluster(id), ..self }
     }
