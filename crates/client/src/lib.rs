@@ -25,14 +25,17 @@
 //! fails with [`Error::WrongCluster`] if all its endpoints lead to another cluster. One reachable endpoint is enough,
 //! also if it is a load balancer or a tunnel.
 //!
-//! # Source code
+//! # Layers
 //!
-//! - `requests` builds the calls, and `rpc` and `watch` send them.
-//! - `call`: the retry loop, hedges, the choice of a member, the circuit breaker, logins, and exactly-once writes.
-//! - `connection`: the pool of connections, and many calls on one stream.
-//! - `api`: the traits that the client and the embedded node implement. `recipes`: locks and elections, built
-//!   on these traits.
-//! - `env`, `tls` and `pb` come from `quorate-common`, because members use them too.
+//! A module uses only the modules below it, also within a folder. `tests/it/tidy/layers.rs` has the order, and checks it.
+//!
+//! 1. The whole client: [`Client`] and its methods. `requests` builds the calls, and `rpc` and `watch` send them. `call`
+//!    has the retry loop, hedges, logins and exactly-once writes.
+//! 2. The *parts* of a client, none of which knows the `Client`. `connection` is one connection to a member. The lower
+//!    modules of `call`, such as `retry`, `breaker` and `routing`, decide when to try again, and at which member.
+//! 3. What is built on any store, so that it also runs on an embedded node: `recipes` (locks and elections) and `mirror`.
+//! 4. What every store has: the traits of `api`, and `any_store`, which hides a store's type. `env`, `tls` and `pb` come
+//!    from `quorate-common`, because members use them too.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod any_store;

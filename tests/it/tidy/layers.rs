@@ -1,91 +1,149 @@
-//! Keeps the modules of `crates/node` in layers, so that each can be read without those above it.
+//! Keeps the modules of `crates/node` and `crates/client` in layers, so that each can be read without those above it.
 
-/// The modules from the bottom up. Each may use only those that come before it.
-const SHARED: [&str; 13] = [
-    "lifecycle",
-    "listeners",
-    "start_error",
-    "call",
-    "base",
-    "ticker",
-    "admission",
-    "login",
-    "applied",
-    "deadlines",
-    "data_dir",
-    "peer_port",
-    "handles",
-];
-const PARTS: [&str; 10] = [
-    "leader",
-    "identity",
-    "write",
-    "room",
-    "read",
-    "leases",
-    "lock_calls",
-    "members",
-    "health",
-    "divergence",
-];
-/// Only these may use the items of the crate's root, such as `Node`.
-const WHOLE: [&str; 10] = [
-    "requests",
-    "auth",
-    "backup",
-    "fitness",
-    "status",
-    "measures",
-    "simulation",
-    "peers",
-    "shutdown",
-    "start",
-];
+/// The modules of a crate, from the bottom up. Each may use only those that come before it.
+///
+/// A row has a folder, and some modules in it. `mod` stands for the items of the folder's `mod.rs`, and `lib` for those
+/// of the crate's root, such as `Node` and `Client`. A folder without a row counts as one module.
+pub struct Layers(&'static [(&'static str, &'static str)]);
 
-/// Returns the problems in the source `text` at `path`, which is relative to `crates/node/src`.
-pub fn check(path: &str, text: &str) -> Vec<String> {
-    let module = path.split(['/', '.']).next().unwrap_or_default();
-    if module == "lib" || path.contains("tests") {
-        return Vec::new();
+pub const NODE: Layers = Layers(&[
+    // What the parts share.
+    ("", "lifecycle listeners start_error call base ticker admission login applied deadlines"),
+    ("", "data_dir peer_port handles"),
+    // The parts.
+    ("", "leader identity write room read leases lock_calls members health divergence"),
+    // The whole member.
+    ("", "lib requests auth backup fitness status measures simulation peers shutdown start"),
+]);
+
+pub const CLIENT: Layers = Layers(&[
+    // What every store has. The first three come from `quorate-common`.
+    ("", "env pb tls credentials holders turns api any_store"),
+    // What is built on any store.
+    ("recipes/", "options loss backoff leaving queue own_key entry"),
+    ("recipes/queue_watcher/", "wait mod"),
+    ("recipes/", "waiter lock election keeper kept_lease registration holding tenure guard"),
+    ("recipes/acquire/", "decision interruptions arrival mod"),
+    ("recipes/", "candidate methods"),
+    ("recipes/once/", "zone period job record mod"),
+    ("recipes/", "mod"),
+    ("mirror/", "snapshot contact follower mod"),
+    // The parts of a remote client.
+    ("connection/", "token services pipeline mod dial"),
+    ("call/", "retry failure pace hedge_budget breaker"),
+    ("call/routing/", "state endpoint mod"),
+    ("call/", "plan attempts"),
+    // The whole client.
+    ("", "lib"),
+    ("call/", "erased login connect"),
+    ("call/silence/", "decision mod"),
+    ("call/reach/", "decision mod"),
+    ("call/", "hedge nearest session mod"),
+    ("rpc/", "kv lease auth cluster import scan backup mod"),
+    ("watch/", "cursor mailbox stream resume mod"),
+    ("requests/", "answer steps read write ttl update watch ready mirror register lock"),
+    ("requests/typed/", "json read watch mod"),
+    ("requests/", "methods mod"),
+]);
+
+/// The names that lead from the crate's root to a module or an item.
+type Path = Vec<String>;
+
+impl Layers {
+    /// Returns the problems in the source `text` of `file`, which is relative to the crate's `src`.
+    pub fn check(&self, file: &str, text: &str) -> Vec<String> {
+        if file == "lib.rs" || file.contains("tests") {
+            return Vec::new();
+        }
+
+        let modules = self.modules();
+        let module = module_of(file.trim_end_matches(".rs"));
+        let own = height(&modules, &module);
+
+        // If one module of a folder is listed, all must be.
+        let listed = &modules[own];
+        let is_split = modules.iter().any(|other| other.starts_with(listed) && other != listed);
+        if is_split && *listed != module {
+            return vec![format!("{file}: give it a place in tests/it/tidy/layers.rs")];
+        }
+
+        let above = used_paths(&module, text).into_iter().filter(|path| height(&modules, path) > own);
+        above.map(|path| format!("{file} uses `{}`, which is above it", path.join("::"))).collect()
     }
-    let height = |name: &str| SHARED.iter().chain(&PARTS).chain(&WHOLE).position(|known| *known == name);
-    let Some(own) = height(module) else {
-        return vec![format!("{path}: give `{module}` a place in tests/it/tidy/layers.rs")];
-    };
-    let is_above = |name: &String| height(name).map_or(!WHOLE.contains(&module), |other| other > own);
-    let names = names_from_root(path, text).into_iter();
-    names.filter(is_above).map(|name| format!("{path} uses `{name}`, which is above it")).collect()
+
+    fn modules(&self) -> Vec<Path> {
+        let mut modules = Vec::new();
+        for (folder, names) in self.0 {
+            modules.extend(names.split(' ').map(|name| module_of(&format!("{folder}{name}"))));
+        }
+        modules
+    }
 }
 
-/// Returns the first name of each path that begins at the crate's root.
-fn names_from_root(path: &str, text: &str) -> Vec<String> {
+/// Returns the module of a file whose name has no extension.
+fn module_of(file: &str) -> Path {
+    file.split('/').filter(|name| !matches!(*name, "mod" | "lib")).map(str::to_owned).collect()
+}
+
+/// Returns the position of the innermost module that contains `path`.
+fn height(modules: &[Path], path: &[String]) -> usize {
+    let containing = (0..modules.len()).filter(|index| path.starts_with(&modules[*index]));
+    containing.max_by_key(|index| modules[*index].len()).expect("the crate's root is listed")
+}
+
+/// Returns each path in the code of `module` that begins with `crate`, `super` or `self`.
+fn used_paths(module: &[String], text: &str) -> Vec<Path> {
     let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-    let code: String = code.lines().map(|line| line.split("//").next().unwrap_or_default()).collect();
-    let depth = path.trim_end_matches("/mod.rs").split('/').count();
-    let code = code.replace(&"super::".repeat(depth), "crate::");
-    code.split("crate::").skip(1).flat_map(first_names).collect()
-}
+    let lines: Vec<_> = code.lines().map(|line| line.split("//").next().unwrap_or_default()).collect();
+    let code = lines.join(" ");
 
-/// Returns `a` for `a::b`, and `a` and `c` for `{a::b, c::{d, e}}`.
-fn first_names(path: &str) -> Vec<String> {
-    let name_at = |text: &str| text.trim().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
-    let mut names: Vec<String> = vec![name_at(path)];
-    let mut depth = 0;
-    for (at, c) in path.char_indices() {
-        depth += i32::from(c == '{') - i32::from(c == '}');
-        match (depth, c) {
-            (0, _) => break,
-            (1, '{' | ',') => names.push(name_at(&path[at + 1..])),
-            _ => {}
+    let mut paths = Vec::new();
+    let mut rest = code.as_str();
+    while let Some(start) = ["crate::", "super::", "self::"].iter().filter_map(|word| rest.find(word)).min() {
+        // An exported macro runs in other crates, and so can use only public paths.
+        if rest[..start].ends_with('$') {
+            rest = &rest[start + 1..];
+        } else {
+            rest = expand(module.to_vec(), &rest[start..], &mut paths);
         }
     }
-    names.retain(|name| !name.is_empty());
-    names
+    paths
+}
+
+/// Reads a path or a tree such as `a::{b, c::d}` from the start of `text`, and adds each of its leaves to `paths`. They
+/// are relative to `base`. Returns the rest of the text.
+fn expand<'a>(mut base: Path, text: &'a str, paths: &mut Vec<Path>) -> &'a str {
+    if let Some(mut rest) = text.strip_prefix('{') {
+        loop {
+            rest = rest.trim_start_matches([' ', ',']);
+            if let Some(after) = rest.strip_prefix('}') {
+                return after;
+            }
+
+            // Skip what follows a leaf, as in `a as b`.
+            rest = expand(base.clone(), rest, paths);
+            rest = &rest[rest.find([',', '}']).expect("the brace is closed")..];
+        }
+    }
+
+    let rest = text.trim_start_matches(|c: char| c.is_alphanumeric() || c == '_');
+    match &text[..text.len() - rest.len()] {
+        "crate" => base.clear(),
+        "super" => drop(base.pop()),
+        "self" | "" => {}
+        name => base.push(name.to_owned()),
+    }
+
+    if let Some(rest) = rest.strip_prefix("::") {
+        return expand(base, rest, paths);
+    }
+    paths.push(base);
+    rest
 }
 
 #[test]
 fn an_upward_import_is_found_however_it_is_written() {
-    let finds = |path, text| check(path, text).len();
+    let finds = |path, text| NODE.check(path, text).len();
     assert_eq!(finds("write/mod.rs", "use crate::{base::{Base, read}, leader::Leader};"), 0);
     assert_eq!(finds("write/mod.rs", "use crate::{\n    base::{A, B},\n    read::Reads,\n    Node,\n};"), 2);
     assert_eq!(finds("write/mod.rs", "use super::read::Reads;"), 1);
@@ -93,4 +151,15 @@ fn an_upward_import_is_found_however_it_is_written() {
     assert_eq!(finds("call.rs", "impl crate::Node {}\n/// [`crate::Node`]"), 1);
     assert_eq!(finds("requests/kv.rs", "use crate::{Node, read::Reads};"), 0);
     assert_eq!(finds("new.rs", ""), 1);
+}
+
+#[test]
+fn an_upward_import_is_found_inside_a_folder() {
+    let finds = |path, text| CLIENT.check(path, text).len();
+    assert_eq!(finds("recipes/keeper.rs", "use super::{leaving::leave as go, loss::Loss};"), 0);
+    assert_eq!(finds("recipes/keeper.rs", "use super::{Loss, guard::{self}, queue::*};"), 2);
+    assert_eq!(finds("call/routing/state.rs", "use crate::{Client, call::{pace::Work, silence::A}};"), 2);
+    assert_eq!(finds("connection/mod.rs", "use self::{dial::Dial, token::Token};"), 1);
+    assert_eq!(finds("requests/methods.rs", "$crate::requests::GetRequest::new()"), 0);
+    assert_eq!(finds("recipes/new.rs", ""), 1);
 }

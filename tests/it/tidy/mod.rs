@@ -1,5 +1,5 @@
 //! Checks rules that neither the compiler nor clippy can enforce: which files may start tasks, the layers of a
-//! member, and the links and paths in documents.
+//! member and of the client, and the links and paths in documents.
 
 mod layers;
 mod markdown;
@@ -23,10 +23,19 @@ fn no_task_ends_unnoticed() {
 
 #[test]
 fn the_modules_of_a_member_form_layers() {
-    let dir = root().join("crates/node/src");
+    check_layers("crates/node/src", &layers::NODE);
+}
+
+#[test]
+fn the_modules_of_the_client_form_layers() {
+    check_layers("crates/client/src", &layers::CLIENT);
+}
+
+fn check_layers(sources: &str, layers: &layers::Layers) {
+    let dir = root().join(sources);
     let findings = files(&dir, "rs").into_iter().flat_map(|path| {
         let name = path.strip_prefix(&dir).expect("a path under the folder").to_string_lossy();
-        layers::check(&name, &fs::read_to_string(&path).expect("a readable source file"))
+        layers.check(&name, &fs::read_to_string(&path).expect("a readable source file"))
     });
     report(findings.collect());
 }

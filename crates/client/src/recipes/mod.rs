@@ -1,17 +1,20 @@
 //! Locks and elections, written once for the remote client and the embedded node.
 //!
+//! From the bottom up:
+//!
+//! - `options`: what a caller chooses. `loss`: why a lock has ended. `backoff`: retries while the cluster is unavailable.
+//!   `leaving`: how long a caller that gives up still waits.
 //! - `queue`: the order of holders and waiters, and the rules that decide who holds a lock.
-//! - [`lock`] and [`election`]: the operations on that queue, for callers that manage their own
-//!   leases.
-//! - `entry`: how a call joins the queue and leaves it. `queue_watcher`: how it waits there. `waiter` combines the two.
-//! - `acquire`: the wait for a lock that has a lease of its own. `leaving`: how long a caller that gives up still waits.
-//! - [`once`]: a job that runs once per period.
-//! - `keeper`: leases that are kept alive in the background, with `kept_lease` as their public type. `loss`: why one has ended.
 //! - `own_key`: how every holder learns that its key is gone.
+//! - `entry`: how a call joins the queue and leaves it. `queue_watcher`: how it waits there. `waiter` combines the two.
+//! - [`lock`] and [`election`]: the operations on that queue, for callers that manage their own leases.
+//! - `keeper`: leases that are kept alive in the background, with `kept_lease` as their public type.
 //! - `registration`: a key that exists while its process runs.
-//! - `guard`: the high-level API ([`Recipes`]). `holding`: the lock that a guard holds.
-//! - `candidate` and `tenure`: the loop that stays in an election, and what it passes to the leader's work.
-//! - `backoff`: retries while the cluster is unavailable.
+//! - `holding`: a lock that is held under a lease of its own, with `guard` as its public type. `tenure`: a view of it for
+//!   the holder's work.
+//! - `acquire`: the wait for such a lock. `candidate`: the loop that stays in an election.
+//! - `methods`: the high-level API ([`Recipes`]).
+//! - [`once`]: a job that runs once per period.
 //!
 //! Locks use only the store's keys, leases and guards, so any client can implement them. Safety rests on the
 //! guards, which the store checks, and never on another machine's clock.
