@@ -83,7 +83,7 @@ pub use quorate_types::*;
 
 use self::{
     api::DEFAULT_TIMEOUT,
-    call::{login::Tokens, retry::Budget, routing::ClusterView, session::Sessions},
+    call::{login::Tokens, retry::RetryBudget, routing::ClusterView, session::Sessions},
     env::{Env, Net},
     tls::TlsNet,
     turns::Turns,
@@ -120,7 +120,7 @@ pub struct Client {
 struct Inner {
     settings: ClientBuilder,
     net: Arc<dyn Net>,
-    budget: Budget,
+    budget: RetryBudget,
     tokens: Tokens,
     sessions: Sessions,
     update_turns: Turns,
@@ -326,7 +326,7 @@ impl ClientBuilder {
         let inner = Inner {
             net,
             has_listed: AtomicBool::new(false),
-            budget: Budget::new(self.retry_budget.unwrap_or(DEFAULT_RETRY_BUDGET)),
+            budget: RetryBudget::new(self.retry_budget.unwrap_or(DEFAULT_RETRY_BUDGET)),
             tokens: Tokens::new(self.credentials.clone())?,
             sessions: Sessions::default(),
             update_turns: Turns::default(),

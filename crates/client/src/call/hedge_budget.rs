@@ -4,39 +4,42 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The size of the budget. Once it is spent, a late call waits for its attempt to time out.
-const SUSPICIONS_MAX: u32 = 10;
+/// The number of hedges in a full budget. Once the budget is spent, a late call waits for its attempt to time out.
+const HEDGES_MAX: u32 = 10;
 
-/// This many answers pay for one suspicion, which costs up to three requests.
-const ANSWERS_PER_SUSPICION: u32 = 400;
+/// The budget regains one hedge after this many answers. With its probes, a hedge costs up to three requests.
+const ANSWERS_PER_HEDGE: u32 = 400;
 
-/// So does this much time. Otherwise a client with few calls would never be ready for the next failure.
-const TIME_PER_SUSPICION: Duration = Duration::from_secs(30);
+/// The budget regains one hedge in this time, even without answers. Otherwise a client with few calls would never be
+/// ready for the next failure.
+const TIME_PER_HEDGE: Duration = Duration::from_secs(30);
 
-/// The budget of one kind of work.
+/// The hedges that a client may still make for one kind of work. One is spent whenever a member is suspected, even if a
+/// probe then shows that the member is only slow.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Suspicions {
+pub(crate) struct HedgeBudget {
     /// When the budget is full again.
     full_at: Option<Instant>,
 }
 
-impl Suspicions {
+impl HedgeBudget {
     pub fn spend(&mut self, now: Instant) {
-        self.full_at = Some(now + self.debt(now) + TIME_PER_SUSPICION);
+        self.full_at = Some(now + self.time_until_full(now) + TIME_PER_HEDGE);
     }
 
     pub fn note_answer(&mut self) {
-        self.full_at = self.full_at.and_then(|at| at.checked_sub(TIME_PER_SUSPICION / ANSWERS_PER_SUSPICION));
+        self.full_at = self.full_at.and_then(|at| at.checked_sub(TIME_PER_HEDGE / ANSWERS_PER_HEDGE));
     }
 
-    /// Returns the factor for the client's patience, or `None` if the budget is spent. In the second half of the budget,
-    /// each suspicion doubles it. A noisy machine thus stops raising alarms before it has used what a failure needs.
-    pub fn caution(&self, now: Instant) -> Option<u32> {
-        let spent = self.debt(now).div_duration_f64(TIME_PER_SUSPICION).ceil() as u32;
-        (spent < SUSPICIONS_MAX).then(|| 1 << (spent + 1).saturating_sub(SUSPICIONS_MAX / 2))
+    /// Returns the factor by which the delay before a hedge grows, or `None` if the budget is spent. In the second half of
+    /// the budget, each hedge doubles the factor. A noisy machine thus stops hedging before it has used what a failure
+    /// needs.
+    pub fn delay_factor(&self, now: Instant) -> Option<u32> {
+        let spent = self.time_until_full(now).div_duration_f64(TIME_PER_HEDGE).ceil() as u32;
+        (spent < HEDGES_MAX).then(|| 1 << (spent + 1).saturating_sub(HEDGES_MAX / 2))
     }
 
-    fn debt(&self, now: Instant) -> Duration {
+    fn time_until_full(&self, now: Instant) -> Duration {
         self.full_at.map_or(Duration::ZERO, |at| at.saturating_duration_since(now))
     }
 }

@@ -139,19 +139,19 @@ pub fn unreachable(failed: &BTreeMap<String, String>) -> Option<Error> {
 /// refunds a fraction of one. During a long outage the bucket runs dry. Retries then slow down or stop, so that they
 /// do not multiply the load.
 #[derive(Debug)]
-pub(crate) struct Budget {
+pub(crate) struct RetryBudget {
     tokens: Mutex<f64>,
     max: f64,
 }
 
-impl Budget {
+impl RetryBudget {
     /// The tokens refunded per answered call. In the long run there is at most one retry per five answers.
     const REFUND: f64 = 0.2;
 
     /// Creates a full bucket.
-    pub fn new(max: u32) -> Budget {
+    pub fn new(max: u32) -> RetryBudget {
         let max = f64::from(max);
-        Budget { tokens: Mutex::new(max), max }
+        RetryBudget { tokens: Mutex::new(max), max }
     }
 
     /// Takes a token. Returns false if there is none.

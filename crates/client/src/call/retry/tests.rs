@@ -106,7 +106,7 @@ fn a_write_is_not_retried_just_before_the_deadline() {
 
 #[test]
 fn the_budget_runs_dry_and_is_refilled_by_answers() {
-    let budget = Budget::new(2);
+    let budget = RetryBudget::new(2);
     assert_eq!([budget.take(), budget.take(), budget.take()], [true, true, false]);
     for _ in 0..6 {
         budget.refund();
@@ -116,5 +116,5 @@ fn the_budget_runs_dry_and_is_refilled_by_answers() {
         budget.refund();
     }
     assert_eq!([budget.take(), budget.take(), budget.take()], [true, true, false], "the budget is capped");
-    assert!(!Budget::new(0).take());
+    assert!(!RetryBudget::new(0).take());
 }

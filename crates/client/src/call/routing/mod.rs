@@ -23,7 +23,7 @@ pub(crate) use self::{
 use self::{endpoint::Origin, state::Doubt};
 use super::{
     failure::AttemptError,
-    hedge_budget::Suspicions,
+    hedge_budget::HedgeBudget,
     pace::{self, Sign, Work},
     retry::{self, Kind, Retry},
 };
@@ -77,7 +77,7 @@ pub(crate) struct ClusterView {
     revision: u64,
     /// The newest revision that an `eventual` read has returned.
     eventual_revision: u64,
-    suspicions: [Suspicions; Work::COUNT],
+    hedge_budgets: [HedgeBudget; Work::COUNT],
     /// The id of the cluster that responded first.
     cluster: Option<u64>,
     leader: Option<NodeId>,
@@ -125,8 +125,8 @@ impl ClusterView {
         self.eventual_revision = self.eventual_revision.max(revision);
     }
 
-    pub fn suspicions(&mut self, work: Work) -> &mut Suspicions {
-        &mut self.suspicions[work as usize]
+    pub fn hedge_budget(&mut self, work: Work) -> &mut HedgeBudget {
+        &mut self.hedge_budgets[work as usize]
     }
 
     /// Returns the time after which `work` is late at `address`. A member that has not done such work yet is compared
@@ -142,7 +142,7 @@ impl ClusterView {
     /// Records that `work`, which `began` at that time, has succeeded at `address`.
     pub fn learn_answer(&mut self, address: &str, work: Work, began: Instant, now: Instant) {
         self.endpoint(address).record(Observation::Paced(work, Sign::Took(now - began)), now);
-        self.suspicions(work).note_answer();
+        self.hedge_budget(work).note_answer();
     }
 
     /// Records that the member at `address` is silent. Returns false if that was known.

@@ -16,8 +16,8 @@ pub(super) struct Facts {
     pub receiving: Option<Instant>,
     /// When any work was overtaken, if the member has not responded at all since then.
     pub missing: Option<Instant>,
-    /// See [`Suspicions::caution`](crate::call::hedge_budget::Suspicions::caution).
-    pub caution: Option<u32>,
+    /// The factor by which `patience` grows before the member is suspected. `None` if the hedge budget is spent.
+    pub delay_factor: Option<u32>,
     /// Whether another wait for the same work has suspected the member, and is finding out.
     pub is_suspected: bool,
 }
@@ -26,7 +26,7 @@ pub(super) struct Facts {
 pub(super) enum Verdict {
     /// Judge again at this time, or when a member is found silent.
     Wait(Instant),
-    /// The answer is late. Spend from the budget to find out why.
+    /// The answer is late. Spend from the hedge budget to find out why.
     Suspect,
     /// Another wait has found the member silent.
     Silent,
@@ -45,8 +45,8 @@ pub(super) fn judge(facts: &Facts, now: Instant) -> Verdict {
         return Verdict::Silent;
     }
 
-    let caution = facts.caution.filter(|_| !facts.is_suspected);
-    match caution.map(|factor| quiet_since + facts.patience * factor) {
+    let delay_factor = facts.delay_factor.filter(|_| !facts.is_suspected);
+    match delay_factor.map(|factor| quiet_since + facts.patience * factor) {
         Some(due) if now >= due => Verdict::Suspect,
         Some(due) => Verdict::Wait(due),
         None => Verdict::Wait(now + (now - quiet_since) / 2),

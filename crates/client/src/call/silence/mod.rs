@@ -86,7 +86,7 @@ impl Client {
         let mut view = self.view();
 
         let patience = view.patience(&connection.address, *work);
-        let caution = view.suspicions(*work).caution(now);
+        let delay_factor = view.hedge_budget(*work).delay_factor(now);
         let endpoint = view.endpoint(&connection.address);
         let facts = Facts {
             since: *since,
@@ -94,14 +94,14 @@ impl Client {
             patience,
             receiving: blocked_at(connection, &endpoint.state, *since),
             missing: endpoint.state.missing_since(),
-            caution,
+            delay_factor,
             is_suspected: endpoint.suspected[*work as usize].strong_count() > 0,
         };
 
         let verdict = judge(&facts, now);
         if verdict == Verdict::Suspect {
             endpoint.suspected[*work as usize] = Arc::downgrade(claim);
-            view.suspicions(*work).spend(now);
+            view.hedge_budget(*work).spend(now);
         }
         verdict
     }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::call::{
-    hedge_budget::Suspicions,
+    hedge_budget::HedgeBudget,
     pace::{Pace, patience},
 };
 
@@ -12,14 +12,14 @@ const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-fn facts(since: Instant, pace: Pace, budget: Suspicions) -> Facts {
+fn facts(since: Instant, pace: Pace, budget: HedgeBudget) -> Facts {
     Facts {
         since,
         pace,
         patience: patience(Work::Quorum, pace.usual_max(), Duration::ZERO),
         receiving: None,
         missing: None,
-        caution: budget.caution(since),
+        delay_factor: budget.delay_factor(since),
         is_suspected: false,
     }
 }
@@ -28,7 +28,7 @@ fn facts(since: Instant, pace: Pace, budget: Suspicions) -> Facts {
 fn a_member_that_sends_a_large_response_or_answers_other_calls_is_not_silent() {
     let since = Instant::now();
     let now = since + ms(1000);
-    let quiet = || facts(since, Pace::default(), Suspicions::default());
+    let quiet = || facts(since, Pace::default(), HedgeBudget::default());
     assert_eq!(judge(&quiet(), now), Verdict::Suspect);
 
     assert!(matches!(judge(&Facts { receiving: Some(now), ..quiet() }, now), Verdict::Wait(_)));
@@ -39,9 +39,9 @@ fn a_member_that_sends_a_large_response_or_answers_other_calls_is_not_silent() {
 }
 
 #[test]
-fn a_spent_budget_allows_no_suspicion_until_it_has_recovered() {
+fn a_spent_budget_allows_no_hedge_until_it_has_recovered() {
     let start = Instant::now();
-    let mut budget = Suspicions::default();
+    let mut budget = HedgeBudget::default();
     for _ in 0..10 {
         budget.spend(start);
     }
@@ -61,7 +61,7 @@ proptest! {
     ) {
         let mut now = Instant::now();
         let mut pace = Pace::default();
-        let mut budget = Suspicions::default();
+        let mut budget = HedgeBudget::default();
         let mut alarms = 0;
         for time in times.iter().copied().map(ms) {
             if judge(&facts(now, pace, budget), now + time) == Verdict::Suspect {
@@ -71,7 +71,7 @@ proptest! {
             now += time;
             pace.record(Sign::Took(time), now);
             budget.note_answer();
-            prop_assert!(budget.caution(now).is_some());
+            prop_assert!(budget.delay_factor(now).is_some());
         }
         prop_assert!(alarms * 200 < times.len(), "{alarms} alarms");
     }
