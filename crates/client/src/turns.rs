@@ -68,21 +68,21 @@ impl Queue {
 
 impl Turn<'_> {
     /// Waits until the updates ahead in the queue have finished. An update that has been first in the queue for
-    /// `patience` is skipped, because its task may have stopped polling it.
-    pub async fn wait(&self, patience: Duration) {
-        while let Some(check_at) = self.next_check(patience) {
+    /// `stalled_after` is skipped, because its task may have stopped polling it.
+    pub async fn wait(&self, stalled_after: Duration) {
+        while let Some(check_at) = self.next_check(stalled_after) {
             let _ = timeout_at(check_at, self.is_first.notified()).await;
         }
     }
 
     /// Returns when the update ahead will count as stalled, or `None` if this update may run.
-    fn next_check(&self, patience: Duration) -> Option<Instant> {
+    fn next_check(&self, stalled_after: Duration) -> Option<Instant> {
         let mut queues = self.turns.0.lock();
         let queue = queues.by_key.get_mut(&self.key)?;
-        if queue.first_ticket()? < self.ticket && queue.moved_at.elapsed() >= patience {
+        if queue.first_ticket()? < self.ticket && queue.moved_at.elapsed() >= stalled_after {
             queue.advance();
         }
-        (queue.first_ticket()? < self.ticket).then(|| queue.moved_at + patience)
+        (queue.first_ticket()? < self.ticket).then(|| queue.moved_at + stalled_after)
     }
 }
 

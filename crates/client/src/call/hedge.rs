@@ -25,7 +25,7 @@ use super::{
     pace::PATIENCE_MIN,
     plan::Plan,
     retry::{self, Kind, Retry},
-    silence::{Awaited, Suspicion, wait_awake},
+    silence::{PendingAnswer, Suspicion, wait_awake},
 };
 use crate::{Client, connection::Connection};
 
@@ -146,14 +146,14 @@ impl Client {
         }
     }
 
-    /// Runs beside the attempt `id`, and asks for a hedge once its member is silent. Only a slow attempt calls `awaited`.
+    /// Runs beside the attempt `id`, and asks for a hedge once its member is silent. Only a slow attempt calls `pending_answer`.
     pub(super) async fn supervise(
         &self,
         plan: &Plan,
         rpc: &dyn Rpc,
         race: &Race,
         id: u64,
-        awaited: impl FnOnce() -> Awaited,
+        pending_answer: impl FnOnce() -> PendingAnswer,
     ) -> Infallible {
         let is_repeatable = plan.kind != Kind::Write || Mutant::HedgedWithoutSession.is_on();
         if !plan.may_hedge || !is_repeatable || self.inner.settings.retry_budget == Some(0) {
@@ -163,13 +163,13 @@ impl Client {
         // Nearly every attempt ends during this wait, and so costs only a timer.
         wait_awake(PATIENCE_MIN).await;
 
-        let mut awaited = awaited();
+        let mut pending_answer = pending_answer();
         while !self.has_room_for_hedge(plan, race) {
-            sleep(awaited.since.elapsed()).await;
+            sleep(pending_answer.since.elapsed()).await;
         }
 
-        awaited.since += TIME_PER_BYTE * u32::try_from(rpc.request_bytes()).unwrap_or(u32::MAX);
-        let suspicion = self.until_silent(awaited).await;
+        pending_answer.since += TIME_PER_BYTE * u32::try_from(rpc.request_bytes()).unwrap_or(u32::MAX);
+        let suspicion = self.until_silent(pending_answer).await;
         if self.has_room_for_hedge(plan, race) {
             if let Some(flight) = race.state.lock().flights.iter_mut().find(|flight| flight.id == id) {
                 flight.suspicion = suspicion;

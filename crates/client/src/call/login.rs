@@ -199,7 +199,7 @@ impl Client {
             Tokens::Fixed(token) => return Ok(Some(token.clone())),
             Tokens::Renewed(account) => {
                 let mut account = account.lock();
-                if let Some(token) = self.lasting_token(&mut account) {
+                if let Some(token) = self.unexpired_token(&mut account) {
                     return Ok(Some(token));
                 }
                 self.login(&mut account)?
@@ -220,7 +220,7 @@ impl Client {
     }
 
     /// The current token, unless it has expired. Starts its renewal when that is due.
-    fn lasting_token(&self, account: &mut Account) -> Option<Token> {
+    fn unexpired_token(&self, account: &mut Account) -> Option<Token> {
         let Current { token, life } = account.current.as_ref()?;
         let token = token.clone();
         let Some(life) = *life else { return Some(token) };

@@ -36,7 +36,7 @@ use self::{
     pace::Work,
     retry::{Kind, Retry},
     routing::{Endpoint, Observation, route_of_read},
-    silence::Awaited,
+    silence::PendingAnswer,
 };
 use super::{
     Client,
@@ -139,7 +139,7 @@ impl Client {
             let to = Transport { is_hedge, ..self.transport(&connection, began + time, token.as_ref()) };
 
             let id = race.begin(&connection);
-            let awaited = || Awaited {
+            let pending_answer = || PendingAnswer {
                 connection: connection.clone(),
                 token: token.clone(),
                 work: plan.work,
@@ -152,7 +152,7 @@ impl Client {
                 biased;
                 error = self.failed_check(plan, &connection) => Err(error.into()),
                 answer = self.attempt(plan, &connection, to, rpc) => answer,
-                never = self.supervise(plan, rpc, race, id, awaited) => match never {},
+                never = self.supervise(plan, rpc, race, id, pending_answer) => match never {},
             };
             race.end(id, answer.as_ref().err().map(AttemptError::error));
 
@@ -347,7 +347,7 @@ impl Client {
         let connection = endpoint.connection().cloned();
         // If neither this member nor the client knows a leader, another member may know one by now.
         let must_search =
-            endpoint.state.is_leaderless(now) && plan.is_patient() && view.of_leader().next().is_none();
+            endpoint.state.is_leaderless(now) && plan.waits_for_leader() && view.of_leader().next().is_none();
         Ok((address, connection.filter(|_| !must_search)))
     }
 

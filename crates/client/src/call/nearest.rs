@@ -49,7 +49,7 @@ impl Client {
         }
     }
 
-    /// Measures all members. The future is boxed because it is recursive: it makes calls, which can in turn
+    /// Measures all members. The future is boxed because it is recursive: it makes calls, which can themselves
     /// start a measurement.
     fn measure(self, has_result: CancellationToken) -> BoxFuture<'static, ()> {
         async move {

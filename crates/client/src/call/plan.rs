@@ -53,7 +53,7 @@ impl Plan {
     }
 
     /// Whether the call needs the leader, and can afford to wait for a member that has one.
-    pub(super) fn is_patient(&self) -> bool {
+    pub(super) fn waits_for_leader(&self) -> bool {
         self.route == Route::Leader && !self.is_urgent
     }
 

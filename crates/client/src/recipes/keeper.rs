@@ -369,15 +369,15 @@ async fn check_clock(shared: &SharedLease) {
     }
 }
 
-/// Revokes the lease, with retries, and returns whether it is gone. No retry starts once `patience` has elapsed.
-async fn revoke(shared: Arc<SharedLease>, patience: Duration) -> bool {
+/// Revokes the lease, with retries, and returns whether it is gone. No retry starts once `time_limit` has elapsed.
+async fn revoke(shared: Arc<SharedLease>, time_limit: Duration) -> bool {
     let (began, pause) = (Instant::now(), check_interval(shared.ttl));
     for _ in 0..REVOKE_ATTEMPTS {
         match shared.api.revoke(shared.id, CallOptions::default()).await {
             Ok(_) | Err(Error::LeaseNotFound(_)) => return true,
             Err(error) => tracing::debug!(lease = shared.id, %error, "cannot revoke a lease"),
         }
-        if began.elapsed() + pause > patience {
+        if began.elapsed() + pause > time_limit {
             break;
         }
         sleep(pause).await;

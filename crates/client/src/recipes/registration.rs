@@ -46,7 +46,7 @@ impl<A: Api> Registration<A> {
     pub(crate) async fn start(api: &A, put: Put, ttl: Duration) -> Result<Self, Error> {
         let current = Current::default();
         let stop = CancellationToken::new();
-        let task = Keeper::start(erase(api), put, ttl, current.clone(), stop.clone()).await?;
+        let task = RegisteredKey::start(erase(api), put, ttl, current.clone(), stop.clone()).await?;
         Ok(Registration { current, stop: stop.drop_guard(), task, store: PhantomData })
     }
 
@@ -69,13 +69,13 @@ impl<A: Api> fmt::Debug for Registration<A> {
     }
 }
 
-struct Keeper {
+struct RegisteredKey {
     put: Put,
     lease: OwnedLease,
     current: Current,
 }
 
-impl Keeper {
+impl RegisteredKey {
     /// Puts the key, and returns the task that keeps it until `stop` is cancelled.
     fn start(
         api: AnyStore,
@@ -86,8 +86,8 @@ impl Keeper {
     ) -> BoxFuture<'static, Result<JoinHandle<()>, Error>> {
         Box::pin(async move {
             let lease = OwnedLease::grant(&api, ttl, CallOptions::default()).await?;
-            let mut keeper = Keeper { put, lease, current };
-            keeper.put(&[]).await?;
+            let mut key = RegisteredKey { put, lease, current };
+            key.put(&[]).await?;
 
             Ok(tokio::spawn(async move {
                 let dismissed = dismissal(api.holders());
@@ -95,9 +95,9 @@ impl Keeper {
                     biased;
                     () = stop.cancelled() => {}
                     () = dismissed => {}
-                    () = keeper.keep() => {}
+                    () = key.keep() => {}
                 }
-                keeper.lease.revoke().await;
+                key.lease.revoke().await;
             }))
         })
     }

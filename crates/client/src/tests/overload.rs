@@ -24,12 +24,12 @@ async fn a_write_keeps_waiting_for_a_probe_that_another_write_gave_up_on() {
     is_open.send_replace(false);
     let client = ClientBuilder::new([proxy]).sessions(false).retry_budget(0);
     let client = client.connect_timeout(Duration::from_secs(10)).build().expect("a client");
-    let impatient = async {
+    let short_calls = async {
         client.put_with(put(), within(200)).await.expect_err("the probe is not answered in time");
         is_open.send_replace(true);
     };
-    let ((), patient) = tokio::join!(impatient, client.put_with(put(), within(20_000)));
-    patient.expect("written");
+    let ((), long_call) = tokio::join!(short_calls, client.put_with(put(), within(20_000)));
+    long_call.expect("written");
     assert_eq!(member.received().len(), 1);
 }
 

@@ -24,7 +24,7 @@ use crate::{
         Attempts,
         pace::Work,
         retry::Kind,
-        silence::{Awaited, not_responding},
+        silence::{PendingAnswer, not_responding},
     },
     connection::{
         Connection, not_connected,
@@ -172,7 +172,7 @@ impl Client {
         since: Instant,
     ) {
         let awaited =
-            Awaited { connection: connection.clone(), token: token.cloned(), work: Work::Watch, since };
+            PendingAnswer { connection: connection.clone(), token: token.cloned(), work: Work::Watch, since };
         if let Some(suspicion) = self.until_silent(awaited).await {
             self.confirm_silence(suspicion);
         }

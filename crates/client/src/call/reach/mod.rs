@@ -107,7 +107,7 @@ impl Client {
             began: Instant::now(),
             deadline: plan.deadline,
             patience,
-            is_patient: plan.is_patient(),
+            waits_for_leader: plan.waits_for_leader(),
             is_directed: plan.first_endpoint.is_some(),
             is_last_round: attempts.last_round,
             asked: Instant::now(),

@@ -97,7 +97,8 @@ pub(crate) fn pause(round: u32, jitter: f64) -> Duration {
     full.mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0)
 }
 
-/// The least pause after `error` once the budget is spent. Only a patient caller gets to retry an overloaded member.
+/// The least pause after `error` once the budget is spent. Only a call with a long timeout gets to retry an overloaded
+/// member.
 pub(crate) fn pause_without_budget(error: &Error, jitter: f64) -> Duration {
     let full = if matches!(error, Error::Overloaded { .. }) { OVERLOAD_PAUSE_MAX } else { PAUSE_MAX };
     full.mul_f64(0.5 + jitter / 2.0)

@@ -11,9 +11,9 @@ use crate::{
     connection::{Connection, dial::Dial, not_connected},
 };
 
-/// How the client came to know an address.
+/// Whether an address is among those that calls are routed to, and why.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) enum Origin {
+pub(super) enum Listing {
     Configured,
     /// A member advertises the address, and has no configured endpoint that works.
     Advertised,
@@ -25,7 +25,7 @@ pub(super) enum Origin {
 #[derive(Debug, Default)]
 pub(crate) struct Endpoint {
     pub address: String,
-    pub(super) origin: Origin,
+    pub(super) listing: Listing,
     /// The member that last responded at this address, or that advertises it.
     pub member: Option<NodeId>,
     /// Whether the member that responds here advertises this address, and no other member does.
@@ -40,11 +40,11 @@ pub(crate) struct Endpoint {
 
 impl Endpoint {
     pub fn is_configured(&self) -> bool {
-        self.origin == Origin::Configured
+        self.listing == Listing::Configured
     }
 
     pub fn is_advertised(&self) -> bool {
-        self.origin == Origin::Advertised
+        self.listing == Listing::Advertised
     }
 
     /// Whether the address leads to another cluster.
@@ -54,7 +54,7 @@ impl Endpoint {
 
     /// Whether a new connection may lead to another member.
     pub fn may_be_balancer(&self) -> bool {
-        self.origin != Origin::Unlisted && !self.is_direct
+        self.listing != Listing::Unlisted && !self.is_direct
     }
 
     pub fn connection(&self) -> Option<&Arc<Connection>> {

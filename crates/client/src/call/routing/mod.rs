@@ -20,7 +20,7 @@ pub(crate) use self::{
     endpoint::Endpoint,
     state::{EndpointState, Observation},
 };
-use self::{endpoint::Origin, state::Doubt};
+use self::{endpoint::Listing, state::Doubt};
 use super::{
     failure::AttemptError,
     hedge_budget::HedgeBudget,
@@ -61,7 +61,7 @@ struct Rank {
     doubt: Doubt,
     /// Whether the last call failed.
     failed: bool,
-    /// How many turns away the endpoint is in round-robin order.
+    /// How many steps away the endpoint is in round-robin order.
     distance: usize,
 }
 
@@ -94,7 +94,7 @@ impl ClusterView {
     /// Starts with the configured addresses. Round-robin begins at index `start`, which is random,
     /// so that clients are spread across the members.
     pub fn new(addresses: Vec<String>, start: usize) -> ClusterView {
-        let configured = |address| Endpoint { address, origin: Origin::Configured, ..Endpoint::default() };
+        let configured = |address| Endpoint { address, listing: Listing::Configured, ..Endpoint::default() };
         let endpoints = addresses.into_iter().map(configured).collect();
         ClusterView { endpoints, next: start, ..ClusterView::default() }
     }
@@ -163,7 +163,7 @@ impl ClusterView {
 
     /// The configured and the advertised endpoints.
     pub fn listed(&self) -> impl Iterator<Item = &Endpoint> {
-        self.endpoints.iter().filter(|endpoint| endpoint.origin != Origin::Unlisted)
+        self.endpoints.iter().filter(|endpoint| endpoint.listing != Listing::Unlisted)
     }
 
     /// The endpoints of the leader. There are none if the leader or its address is unknown.
@@ -183,14 +183,14 @@ impl ClusterView {
         }
 
         if self.endpoints.len() - self.listed().count() >= UNLISTED_MAX {
-            self.endpoints.extract_if(.., |endpoint| endpoint.origin == Origin::Unlisted).next();
+            self.endpoints.extract_if(.., |endpoint| endpoint.listing == Listing::Unlisted).next();
         }
         self.endpoints.push(Endpoint { address: address.to_owned(), ..Endpoint::default() });
         self.endpoints.last_mut().expect("it has just been added")
     }
 
     /// Selects the best endpoint for `route` that is not in `tried`:
-    /// - for any member, each one in turn;
+    /// - for any member, the next one in round-robin order;
     /// - for the nearest member, the one with the shortest round trip;
     /// - for the leader, any member if the leader is unknown: it forwards the request or names the
     ///   leader;
@@ -221,7 +221,7 @@ impl ClusterView {
 
     /// How well the role of an endpoint's member suits `route`. 0 is best, and `None` means not at all.
     fn tier(&self, route: Route, endpoint: &Endpoint) -> Option<u8> {
-        if endpoint.origin == Origin::Unlisted {
+        if endpoint.listing == Listing::Unlisted {
             return None;
         }
 
@@ -278,7 +278,7 @@ impl ClusterView {
     fn unlist_advertised(&mut self, is_unwanted: impl Fn(NodeId) -> bool) {
         for endpoint in &mut self.endpoints {
             if endpoint.is_advertised() && endpoint.member.is_some_and(&is_unwanted) {
-                endpoint.origin = Origin::Unlisted;
+                endpoint.listing = Listing::Unlisted;
             }
         }
     }
@@ -369,7 +369,7 @@ impl ClusterView {
             if self.listed().filter(|endpoint| endpoint.is_advertised()).count() >= ADVERTISED_MAX {
                 return;
             }
-            self.endpoint(address).origin = Origin::Advertised;
+            self.endpoint(address).listing = Listing::Advertised;
         }
 
         self.endpoint(address).member = Some(member);

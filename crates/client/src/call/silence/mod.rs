@@ -32,7 +32,7 @@ const OWN_STALL_MIN: Duration = Duration::from_millis(10);
 
 /// An answer that the client waits for.
 #[derive(Clone)]
-pub(crate) struct Awaited {
+pub(crate) struct PendingAnswer {
     pub connection: Arc<Connection>,
     pub token: Option<Token>,
     pub work: Work,
@@ -42,35 +42,40 @@ pub(crate) struct Awaited {
 
 /// While this exists, other waits for the same work at the same member leave the finding out to its owner.
 pub(crate) struct Suspicion {
-    awaited: Awaited,
+    pending_answer: PendingAnswer,
     _claim: Arc<()>,
 }
 
 impl Client {
     /// Resolves when it is time to turn to another member. Returns `None` if another wait has found that out.
-    pub(crate) fn until_silent(&self, mut awaited: Awaited) -> BoxFuture<'_, Option<Suspicion>> {
+    pub(crate) fn until_silent(&self, mut pending_answer: PendingAnswer) -> BoxFuture<'_, Option<Suspicion>> {
         Box::pin(async move {
-            let began = awaited.since;
+            let began = pending_answer.since;
             loop {
-                let suspicion = self.until_late(&awaited).await?;
-                if !self.is_only_slow(&awaited).await {
+                let suspicion = self.until_late(&pending_answer).await?;
+                if !self.is_only_slow(&pending_answer).await {
                     return Some(suspicion);
                 }
 
-                self.record(&awaited.connection.address, Observation::Paced(awaited.work, Sign::Alive));
+                self.record(
+                    &pending_answer.connection.address,
+                    Observation::Paced(pending_answer.work, Sign::Alive),
+                );
                 // Long work is probed at growing intervals.
-                awaited.since = Instant::now() + began.elapsed() * 3;
+                pending_answer.since = Instant::now() + began.elapsed() * 3;
             }
         })
     }
 
-    async fn until_late(&self, awaited: &Awaited) -> Option<Suspicion> {
+    async fn until_late(&self, pending_answer: &PendingAnswer) -> Option<Suspicion> {
         loop {
             let news = self.inner.found_silent.notified();
             let claim = Arc::new(());
-            match self.verdict(awaited, &claim) {
+            match self.verdict(pending_answer, &claim) {
                 Verdict::Silent => return None,
-                Verdict::Suspect => return Some(Suspicion { awaited: awaited.clone(), _claim: claim }),
+                Verdict::Suspect => {
+                    return Some(Suspicion { pending_answer: pending_answer.clone(), _claim: claim });
+                }
                 Verdict::Wait(until) => {
                     let _ = timeout_at(until, news).await;
                     catch_up_after(until).await;
@@ -80,8 +85,8 @@ impl Client {
     }
 
     /// Judges a wait. A suspicion is paid for and given to `claim` under the same lock, so only one wait gets it.
-    fn verdict(&self, awaited: &Awaited, claim: &Arc<()>) -> Verdict {
-        let Awaited { connection, work, since, .. } = awaited;
+    fn verdict(&self, pending_answer: &PendingAnswer, claim: &Arc<()>) -> Verdict {
+        let PendingAnswer { connection, work, since, .. } = pending_answer;
         let now = Instant::now();
         let mut view = self.view();
 
@@ -107,8 +112,8 @@ impl Client {
     }
 
     /// Whether the work may take long, and the member answers a small read meanwhile.
-    async fn is_only_slow(&self, awaited: &Awaited) -> bool {
-        let Awaited { connection, token, work, .. } = awaited;
+    async fn is_only_slow(&self, pending_answer: &PendingAnswer) -> bool {
+        let PendingAnswer { connection, token, work, .. } = pending_answer;
         let Some(probe) = work.probe() else { return false };
 
         let answer = if probe == Work::Quorum {
@@ -138,7 +143,7 @@ impl Client {
 
     /// Records that a suspected member was silent, and wakes the calls and watches that wait for it.
     pub(crate) fn confirm_silence(&self, suspicion: Suspicion) {
-        let Awaited { connection, token, work, .. } = suspicion.awaited;
+        let PendingAnswer { connection, token, work, .. } = suspicion.pending_answer;
         tracing::debug!(endpoint = connection.address, ?work, "a member is silent");
 
         let is_news = self.view().learn_silence(&connection.address, work, Instant::now());

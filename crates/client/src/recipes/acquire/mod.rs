@@ -45,7 +45,7 @@ use crate::{
 
 /// How long a waiter whose time is up still waits for its first read of the queue. Without that read, a very short wait
 /// could not tell a busy lock from an outage. The rest of [`LEAVING_TIME_MAX`] is for leaving.
-const FIRST_LOOK_TIME_MAX: Duration = Duration::from_millis(350);
+const FIRST_READ_TIME_MAX: Duration = Duration::from_millis(350);
 
 /// Waits for a lock until `options.wait` has passed or `stop` resolves, and then [leaves](leave) the queue. `report`
 /// receives the progress in the queue, and each error that is followed by another attempt. If a queued caller cannot
@@ -172,17 +172,17 @@ impl<E: Future<Output = (End, Instant)>> Wait<'_, E> {
             }
         };
         let (Some(lease), None | Some((End::TimeUp, _))) = (&*lease, end.peek()) else { return Ok(None) };
-        let mut first_look = pin!(async {
+        let mut first_read = pin!(async {
             let mut waiter = arrival.into_waiter(self.api).await?;
             Ok::<_, Error>((waiter.next().await?, waiter))
         });
         let (progress, waiter) = tokio::select! {
             biased;
-            seen = &mut first_look => seen?,
+            seen = &mut first_read => seen?,
             () = lease.ended() => return Err(Error::LeaseNotFound(lease.id())),
             (why, at) = end.clone() => {
-                let patience = if why == End::TimeUp { FIRST_LOOK_TIME_MAX } else { Duration::ZERO };
-                let Ok(seen) = timeout_at(at + patience, first_look).await else { return Ok(None) };
+                let extra_time = if why == End::TimeUp { FIRST_READ_TIME_MAX } else { Duration::ZERO };
+                let Ok(seen) = timeout_at(at + extra_time, first_read).await else { return Ok(None) };
                 seen?
             }
         };

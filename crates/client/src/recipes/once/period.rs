@@ -6,7 +6,7 @@ use chrono::{DateTime, Datelike, FixedOffset, Local, TimeDelta};
 use quorate_types::Error;
 
 /// Periods are counted from the first Monday of 1970, so that a week begins on a Monday.
-const ORIGIN_SECONDS: i64 = 4 * 24 * 3600;
+const FIRST_MONDAY_SECONDS: i64 = 4 * 24 * 3600;
 
 /// Periods up to this length follow UTC, so that they go on during the hour that repeats in autumn. Longer ones follow
 /// local time, so that a job at a fixed time of day stays in its period when the clocks change.
@@ -59,7 +59,7 @@ impl Period {
             return (i64::from(time.year() - 1970) * 12 + i64::from(time.month0())).div_euclid(months);
         }
         let offset = if length > UTC_SECONDS_MAX { time.offset().local_minus_utc() } else { 0 };
-        (time.timestamp() + i64::from(offset) - ORIGIN_SECONDS).div_euclid(length)
+        (time.timestamp() + i64::from(offset) - FIRST_MONDAY_SECONDS).div_euclid(length)
     }
 
     /// The time from `time` until its period ends, rounded up to seconds. It is searched for, because months and

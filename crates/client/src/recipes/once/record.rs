@@ -2,7 +2,7 @@
 //! line, and the runner's value.
 //!
 //! Releases up to 0.1.2 know only one success per lock, the line `last-success`, and drop the lines `job` and
-//! `success` when they write the record. Their success may be that of any job, so it counts for all. In turn,
+//! `success` when they write the record. Their success may be that of any job, so it counts for all. Conversely,
 //! `last-success` always holds the latest success of any job, so that those releases repeat none.
 
 use std::{fmt, time::SystemTime};

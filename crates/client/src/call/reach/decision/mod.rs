@@ -23,8 +23,8 @@ pub(super) struct Search {
     pub deadline: Instant,
     /// The time after which a dial of the best endpoint is late, and the others are dialled too.
     pub patience: Duration,
-    /// See [`Plan::is_patient`](crate::call::Plan::is_patient).
-    pub is_patient: bool,
+    /// See [`Plan::waits_for_leader`](crate::call::Plan::waits_for_leader).
+    pub waits_for_leader: bool,
     /// Whether the call must begin at a certain endpoint, as some logins must. It then accepts any member.
     pub is_directed: bool,
     /// Whether a member has already given the call a definite error, which the call returns unless another member
@@ -117,7 +117,7 @@ fn find_any(search: &Search, targets: &[TargetState], now: Instant) -> Step {
 /// The fallback may be able to serve a call that needs no leader, so such a call, like an urgent one, waits only
 /// about as long again as the fallback took to connect.
 fn time_for_healthy(search: &Search, now: Instant) -> Duration {
-    let wanted = if search.is_patient { Duration::MAX } else { now - search.began + search.patience };
+    let wanted = if search.waits_for_leader { Duration::MAX } else { now - search.began + search.patience };
     wanted.min(search.deadline.duration_since(now) / 4)
 }
 
@@ -125,14 +125,14 @@ fn time_for_healthy(search: &Search, now: Instant) -> Duration {
 fn find_healthy(search: &Search, targets: &[TargetState], until: Instant, now: Instant) -> Option<Step> {
     let mut is_pending = false;
     let mut leaderless = 0;
-    let mut is_election = search.is_patient;
+    let mut is_election = search.waits_for_leader;
 
     for (index, target) in targets.iter().enumerate().filter(|(_, it)| it.is_configured && !it.is_tried) {
         match target.progress {
             Progress::NotDialled if target.is_healthy => return Some(Step::Dial(index)),
             Progress::Connected if target.is_healthy => return Some(Step::Use(index)),
             Progress::Dialling(_) => is_pending |= target.is_healthy,
-            Progress::NotDialled if target.is_leaderless && search.is_patient => {
+            Progress::NotDialled if target.is_leaderless && search.waits_for_leader => {
                 return Some(Step::Dial(index));
             }
             Progress::Connected if target.is_leaderless => leaderless += 1,

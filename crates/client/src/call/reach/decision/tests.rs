@@ -14,7 +14,7 @@ fn search(began: Instant) -> Search {
         began,
         deadline: began + ms(4000),
         patience: ms(100),
-        is_patient: false,
+        waits_for_leader: false,
         is_directed: false,
         is_last_round: false,
         asked: began,
@@ -54,7 +54,7 @@ impl Runner for Decisions {
         let mut time = |key| args.take_key(key).map(|text| began + ms(text.parse().expect("milliseconds")));
         let now = time("at").ok_or("no time")?;
         let search = Search {
-            is_patient: command.name == "write",
+            waits_for_leader: command.name == "write",
             is_directed: command.name == "login",
             is_last_round: command.name == "last_round",
             asked: time("asked").unwrap_or(began),
@@ -83,11 +83,11 @@ proptest! {
     #[test]
     fn a_search_uses_only_connections_and_never_waits_in_the_past_or_beyond_its_deadline(
         words in prop::collection::vec("(new|open|dialling|connected|refused)(,advertised)?(,tried)?(,down|,avoided|,leaderless)?", 1..6),
-        (is_patient, is_directed, is_last_round) in any::<(bool, bool, bool)>(),
+        (waits_for_leader, is_directed, is_last_round) in any::<(bool, bool, bool)>(),
         at in 0..5000u64,
     ) {
         let began = Instant::now();
-        let mut search = Search { is_patient, is_directed, is_last_round, ..search(began) };
+        let mut search = Search { waits_for_leader, is_directed, is_last_round, ..search(began) };
         let mut targets: Vec<_> = words.iter().map(|words| target(words, began)).collect();
         let mut now = began + ms(at);
         for _ in 0..100 {
