@@ -8,16 +8,16 @@
 //! - `hold`: locks and leases that are renewed. `feed`: streams. `open`: a client's secrets.
 //! - `mirror`: local copies of a prefix. `latch`: the event with which updates of one key wait for each other.
 //! - `arguments`, `answers` and `error` convert from and to Python.
-//! - `fork` keeps a forked child away from its parent's handles, and `footprint` from its member's files and ports.
+//! - `fork` keeps a forked child away from its parent's handles, and `descriptors` from its member's files and ports.
 //! - `log` feeds Python's `logging`. `exit` keeps calls working in the exit handlers of uWSGI.
 
 mod answers;
 mod arguments;
 mod call;
+mod descriptors;
 mod error;
 mod exit;
 mod feed;
-mod footprint;
 mod fork;
 mod hold;
 mod latch;

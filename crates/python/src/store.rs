@@ -25,9 +25,9 @@ use crate::{
     answers::OpenScan,
     arguments::{Arg, Seconds},
     call::Call,
+    descriptors::MemberDescriptors,
     error::{CallError, invalid},
     feed::Feed,
-    footprint::Footprint,
     fork::ProcessLocal,
     hold::Hold,
     member::{self, unless_interrupted},
@@ -77,7 +77,10 @@ enum OwnMember {
     Shared(SharedMember),
 }
 
-async fn close(opened: Arc<Mutex<Opened>>, footprint: Arc<OnceLock<Footprint>>) -> Result<(), Error> {
+async fn close(
+    opened: Arc<Mutex<Opened>>,
+    descriptors: Arc<OnceLock<MemberDescriptors>>,
+) -> Result<(), Error> {
     // A session that stays open expires by itself.
     let close_session = async |client: &Client| drop(leave(Instant::now(), client.close_session()).await);
     let opened = mem::take(&mut *opened.lock());
@@ -90,8 +93,8 @@ async fn close(opened: Arc<Mutex<Opened>>, footprint: Arc<OnceLock<Footprint>>) 
             shared.close().await
         }
     };
-    if let Some(footprint) = footprint.get() {
-        footprint.clear();
+    if let Some(descriptors) = descriptors.get() {
+        descriptors.clear();
     }
     closed
 }
@@ -100,7 +103,7 @@ async fn close(opened: Arc<Mutex<Opened>>, footprint: Arc<OnceLock<Footprint>>) 
 #[pyclass(frozen, weakref)]
 pub struct Store {
     local: ProcessLocal<(Arc<Worker>, Arc<Mutex<Opened>>)>,
-    footprint: Arc<OnceLock<Footprint>>,
+    descriptors: Arc<OnceLock<MemberDescriptors>>,
     /// The directory of a shared member, for a forked child.
     directory: OnceLock<Arc<Directory>>,
     /// Cancelled when a signal arrives during the start of a member.
@@ -111,7 +114,7 @@ impl Store {
     fn share(&self, directory: Directory) -> Result<SharedMember, CallError> {
         let (worker, opened) = self.local.get()?;
         let directory = self.directory.get_or_init(|| Arc::new(directory));
-        self.footprint.get_or_init(|| Footprint::new(&directory.config));
+        self.descriptors.get_or_init(|| MemberDescriptors::new(&directory.config));
         let shared = worker.within(|| SharedMember::open(directory.clone()))?;
         *opened.lock() = Opened::Shared(shared.clone());
         Ok(shared)
@@ -147,11 +150,12 @@ impl Store {
 impl Store {
     #[new]
     fn new() -> PyResult<Store> {
-        let (opened, footprint) = (Arc::<Mutex<Opened>>::default(), Arc::<OnceLock<Footprint>>::default());
-        let worker = Worker::start(close(opened.clone(), footprint.clone()).boxed())?;
+        let (opened, descriptors) =
+            (Arc::<Mutex<Opened>>::default(), Arc::<OnceLock<MemberDescriptors>>::default());
+        let worker = Worker::start(close(opened.clone(), descriptors.clone()).boxed())?;
         Ok(Store {
             local: ProcessLocal::new((Arc::new(worker), opened)),
-            footprint,
+            descriptors,
             directory: OnceLock::new(),
             interrupted: CancellationToken::new(),
         })
@@ -159,7 +163,7 @@ impl Store {
 
     /// Runs in a forked child.
     fn after_fork(&self) -> io::Result<()> {
-        self.footprint.get().map_or(Ok(()), Footprint::let_go)
+        self.descriptors.get().map_or(Ok(()), MemberDescriptors::let_go)
     }
 
     /// `secret` is the password of `user`, or else a token. If it `reloads`, the returned feed asks for new ones.
@@ -194,7 +198,7 @@ impl Store {
     /// Answers with the member's id, and the address on which it serves clients.
     fn start_member(&self, settings: &str) -> PyResult<Call> {
         let ((worker, opened), config) = (self.local.get()?.clone(), member::read_settings(settings)?);
-        self.footprint.get_or_init(|| Footprint::new(&config));
+        self.descriptors.get_or_init(|| MemberDescriptors::new(&config));
         let start = async move {
             let member = member::Member::start(config).await?;
             let started = (member.node.id(), member.client_address());

@@ -16,16 +16,17 @@ use quorate_platform::{InheritedPorts, Shortcut, descriptors::let_go_after_fork,
 /// What a member opens in its data directory. Other files there may be the program's.
 const OWN_FILES: [&str; 4] = ["LOCK", "log", "state", "snapshots"];
 
-/// It has no mutex, because a fork could leave one locked.
-pub struct Footprint {
+/// Finds the descriptors that a member holds, so that a forked child can let go of them. It has no mutex,
+/// because a fork could leave one locked.
+pub struct MemberDescriptors {
     data_dir: PathBuf,
     is_in_use: AtomicBool,
 }
 
-impl Footprint {
-    /// `config` must have absolute paths.
-    pub fn new(config: &Config) -> Footprint {
-        Footprint { data_dir: config.data_dir.clone(), is_in_use: true.into() }
+impl MemberDescriptors {
+    /// Describes the member that runs with `config`, which must have absolute paths.
+    pub fn new(config: &Config) -> MemberDescriptors {
+        MemberDescriptors { data_dir: config.data_dir.clone(), is_in_use: true.into() }
     }
 
     /// Notes that the member has stopped. The program may use its files from now on.
