@@ -6,7 +6,7 @@
 
 pub(super) mod descendants;
 mod leftovers;
-mod lookout;
+mod lock_watcher;
 pub mod supervisor;
 pub(super) mod terminal;
 

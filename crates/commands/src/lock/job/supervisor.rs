@@ -45,7 +45,7 @@ use super::{
     CHECK_INTERVAL, KILL_FRACTION,
     descendants::{Descendants, names},
     leftovers::exit_within,
-    lookout::Lookout,
+    lock_watcher::LockWatcher,
 };
 use crate::credentials::{is_secret, withhold};
 use crate::{
@@ -79,7 +79,7 @@ pub(crate) struct Supervised {
 impl Supervised {
     /// Starts a command with the lock's key and fencing token in its environment.
     pub fn start(args: &HoldArgs, global: &GlobalArgs, guard: &LockGuard<Client>) -> io::Result<Supervised> {
-        let lookout = Lookout::new(global, guard.guard()).map_err(io::Error::other)?;
+        let lock_watcher = LockWatcher::new(global, guard.guard()).map_err(io::Error::other)?;
         let (start_rx, mut gate) = inherited_pipe()?;
         let form =
             global.output.to_possible_value().map_or_else(String::new, |form| form.get_name().to_owned());
@@ -109,7 +109,7 @@ impl Supervised {
             .stdout(Stdio::null())
             .spawn()?;
         if let Some(mut input) = supervisor.stdin.take() {
-            input.write_all(&serde_json::to_vec(&lookout)?)?;
+            input.write_all(&serde_json::to_vec(&lock_watcher)?)?;
         }
         let lifeline = pipe::Sender::from_owned_fd(lifeline.into())?;
         let supervised = Supervised { group, marker, supervisor, lifeline };
@@ -200,9 +200,9 @@ pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
     let group = Pid::from_raw(args.group).ok_or_else(|| Failure::usage("0 is not a valid process group"))?;
     let reports = pipe::Receiver::from_file(File::open(descriptor_path(args.lifeline))?)?;
     let mut holder = Holder { reports, deadline: SystemClock.now() + args.ttl };
-    let lookout: Lookout = serde_json::from_reader(io::stdin().lock()).map_err(io::Error::from)?;
+    let lock_watcher: LockWatcher = serde_json::from_reader(io::stdin().lock()).map_err(io::Error::from)?;
     let job = Descendants::of_another(group, &args.marker);
-    let why = match holder.failure(&lookout, args.ttl).await {
+    let why = match holder.failure(&lock_watcher, args.ttl).await {
         Cause::LockBroken => Cause::LockBroken,
         Cause::HolderFailed => {
             terminate(&job);
@@ -213,7 +213,7 @@ pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
                     true => return Ok(ExitCode::SUCCESS),
                     false => Cause::HolderFailed,
                 },
-                () = lookout.lock_broken(args.ttl) => Cause::LockBroken,
+                () = lock_watcher.lock_broken(args.ttl) => Cause::LockBroken,
             }
         }
     };
@@ -252,11 +252,11 @@ struct Holder {
 
 impl Holder {
     /// Resolves when the holder has failed, or when the lock is broken while the holder is silent.
-    async fn failure(&mut self, lookout: &Lookout, ttl: Duration) -> Cause {
+    async fn failure(&mut self, lock_watcher: &LockWatcher, ttl: Duration) -> Cause {
         loop {
             let broken = async {
                 sleep(SILENCE_MAX).await;
-                lookout.lock_broken(ttl).await;
+                lock_watcher.lock_broken(ttl).await;
             };
             tokio::select! {
                 biased;

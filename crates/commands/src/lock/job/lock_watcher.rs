@@ -14,7 +14,7 @@ use crate::{
 /// The holder's entry, and its access to the cluster. The supervisor reads this from standard input, because other
 /// processes could find the credentials in its arguments or its environment.
 #[derive(Deserialize, Serialize)]
-pub(super) struct Lookout {
+pub(super) struct LockWatcher {
     owner_key: Vec<u8>,
     fencing_token: Revision,
     endpoints: Vec<String>,
@@ -26,13 +26,13 @@ pub(super) struct Lookout {
     secret_file: Option<OsString>,
 }
 
-impl Lookout {
-    pub fn new(global: &GlobalArgs, guard: Guard) -> Result<Lookout, Error> {
+impl LockWatcher {
+    pub fn new(global: &GlobalArgs, guard: Guard) -> Result<LockWatcher, Error> {
         let credentials = global.credentials()?;
         let login = credentials.as_ref().and_then(Credentials::as_password);
         let token = credentials.as_ref().and_then(Credentials::as_token);
         let secret_file = if login.is_some() { &global.password_file } else { &global.token_file };
-        Ok(Lookout {
+        Ok(LockWatcher {
             owner_key: guard.owner_key.into(),
             fencing_token: guard.fencing_token,
             endpoints: global.endpoints.clone(),
