@@ -33,7 +33,8 @@ type Polled = Option<(Py<PyAny>,)>;
 pub struct Call(ProcessLocal<Mutex<Option<Pending>>>);
 
 impl Call {
-    /// `future` is polled outside of any runtime, with the GIL. It may only wait for a task or a channel.
+    /// Wraps `future` for Python, which polls it outside of any runtime, with the GIL. It may therefore only wait for a
+    /// task or a channel.
     pub fn new(future: impl Future<Output = Result<impl Answer, CallError>> + Send + 'static) -> Call {
         let pending = future.map_ok(|answer| -> Conversion { Box::new(|py| answer.into_python(py)) });
         Call(ProcessLocal::new(Mutex::new(Some(pending.boxed()))))

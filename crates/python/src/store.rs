@@ -166,7 +166,8 @@ impl Store {
         self.descriptors.get().map_or(Ok(()), MemberDescriptors::let_go)
     }
 
-    /// `secret` is the password of `user`, or else a token. If it `reloads`, the returned feed asks for new ones.
+    /// Makes this store a client of `endpoints`. `secret` is the password of `user`, or else a token. If the secret
+    /// `reloads`, the returned feed asks for new ones.
     fn connect(
         &self,
         endpoints: Vec<String>,

@@ -46,7 +46,7 @@ pub(super) struct Race {
 struct State {
     flights: Vec<Flight>,
     last_id: u64,
-    /// The number of hedges that run.
+    /// The number of hedges that are running.
     hedges: usize,
     /// The error of an attempt that may have been applied.
     unknown: Option<Error>,

@@ -65,7 +65,7 @@ type Issued = Option<(Secret, Option<Life>)>;
 
 struct Current {
     token: Token,
-    /// `None` if the token lasts until it is refused.
+    /// When the token is renewed, and when it expires. `None` if it lasts until it is refused.
     life: Option<Life>,
 }
 
@@ -76,6 +76,8 @@ struct Life {
 }
 
 impl Tokens {
+    /// Chooses the source of tokens that suits `credentials`.
+    ///
     /// # Errors
     /// `Invalid` for an empty user name, or a token that cannot be sent.
     pub fn new(credentials: Option<Credentials>) -> Result<Tokens, Error> {
@@ -250,7 +252,8 @@ impl Client {
         Ok(account.pending.insert(login.boxed().shared()).clone())
     }
 
-    /// The future is boxed because it is recursive: a login is a call, and calls start logins.
+    /// Logs in and records the outcome. The future is boxed because it is recursive: a login is a call, and calls
+    /// start logins.
     fn run_login(self) -> BoxFuture<'static, Result<Token, Error>> {
         boxed(async move {
             let Tokens::Renewed(account) = &self.inner.tokens else {

@@ -72,7 +72,7 @@ pub(super) struct OwnEntry {
     /// needs no confirmation.
     pub found_free: Option<Header>,
     state: State,
-    /// `None` once there is nothing to clean up.
+    /// How the entry is removed if the call fails. `None` once there is nothing to clean up.
     clean_up: Option<CleanUp>,
     runtime: Handle,
 }
@@ -88,7 +88,7 @@ enum State {
     Reused,
     /// No call holds the lock with this entry.
     Queued,
-    /// Like `Queued`, but the write that confirms the grant was sent.
+    /// No call holds the lock with this entry yet, but the write that confirms the grant was sent.
     Confirming,
 }
 
@@ -329,7 +329,8 @@ impl Drop for OwnEntry {
 struct Deletion {
     api: AnyStore,
     txn: Txn,
-    /// Set if an earlier call may hold the lock with the entry.
+    /// The request that made the entry, if an earlier call may hold the lock with it. The entry is then deleted only if it
+    /// is blocked.
     only_if_blocked: Option<Acquire>,
 }
 

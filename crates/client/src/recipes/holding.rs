@@ -12,6 +12,7 @@ use super::{
 };
 use crate::any_store::AnyStore;
 
+/// A lock that is held, and its lease.
 pub(super) struct Holding {
     /// The task that notices when the holder's key is gone.
     follower: AbortOnDropHandle<()>,
@@ -20,7 +21,7 @@ pub(super) struct Holding {
 }
 
 impl Holding {
-    /// [`OwnedLease::hold`] must have succeeded for `lease`.
+    /// Starts to follow the key of a lock that was granted. [`OwnedLease::hold`] must have succeeded for `lease`.
     pub fn new(lease: OwnedLease, held: Held) -> Holding {
         lease.share().owner_key.get_or_init(|| held.owner_key.clone());
         let follower = AbortOnDropHandle::new(tokio::spawn(lease.share().follow_entry(held.guard())));

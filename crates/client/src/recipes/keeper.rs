@@ -51,6 +51,7 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// The keep-alives per time to live. An outage can begin just before a keep-alive is due, so the more often a lease is
 /// renewed, the longer the outage that it survives.
 const RENEWALS_PER_TTL: u32 = 3;
+/// The keep-alives per time to live once the caller relies on the lease.
 const RENEWALS_PER_TTL_WHILE_HELD: u32 = 5;
 
 /// The longest delay before a holder starts to watch its own key for deletion. The delay is one keep-alive period if
@@ -63,7 +64,7 @@ const INVESTIGATION_TIME_MAX: Duration = Duration::from_millis(250);
 /// The number of attempts to revoke an unused lease. If all fail, the lease is left to expire.
 const REVOKE_ATTEMPTS: u32 = 3;
 
-/// What a [`KeptLease`](super::KeptLease) does, for any kind of store.
+/// A lease that is kept alive, and revoked when it is dropped. [`KeptLease`](super::KeptLease) is its public type.
 pub(super) struct OwnedLease {
     shared: Arc<SharedLease>,
     runtime: Handle,

@@ -223,9 +223,9 @@ impl Queue {
 /// waiter would keep a whole answer in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Blocker {
-    /// The entry with this key. Once it is gone, other entries may still block the waiter.
+    /// The key of the entry that must be deleted. Once it is gone, other entries may still block the waiter.
     Key(Bytes),
-    /// This many of the entries ahead, in any order.
+    /// The number of entries ahead that must be deleted, in any order.
     Count(usize),
 }
 
@@ -255,7 +255,7 @@ pub(super) fn blocker(mode: LockMode, ahead: &[Entry]) -> Option<Blocker> {
 pub(super) enum Awaited {
     /// The waiter is next in line: it holds the lock once any of these keys is deleted.
     AnyOf(Vec<Bytes>),
-    /// The waiter must read the queue again once this is gone.
+    /// The waiter must read the queue again once this blocker is gone.
     Blocker(Blocker),
 }
 

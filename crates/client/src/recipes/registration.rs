@@ -69,6 +69,7 @@ impl<A: Api> fmt::Debug for Registration<A> {
     }
 }
 
+/// The key of a [`Registration`], as its background task keeps it.
 struct RegisteredKey {
     put: Put,
     lease: OwnedLease,
@@ -129,7 +130,8 @@ impl RegisteredKey {
         Ok(())
     }
 
-    /// Runs until it is dropped. A key that another process has overwritten is left alone while it exists.
+    /// Puts the key again whenever it is gone, until the future is dropped. A key that another process has overwritten is
+    /// left alone while it exists.
     async fn keep(&mut self) {
         loop {
             let (is_own, lease) = (self.current.lock().is_some(), self.lease.id());

@@ -105,7 +105,7 @@ impl<A: Api> Waiter<A> {
     }
 }
 
-/// What a [`Waiter`] does, for any kind of store.
+/// A call that waits in a lock's queue. [`Waiter`] is its public type.
 pub(super) struct WaitingCall {
     entry: OwnEntry,
     watcher: QueueWatcher,

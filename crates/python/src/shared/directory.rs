@@ -53,7 +53,7 @@ struct Inode {
     created: Option<SystemTime>,
 }
 
-/// It has no mutex, because a forked child reads it.
+/// A worker's view of the data directory. It has no mutex, because a forked child reads it.
 pub struct Directory {
     pub config: Config,
     /// The store that this worker uses, once its start has succeeded.

@@ -33,11 +33,12 @@ const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// they may be in use for a moment after its lock is free.
 const ATTEMPTS_MAX: u32 = 10;
 
-/// It has a thread of its own, so that the member does not delay the renewals of this worker's locks.
+/// Waits until no other worker runs the member, and then runs it. It has a thread of its own, so that the member does
+/// not delay the renewals of this worker's locks.
 pub struct Standby(Worker);
 
 impl Standby {
-    /// Also returns the error of the latest start, if that has failed.
+    /// Starts the standby's thread. The receiver has the error of the member's latest start, if that has failed.
     pub fn start(
         directory: Arc<Directory>,
     ) -> Result<(Standby, watch::Receiver<Option<CallError>>), CallError> {

@@ -266,7 +266,7 @@ impl Client {
         }
     }
 
-    /// See [`Endpoint::disconnect`].
+    /// Gives up `connection`, unless it has been replaced already.
     pub(crate) fn disconnect(&self, connection: &Arc<Connection>) {
         self.view().endpoint(&connection.address).disconnect(connection);
     }

@@ -51,11 +51,11 @@ pub(crate) fn route_of_read(consistency: Consistency) -> Route {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     down: bool,
-    /// Used only for [`Route::Leader`], because any member can forward such a call.
+    /// The doubt about the endpoint if the route is [`Route::Leader`], because any member can forward such a call.
     doubt_for_leader: Doubt,
     /// How well the member's role suits the route.
     tier: u8,
-    /// Used only for [`Route::Nearest`].
+    /// The round-trip time, which counts only for [`Route::Nearest`].
     round_trip: Duration,
     advertised: bool,
     doubt: Doubt,

@@ -10,7 +10,7 @@ use crate::call::pace::{self, Pace, Sign, Work};
 /// How long an endpoint is ranked last after a failure.
 pub(super) const DOWN_FOR: Duration = Duration::from_secs(1);
 
-/// Replaces [`DOWN_FOR`] for an address of another cluster, and for an advertised address that has never worked.
+/// How long an address is ranked last if it leads to another cluster, or is advertised and has never worked.
 const USELESS_FOR: Duration = Duration::from_secs(30);
 
 /// How long calls avoid a member that has reported that it has no leader.
@@ -204,7 +204,7 @@ impl EndpointState {
         self.paces.iter().any(|pace| pace.is_overtaken_since(since))
     }
 
-    /// See [`pace::patience_to_leave`].
+    /// How long the client must have waited before it leaves this member, if no other member has done better.
     pub fn patience_to_leave(&self) -> Duration {
         pace::patience_to_leave(self.pace(Work::Local).usual_max().unwrap_or_default())
     }
@@ -217,7 +217,7 @@ impl EndpointState {
         }
     }
 
-    /// Returns `None` unless the endpoint is down. The time may have passed already.
+    /// Until when the endpoint is ranked last, or `None` if it is not down. The time may have passed already.
     pub fn down_until(&self) -> Option<Instant> {
         if let Availability::Down { until, .. } = self.availability { Some(until) } else { None }
     }

@@ -40,14 +40,15 @@ pub(crate) struct PendingAnswer {
     pub since: Instant,
 }
 
-/// While this exists, other waits for the same work at the same member leave the finding out to its owner.
+/// The claim of one wait to find out whether a member is silent. While it exists, other waits for the same work at that
+/// member neither probe nor hedge.
 pub(crate) struct Suspicion {
     pending_answer: PendingAnswer,
     _claim: Arc<()>,
 }
 
 impl Client {
-    /// Resolves when it is time to turn to another member. Returns `None` if another wait has found that out.
+    /// Resolves when it is time to turn to another member. Returns `None` if another wait has found the member silent.
     pub(crate) fn until_silent(&self, mut pending_answer: PendingAnswer) -> BoxFuture<'_, Option<Suspicion>> {
         Box::pin(async move {
             let began = pending_answer.since;

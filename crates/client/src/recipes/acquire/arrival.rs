@@ -23,6 +23,7 @@ use crate::{
 /// The number of random bits in the id of a lease. The ids that the cluster generates are larger.
 const ID_BITS: u32 = 52;
 
+/// A caller that has a lease, and is ready to wait in the queue.
 pub(super) struct Arrival {
     acquire: Acquire,
     /// The answer to the write that created the entry. `None` if the caller has yet to join the queue.

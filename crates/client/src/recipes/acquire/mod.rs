@@ -126,6 +126,7 @@ fn wait_for_lock<'a>(
     })
 }
 
+/// One call's wait for a lock, over all its attempts.
 struct Wait<'a, E: Future> {
     api: &'a AnyStore,
     options: LockOptions,
@@ -157,7 +158,8 @@ impl<E: Future<Output = (End, Instant)>> Wait<'_, E> {
         None
     }
 
-    /// Returns `None` if the wait ends first. The attempt's lease is put into `lease` as soon as it may exist.
+    /// Joins the queue and waits for the grant. Returns `None` if the wait ends first. The attempt's lease is put
+    /// into `lease` as soon as it may exist.
     async fn join_and_wait(&mut self, lease: &mut Option<OwnedLease>) -> Result<Option<Held>, Error> {
         let (end, time_left) =
             (self.end.clone(), self.options.wait.map(|wait| wait.saturating_sub(self.began.elapsed())));

@@ -34,7 +34,8 @@ const SKEW_MAX: TimeDelta = TimeDelta::minutes(15);
 /// An attempt that begins just before the end of its period may still wait this long for the lock.
 const WAIT_MIN: Duration = Duration::from_secs(2);
 
-/// The record is not under `<name>/`, because etcd's clients wait for every key there.
+/// What follows the lock's name in the key of the record. That key is not under `<name>/`, because etcd's clients wait
+/// for every key there.
 const KEY_SUFFIX: &[u8] = b".last-run";
 
 /// Reads the last run under the lock `name`. Returns `None` if no job has run yet.
@@ -85,6 +86,8 @@ pub enum Due {
 }
 
 impl JobAttempt {
+    /// Begins an attempt in the current period.
+    ///
     /// # Errors
     /// `Invalid` unless the period is a whole number of seconds, and at least one.
     pub fn begin(options: &LockOptions, period: Duration) -> Result<JobAttempt, Error> {
@@ -116,7 +119,7 @@ impl JobAttempt {
         record.success_of(Some(&self.job))
     }
 
-    /// Whether `run` counts as one of this job. That of an earlier release counts for every job.
+    /// Whether `run` counts as one of this job. A run by an earlier release counts for every job.
     pub fn owns(&self, run: &LastRun) -> bool {
         run.job().is_none_or(|job| *job == self.job)
     }
@@ -126,6 +129,8 @@ impl JobAttempt {
         self.command.zip(success.command).is_some_and(|(own, other)| own != other)
     }
 
+    /// Reads whether the job has yet to succeed in the period of this attempt.
+    ///
     /// # Errors
     /// Those of [`last_run`]. `Invalid` if a clock is so wrong that the job would be skipped for several periods.
     pub async fn is_due<A: Api>(&self, api: &A) -> Result<Due, Error> {

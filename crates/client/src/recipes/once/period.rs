@@ -12,10 +12,10 @@ const FIRST_MONDAY_SECONDS: i64 = 4 * 24 * 3600;
 /// local time, so that a job at a fixed time of day stays in its period when the clocks change.
 const UTC_SECONDS_MAX: i64 = 3600;
 
-/// As a period, this and its multiples stand for months of the calendar. It is what `1month` parses to.
+/// The period that stands, with its multiples, for months of the calendar. It is what `1month` parses to.
 pub const MONTH: Duration = Duration::from_secs(2_630_016);
 
-/// As a period, this and its multiples stand for years of the calendar. It is what `1year` parses to.
+/// The period that stands, with its multiples, for years of the calendar. It is what `1year` parses to.
 pub const YEAR: Duration = Duration::from_secs(31_557_600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

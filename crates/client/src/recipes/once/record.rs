@@ -45,11 +45,11 @@ impl fmt::Display for RunState {
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Success {
-    /// `None` if an earlier release has recorded the success.
+    /// The job that has succeeded. `None` if an earlier release has recorded the success.
     pub job: Option<Job>,
     /// When the attempt began.
     pub(super) due: DateTime<FixedOffset>,
-    /// A checksum of the command, if the job was one.
+    /// A checksum of the command, if the job ran a command.
     pub(super) command: Option<u32>,
 }
 
@@ -181,7 +181,7 @@ impl LastRun {
         [lines.as_bytes(), b"\n", &self.value].concat().into()
     }
 
-    /// Ignores lines that it does not know, so that a later release can add some.
+    /// Parses a stored record. Ignores unknown lines, so that a later release can add some.
     pub(super) fn decode(stored: &Bytes) -> Option<LastRun> {
         let end = stored.windows(2).position(|pair| pair == b"\n\n")?;
         let lines = str::from_utf8(&stored[..end]).ok()?.lines();

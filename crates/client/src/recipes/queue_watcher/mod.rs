@@ -37,7 +37,8 @@ use crate::{
 /// cap its interval would stay long.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// Any entry ahead blocks an exclusive waiter, so it reads only enough to get past a few unrelated keys.
+/// The number of entries that an exclusive waiter reads first. Any entry ahead blocks it, so it reads only enough to get
+/// past a few unrelated keys.
 const NEWEST_ENTRIES_IF_EXCLUSIVE: u64 = 8;
 
 /// Which of the older keys in a queue block an entry.
@@ -83,7 +84,8 @@ pub struct QueueWatcher {
 // The async methods take `&mut self` so that their futures are `Send`. With `&self` they would not be,
 // because a [`WatchStream`] is not `Sync`.
 impl QueueWatcher {
-    /// `written_at` is the revision at which this call wrote the entry, or 0 if it found the entry.
+    /// Prepares to follow `entry`. `written_at` is the revision at which this call wrote the entry, or 0
+    /// if it found the entry.
     pub fn new(api: &impl Api, entry: WatchedEntry, written_at: Revision) -> Self {
         QueueWatcher::on(erase(api), entry, written_at)
     }
@@ -198,7 +200,7 @@ impl QueueWatcher {
         })
     }
 
-    /// The stream starts the watch when it is first read, so that a watch that cannot start does not keep the
+    /// Returns a stream that starts `watch` when it is first read, so that a watch that cannot start does not keep the
     /// waiter from polling the queue.
     fn watch(&self, watch: Watch) -> WatchStream {
         let api = self.api.clone();

@@ -96,7 +96,7 @@ impl Next {
         }
     }
 
-    /// Returns `None` if the wait continues after this update.
+    /// Decides whether an update ends the wait. Returns `None` if the wait continues.
     fn judge(&self, update: Option<Result<WatchUpdate, Error>>) -> Option<Woken> {
         let (header, events) = match events_of(update) {
             Ok(changes) => changes?,

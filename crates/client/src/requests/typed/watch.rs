@@ -63,7 +63,7 @@ impl<'a, A, T> WatchRequest<'a, A, T> {
         WatchRequest { request: self.request.from_revision(revision), ..self }
     }
 
-    /// Fails in any other cluster than this one. See
+    /// Makes the watch fail in any cluster but `id`. See
     /// [`requests::WatchRequest::in_cluster`](crate::requests::WatchRequest::in_cluster).
     pub fn in_cluster(self, id: ClusterId) -> Self {
         WatchRequest { request: self.request.in_cluster(id), ..self }

@@ -23,7 +23,7 @@ pub(super) struct Search {
     pub deadline: Instant,
     /// The time after which a dial of the best endpoint is late, and the others are dialled too.
     pub patience: Duration,
-    /// See [`Plan::waits_for_leader`](crate::call::Plan::waits_for_leader).
+    /// Whether the call needs the leader, and can afford to wait for a member that has one.
     pub waits_for_leader: bool,
     /// Whether the call must begin at a certain endpoint, as some logins must. It then accepts any member.
     pub is_directed: bool,
