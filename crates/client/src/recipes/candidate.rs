@@ -26,19 +26,26 @@ pub(crate) async fn lead<A: Api, T, E: WorkError, W: Future<Output = Result<T, E
     mut work: impl FnMut(Tenure<A>) -> W,
 ) -> Result<Option<T>, E> {
     let options = LockOptions { mode: LockMode::Exclusive, ..options };
-    let (mut stop, mut backoff) = (pin!(stop.fuse()), Backoff::default());
+    let mut stop = pin!(stop.fuse());
+    let mut backoff = Backoff::default();
+
     loop {
         let guard = match lock_through_outages(api, options.clone(), &mut stop, log_interruptions()).await {
             Err(_) if stop.is_terminated() => return Ok(None),
             guard => guard?,
         };
-        let (tenure, elected) = (guard.tenure(), Instant::now());
+        let tenure = guard.tenure();
+        let elected = Instant::now();
+
+        // Resign only after the work is dropped, so that it never runs beside the next leader's.
         let outcome = tokio::select! {
             biased;
             () = &mut stop => Some(Ok(None)),
             output = tenure.run(async { work(tenure.clone()).await }) => output.map(|output| output.map(Some)),
         };
         guard.end().await;
+
+        // Campaign again only after a loss, or after an error that can heal.
         let error = match outcome {
             None => tenure.lost_error(),
             Some(Ok(output)) => return Ok(output),
@@ -51,6 +58,7 @@ pub(crate) async fn lead<A: Api, T, E: WorkError, W: Future<Output = Result<T, E
             return Err(Error::ShuttingDown.into());
         }
         tracing::warn!(%error, "no longer the leader: campaigning again");
+
         // Only work that keeps failing soon after the election is restarted more and more slowly.
         if elected.elapsed() > options.ttl {
             backoff = Backoff::default();

@@ -48,21 +48,21 @@ pub(super) async fn arrive(
     lease: &mut Option<OwnedLease>,
 ) -> Result<Arrival, Error> {
     consume_budget().await;
+
+    // The caller chooses the lease's id, because the entry's key contains it.
     let LockOptions { name, mode, ttl, value, .. } = options.clone();
     let id: LeaseId = (api.env().random() >> (LeaseId::BITS - ID_BITS)).max(1);
     let acquire = Acquire { name, session: id, mode, value };
     lock::check(&acquire, api.lock_permits_max())?;
-    let put =
-        Put { key: LockKey::requested_by(&acquire), value: acquire.value.clone(), lease: id, prev_kv: false };
-    let txn = Txn {
-        compares: vec![queue_is_empty(&acquire.name)],
-        then_ops: vec![Op::Put(put.clone())],
-        else_ops: vec![Op::Put(put)],
-    };
+
+    let txn = joining(&acquire);
+
+    // Take charge of the lease before the write, which may be applied even if this future is dropped. The cluster stores
+    // the time to live in whole milliseconds.
     let sent = api.env().now();
-    // The cluster stores whole milliseconds.
     let stored_ttl = ttl - Duration::from_nanos((ttl.subsec_nanos() % 1_000_000).into());
     let requested = lease.insert(OwnedLease::requested(api, Granted { id, ttl: stored_ttl }, sent));
+
     let timeout = call_timeout(api, time_left);
     match api.leased_txn_within(Grant { id, ttl, session: false }, txn, timeout).await {
         Ok(answer) => {
@@ -77,8 +77,21 @@ pub(super) async fn arrive(
         }
         Err(_) => *lease = None,
     }
+
     // The combined write was refused. Fall back to granting the lease and joining the queue in separate writes, which
     // every member supports, and which each report their own error.
     let granted = OwnedLease::grant(api, ttl, CallOptions { timeout, ..CallOptions::default() }).await?;
-    Ok(Arrival { acquire: Acquire { session: lease.insert(granted).id(), ..acquire }, written: None })
+    let session = lease.insert(granted).id();
+    Ok(Arrival { acquire: Acquire { session, ..acquire }, written: None })
+}
+
+/// Returns the transaction that creates the caller's entry. It succeeds if the queue was empty, and writes either way.
+fn joining(acquire: &Acquire) -> Txn {
+    let key = LockKey::requested_by(acquire);
+    let put = Put { key, value: acquire.value.clone(), lease: acquire.session, prev_kv: false };
+    Txn {
+        compares: vec![queue_is_empty(&acquire.name)],
+        then_ops: vec![Op::Put(put.clone())],
+        else_ops: vec![Op::Put(put)],
+    }
 }

@@ -103,7 +103,10 @@ impl Record {
 
     pub fn note(&mut self, event: Event) {
         match event {
-            Event::Queued => (self.was_queued, self.attempt.is_queued) = (true, true),
+            Event::Queued => {
+                self.was_queued = true;
+                self.attempt.is_queued = true;
+            }
             Event::Failed(error) => self.attempt.error = Some(error),
             Event::Left => self.attempt.has_left = true,
             Event::Paused => self.attempt = Attempt::default(),
@@ -113,21 +116,27 @@ impl Record {
 
     pub fn next_step(&self) -> Step {
         let Attempt { is_queued, has_left, error } = &self.attempt;
-        Step::GiveUp(match (self.end, error.clone()) {
-            (Some(End::Stopped), error) => {
-                Miss::Stopped { maybe_committed: error.is_some_and(|error| error.maybe_committed()) }
-            }
-            (_, Some(error)) if !self.outlasts(&error) => Miss::Failed(error),
-            (None, None) => return Step::Join,
-            (None, Some(error)) => return Step::Pause(error),
-            (Some(End::TimeUp), Some(error)) => Miss::KeptOut(error),
+
+        // A caller that has stopped the wait is told so, whatever has failed meanwhile.
+        if self.end == Some(End::Stopped) {
+            let maybe_committed = error.as_ref().is_some_and(Error::maybe_committed);
+            return Step::GiveUp(Miss::Stopped { maybe_committed });
+        }
+
+        let is_time_up = self.end == Some(End::TimeUp);
+        match error.clone() {
+            Some(error) if !self.outlasts(&error) => Step::GiveUp(Miss::Failed(error)),
+            Some(error) if is_time_up => Step::GiveUp(Miss::KeptOut(error)),
+            Some(error) => Step::Pause(error),
+            None if !is_time_up => Step::Join,
             // A waiter receives no events during an outage, just as when the holder keeps the lock. The lock counts
             // as busy only if the cluster has shown that it is up, by confirming the revocation of the lease.
-            (Some(End::TimeUp), None) if *is_queued && *has_left => Miss::Busy,
-            (Some(End::TimeUp), None) => Miss::Unanswered,
-        })
+            None if *is_queued && *has_left => Step::GiveUp(Miss::Busy),
+            None => Step::GiveUp(Miss::Unanswered),
+        }
     }
 
+    /// Whether the policy tries again after `error`.
     fn outlasts(&self, error: &Error) -> bool {
         let Policy { waits_for_cluster, queues_again } = self.policy;
         if queues_again {

@@ -13,7 +13,8 @@ impl Interruptions {
     pub fn is_change(&mut self, progress: Result<&LockProgress, &Error>) -> bool {
         // The errors of an outage vary from call to call, so they count as one cause.
         let cause = progress.err().map(|error| if error.is_outage(true) { "outage" } else { error.reason() });
-        std::mem::replace(&mut self.cause, cause) != cause
+        let previous = std::mem::replace(&mut self.cause, cause);
+        previous != cause
     }
 }
 

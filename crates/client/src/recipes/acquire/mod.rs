@@ -21,7 +21,7 @@ use quorate_types::{Error, Held, LockProgress};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use self::{
-    arrival::arrive,
+    arrival::{Arrival, arrive},
     decision::{End, Event, Record, Step},
 };
 pub use self::{
@@ -77,17 +77,15 @@ fn wait_for_lock<'a>(
 ) -> BoxFuture<'a, Result<Holding, Miss>> {
     Box::pin(async move {
         if options.wait == Some(Duration::ZERO) {
-            let holding = tokio::select! {
-                biased;
-                holding = Holding::if_free(api, options) => holding.map_err(Miss::Failed)?.ok_or(Miss::Busy)?,
-                // A cluster that responds finishes the attempt in this time, and no entry is left behind.
-                () = stop.then(|()| sleep(LEAVING_TIME_MAX)) => return Err(Miss::Stopped { maybe_committed: true }),
-            };
-            report(Ok(&LockProgress::Granted(holding.held.clone())));
-            return Ok(holding);
+            return try_once(api, options, stop, report).await;
         }
+
+        // A time limit also bounds the wait for the cluster, so an outage at the start need not end the wait.
         policy.waits_for_cluster |= options.wait.is_some();
-        let (began, time_up) = (Instant::now(), sleep(options.wait.unwrap_or(Duration::MAX)));
+
+        // Every stage of every attempt shares one future that says when the wait has ended.
+        let began = Instant::now();
+        let time_up = sleep(options.wait.unwrap_or(Duration::MAX));
         let dismissed = dismissal(api.holders()).shared();
         let end = async {
             let deadline = time_up.deadline();
@@ -98,8 +96,10 @@ fn wait_for_lock<'a>(
                 () = time_up => (End::TimeUp, deadline),
             }
         };
+
         let record = Record::new(policy, api.fails_over());
         let mut wait = Wait { api, options, began, end: end.shared(), record, report };
+
         let mut backoff = Backoff::default();
         loop {
             match wait.record.next_step() {
@@ -126,6 +126,24 @@ fn wait_for_lock<'a>(
     })
 }
 
+/// Makes the single attempt of a caller that does not wait.
+async fn try_once<'a>(
+    api: &'a AnyStore,
+    options: LockOptions,
+    stop: Stop<'a>,
+    report: Report<'a>,
+) -> Result<Holding, Miss> {
+    let holding = tokio::select! {
+        biased;
+        holding = Holding::if_free(api, options) => holding.map_err(Miss::Failed)?.ok_or(Miss::Busy)?,
+        // A cluster that responds finishes the attempt in this time, and no entry is left behind.
+        () = stop.then(|()| sleep(LEAVING_TIME_MAX)) => return Err(Miss::Stopped { maybe_committed: true }),
+    };
+
+    report(Ok(&LockProgress::Granted(holding.held.clone())));
+    Ok(holding)
+}
+
 /// One call's wait for a lock, over all its attempts.
 struct Wait<'a, E: Future> {
     api: &'a AnyStore,
@@ -146,14 +164,20 @@ impl<E: Future<Output = (End, Instant)>> Wait<'_, E> {
             Ok(None) => {}
             Err(error) => self.record.note(Event::Failed(error)),
         }
+
+        // Look for the end before leaving, because the time allowed for leaving counts from the end.
         let ended = self.end.clone().now_or_never();
         if let Some((end, _)) = ended {
             self.record.note(Event::Ended(end));
         }
-        if let Some(lease) = lease
-            && leave_queue(ended.map_or_else(Instant::now, |(_, at)| at), lease).await
-        {
-            self.record.note(Event::Left);
+
+        // Revoking the lease deletes the entry too.
+        if let Some(lease) = lease {
+            let since = ended.map_or_else(Instant::now, |(_, at)| at);
+            let has_left = leave_queue(since, lease).await;
+            if has_left {
+                self.record.note(Event::Left);
+            }
         }
         None
     }
@@ -161,38 +185,61 @@ impl<E: Future<Output = (End, Instant)>> Wait<'_, E> {
     /// Joins the queue and waits for the grant. Returns `None` if the wait ends first. The attempt's lease is put
     /// into `lease` as soon as it may exist.
     async fn join_and_wait(&mut self, lease: &mut Option<OwnedLease>) -> Result<Option<Held>, Error> {
-        let (end, time_left) =
-            (self.end.clone(), self.options.wait.map(|wait| wait.saturating_sub(self.began.elapsed())));
-        let arrival = {
-            let mut arrival = pin!(arrive(self.api, &self.options, time_left, lease));
-            tokio::select! {
-                biased;
-                arrival = &mut arrival => arrival?,
-                // The wait has ended, but the write in flight gets time to finish. Otherwise the revocation of the
-                // lease could overtake the write, which would then leave its entry behind.
-                (_, at) = end.clone() => leave(at, arrival).await.ok_or_else(unanswered_write)??,
-            }
-        };
-        let (Some(lease), None | Some((End::TimeUp, _))) = (&*lease, end.peek()) else { return Ok(None) };
-        let mut first_read = pin!(async {
-            let mut waiter = arrival.into_waiter(self.api).await?;
-            Ok::<_, Error>((waiter.next().await?, waiter))
-        });
-        let (progress, waiter) = tokio::select! {
-            biased;
-            seen = &mut first_read => seen?,
-            () = lease.ended() => return Err(Error::LeaseNotFound(lease.id())),
-            (why, at) = end.clone() => {
-                let extra_time = if why == End::TimeUp { FIRST_READ_TIME_MAX } else { Duration::ZERO };
-                let Ok(seen) = timeout_at(at + extra_time, first_read).await else { return Ok(None) };
-                seen?
-            }
-        };
+        let arrival = self.join(lease).await?;
+        let Some(lease) = lease.as_ref() else { return Ok(None) };
+
+        // A waiter whose time is up still reads the queue once, to tell a busy lock from an outage.
+        let is_stopped = matches!(self.end.peek(), Some((End::Stopped, _)));
+        if is_stopped {
+            return Ok(None);
+        }
+        let Some((progress, waiter)) = self.read_queue(arrival, lease).await? else { return Ok(None) };
+
+        // The queue is polled first, so that the first read is reported even if the wait has ended meanwhile.
+        let end = self.end.clone();
         tokio::select! {
             biased;
             held = self.wait_in_queue(waiter, progress, lease) => held.map(Some),
             () = lease.ended() => Err(Error::LeaseNotFound(lease.id())),
             _ = end => Ok(None),
+        }
+    }
+
+    /// Makes the attempt's first write, which grants its lease and joins the queue.
+    async fn join(&mut self, lease: &mut Option<OwnedLease>) -> Result<Arrival, Error> {
+        let time_left = self.options.wait.map(|wait| wait.saturating_sub(self.began.elapsed()));
+        let mut arrival = pin!(arrive(self.api, &self.options, time_left, lease));
+
+        tokio::select! {
+            biased;
+            arrival = &mut arrival => arrival,
+            // The wait has ended, but the write in flight gets time to finish. Otherwise the revocation of the
+            // lease could overtake the write, which would then leave its entry behind.
+            (_, at) = self.end.clone() => leave(at, arrival).await.ok_or_else(unanswered_write)?,
+        }
+    }
+
+    /// Reads the queue for the first time. Returns `None` if the wait ends, and the read does not finish in time.
+    async fn read_queue(
+        &mut self,
+        arrival: Arrival,
+        lease: &OwnedLease,
+    ) -> Result<Option<(LockProgress, WaitingCall)>, Error> {
+        let mut first_read = pin!(async {
+            let mut waiter = arrival.into_waiter(self.api).await?;
+            let progress = waiter.next().await?;
+            Ok::<_, Error>((progress, waiter))
+        });
+
+        tokio::select! {
+            biased;
+            seen = &mut first_read => seen.map(Some),
+            () = lease.ended() => Err(Error::LeaseNotFound(lease.id())),
+            (why, at) = self.end.clone() => {
+                let extra_time = if why == End::TimeUp { FIRST_READ_TIME_MAX } else { Duration::ZERO };
+                let Ok(seen) = timeout_at(at + extra_time, first_read).await else { return Ok(None) };
+                seen.map(Some)
+            }
         }
     }
 
@@ -207,11 +254,13 @@ impl<E: Future<Output = (End, Instant)>> Wait<'_, E> {
         loop {
             (self.report)(Ok(&progress));
             if let LockProgress::Granted(held) = progress {
-                return lease.hold().await.map(|()| held);
+                lease.hold().await?;
+                return Ok(held);
             }
             self.record.note(Event::Queued);
+
             // The waiter retries during an outage without reporting it, so failed keep-alives are the only sign of
-            // one.
+            // one. Once they succeed again, the next round reports the position anew.
             let outage = async {
                 let failed = renewal_errors.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
                 if let Some(error) = failed.filter(|error| !matches!(error, Error::LeaseNotFound(_))) {
