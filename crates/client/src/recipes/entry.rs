@@ -111,7 +111,8 @@ impl OwnEntry {
     /// to the transaction that created the entry. Its `succeeded` flag says whether the queue was empty.
     pub fn written(api: &AnyStore, acquire: Acquire, answer: WriteAnswer<TxnResult>) -> Self {
         let mut entry = OwnEntry::new(api, acquire, CleanUp::Lease);
-        (entry.token, entry.state) = (answer.header.revision, State::Queued);
+        entry.token = answer.header.revision;
+        entry.state = State::Queued;
         entry.found_free = answer.result.succeeded.then_some(answer.header);
         entry
     }
@@ -127,20 +128,30 @@ impl OwnEntry {
         if entry.create_with_claim(options.clone()).await? {
             return Ok(entry);
         }
+
         // If the entry of an earlier call is cleaned up at the same time, the next round creates a new one.
         let mut refusals = 0;
         while refusals < 2 {
-            match read_own(api, &entry.acquire, options.clone()).await? {
-                (after, None) if entry.create(after, options.clone()).await? => return Ok(entry),
-                (_, None) => refusals += 1,
-                (_, Some(Entry { kv, .. })) => {
-                    (entry.token, entry.version, refusals) = (kv.create_revision, kv.version + 1, 0);
-                    match entry.take_over(options.clone()).await {
-                        Err(Error::LockLost { owner_key, .. })
-                            if owner_key == entry.key && options.guards.is_empty() => {}
-                        taken => return taken.map(|()| entry),
-                    }
+            let (revision, found) = read_own(api, &entry.acquire, options.clone()).await?;
+
+            // The creation is refused if an entry has appeared since the read, or if unrelated keys are in its place.
+            let Some(Entry { kv, .. }) = found else {
+                if entry.create(revision, options.clone()).await? {
+                    return Ok(entry);
                 }
+                refusals += 1;
+                continue;
+            };
+            refusals = 0;
+
+            entry.token = kv.create_revision;
+            entry.version = kv.version + 1;
+            match entry.take_over(options.clone()).await {
+                Ok(()) => return Ok(entry),
+                // The entry was deleted since the read.
+                Err(Error::LockLost { owner_key, .. })
+                    if owner_key == entry.key && options.guards.is_empty() => {}
+                Err(error) => return Err(error),
             }
         }
         Err(foreign_keys(&entry.acquire))
@@ -149,17 +160,22 @@ impl OwnEntry {
     /// Creates the entry of a call that runs on a member. If the queue is empty, the same write claims the grant.
     /// Returns false for other calls, and if the session has an entry already.
     async fn create_with_claim(&mut self, options: CallOptions) -> Result<bool, Error> {
-        let (then_ops, else_ops) = (vec![self.put()], vec![Op::Txn(self.creation())]);
+        let then_ops = vec![self.put()];
+        let else_ops = vec![Op::Txn(self.creation())];
         let Some(CleanUp::Claim(claim)) = &mut self.clean_up else { return Ok(false) };
+
         let txn = Txn { compares: vec![queue_is_empty(&self.acquire.name)], then_ops, else_ops };
         let WriteAnswer { header, result, .. } = claim.confirm(txn, options).await?;
-        if !result.succeeded
-            && !matches!(&result.results[..], [OpResult::Txn(creation)] if creation.succeeded)
-        {
+
+        let was_empty = result.succeeded;
+        let is_queued = matches!(&result.results[..], [OpResult::Txn(creation)] if creation.succeeded);
+        if !was_empty && !is_queued {
             return Ok(false);
         }
-        (self.token, self.state) = (header.revision, State::Queued);
-        self.found_free = result.succeeded.then_some(header);
+
+        self.token = header.revision;
+        self.state = State::Queued;
+        self.found_free = was_empty.then_some(header);
         Ok(true)
     }
 
@@ -172,12 +188,17 @@ impl OwnEntry {
     /// Creates the entry. Returns false if the session has one already.
     async fn create(&mut self, after: Revision, options: CallOptions) -> Result<bool, Error> {
         let txn = self.creation();
+
         // Set before the write: the entry may exist even if this future is dropped.
-        (self.state, self.version) = (State::Requested { after }, 1);
+        self.state = State::Requested { after };
+        self.version = 1;
         let answer = self.enter(txn, options).await;
+
+        // After an unknown outcome, the state stays `Requested`, so that the clean-up looks for the entry.
         match &answer {
             Ok(answer) if answer.result.succeeded => {
-                (self.token, self.state) = (answer.header.revision, State::Queued)
+                self.token = answer.header.revision;
+                self.state = State::Queued;
             }
             Err(error) if error.maybe_committed() => {}
             Ok(_) | Err(_) => self.state = State::Absent,
@@ -188,9 +209,14 @@ impl OwnEntry {
     /// Writes the entry again, with the requested value. From then on, earlier calls cannot delete it.
     async fn take_over(&mut self, mut options: CallOptions) -> Result<(), Error> {
         let read = Op::Range(Range { keys_only: true, ..Range::new(KeyRange::key(self.key.clone())) });
+        let txn = Txn { then_ops: vec![self.put(), read], ..Txn::default() };
         options.guards.push(self.guard());
+
+        // Set before the write: an earlier call may hold the lock, so a clean-up must check before it deletes.
         self.state = State::Reused;
-        let answer = self.enter(Txn { then_ops: vec![self.put(), read], ..Txn::default() }, options).await?;
+        let answer = self.enter(txn, options).await?;
+
+        // Another call may have written the entry too, so only the answer has this write's version.
         if let Some(OpResult::Range(found)) = answer.result.results.last() {
             self.version = found.kvs.first().map_or(self.version, |written| written.version);
         }
@@ -222,6 +248,7 @@ impl OwnEntry {
     pub async fn confirm(&mut self) -> Result<(), Error> {
         let is_needed =
             self.found_free.is_none() && matches!(self.clean_up, Some(CleanUp::Entry | CleanUp::Claim(_)));
+
         let mut backoff = Backoff::default();
         while is_needed && !Mutant::LockToDeadSession.is_on() {
             match self.try_to_confirm().await {
@@ -231,6 +258,8 @@ impl OwnEntry {
                 Err(error) => backoff.pause_after(&self.api, error).await?,
             }
         }
+
+        // Give up the clean-up last, so that a call that fails or is dropped before this still removes its entry.
         self.keep();
         Ok(())
     }
@@ -241,6 +270,8 @@ impl OwnEntry {
         let compares = vec![self.version_is(Operator::Equal, self.version)];
         let txn = Txn { compares, then_ops: vec![self.put()], else_ops: Vec::new() };
         let options = CallOptions { guards: vec![self.guard()], ..CallOptions::default() };
+
+        // Set before the write, so that a clean-up also accepts the version that this write creates.
         if self.state == State::Queued {
             self.state = State::Confirming;
         }
@@ -248,6 +279,7 @@ impl OwnEntry {
             Some(CleanUp::Claim(claim)) => claim.confirm(txn, options).await?,
             _ => self.api.txn_with(txn, options).await?,
         };
+
         if !answer.result.succeeded {
             self.take_over(CallOptions::default()).await?;
         }
@@ -267,15 +299,12 @@ impl OwnEntry {
             CleanUp::Lease => None,
             CleanUp::Claim(claim) => Some(claim.withdraw()),
             CleanUp::Entry => {
-                let deletion = Deletion {
-                    api: self.api.clone(),
-                    only_if_blocked: (self.state == State::Reused).then(|| self.acquire.clone()),
-                    txn: Txn {
-                        compares: self.is_own()?,
-                        then_ops: vec![Op::delete(self.key.clone())],
-                        else_ops: Vec::new(),
-                    },
-                };
+                let compares = self.is_own()?;
+                let txn =
+                    Txn { compares, then_ops: vec![Op::delete(self.key.clone())], else_ops: Vec::new() };
+
+                let only_if_blocked = (self.state == State::Reused).then(|| self.acquire.clone());
+                let deletion = Deletion { api: self.api.clone(), txn, only_if_blocked };
                 Some(Box::pin(deletion.run()))
             }
         }
@@ -289,15 +318,14 @@ impl OwnEntry {
             State::Requested { after } => created(keys, Operator::Greater, after),
             _ => created(keys, Operator::Equal, self.token),
         };
+
+        // A confirmation that was sent may have raised the version by one.
         let newest = self.version + u64::from(self.state == State::Confirming);
         let newest = if Mutant::LateCleanupRemovesRetry.is_on() { u64::MAX - 1 } else { newest };
-        let versions = [(Operator::Greater, self.version - 1), (Operator::Less, newest + 1)];
-        Some(
-            [same_entry]
-                .into_iter()
-                .chain(versions.map(|(is, version)| self.version_is(is, version)))
-                .collect(),
-        )
+        let not_older = self.version_is(Operator::Greater, self.version - 1);
+        let not_newer = self.version_is(Operator::Less, newest + 1);
+
+        Some(vec![same_entry, not_older, not_newer])
     }
 
     fn version_is(&self, operator: Operator, version: u64) -> Compare {
@@ -305,8 +333,8 @@ impl OwnEntry {
     }
 
     fn put(&self) -> Op {
-        let (key, value, lease) = (self.key.clone(), self.acquire.value.clone(), self.acquire.session);
-        Op::Put(Put { key, value, lease, prev_kv: false })
+        let Acquire { value, session, .. } = &self.acquire;
+        Op::Put(Put { key: self.key.clone(), value: value.clone(), lease: *session, prev_kv: false })
     }
 
     fn guard(&self) -> Guard {
@@ -347,11 +375,14 @@ impl Deletion {
     }
 
     async fn attempt(&self) -> Result<(), Error> {
-        if let Some(acquire) = &self.only_if_blocked
-            && !is_blocked(&read_ahead(&self.api, acquire, &CallOptions::default()).await?, acquire)
-        {
-            return Ok(());
+        // If nothing blocks the entry, an earlier call may hold the lock with it.
+        if let Some(acquire) = &self.only_if_blocked {
+            let queue = read_ahead(&self.api, acquire, &CallOptions::default()).await?;
+            if !is_blocked(&queue, acquire) {
+                return Ok(());
+            }
         }
+
         self.api.txn_with(self.txn.clone(), CallOptions::default()).await.map(drop)
     }
 }
@@ -365,6 +396,8 @@ pub(super) async fn read_ahead(
 ) -> Result<Queue, Error> {
     let mut query = Query { newest: Some(NEWEST_ENTRIES), ..Query::new(&acquire.name) };
     let mut queue = queue::read(api, &query, options.clone()).await?;
+
+    // In a long queue, the newest entries may all be behind the session's own.
     if queue.skipped > 0
         && let (_, Some(own)) = read_own(api, acquire, options.clone()).await?
     {
@@ -374,6 +407,8 @@ pub(super) async fn read_ahead(
     if queue.skipped == 0 || is_blocked(&queue, acquire) {
         return Ok(queue);
     }
+
+    // The entries just ahead do not block the session, but older ones may.
     query.newest = None;
     queue::read(api, &query, options.clone()).await
 }
@@ -388,9 +423,10 @@ pub(super) fn check_mode(entry: &Entry, acquire: &Acquire) -> Result<(), Error> 
     if entry.mode == acquire.mode {
         return Ok(());
     }
-    let (has, requested) = (entry.mode, acquire.mode);
+
     Err(Error::Invalid(format!(
-        "the session is already in this queue as {has}, not as {requested}: use another session"
+        "the session is already in this queue as {}, not as {}: use another session",
+        entry.mode, acquire.mode
     )))
 }
 
@@ -402,9 +438,12 @@ pub(super) async fn read_own(
 ) -> Result<(Revision, Option<Entry>), Error> {
     let range = Range::new(LockKey::of_session(&acquire.name, acquire.session));
     let answer = api.range_with(range, Level::Linearizable.into(), options).await?;
+
     let mut entries = answer.result.kvs.into_iter().filter_map(|kv| Entry::decode(&acquire.name, kv));
     let found = entries.find(|entry| entry.belongs_to(acquire.session));
-    found.as_ref().map_or(Ok(()), |entry| check_mode(entry, acquire))?;
+    if let Some(entry) = &found {
+        check_mode(entry, acquire)?;
+    }
     Ok((answer.header.revision, found))
 }
 

@@ -141,21 +141,29 @@ pub(super) fn take_if_free(
     Box::pin(async move {
         consume_budget().await;
         check(&acquire, api.lock_permits_max())?;
+
+        // Read before joining, so that a busy lock costs no write.
         let queue = match entry::read_ahead(api, &acquire, &options).await {
             // The lock's name is too long. Prefer the error from reading the session's entry: that read uses a
             // longer key, so its error reports the excess length more accurately.
             Err(error @ Error::TooLarge { .. }) => {
-                return Err(entry::read_own(api, &acquire, options).await.err().unwrap_or(error));
+                entry::read_own(api, &acquire, options).await?;
+                return Err(error);
             }
             queue => queue?,
         };
         if entry::is_blocked(&queue, &acquire) {
             let own = queue.entries.iter().find(|entry| entry.belongs_to(acquire.session));
-            own.map_or(Ok(()), |own| entry::check_mode(own, &acquire))?;
+            if let Some(own) = own {
+                entry::check_mode(own, &acquire)?;
+            }
             return Ok((queue.header, None));
         }
         drop(queue);
-        WaitingCall::enqueue(api, acquire, clean_up, options).await?.try_once().await
+
+        // Another caller may join first, so the waiter checks again once it has an entry.
+        let waiter = WaitingCall::enqueue(api, acquire, clean_up, options).await?;
+        waiter.try_once().await
     })
 }
 
@@ -180,9 +188,16 @@ pub async fn release<A: Api>(
     mut options: CallOptions,
 ) -> Result<WriteAnswer<()>, Error> {
     consume_budget().await;
-    LockKey::name_in(&guard.owner_key).ok_or_else(|| not_a_lock_key(&guard.owner_key))?;
+    if LockKey::name_in(&guard.owner_key).is_none() {
+        return Err(not_a_lock_key(&guard.owner_key));
+    }
+
+    // The guard keeps a late release from deleting a newer entry with the same key.
     let keys = KeyRange::key(guard.owner_key.clone());
-    options.guards.extend(Some(guard).filter(|_| !Mutant::UnlockWithoutToken.is_on()));
+    if !Mutant::UnlockWithoutToken.is_on() {
+        options.guards.push(guard);
+    }
+
     let answer = api.delete_with(Delete { keys, prev_kv: false }, options).await?;
     Ok(WriteAnswer { header: answer.header, result: (), write: answer.write })
 }
@@ -205,9 +220,16 @@ pub async fn release<A: Api>(
 pub async fn inspect<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Result<LockState, Error> {
     consume_budget().await;
     check_name(name)?;
-    let (entries_max, value_bytes_max) = (Some(INSPECT_ENTRIES_MAX), Some(INSPECT_BYTES_MAX));
-    let query = Query { values: true, entries_max, value_bytes_max, ..Query::new(name) };
+
+    let query = Query {
+        values: true,
+        entries_max: Some(INSPECT_ENTRIES_MAX),
+        value_bytes_max: Some(INSPECT_BYTES_MAX),
+        ..Query::new(name)
+    };
     let Queue { header, mut entries, more, .. } = queue::read(&erase(api), &query, options).await?;
+
+    // The read stops only at the end of a page, so it may have passed the limit.
     let more = more || entries.len() > INSPECT_ENTRIES_MAX;
     entries.truncate(INSPECT_ENTRIES_MAX);
     Ok(LockState { header, entries: queue::mark_holders(entries), more })
@@ -231,6 +253,7 @@ pub(super) fn check(acquire: &Acquire, permits_max: u32) -> Result<(), Error> {
     if acquire.session == 0 {
         return Err(Error::Invalid("the session is 0: open a session or grant a lease first".into()));
     }
+
     match acquire.mode {
         LockMode::Permits(0) => Err(Error::Invalid("permits is 0: the lock could never be held".into())),
         LockMode::Permits(permits) if permits > permits_max => {

@@ -120,26 +120,33 @@ impl WaitingCall {
         clean_up: CleanUp,
         options: CallOptions,
     ) -> Result<WaitingCall, Error> {
-        Ok(WaitingCall::new(api, OwnEntry::join(api, acquire, clean_up, options).await?))
+        let entry = OwnEntry::join(api, acquire, clean_up, options).await?;
+        Ok(WaitingCall::new(api, entry))
     }
 
     pub fn new(api: &AnyStore, entry: OwnEntry) -> WaitingCall {
         let Acquire { name, session: lease, mode, .. } = entry.acquire.clone();
-        let (key, token) = (entry.key.clone(), entry.token);
-        let watched = WatchedEntry { name, key, token, lease, blocked_by: BlockedBy::Entries(mode) };
-        WaitingCall {
-            watcher: QueueWatcher::on(api.clone(), watched, entry.created_at()),
-            entry,
-            reported: None,
-        }
+        let watched = WatchedEntry {
+            name,
+            key: entry.key.clone(),
+            token: entry.token,
+            lease,
+            blocked_by: BlockedBy::Entries(mode),
+        };
+
+        let watcher = QueueWatcher::on(api.clone(), watched, entry.created_at());
+        WaitingCall { entry, watcher, reported: None }
     }
 
     /// Takes the lock if nothing blocks this waiter, and otherwise leaves the queue.
     pub async fn try_once(mut self) -> Result<(Header, Option<Held>), Error> {
         let Standing { header, position } = self.standing().await?;
         if position.is_none() {
-            return Ok((header.clone(), Some(self.granted(header).await?)));
+            let held = self.granted(header.clone()).await?;
+            return Ok((header, Some(held)));
         }
+
+        // Note first that the entry is blocked, so that its removal need not read the queue again.
         self.entry.found_blocked();
         self.give_up().await;
         Ok((header, None))
@@ -148,6 +155,8 @@ impl WaitingCall {
     pub fn next(&mut self) -> BoxFuture<'_, Result<LockProgress, Error>> {
         Box::pin(async move {
             let next = self.progress().await;
+
+            // After these errors the entry is gone, and there is nothing to clean up.
             if let Err(Error::LeaseNotFound(_) | Error::LockLost { .. }) = &next {
                 self.entry.keep();
             }
@@ -159,10 +168,14 @@ impl WaitingCall {
         loop {
             let Standing { header, position } = self.standing().await?;
             let Some(position) = position else {
-                return Ok(LockProgress::Granted(self.granted(header).await?));
+                let held = self.granted(header).await?;
+                return Ok(LockProgress::Granted(held));
             };
             self.entry.found_blocked();
-            if self.reported.replace(position) != Some(position) {
+
+            // Report only a position that has changed.
+            let previous = self.reported.replace(position);
+            if previous != Some(position) {
                 return Ok(LockProgress::Queued { owner_key: self.entry.key.clone(), position });
             }
         }
