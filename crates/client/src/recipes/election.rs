@@ -59,9 +59,11 @@ pub async fn proclaim<A: Api>(
     mut options: CallOptions,
 ) -> Result<WriteAnswer<()>, Error> {
     consume_budget().await;
+
     let lease = lock::session_of(&leader.owner_key)?;
     let key = leader.owner_key.clone();
     options.guards.push(leader);
+
     let answer = api.put_with(Put { key, value, lease, prev_kv: false }, options).await?;
     Ok(WriteAnswer { header: answer.header, result: (), write: answer.write })
 }
@@ -84,6 +86,7 @@ pub async fn proclaim<A: Api>(
 pub async fn leader<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Result<ElectionLeader, Error> {
     consume_budget().await;
     lock::check_name(name)?;
+
     let (header, leader) = queue::first(&erase(api), name, 0, options).await?;
     Ok(ElectionLeader { header, leader })
 }
@@ -127,12 +130,20 @@ fn start_observer<'a>(
     Box::pin(async move {
         consume_budget().await;
         lock::check_name(name)?;
+
+        // The observer watches from the revision of this read, so that it misses no change.
         let (header, leader) = queue::first(api, name, after, options).await?;
-        let seen = if after == 0 { header.revision } else { after };
-        let (api, name, backoff) = (api.clone(), name.clone(), Backoff::default());
-        let observer = Observer { api, name, seen, leader: leader.as_ref().map(Fingerprint::of), backoff };
-        let first = ElectionLeader { header, leader };
-        let first = stream::iter((after == 0).then_some(Ok(first)));
+        let observer = Observer {
+            api: api.clone(),
+            name: name.clone(),
+            seen: if after == 0 { header.revision } else { after },
+            leader: leader.as_ref().map(Fingerprint::of),
+            backoff: Backoff::default(),
+        };
+
+        // A caller that resumes after a revision already knows who led then.
+        let current = ElectionLeader { header, leader };
+        let first = stream::iter((after == 0).then_some(Ok(current)));
         let changes = stream::try_unfold((observer, None), |(mut observer, mut updates)| async {
             let change = observer.next(&mut updates).await?;
             Ok(Some((change, (observer, updates))))
@@ -180,8 +191,12 @@ impl Observer {
         loop {
             let stream = match updates {
                 Some(stream) => stream,
-                None => updates.insert(retry(&self.api, || self.api.watch_with(self.watch())).await?),
+                None => {
+                    let started = retry(&self.api, || self.api.watch_with(self.watch())).await?;
+                    updates.insert(started)
+                }
             };
+
             let error = match stream.next().await {
                 Some(Ok(update)) => {
                     self.backoff = Backoff::default();
@@ -193,6 +208,8 @@ impl Observer {
                 Some(Err(error)) => error,
                 None => Error::NotReady("the watch has ended".to_owned()),
             };
+
+            // The next round starts a new watch, from the last revision that was applied.
             *updates = None;
             self.backoff.pause_after(&self.api, error).await?;
         }
@@ -210,18 +227,24 @@ impl Observer {
             WatchUpdate::Events { header, events } => (header, events),
         };
         self.seen = self.seen.max(header.revision);
+
         events.retain(|event| self.can_lead(&event.kv));
         if events.is_empty() {
             return Ok(None);
         }
-        let leader = if events.len() == 1 && !events[0].deleted && LockKey::of_entry(&events[0].kv).is_some()
-        {
+
+        // A single put of an entry names the leader. After any other change, the queue must be read.
+        let is_single_put =
+            matches!(&events[..], [event] if !event.deleted && LockKey::of_entry(&event.kv).is_some());
+        let leader = if is_single_put {
             events.pop().map(|event| event.kv)
         } else {
             drop(events);
             let read = || queue::first(&self.api, &self.name, header.revision, CallOptions::default());
-            retry(&self.api, read).await?.1
+            let (_, first) = retry(&self.api, read).await?;
+            first
         };
+
         let previous = std::mem::replace(&mut self.leader, leader.as_ref().map(Fingerprint::of));
         Ok((self.leader != previous).then_some(ElectionLeader { header, leader }))
     }
@@ -230,12 +253,9 @@ impl Observer {
     /// older entry that is imported. Otherwise, any candidate's key can.
     fn can_lead(&self, changed: &KeyValue) -> bool {
         let is_candidate = || LockKey::name_in(&changed.key).is_some_and(|name| name == self.name);
-        match &self.leader {
-            Some(leader) => {
-                leader.key == changed.key
-                    || ((1..leader.token).contains(&changed.create_revision) && is_candidate())
-            }
-            None => is_candidate(),
-        }
+        let Some(leader) = &self.leader else { return is_candidate() };
+
+        let is_older = (1..leader.token).contains(&changed.create_revision);
+        leader.key == changed.key || (is_older && is_candidate())
     }
 }

@@ -69,12 +69,14 @@ async fn has_changed(
     if !is_expected(answer.result.kvs.first()) {
         return Ok(true);
     }
+
+    // Watch from right after the read, so that no change falls between the two.
     let watch = Watch { start_revision: answer.header.revision + 1, ..Watch::new(key) };
     let mut updates = api.watch_with(watch).await?;
     while let Some(update) = updates.try_next().await? {
-        if let WatchUpdate::Events { events, .. } = update
-            && !events.iter().all(|event| is_expected((!event.deleted).then_some(&event.kv)))
-        {
+        let WatchUpdate::Events { events, .. } = update else { continue };
+        let mut states = events.iter().map(|event| (!event.deleted).then_some(&event.kv));
+        if !states.all(&is_expected) {
             return Ok(true);
         }
     }

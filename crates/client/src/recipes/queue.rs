@@ -148,8 +148,11 @@ async fn read_once(api: &AnyStore, query: &Query, options: &CallOptions) -> Resu
         0 => Level::Linearizable,
         min_revision => Level::Session { min_revision },
     };
+
     let mut answer = api.range_with(range.clone(), level.into(), options.clone()).await?;
     let mut queue = Queue { header: answer.header.clone(), entries: Vec::new(), skipped: 0, more: false };
+
+    // The newest entries are a single page, which arrives in descending order.
     if query.newest.is_some() {
         let mut newest = answer.result.kvs;
         queue.skipped = answer.result.count - newest.len() as u64;
@@ -157,14 +160,19 @@ async fn read_once(api: &AnyStore, query: &Query, options: &CallOptions) -> Resu
         queue.add_page(query, newest);
         return Ok(queue);
     }
+
     loop {
         let last = answer.result.kvs.last().map(|kv| kv.create_revision);
         queue.add_page(query, answer.result.kvs);
         queue.more = answer.result.more;
-        match last.filter(|_| queue.more && !query.is_satisfied_by(&queue.entries)) {
-            None => return Ok(queue),
-            Some(last) => range.min_create_revision = last.max(range.min_create_revision + 1),
+
+        let Some(last) = last else { return Ok(queue) };
+        if !queue.more || query.is_satisfied_by(&queue.entries) {
+            return Ok(queue);
         }
+
+        // Read the next page at the revision of the first, so that the pages fit together.
+        range.min_create_revision = last.max(range.min_create_revision + 1);
         range.revision = if query.revision == 0 { queue.header.revision } else { query.revision };
         answer = api.range_with(range.clone(), Level::Linearizable.into(), options.clone()).await?;
     }
@@ -185,17 +193,22 @@ pub(super) fn first<'a>(
             let range = Range { revision, sort_by: SortBy::CreateRevision, limit: 1, ..Range::new(keys) };
             api.range_with(range, Level::Linearizable.into(), options.clone())
         };
+
+        // Usually the oldest key under the prefix is the first entry, and one read is enough.
         let mut answer = oldest(LockKey::queue(name), revision).await?;
         let entry = answer.result.kvs.pop().and_then(|kv| Entry::decode(name, kv));
         if entry.is_some() || !answer.result.more {
             return Ok((answer.header, entry.map(|entry| entry.kv)));
         }
+
         // The oldest key under the prefix is not a queue entry. Find the first entry with a keys-only read, then
         // fetch its value.
         let query = Query { revision, entries_max: Some(1), ..Query::new(name) };
         loop {
             let Queue { header, entries, .. } = read(api, &query, options.clone()).await?;
             let Some(entry) = entries.into_iter().next() else { return Ok((header, None)) };
+
+            // If the newest revision is compacted between the two reads, start again.
             let read_at = if revision == 0 { header.revision } else { revision };
             match oldest(KeyRange::key(entry.kv.key), read_at).await {
                 Err(Error::Compacted { .. }) if revision == 0 => {}
@@ -236,17 +249,22 @@ pub(super) fn blocker(mode: LockMode, ahead: &[Entry]) -> Option<Blocker> {
         let last = ahead.iter().rev().find(|entry| !is_compatible(&entry.mode))?;
         Some(Bytes::copy_from_slice(&last.kv.key))
     };
+
     let incompatible = match mode {
         LockMode::Exclusive => last_except(|_| false),
         LockMode::Shared => last_except(|mode| matches!(mode, LockMode::Shared)),
         LockMode::Permits(_) => last_except(|mode| matches!(mode, LockMode::Permits(_))),
     };
-    match (incompatible, mode) {
-        (Some(key), _) => Some(Blocker::Key(key)),
-        (None, LockMode::Permits(permits)) if ahead.len() >= permits as usize => {
+    if let Some(key) = incompatible {
+        return Some(Blocker::Key(key));
+    }
+
+    // Among compatible entries, only a lack of permits blocks.
+    match mode {
+        LockMode::Permits(permits) if ahead.len() >= permits as usize => {
             Some(Blocker::Count(ahead.len() + 1 - permits as usize))
         }
-        (None, _) => None,
+        _ => None,
     }
 }
 
@@ -267,6 +285,7 @@ pub(super) fn awaited(mode: LockMode, nearest: Blocker, mut ahead: Vec<Entry>, s
     // A waiter that is next in line watches the whole queue and receives every change. To bound the number of such
     // watches, only waiters near the front wait that way.
     let is_near_front = skipped == 0 && (ahead.len() as u64) < NEWEST_ENTRIES;
+
     match nearest {
         Blocker::Key(key) => {
             ahead.retain(|entry| entry.kv.key != key);
@@ -289,11 +308,13 @@ pub(super) fn mark_holders(entries: Vec<Entry>) -> Vec<LockEntry> {
     let kind = |mode: LockMode| std::mem::discriminant(&mode);
     let first = entries.first().map(|entry| kind(entry.mode));
     let same_kind = entries.iter().take_while(|entry| Some(kind(entry.mode)) == first).count();
+
     let holds = |position: usize, mode: LockMode| match mode {
         LockMode::Exclusive => position == 0,
         LockMode::Shared => position < same_kind,
         LockMode::Permits(permits) => position < same_kind && position < permits as usize,
     };
+
     let mark = |(position, Entry { mode, kv })| LockEntry { holds: holds(position, mode), kv, mode };
     entries.into_iter().enumerate().map(mark).collect()
 }

@@ -103,53 +103,73 @@ impl QueueWatcher {
     pub fn next(&mut self) -> BoxFuture<'_, Result<Standing, Error>> {
         Box::pin(async move {
             if let Some(wait) = &mut self.wait {
+                // The wait is cleared only once it has ended, so that a cancelled call keeps its watches.
                 let woken = wait.woken(&self.api).await;
                 self.wait = None;
+
                 match woken {
                     Woken::Free(header) => return Ok(Standing { header, position: None }),
                     Woken::ReadQueue { changed_at } => {
-                        (self.changed_at, self.backoff) = (changed_at, Backoff::default())
+                        self.changed_at = changed_at;
+                        self.backoff = Backoff::default();
                     }
                     Woken::OwnEntryDeleted => return Err(self.why_deleted().await),
                     Woken::WatchFailed(error) => self.backoff.pause_after(&self.api, error).await?,
                 }
             }
-            let (mode, any_key) = match self.entry.blocked_by {
-                BlockedBy::Entries(mode) => (mode, false),
-                BlockedBy::AnyKey => (LockMode::Exclusive, true),
-            };
-            let (created_until, min_revision) = (self.entry.token, std::mem::take(&mut self.changed_at));
-            let newest =
-                Some(if mode == LockMode::Exclusive { NEWEST_ENTRIES_IF_EXCLUSIVE } else { NEWEST_ENTRIES });
-            let mut query =
-                Query { created_until, min_revision, newest, any_key, ..Query::new(&self.entry.name) };
-            loop {
-                let Queue { header, entries, skipped, .. } = self.read_ahead(&query).await?;
-                let position = skipped + entries.len() as u64;
-                match queue::blocker(mode, &entries) {
-                    Some(blocker) => {
-                        let awaited = if any_key {
-                            Awaited::Blocker(blocker)
-                        } else {
-                            queue::awaited(mode, blocker, entries, skipped)
-                        };
-                        self.wait = Some(self.wait_for(awaited, header.revision, position));
-                        return Ok(Standing { header, position: Some(position) });
-                    }
-                    None if skipped == 0 => return Ok(Standing { header, position: None }),
-                    // The entries just ahead do not block the waiter, but older ones may.
-                    None => query.newest = None,
-                }
-            }
+
+            self.read_standing().await
         })
+    }
+
+    /// Reads the queue. If the entry is blocked, prepares the wait for the next change.
+    async fn read_standing(&mut self) -> Result<Standing, Error> {
+        let any_key = self.entry.blocked_by == BlockedBy::AnyKey;
+        let mode = match self.entry.blocked_by {
+            BlockedBy::Entries(mode) => mode,
+            BlockedBy::AnyKey => LockMode::Exclusive,
+        };
+
+        // `changed_at` serves only this read. If the read is cancelled, the next one is linearizable.
+        let min_revision = std::mem::take(&mut self.changed_at);
+        let newest = if mode == LockMode::Exclusive { NEWEST_ENTRIES_IF_EXCLUSIVE } else { NEWEST_ENTRIES };
+        let mut query = Query {
+            created_until: self.entry.token,
+            min_revision,
+            newest: Some(newest),
+            any_key,
+            ..Query::new(&self.entry.name)
+        };
+
+        loop {
+            let Queue { header, entries, skipped, .. } = self.read_ahead(&query).await?;
+            let position = skipped + entries.len() as u64;
+
+            if let Some(blocker) = queue::blocker(mode, &entries) {
+                let awaited = if any_key {
+                    Awaited::Blocker(blocker)
+                } else {
+                    queue::awaited(mode, blocker, entries, skipped)
+                };
+                self.wait = Some(self.wait_for(awaited, header.revision, position));
+                return Ok(Standing { header, position: Some(position) });
+            }
+            if skipped == 0 {
+                return Ok(Standing { header, position: None });
+            }
+
+            // The entries just ahead do not block the waiter, but older ones may.
+            query.newest = None;
+        }
     }
 
     /// Reads the queue, and keeps only the entries ahead of the waiter's own.
     async fn read_ahead(&mut self, query: &Query) -> Result<Queue, Error> {
-        let (api, linearizable) = (&self.api, &Query { min_revision: 0, ..query.clone() });
+        let api = &self.api;
+        let linearizable = &Query { min_revision: 0, ..query.clone() };
         let read = || async move {
             match queue::read(api, query, CallOptions::default()).await {
-                // The member lags.
+                // The member lags, so fall back to a read that a quorum confirms.
                 Err(Error::WaitTimeout { .. }) => {
                     queue::read(api, linearizable, CallOptions::default()).await
                 }
@@ -157,37 +177,46 @@ impl QueueWatcher {
             }
         };
         let mut queue = retry(&self.api, read).await?;
+
+        // A key that was deleted and put again is another entry, so the token must match too.
         let is_own =
             |entry: &Entry| entry.kv.key == self.entry.key && entry.kv.create_revision == self.entry.token;
         let dead = || Mutant::LockToDeadSession.is_on().then_some(queue.entries.len());
         let Some(own) = queue.entries.iter().position(is_own).or_else(dead) else {
             return Err(self.why_deleted().await);
         };
+
         queue.entries.truncate(own);
         Ok(queue)
     }
 
     /// Watches what the waiter awaits, and its own entry, for changes after `revision`.
     fn wait_for(&self, awaited: Awaited, revision: Revision, position: u64) -> Wait {
-        let (own_key, queue) = (self.entry.key.clone(), LockKey::queue(&self.entry.name));
+        let own_key = self.entry.key.clone();
+        let queue = LockKey::queue(&self.entry.name);
         let is_any_key = self.entry.blocked_by == BlockedBy::AnyKey;
+
         let intervals = if is_any_key { 1 } else { u32::try_from(position + 1).unwrap_or(u32::MAX) };
         let poll_at = Instant::now() + POLL_INTERVAL.saturating_mul(intervals).min(POLL_INTERVAL_MAX);
+
+        // The watches start right after the read, so that they miss no change.
         let changes = |keys| Watch { start_revision: revision + 1, ..Watch::new(keys) };
         let deletions = |keys| self.watch(Watch { no_put: true, ..changes(keys) });
-        let (keys, name, deletions_left) = match awaited {
+
+        // A waiter that is next in line needs only one watch, on the whole queue.
+        let blocker = match awaited {
             Awaited::AnyOf(obstacles) => {
                 let changes = self.watch(changes(queue));
-                return Wait::Next(Next {
-                    own_key,
-                    obstacles,
-                    changes,
-                    poll_at,
-                    awake: self.api.env().now(),
-                });
+                let awake = self.api.env().now();
+                return Wait::Next(Next { own_key, obstacles, changes, poll_at, awake });
             }
-            Awaited::Blocker(Blocker::Key(key)) => (KeyRange::key(key), None, 1),
-            Awaited::Blocker(Blocker::Count(count)) => (queue, Some(self.entry.name.clone()), count),
+            Awaited::Blocker(blocker) => blocker,
+        };
+
+        // A waiter further back watches its own key, and the keys whose deletions it counts.
+        let (keys, name, deletions_left) = match blocker {
+            Blocker::Key(key) => (KeyRange::key(key), None, 1),
+            Blocker::Count(count) => (queue, Some(self.entry.name.clone()), count),
         };
         Wait::Behind(Behind {
             own_deletion: deletions(KeyRange::key(own_key.clone())),

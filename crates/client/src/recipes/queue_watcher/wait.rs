@@ -71,6 +71,7 @@ impl Next {
             let look_at = self.poll_at.min(Instant::now() + FROZEN_AFTER / 2);
             let update = timeout_at(look_at, self.changes.next()).await;
 
+            // Check the clock before the update, because a waiter that was frozen must not trust it.
             let now = env.now();
             if now.since(self.awake) > FROZEN_AFTER || Instant::now() >= self.poll_at {
                 return Woken::ReadQueue { changed_at: 0 };
@@ -133,6 +134,7 @@ pub(super) struct Behind {
 impl Behind {
     async fn woken(&mut self, api: &AnyStore) -> Woken {
         loop {
+            // The waiter's own key comes first: once it is deleted, the other deletions do not matter.
             let mut changed_at = 0;
             tokio::select! {
                 biased;
@@ -157,6 +159,7 @@ impl Behind {
                     self.poll_at = Instant::now() + POLL_INTERVAL;
                 }
             }
+
             if self.deletions_left == 0 {
                 return Woken::ReadQueue { changed_at };
             }
@@ -172,18 +175,21 @@ impl Behind {
 /// Returns true if `key` exists, or if a temporary error prevents reading it. Returns false if `key` is `None`.
 async fn may_exist(api: &AnyStore, key: Option<KeyRange>) -> bool {
     let Some(key) = key else { return false };
+
     let range = Range { count_only: true, ..Range::new(key) };
     let read = api.range_with(range, Level::Linearizable.into(), CallOptions::default()).await;
-    read.map_or_else(|error| error.is_temporary(api.fails_over()), |answer| answer.result.count > 0)
+    match read {
+        Ok(answer) => answer.result.count > 0,
+        Err(error) => error.is_temporary(api.fails_over()),
+    }
 }
 
 /// Returns the deleted keys of an update, and its revision.
 fn deleted_keys(update: Option<Result<WatchUpdate, Error>>) -> Result<(Vec<Bytes>, Revision), Woken> {
     let Some((header, events)) = events_of(update)? else { return Ok((Vec::new(), 0)) };
-    Ok((
-        events.into_iter().filter(|event| event.deleted).map(|event| event.kv.key).collect(),
-        header.revision,
-    ))
+
+    let keys = events.into_iter().filter(|event| event.deleted).map(|event| event.kv.key).collect();
+    Ok((keys, header.revision))
 }
 
 /// Returns the events of an update, if it has any. If the watch has ended, or its next revision is compacted, the queue
