@@ -43,6 +43,7 @@ impl Backoff {
         if !error.is_temporary(api.fails_over()) {
             return Err(error);
         }
+
         tracing::debug!(%error, "waiting for the cluster");
         self.pause(api, &error).await;
         Ok(())

@@ -24,8 +24,9 @@ impl Holding {
     /// Starts to follow the key of a lock that was granted. [`OwnedLease::hold`] must have succeeded for `lease`.
     pub fn new(lease: OwnedLease, held: Held) -> Holding {
         lease.share().owner_key.get_or_init(|| held.owner_key.clone());
-        let follower = AbortOnDropHandle::new(tokio::spawn(lease.share().follow_entry(held.guard())));
-        Holding { follower, lease, held }
+
+        let task = tokio::spawn(lease.share().follow_entry(held.guard()));
+        Holding { follower: AbortOnDropHandle::new(task), lease, held }
     }
 
     /// Takes a lock without waiting. Returns `None` if it is not free.
@@ -49,12 +50,15 @@ impl Holding {
     /// Releases the lock and revokes its lease in one write.
     pub fn release(mut self) -> BoxFuture<'static, Result<(), Error>> {
         Box::pin(async move {
+            // Stop following the key before the write, so that its deletion is not reported as a loss.
             let is_key_gone = self.lease.loss() == Some(Loss::KeyDeleted);
             self.follower.abort();
             self.lease.begin_release();
 
             let options = CallOptions { guards: vec![self.held.guard()], ..CallOptions::default() };
             let released = self.lease.api().revoke(self.lease.id(), options).await;
+
+            // After any other error, dropping the lease revokes it in the background.
             if let Ok(_) | Err(Error::LockLost { .. }) = &released {
                 self.lease.disarm();
             }

@@ -126,31 +126,29 @@ impl OwnedLease {
     /// Takes charge of a lease whose grant is on its way. It is revoked if it is dropped, but not kept alive yet.
     pub fn requested(api: &AnyStore, granted: Granted, sent: Moment) -> OwnedLease {
         let Granted { id, ttl } = granted;
+        let trust =
+            Trust { deadline: sent + trusted_time(ttl), held: false, is_releasing: false, loss: None };
         let shared = Arc::new(SharedLease {
             api: api.clone(),
             id,
             ttl,
             owner_key: OnceLock::new(),
             follow_now: Notify::new(),
-            trust: Mutex::new(Trust {
-                deadline: sent + trusted_time(ttl),
-                held: false,
-                is_releasing: false,
-                loss: None,
-            }),
+            trust: Mutex::new(trust),
             renewal_error: watch::Sender::new(None),
             period: watch::Sender::new(ttl / RENEWALS_PER_TTL),
             lost: CancellationToken::new(),
             ended: CancellationToken::new(),
         });
+
         let counted = api.holders().map(Holders::count_lease);
         OwnedLease { shared, runtime: Handle::current(), revoke_on_drop: true, tasks: None, counted }
     }
 
     /// Starts the keep-alives of a lease that was requested at `sent`.
     pub fn start_renewals(&mut self, sent: Moment) {
-        self.tasks =
-            Some(AbortOnDropHandle::new(self.runtime.spawn(keep_until_lost(self.shared.clone(), sent))));
+        let task = self.runtime.spawn(keep_until_lost(self.shared.clone(), sent));
+        self.tasks = Some(AbortOnDropHandle::new(task));
     }
 
     pub fn id(&self) -> LeaseId {
@@ -164,12 +162,14 @@ impl OwnedLease {
     pub fn hold(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             // After an outage, the next keep-alive may still be waiting for a dead member when the deadline passes.
-            if self.remaining() < self.ttl() / 2
-                && let Err(error) = self.shared.keep_alive(self.ttl()).await
-                && self.remaining().is_zero()
-            {
-                return Err(error);
+            if self.remaining() < self.ttl() / 2 {
+                let renewed = self.shared.keep_alive(self.ttl()).await;
+                if renewed.is_err() && self.remaining().is_zero() {
+                    return renewed;
+                }
             }
+
+            // Mark the lease as held only now, because a held lease is lost for good once its deadline has passed.
             self.shared.trust.lock().held = true;
             self.shared.period.send_replace(self.ttl() / RENEWALS_PER_TTL_WHILE_HELD);
             Ok(())
@@ -199,8 +199,10 @@ impl OwnedLease {
     /// Revokes the lease, and returns whether the cluster has confirmed that the lease is gone.
     pub fn revoke(mut self) -> BoxFuture<'static, bool> {
         Box::pin(async move {
+            // Tell the holder first, because the revocation hands its lock to the next waiter.
             self.shared.lost.cancel();
             let is_gone = revoke(self.shared.clone(), LEAVING_TIME_MAX).await;
+
             // If this future is dropped before this line, the lease is revoked in the background.
             if is_gone {
                 self.disarm();
@@ -236,9 +238,12 @@ impl OwnedLease {
 impl Drop for OwnedLease {
     fn drop(&mut self) {
         self.shared.lost.cancel();
+
+        // The task takes over the count, so that a member that shuts down waits for the revocation.
         if self.revoke_on_drop && !self.shared.ended.is_cancelled() {
             let counted = self.counted.take();
-            self.runtime.spawn(revoke(self.shared.clone(), Duration::MAX).map(|_| drop(counted)));
+            let revocation = revoke(self.shared.clone(), Duration::MAX);
+            self.runtime.spawn(revocation.map(|_| drop(counted)));
         }
     }
 }
@@ -248,8 +253,11 @@ impl SharedLease {
         if self.lost.is_cancelled() {
             return Duration::ZERO;
         }
+
         let Trust { deadline, held, .. } = *self.trust.lock();
         let remaining = deadline.since(self.api.env().now());
+
+        // Record the loss here, because after a pause a caller may read the clock before the background task does.
         if remaining.is_zero() && held {
             let error = self.renewal_error.borrow().clone();
             self.lose(Loss::NotRenewed(error));
@@ -266,7 +274,10 @@ impl SharedLease {
         }
         let is_held = trust.held;
         drop(trust);
+
+        // Cancel only after the cause is recorded, so that a holder that wakes up finds it.
         self.lost.cancel();
+
         if is_news && is_held && loss != Loss::ShuttingDown {
             let lock = self.owner_key.get().and_then(LockKey::name_in).map(|name| printable(&name));
             tracing::warn!(lock = lock.map(tracing::field::display), lease = self.id, cause = %loss, "a lock or lease is lost");
@@ -274,7 +285,11 @@ impl SharedLease {
     }
 
     pub fn loss(&self) -> Option<Loss> {
-        self.remaining().is_zero().then(|| self.trust.lock().loss.clone()).flatten()
+        // `remaining` comes first, because it records the loss of a lease whose deadline has passed.
+        if !self.remaining().is_zero() {
+            return None;
+        }
+        self.trust.lock().loss.clone()
     }
 
     /// Marks the lease as lost once the entry of `guard` is gone. It starts after a delay, so that a lock that is held
@@ -284,6 +299,7 @@ impl SharedLease {
             let delay = (self.ttl / RENEWALS_PER_TTL_WHILE_HELD).min(FOLLOW_DELAY_MAX);
             let _ = timeout(delay, self.follow_now.notified()).await;
             until_entry_gone(&self.api, &guard, self.ttl).await;
+
             // If the key was deleted because its lease ended, this keep-alive fails and records `LeaseEnded` as the
             // cause of the loss. The first recorded cause wins.
             let _ = timeout(INVESTIGATION_TIME_MAX, self.keep_alive(INVESTIGATION_TIME_MAX)).await;
@@ -294,11 +310,17 @@ impl SharedLease {
 
     /// Sends one keep-alive and extends the deadline. A lease that is lost stays lost.
     async fn keep_alive(&self, timeout: Duration) -> Result<(), Error> {
+        // Read the clock before sending, so that the deadline passes before the cluster lets the lease expire.
         let sent = self.api.env().now();
         let options = CallOptions { timeout: Some(timeout), ..CallOptions::default() };
         let renewed = self.api.keep_alive(self.id, options).await;
+
         let error = renewed.as_ref().err().cloned();
-        self.renewal_error.send_if_modified(|last| mem::replace(last, error).is_some() != renewed.is_err());
+        self.renewal_error.send_if_modified(|last| {
+            let previous = mem::replace(last, error);
+            previous.is_some() != last.is_some()
+        });
+
         match renewed {
             Ok(kept) => {
                 let mut trust = self.trust.lock();
@@ -334,6 +356,7 @@ async fn keep_until_lost(shared: Arc<SharedLease>, sent: Moment) {
         tokio::join!(send_keep_alives(&shared, sent), check_clock(&shared), dismissed, refused)
     };
     shared.lost.run_until_cancelled(tasks).await;
+
     // When an embedded member shuts down, it tells its holders to stop, but they may still be working. The
     // keep-alives therefore continue until the lease is dropped or the member has stopped.
     while shared.loss() == Some(Loss::ShuttingDown) && !shared.ended.is_cancelled() {
@@ -346,12 +369,17 @@ async fn keep_until_lost(shared: Arc<SharedLease>, sent: Moment) {
 
 /// Sends a keep-alive once per period, and sooner after a failure.
 async fn send_keep_alives(shared: &SharedLease, mut sent: Moment) {
-    let (mut period, now) = (shared.period.subscribe(), || shared.api.env().now());
+    let mut period = shared.period.subscribe();
+    let now = || shared.api.env().now();
+
     loop {
+        // Wait until the next keep-alive is due. If the period changes meanwhile, work out the pause again.
         let pause = period.borrow_and_update().saturating_sub(now().since(sent));
         if timeout(pause, period.changed()).await.is_ok() {
             continue;
         }
+
+        // Try until one succeeds. The next period counts from when that one was sent.
         sent = now();
         while let Err(error) = shared.keep_alive(shared.ttl / RENEWALS_PER_TTL).await {
             tracing::debug!(lease = shared.id, %error, "cannot keep a lease alive");
@@ -372,12 +400,15 @@ async fn check_clock(shared: &SharedLease) {
 
 /// Revokes the lease, with retries, and returns whether it is gone. No retry starts once `time_limit` has elapsed.
 async fn revoke(shared: Arc<SharedLease>, time_limit: Duration) -> bool {
-    let (began, pause) = (Instant::now(), check_interval(shared.ttl));
+    let began = Instant::now();
+    let pause = check_interval(shared.ttl);
+
     for _ in 0..REVOKE_ATTEMPTS {
         match shared.api.revoke(shared.id, CallOptions::default()).await {
             Ok(_) | Err(Error::LeaseNotFound(_)) => return true,
             Err(error) => tracing::debug!(lease = shared.id, %error, "cannot revoke a lease"),
         }
+
         if began.elapsed() + pause > time_limit {
             break;
         }

@@ -78,6 +78,7 @@ pub trait Recipes: Api {
                 on_progress(progress);
             }
         };
+
         async move { Ok(acquire(self, options, Policy::default(), stop, report).await?) }
     }
 
@@ -140,7 +141,8 @@ pub trait Recipes: Api {
     ) -> impl AsyncResult<Leadership<Self>> {
         async move {
             let options = LockOptions { mode: LockMode::Exclusive, ..options };
-            Ok(Leadership::new(self.lock_until(options, stop, |_| {}).await?))
+            let guard = self.lock_until(options, stop, |_| {}).await?;
+            Ok(Leadership::new(guard))
         }
     }
 

@@ -90,7 +90,7 @@ impl RegisteredKey {
             let mut key = RegisteredKey { put, lease, current };
             key.put(&[]).await?;
 
-            Ok(tokio::spawn(async move {
+            let task = tokio::spawn(async move {
                 let dismissed = dismissal(api.holders());
                 tokio::select! {
                     biased;
@@ -98,22 +98,26 @@ impl RegisteredKey {
                     () = dismissed => {}
                     () = key.keep() => {}
                 }
+
+                // Revoking the lease deletes the key.
                 key.lease.revoke().await;
-            }))
+            });
+            Ok(task)
         })
     }
 
     /// Puts the key if `compares` hold, and records whether the key is now this process's own.
     async fn put(&mut self, compares: &[Compare]) -> Result<(), Error> {
-        let (api, get) =
-            (self.lease.api().clone(), Op::Range(Range::new(KeyRange::key(self.put.key.clone()))));
+        // Both branches read the key, to find out whose it is.
+        let api = self.lease.api().clone();
+        let get = Op::Range(Range::new(KeyRange::key(self.put.key.clone())));
         let put = |lease| {
             let then_ops = vec![Op::Put(Put { lease, ..self.put.clone() }), get.clone()];
-            api.txn_with(
-                Txn { compares: compares.to_vec(), then_ops, else_ops: vec![get.clone()] },
-                CallOptions::default(),
-            )
+            let txn = Txn { compares: compares.to_vec(), then_ops, else_ops: vec![get.clone()] };
+            api.txn_with(txn, CallOptions::default())
         };
+
+        // The lease may have expired during an outage. The key then gets a new one.
         let answer = match put(self.lease.id()).await {
             Err(Error::LeaseNotFound(_)) => {
                 self.lease = OwnedLease::grant(&api, self.lease.ttl(), CallOptions::default()).await?;
@@ -121,11 +125,13 @@ impl RegisteredKey {
             }
             answer => answer?,
         };
+
         let found = match answer.result.results.last() {
             Some(OpResult::Range(found)) => found.kvs.first(),
             _ => None,
         };
         let kv = found.ok_or_else(|| Error::Protocol("the answer lacks the registered key".into()))?;
+
         *self.current.lock() = (kv.lease == self.lease.id()).then(|| self.lease.share());
         Ok(())
     }
@@ -134,13 +140,17 @@ impl RegisteredKey {
     /// left alone while it exists.
     async fn keep(&mut self) {
         loop {
-            let (is_own, lease) = (self.current.lock().is_some(), self.lease.id());
+            // Wait until the key is gone, or has changed hands.
+            let is_own = self.current.lock().is_some();
+            let lease = self.lease.id();
             let has_same_owner =
                 |found: Option<&KeyValue>| found.is_some_and(|kv| (kv.lease == lease) == is_own);
             tokio::select! {
                 () = self.lease.ended(), if is_own => {}
                 () = follow(self.lease.api(), &self.put.key, READ_INTERVAL, has_same_owner) => {}
             }
+
+            // Stop reporting the key as registered before the put, which may take long.
             if self.current.lock().take().is_some() {
                 tracing::warn!(key = ?self.put.key, "a registered key is gone or overwritten: putting it again once it is missing");
             }
@@ -151,10 +161,15 @@ impl RegisteredKey {
     /// Puts the key if it is missing. Retries after every error, because even a refusal can end, for example when an
     /// operator restores a permission.
     async fn put_again(&mut self) {
-        let (mut backoff, mut logged) = (Backoff::default(), None);
+        let mut backoff = Backoff::default();
+        let mut logged = None;
+
         loop {
             let Err(error) = self.put(&[Compare::missing(self.put.key.clone())]).await else { return };
-            if logged.replace(error.reason()) != Some(error.reason()) {
+
+            // Warn only when the reason changes.
+            let previous = logged.replace(error.reason());
+            if previous != Some(error.reason()) {
                 tracing::warn!(key = ?self.put.key, %error, "cannot register a key: trying again");
             }
             backoff.pause(self.lease.api(), &error).await;

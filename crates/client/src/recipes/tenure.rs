@@ -106,11 +106,15 @@ impl<A: Api> Tenure<A> {
     #[doc(hidden)]
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         self.lease.follow_now.notify_one();
+
         let mut work = pin!(work);
-        let checked = poll_fn(|cx| match self.is_held() {
-            true => work.as_mut().poll(cx).map(Some),
-            false => Poll::Ready(None),
+        let checked = poll_fn(|cx| {
+            if !self.is_held() {
+                return Poll::Ready(None);
+            }
+            work.as_mut().poll(cx).map(Some)
         });
+
         tokio::select! {
             biased;
             () = self.lease.lost.cancelled() => None,
