@@ -44,11 +44,18 @@ const KEY_SUFFIX: &[u8] = b".last-run";
 /// `Invalid` for an empty name, or if the key holds other data; any error from a linearizable read.
 pub async fn last_run<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Result<Option<LastRun>, Error> {
     check_name(name)?;
+
     let range = Range::new(KeyRange::key(key_of(name)));
-    let found = api.range_with(range, Level::Linearizable.into(), options).await?.result.kvs.pop();
-    let foreign =
-        |key| Error::Invalid(format!("{key} is not the record of a run: delete it, or rename the lock"));
-    found.map(|kv| LastRun::decode(&kv.value).ok_or_else(|| foreign(printable(&kv.key)))).transpose()
+    let mut answer = api.range_with(range, Level::Linearizable.into(), options).await?;
+    let Some(kv) = answer.result.kvs.pop() else { return Ok(None) };
+
+    let Some(run) = LastRun::decode(&kv.value) else {
+        let key = printable(&kv.key);
+        return Err(Error::Invalid(format!(
+            "{key} is not the record of a run: delete it, or rename the lock"
+        )));
+    };
+    Ok(Some(run))
 }
 
 /// Whether a pair is the record of a run, and not an application's data.
@@ -91,8 +98,14 @@ impl JobAttempt {
     /// # Errors
     /// `Invalid` unless the period is a whole number of seconds, and at least one.
     pub fn begin(options: &LockOptions, period: Duration) -> Result<JobAttempt, Error> {
-        let (name, value) = (options.name.clone(), options.value.clone());
-        Ok(JobAttempt { name, value, job: Job::unnamed(period)?, command: None, began: now() })
+        let job = Job::unnamed(period)?;
+        Ok(JobAttempt {
+            name: options.name.clone(),
+            value: options.value.clone(),
+            job,
+            command: None,
+            began: now(),
+        })
     }
 
     /// Returns a warning if a period of this length follows local time, and the host's time zone cannot be loaded.
@@ -139,10 +152,12 @@ impl JobAttempt {
 
     async fn is_due_within<A: Api>(&self, api: &A, timeout: Option<Duration>) -> Result<Due, Error> {
         let last = last_run(api, &self.name, CallOptions { timeout, ..CallOptions::default() }).await?;
-        let Some((success, run)) = last.as_ref().and_then(|run| Some((self.success_in(run)?.due, run)))
-        else {
+        let Some(run) = &last else { return Ok(Due::Yes(None)) };
+        let Some(success) = self.success_in(run).map(|success| success.due) else {
             return Ok(Due::Yes(last));
         };
+
+        // A success that lies far in the future would keep the job from running until then.
         if success - now() > self.job.period.length().max(SKEW_MAX) {
             return Err(Error::Invalid(format!(
                 "the job last succeeded at {success}, but this machine's clock shows {}: correct the clock that is \
@@ -151,6 +166,7 @@ impl JobAttempt {
                 printable(&key_of(&self.name))
             )));
         }
+
         let is_done = self.job.period.number_of(success) >= self.job.period.number_of(self.began);
         Ok(if is_done { Due::No(run.clone()) } else { Due::Yes(last) })
     }
@@ -169,17 +185,21 @@ impl JobAttempt {
         wait: &mut Option<Duration>,
     ) -> Result<Option<LastRun>, Error> {
         let began = api.env().now();
-        let due =
-            self.is_due_within(api, call_timeout(&erase(api), wait.filter(|wait| !wait.is_zero()))).await;
+        let timeout = call_timeout(&erase(api), wait.filter(|wait| !wait.is_zero()));
+        let due = self.is_due_within(api, timeout).await;
+
+        // Shorten the wait first, because an outage is an error only if no time remains.
         *wait = wait.map(|wait| wait.saturating_sub(api.env().now().since(began)));
+        let has_time_left = wait.is_some_and(|wait| !wait.is_zero());
         match due {
-            Ok(Due::No(run)) => Ok(Some(run)),
-            Err(error) if !error.is_outage(api.fails_over()) || *wait <= Some(Duration::ZERO) => Err(error),
-            Ok(Due::Yes(_)) | Err(_) => {
-                *wait = Some(self.time_left().min(wait.unwrap_or(Duration::MAX)));
-                Ok(None)
-            }
+            Ok(Due::No(run)) => return Ok(Some(run)),
+            Ok(Due::Yes(_)) => {}
+            Err(error) if error.is_outage(api.fails_over()) && has_time_left => {}
+            Err(error) => return Err(error),
         }
+
+        *wait = Some(self.time_left().min(wait.unwrap_or(Duration::MAX)));
+        Ok(None)
     }
 
     /// How much longer this attempt may start the job.
@@ -202,13 +222,16 @@ impl JobAttempt {
         if self.time_left().is_zero() {
             return Err(Error::deadline("the lock until the period was over"));
         }
+
         // Other machines derive the period of a run from its start time. Because of `WAIT_MIN`, the job can start just
         // after its period has ended. The record then shows when the attempt began, which lies in the right period.
-        let started = Some(now())
-            .filter(|now| self.job.period.number_of(*now) == self.job.period.number_of(self.began));
-        let started = started.unwrap_or(self.began);
+        let now = now();
+        let is_same_period = self.job.period.number_of(now) == self.job.period.number_of(self.began);
+        let started = if is_same_period { now } else { self.began };
+
         let run = LastRun::begin(self.job.clone(), tenure.token(), self.value.clone(), started, last)?;
-        self.record(tenure, &run).await.map(|()| run)
+        self.record(tenure, &run).await?;
+        Ok(run)
     }
 
     /// Records how the job has ended.
@@ -222,13 +245,16 @@ impl JobAttempt {
         succeeded: bool,
     ) -> Result<(), Error> {
         let success = Success { job: Some(self.job.clone()), due: self.began, command: self.command };
-        self.record(tenure, &run.end(now(), succeeded.then_some(success))).await
+        let run = run.end(now(), succeeded.then_some(success));
+        self.record(tenure, &run).await
     }
 
     /// Writes the record, and tries again for as long as the lock is held.
     async fn record<A: Api>(&self, tenure: &Tenure<A>, run: &LastRun) -> Result<(), Error> {
-        let (api, mut backoff) = (tenure.store(), Backoff::default());
+        let api = tenure.store();
         let put = Put { key: key_of(&self.name), value: run.encode(), ..Put::default() };
+
+        let mut backoff = Backoff::default();
         loop {
             let options = CallOptions { guards: vec![tenure.guard()], ..CallOptions::default() };
             match api.put_with(put.clone(), options).await {
@@ -253,6 +279,7 @@ pub(crate) async fn run<A: Api, T, E: From<Error>, W: Future<Output = Result<T, 
     if options.mode != LockMode::Exclusive {
         return Err(Error::Invalid(format!("once_per needs an exclusive lock, not {}", options.mode)).into());
     }
+
     let mut attempt = JobAttempt::begin(&options, period)?;
     if let Some(warning) = JobAttempt::zone_warning(period) {
         tracing::warn!("{warning}");
@@ -260,21 +287,37 @@ pub(crate) async fn run<A: Api, T, E: From<Error>, W: Future<Output = Result<T, 
     if let Some(name) = job {
         attempt = attempt.named(&name)?;
     }
+
+    // Check before taking the lock, so that a job that is done costs only a read.
     if attempt.done_already(api, &mut options.wait).await?.is_some() {
         return Ok(None);
     }
+
+    // The lock is released whatever the outcome, and only after the run is recorded.
     let guard = api.lock_with(options).await?;
     let tenure = guard.tenure();
-    let outcome = async {
-        let Due::Yes(last) = attempt.is_due(api).await? else { return Ok(None) };
-        let run = attempt.start(&tenure, last).await?;
-        let output =
-            tenure.run(async { work(tenure.clone()).await }).await.ok_or_else(|| tenure.lost_error())?;
-        let recorded = attempt.finish(&tenure, run, output.is_ok()).await;
-        let output = output?;
-        Ok(recorded.map(|()| Some(output))?)
-    };
-    let outcome = outcome.await;
+    let outcome = run_if_due(api, &attempt, &tenure, work).await;
     guard.end().await;
     outcome
+}
+
+/// Runs the job under its lock, and records the run. Returns `None` if the job has already succeeded in this period.
+async fn run_if_due<A: Api, T, E: From<Error>, W: Future<Output = Result<T, E>>>(
+    api: &A,
+    attempt: &JobAttempt,
+    tenure: &Tenure<A>,
+    work: impl FnOnce(Tenure<A>) -> W,
+) -> Result<Option<T>, E> {
+    // Check again, because the previous holder may have run the job meanwhile.
+    let Due::Yes(last) = attempt.is_due(api).await? else { return Ok(None) };
+
+    let run = attempt.start(tenure, last).await?;
+    let output = tenure.run(async { work(tenure.clone()).await }).await;
+    let output = output.ok_or_else(|| tenure.lost_error())?;
+
+    // A failure is recorded too. The job's own error takes precedence over a failure to record it.
+    let recorded = attempt.finish(tenure, run, output.is_ok()).await;
+    let output = output?;
+    recorded?;
+    Ok(Some(output))
 }

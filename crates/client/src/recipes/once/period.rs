@@ -54,10 +54,12 @@ impl Period {
 
     /// The number of the period that contains `time`.
     pub fn number_of(self, time: DateTime<FixedOffset>) -> i64 {
-        let length = i64::from(self.seconds);
         if let Some(months) = self.months() {
-            return (i64::from(time.year() - 1970) * 12 + i64::from(time.month0())).div_euclid(months);
+            let month = i64::from(time.year() - 1970) * 12 + i64::from(time.month0());
+            return month.div_euclid(months);
         }
+
+        let length = i64::from(self.seconds);
         let offset = if length > UTC_SECONDS_MAX { time.offset().local_minus_utc() } else { 0 };
         (time.timestamp() + i64::from(offset) - FIRST_MONDAY_SECONDS).div_euclid(length)
     }

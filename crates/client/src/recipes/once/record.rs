@@ -136,6 +136,8 @@ impl LastRun {
         let others = |successes: &[Success]| {
             successes.iter().filter_map(|success| success.job.as_ref()).filter(|other| **other != job).count()
         };
+
+        // If the record is full, forget the jobs whose period is over, and refuse this job only if that makes no room.
         if others(&successes) >= JOBS_MAX {
             // The extra period allows for hosts whose clocks are behind.
             successes.retain(|Success { job, due, .. }| {
@@ -145,6 +147,7 @@ impl LastRun {
         if others(&successes) >= JOBS_MAX {
             return Err(Error::Invalid(format!("{JOBS_MAX} jobs share this lock already: use another lock")));
         }
+
         Ok(LastRun {
             state: RunState::Started,
             token,
@@ -176,6 +179,7 @@ impl LastRun {
             ("job", self.job.as_ref().map(Job::encode)),
         ];
         let successes = self.successes.iter().map(|success| ("success", Some(success.encode())));
+
         let line = |(name, text): (&str, Option<String>)| Some(format!("{name}: {}\n", text?));
         let lines: String = fields.into_iter().chain(successes).filter_map(line).collect();
         [lines.as_bytes(), b"\n", &self.value].concat().into()
@@ -185,23 +189,31 @@ impl LastRun {
     pub(super) fn decode(stored: &Bytes) -> Option<LastRun> {
         let end = stored.windows(2).position(|pair| pair == b"\n\n")?;
         let lines = str::from_utf8(&stored[..end]).ok()?.lines();
+
         let fields = |name: &'static str| {
             lines.clone().filter_map(move |line| line.strip_prefix(name)?.strip_prefix(": "))
         };
         let field = |name| fields(name).next();
         let time = |name| field(name).map(DateTime::parse_from_rfc3339).transpose().ok();
-        let (states, state) = ([RunState::Started, RunState::Succeeded, RunState::Failed], field("state")?);
-        let (job, successes) = match field("job") {
-            Some(job) => {
-                (Some(Job::decode(job)?), fields("success").map(Success::decode).collect::<Option<_>>()?)
-            }
-            None => (
-                None,
-                Vec::from_iter(time("last-success")?.map(|due| Success { job: None, due, command: None })),
-            ),
+
+        let state = field("state")?;
+        let states = [RunState::Started, RunState::Succeeded, RunState::Failed];
+        let state = states.into_iter().find(|known| known.to_string() == state)?;
+
+        // A record without a job comes from an earlier release, which knows only `last-success`.
+        let job = match field("job") {
+            Some(job) => Some(Job::decode(job)?),
+            None => None,
         };
+        let successes = if job.is_some() {
+            fields("success").map(Success::decode).collect::<Option<_>>()?
+        } else {
+            let due = time("last-success")?;
+            Vec::from_iter(due.map(|due| Success { job: None, due, command: None }))
+        };
+
         Some(LastRun {
-            state: states.into_iter().find(|known| known.to_string() == state)?,
+            state,
             token: field("token")?.parse().ok()?,
             value: stored.slice(end + 2..),
             started: time("started")??,

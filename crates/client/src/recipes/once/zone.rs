@@ -14,23 +14,26 @@ const LOCAL_TIME: &str = "/etc/localtime";
 pub(super) fn warning() -> Option<String> {
     let (setting, zone) = match env::var("TZ") {
         Ok(zone) if zone != "localtime" => ("TZ", zone),
-        _ => (
-            LOCAL_TIME,
-            fs::canonicalize(LOCAL_TIME).or_else(|_| fs::read_link(LOCAL_TIME)).ok()?.display().to_string(),
-        ),
+        _ => {
+            let file = fs::canonicalize(LOCAL_TIME).or_else(|_| fs::read_link(LOCAL_TIME)).ok()?;
+            (LOCAL_TIME, file.display().to_string())
+        }
     };
-    (!is_known(&zone)).then(|| {
-        format!(
-            "cannot load the time zone {zone:?} that {setting} names, so the job's periods may begin at other times than \
-             on other hosts: correct the name, or install the package tzdata"
-        )
-    })
+    if is_known(&zone) {
+        return None;
+    }
+
+    Some(format!(
+        "cannot load the time zone {zone:?} that {setting} names, so the job's periods may begin at other times than \
+         on other hosts: correct the name, or install the package tzdata"
+    ))
 }
 
 fn is_known(zone: &str) -> bool {
     let name = zone.strip_prefix(':').unwrap_or(zone);
     let has_file =
         |folder: &&str| fs::read(Path::new(folder).join(name)).is_ok_and(|it| it.starts_with(b"TZif"));
+
     // A host without zone files uses UTC anyway.
     let is_utc = matches!(name.rsplit('/').next(), Some("UTC" | "GMT" | "Universal" | "Zulu"));
     zone.is_empty() || is_utc || FOLDERS.iter().any(has_file) || is_posix_rule(zone)
@@ -45,10 +48,11 @@ fn is_posix_rule(text: &str) -> bool {
     };
     let offset = after_name.trim_start_matches(['+', '-']);
     let summer_time = offset.trim_start_matches(|c: char| c.is_ascii_digit() || c == ':');
+
     let has_name = text.len() - after_name.len() >= 3;
-    has_name
-        && offset.starts_with(|c: char| c.is_ascii_digit())
-        && (summer_time.is_empty() || summer_time.contains(','))
+    let has_offset = offset.starts_with(|c: char| c.is_ascii_digit());
+    let is_complete = summer_time.is_empty() || summer_time.contains(',');
+    has_name && has_offset && is_complete
 }
 
 #[test]
