@@ -124,7 +124,8 @@ struct Inner {
     tokens: Tokens,
     sessions: Sessions,
     update_turns: Turns,
-    /// Locked while a stream is being opened, so that concurrent watches open only one.
+    /// The stream that all watches share. Locked while a stream is being opened, so that concurrent watches open only
+    /// one.
     watch_stream: AsyncMutex<SharedStream>,
     /// Counts the `KvApi` calls in flight: each holds a clone.
     kv_calls: Arc<()>,

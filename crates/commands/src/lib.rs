@@ -103,7 +103,7 @@ impl ClientCommand {
 }
 
 impl AccessCommand {
-    /// Like [`ClientCommand::run`].
+    /// Runs a command for users, roles or authentication, like [`ClientCommand::run`].
     ///
     /// # Errors
     /// Fails if a password cannot be read, a call fails, or the answer cannot be printed.

@@ -25,7 +25,8 @@ const SIGNAL_INTERVAL: Duration = Duration::from_millis(50);
 type Conversion = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
 type Pending = BoxFuture<'static, Result<Conversion, CallError>>;
 
-/// `None` while there is no answer. The tuple tells an answer of `None` from that.
+/// The result of a poll, or `None` while there is no answer. The tuple tells an answer of Python's `None` from no
+/// answer.
 type Polled = Option<(Py<PyAny>,)>;
 
 /// An answer that Python can wait for.

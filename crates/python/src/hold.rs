@@ -47,7 +47,7 @@ pub struct Hold(ProcessLocal<(Signals, watch::Receiver<State>)>);
 struct Signals {
     /// The grant is released, or its store is closed.
     stop: CancellationToken,
-    /// No code relies on the grant any more.
+    /// Cancelled once no code relies on the grant any more.
     released: CancellationToken,
     progress: Arc<Notify>,
 }

@@ -17,7 +17,7 @@ impl Latch {
         Latch(ProcessLocal::new(CancellationToken::new()))
     }
 
-    /// In a forked child, this does nothing.
+    /// Opens the latch. In a forked child, this does nothing.
     fn open(&self) {
         if let Ok(token) = self.0.get() {
             token.cancel();

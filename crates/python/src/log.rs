@@ -76,7 +76,8 @@ pub fn filter_log(filter: &str) -> PyResult<()> {
     Ok(())
 }
 
-/// Has the default filter. It ignores spans, so it needs no lock.
+/// The subscriber that forwards events to Python's `logging`, with its default filter. It ignores spans, so it needs no
+/// lock.
 struct Forward(Targets);
 
 impl Subscriber for Forward {

@@ -250,7 +250,7 @@ impl Store {
         Ok(Call::new(async move { Ok(leaving.await.map_err(unknown)??) }))
     }
 
-    /// In a forked child, this does nothing.
+    /// Closes the store. In a forked child, this does nothing.
     fn close(&self) -> Call {
         self.local.get().map_or_else(|_| Call::new(async { Ok(()) }), |(worker, _)| worker.close())
     }

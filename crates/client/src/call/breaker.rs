@@ -42,7 +42,7 @@ struct State {
     calls: usize,
     /// The number of responses so far.
     responses: u64,
-    /// `None` while there is no limit.
+    /// The limit on the calls in flight, or `None` while there is none.
     window: Option<Window>,
 }
 

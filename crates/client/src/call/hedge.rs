@@ -146,7 +146,8 @@ impl Client {
         }
     }
 
-    /// Runs beside the attempt `id`, and asks for a hedge once its member is silent. Only a slow attempt calls `pending_answer`.
+    /// Runs beside the attempt `id`, and asks for a hedge once its member is silent. Only a slow attempt calls
+    /// `pending_answer`.
     pub(super) async fn supervise(
         &self,
         plan: &Plan,

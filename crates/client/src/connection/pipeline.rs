@@ -163,9 +163,9 @@ impl Transport {
 /// The pipeline of one connection. It opens a stream when one is needed.
 pub(crate) struct Pipeline {
     address: String,
-    /// Locked while a stream is being opened, so that concurrent calls open only one.
+    /// The open stream. Locked while a stream is being opened, so that concurrent calls open only one.
     stream: AsyncMutex<Option<PipelineStream>>,
-    /// Set if the member does not implement `Kv.Pipeline`.
+    /// Whether the member has turned out not to implement `Kv.Pipeline`.
     is_unsupported: AtomicBool,
 }
 

@@ -58,7 +58,7 @@ impl Holding {
             let options = CallOptions { guards: vec![self.held.guard()], ..CallOptions::default() };
             let released = self.lease.api().revoke(self.lease.id(), options).await;
 
-            // After any other error, dropping the lease revokes it in the background.
+            // Unless the write has succeeded or the lock was lost, dropping the lease revokes it in the background.
             if let Ok(_) | Err(Error::LockLost { .. }) = &released {
                 self.lease.disarm();
             }

@@ -133,7 +133,7 @@ pub(crate) fn without_deadline<T>(mut request: Request<T>) -> Request<T> {
 
 /// A stream whose first message has been read.
 pub(crate) struct Opened<T> {
-    /// `None` if the stream was empty.
+    /// The first message, or `None` if the stream was empty.
     first: Option<T>,
     stream: Streaming<T>,
 }

@@ -23,7 +23,7 @@ use crate::{Context, Failure, GlobalArgs};
 const PROBES_VARIABLE: &str = "QUORATE_LISTEN_PROBES";
 const CLIENT_VARIABLE: &str = "QUORATE_LISTEN_CLIENT";
 
-/// No more of a page is read, because another program may have the port.
+/// The most bytes that are read of a page, because another program may have the port.
 const PAGE_BYTES_MAX: usize = 4096;
 
 pub async fn liveness(context: &mut Context<'_>) -> Result<ExitCode, Failure> {

@@ -36,7 +36,7 @@ pub struct Position {
     /// The etcd revision at which the import began.
     #[serde(default)]
     pub first: Revision,
-    /// No imported key has a higher mod revision.
+    /// An upper bound on the mod revisions of the imported keys.
     #[serde(default)]
     pub newest: Revision,
     /// The highest `copied_until` so far, which starting over does not reset.

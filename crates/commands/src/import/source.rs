@@ -57,6 +57,8 @@ pub struct SourceCluster {
 }
 
 impl SourceCluster {
+    /// Creates a client for the etcd cluster that `args` names.
+    ///
     /// # Errors
     /// `Invalid` if an endpoint is malformed, or a TLS file or the password cannot be used.
     pub fn connect(args: &ImportArgs) -> Result<SourceCluster, Error> {

@@ -73,7 +73,8 @@ pub struct TxnObject {
     results: Vec<OpResultObject>,
 }
 
-/// `{"put": …}`, `{"del": …}`, `{"get": …}` or `{"txn": …}`, as in the JSON form of a transaction.
+/// The result of one operation: `{"put": …}`, `{"del": …}`, `{"get": …}` or `{"txn": …}`, as in the JSON form of a
+/// transaction.
 #[derive(Serialize)]
 #[serde(rename_all = "lowercase")]
 enum OpResultObject {

@@ -7,7 +7,8 @@ use quorate_types::{KeyRange, terminal::is_control};
 
 use super::terminal;
 
-/// A longer cell is cut, because the time to wrap it grows with the square of its length.
+/// The most characters in a table's cell. A longer cell is cut, because the time to wrap it grows with the square of
+/// its length.
 const CELL_CHARS_MAX: usize = 1000;
 
 /// A table that is too wide wraps its cells if it has at most this many columns. Otherwise it is split.

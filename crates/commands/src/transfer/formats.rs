@@ -204,7 +204,7 @@ impl Contents {
     }
 }
 
-/// `found` describes a file that is valid JSON.
+/// Says why a file cannot be parsed. `found` describes the file, in case it is valid JSON of the wrong shape.
 fn malformed(found: &str, error: &serde_json::Error) -> String {
     match error.classify() {
         Category::Eof => format!("it is cut off: {error}"),

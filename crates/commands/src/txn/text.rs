@@ -43,7 +43,7 @@ pub fn parse(text: &str) -> Result<Txn, ParseError> {
 
 struct Parser<'a> {
     text: &'a str,
-    /// Never empty; the last token is an `End`.
+    /// The tokens of the text. The last one is always an `End`.
     tokens: Vec<Token>,
     at: usize,
 }

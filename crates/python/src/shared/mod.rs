@@ -50,7 +50,8 @@ pub struct SharedMember {
 }
 
 impl SharedMember {
-    /// Must be called inside a runtime. The member may not run yet.
+    /// Creates a client of the shared member, which may not run yet, and starts the standby. Must be called inside a
+    /// runtime.
     pub fn open(directory: Arc<Directory>) -> Result<SharedMember, CallError> {
         let net: Arc<dyn Net> = Arc::new(Socket::new(directory.clone()));
         let builder = ClientBuilder::new([ENDPOINT]).env(Env::real().with_net(net.clone())).confined();

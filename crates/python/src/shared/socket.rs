@@ -107,7 +107,8 @@ impl Socket {
     }
 }
 
-/// The file's mode is not enough, because the directory may be shared with a group, and the mode is set after the bind.
+/// Accepts the next connection from this user or from root. The socket file's mode is not enough, because the directory
+/// may be shared with a group, and the mode is set after the bind.
 async fn accept_own_user(listener: &UnixListener) -> io::Result<BoxIo> {
     loop {
         let (stream, _) = listener.accept().await?;

@@ -37,9 +37,9 @@ pub(crate) const WRITE_TIME_MIN: Duration = Duration::from_millis(100);
 pub(crate) enum Kind {
     /// Changes nothing, so it can be retried.
     Read,
-    /// Must not be retried unless it is known to have failed.
+    /// A write that must not be retried unless it is known to have failed.
     Write,
-    /// Has a sequence number in a session, or is harmless if applied twice, so it can be retried.
+    /// A write that can be retried, because it has a sequence number in a session, or is harmless if applied twice.
     IdempotentWrite,
 }
 

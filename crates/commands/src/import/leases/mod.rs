@@ -48,7 +48,8 @@ struct Renewal {
 }
 
 impl<'a> Leases<'a> {
-    /// With `adopts`, a lease that exists in both stores counts as imported even without a record.
+    /// Loads the records of the imported leases. With `adopts`, a lease that exists in both stores counts as imported
+    /// even without a record.
     pub async fn load(
         source: &'a SourceCluster,
         global: &GlobalArgs,
@@ -107,7 +108,7 @@ impl<'a> Leases<'a> {
         }
     }
 
-    /// The list of leases may be stale, so this asks etcd's leader.
+    /// Records that `lease` has ended, if etcd's leader confirms that. The list of leases may be stale.
     async fn confirm_end(&self, lease: LeaseId) -> Result<(), Stop> {
         if !self.ended.borrow().contains_key(&lease) && self.source.lease_ttl(lease).await?.is_none() {
             let revision = self.source.revision().await?;

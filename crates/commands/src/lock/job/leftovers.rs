@@ -20,7 +20,8 @@ pub(super) const KILL_AFTER: Duration = Duration::from_secs(3);
 /// forever.
 const WRITER_PERIODS_MAX: u32 = 30;
 
-/// A shorter wait is not reported, because cron mails whatever a job prints.
+/// The time after which a wait for leftover processes is reported. A shorter one is not, because cron mails whatever a
+/// job prints.
 const QUIET_WAIT: Duration = Duration::from_secs(1);
 
 /// The pause between two looks at the processes doubles from the first value to the second. Most writers exit
