@@ -43,6 +43,7 @@ impl Budget {
         if self.has_room(bytes) {
             return Buffered::Charged { events, _charge: self.charge(bytes) };
         }
+
         // Wrap the slice in a second `Arc`. A weak reference to the slice itself would keep its memory
         // allocated after the events are discarded.
         let events = Arc::new(events);

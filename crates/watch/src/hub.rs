@@ -102,7 +102,9 @@ impl Hub {
     /// apply path. Without `events`, they are read from the history.
     pub fn publish(&self, events: Option<Vec<Event>>, revision: Revision) {
         let Some(events) = events else { return self.reset(revision) };
-        if self.shared.ring.lock().push(events, revision) && !self.shared.skip_unwatched(revision) {
+
+        let has_new_revision = self.shared.ring.lock().push(events, revision);
+        if has_new_revision && !self.shared.skip_unwatched(revision) {
             self.shared.published.notify_one();
         }
     }
@@ -120,9 +122,11 @@ impl Hub {
     /// Fails if the state's history cannot be read. The member must then stop.
     pub async fn dispatch(&self) -> Result<(), Error> {
         while self.shared.closed.get().is_none() {
-            match self.shared.dispatch_some().await? {
-                true => yield_now().await,
-                false => self.shared.published.notified().await,
+            let has_dispatched = self.shared.dispatch_some().await?;
+            if has_dispatched {
+                yield_now().await;
+            } else {
+                self.shared.published.notified().await;
             }
         }
         Ok(())
@@ -141,23 +145,23 @@ impl Hub {
             )));
         }
         self.shared.check_open()?;
+
         let slot = self.shared.slots.acquire(connection)?;
         let key_permit = self.reserve_keys(&watch.keys)?;
+
         // Copy the keys. They are slices of the request's buffer, and would keep the whole buffer alive.
         let start = Bytes::copy_from_slice(&watch.keys.start);
         let end = watch.keys.end.as_deref().map(Bytes::copy_from_slice);
-        Ok(Watcher::new(
-            self.shared.clone(),
-            slot,
-            key_permit,
-            Watch { keys: KeyRange { start, end }, ..watch },
-        ))
+        let watch = Watch { keys: KeyRange { start, end }, ..watch };
+
+        Ok(Watcher::new(self.shared.clone(), slot, key_permit, watch))
     }
 
     /// Reserves memory for the keys of a watch. Always succeeds for short keys.
     fn reserve_keys(&self, keys: &KeyRange) -> Result<OwnedSemaphorePermit, Error> {
         let bytes = keys.start.len() + keys.end.as_ref().map_or(0, Bytes::len);
         let excess = u32::try_from(bytes.saturating_sub(SHORT_KEYS_BYTES)).unwrap_or(u32::MAX);
+
         self.shared.key_permits.clone().try_acquire_many_owned(excess).map_err(|_| Error::Overloaded {
             what: "the memory for long watch keys".to_owned(),
             limit: LONG_KEYS_BYTES_MAX as u64,
@@ -175,6 +179,8 @@ impl Hub {
         if self.shared.closed.set(reason).is_err() {
             return;
         }
+
+        // The reason is set first, so that each watch finds it when it wakes.
         self.shared.synced.lock().unsync_all();
         self.shared.published.notify_one();
     }
@@ -223,13 +229,16 @@ impl Shared {
     /// Marks a subscription as synced if its watch has received everything before `next` and the
     /// dispatcher has not passed `next`. Returns whether it did.
     pub fn sync(&self, subscription: &Arc<Subscription>, next: Revision) -> bool {
+        // The dispatcher cannot advance between the check and the insertion, because it needs this lock.
         let mut synced = self.synced.lock();
-        let caught_up = synced.next <= next && synced.sifted != Some(next);
-        if caught_up {
-            subscription.inbox.lock().sync = SyncState::Synced { from: next };
-            synced.index.insert(subscription.clone());
+        let is_caught_up = synced.next <= next && synced.sifted != Some(next);
+        if !is_caught_up {
+            return false;
         }
-        caught_up
+
+        subscription.inbox.lock().sync = SyncState::Synced { from: next };
+        synced.index.insert(subscription.clone());
+        true
     }
 
     /// Stops delivery to a subscription.
@@ -257,7 +266,8 @@ impl Shared {
         from_sub: u32,
         bytes_max: usize,
     ) -> Result<Found, ReadError> {
-        let (state, budget) = (self.state.clone(), self.budget.clone());
+        let state = self.state.clone();
+        let budget = self.budget.clone();
         let read = move || {
             let bounds =
                 HistoryBounds { scan_bytes_max: HISTORY_BYTES, event_bytes_max: budget.catch_up_bytes() };
@@ -267,6 +277,8 @@ impl Shared {
             let query = HistoryQuery { from, from_sub, bounds, revision_bytes_max: bytes_max, wants };
             let HistoryPart { page: HistoryPage { events, next, .. }, next_sub } =
                 state.history_part(&query)?;
+
+            // The first and the last group may hold only a part of their revision.
             let mut found = subscription.find([&Commit::new(next, events)], from);
             for group in &mut found.groups {
                 let from_sub = if group.revision == from { from_sub } else { 0 };
@@ -277,6 +289,7 @@ impl Shared {
             }
             Ok(found)
         };
+
         read_with_permit(self.history_permits.clone(), read).await
     }
 
@@ -284,17 +297,14 @@ impl Shared {
     /// later one. This read takes no permit, so the dispatcher never waits for a watch.
     async fn history_of_all_keys(&self, from: Revision, from_sub: u32) -> Result<HistoryPart, ReadError> {
         let state = self.state.clone();
-        let (bytes, revision_bytes_max) =
-            if from_sub == 0 { (HISTORY_BYTES, WHOLE_REVISION_BYTES_MAX) } else { (0, PART_BYTES) };
+        let is_within_revision = from_sub > 0;
+        let bytes = if is_within_revision { 0 } else { HISTORY_BYTES };
+        let revision_bytes_max = if is_within_revision { PART_BYTES } else { WHOLE_REVISION_BYTES_MAX };
         let bounds = HistoryBounds { scan_bytes_max: bytes, event_bytes_max: bytes };
+
         let reading = blocking(move || {
-            state.history_part(&HistoryQuery {
-                from,
-                from_sub,
-                bounds,
-                revision_bytes_max,
-                wants: &|_, _| true,
-            })
+            let query = HistoryQuery { from, from_sub, bounds, revision_bytes_max, wants: &|_, _| true };
+            state.history_part(&query)
         });
         reading.await.unwrap_or_else(read_failed)
     }
@@ -302,29 +312,44 @@ impl Shared {
     /// Reads the next revisions for the dispatcher, beginning with `from`.
     async fn missed_commit(&self, from: Revision) -> Result<Commit, ReadError> {
         let mut part = self.history_of_all_keys(from, 0).await?;
+
+        // The beginning of a large revision may follow the whole ones. The next read starts with it again.
         let next = part.page.next;
-        if next > from || part.next_sub == 0 {
+        let has_whole_revisions = next > from || part.next_sub == 0;
+        if has_whole_revisions {
             part.page.events.retain(|event| event.kv.mod_revision < next);
             return Ok(Commit::new(next, part.page.events));
         }
-        self.synced.lock().sifted = Some(from);
+
+        self.sift_revision(from, part).await
+    }
+
+    /// Passes a `revision` that is too large for memory through a [`Sieve`], beginning with its first `part`.
+    async fn sift_revision(&self, revision: Revision, mut part: HistoryPart) -> Result<Commit, ReadError> {
+        // Keep new subscriptions out first, because they would miss the parts that have already passed.
+        self.synced.lock().sifted = Some(revision);
+
         let mut sieve = Sieve::default();
         loop {
-            let at_once = (FAN_OUT_STEPS_MAX / (1 + self.synced.lock().index.lookup_steps())).max(1);
+            let steps_per_event = 1 + self.synced.lock().index.lookup_steps();
+            let at_once = (FAN_OUT_STEPS_MAX / steps_per_event).max(1);
             for events in part.page.events.chunks(at_once) {
                 self.sift(&mut sieve, events);
                 yield_now().await;
             }
+
             if part.next_sub == 0 || self.synced.lock().index.is_empty() {
-                return Ok(Commit::new(from + 1, sieve.kept));
+                return Ok(Commit::new(revision + 1, sieve.kept));
             }
-            part = self.history_of_all_keys(from, part.next_sub).await?;
+            part = self.history_of_all_keys(revision, part.next_sub).await?;
         }
     }
 
     fn sift(&self, sieve: &mut Sieve, events: &[Event]) {
         let mut synced = self.synced.lock();
-        events.iter().for_each(|event| sieve.sift(event, &mut synced.index));
+        for event in events {
+            sieve.sift(event, &mut synced.index);
+        }
     }
 
     /// Dispatches some of the published events. Returns false if there were none.
@@ -332,7 +357,11 @@ impl Shared {
         let next = self.synced.lock().next;
         match self.recent(next) {
             Recent::Nothing => return Ok(false),
-            Recent::Commits(commits) => commits.iter().for_each(|commit| self.deliver(commit)),
+            Recent::Commits(commits) => {
+                for commit in &commits {
+                    self.deliver(commit);
+                }
+            }
             Recent::Gone(_) if self.synced.lock().index.is_empty() => self.skip_to_ring(),
             Recent::Gone(_) => match self.missed_commit(next).await {
                 Ok(commit) => self.deliver(&commit),
@@ -349,6 +378,8 @@ impl Shared {
     fn skip_to_ring(&self) {
         let mut synced = self.synced.lock();
         let Recent::Gone(from) = self.recent(synced.next) else { return };
+
+        // The watches continue from the dispatcher's old position, so they are released before it moves.
         synced.unsync_all();
         synced.next = from;
         self.dispatched.store(from - 1, Ordering::Release);
@@ -356,9 +387,12 @@ impl Shared {
 
     /// Moves the dispatcher past `revision` without waking it, if there is no subscription to deliver to.
     fn skip_unwatched(&self, revision: Revision) -> bool {
-        let Some(mut synced) = self.synced.try_lock().filter(|synced| synced.index.is_empty()) else {
+        // The apply path calls this, and must not wait for the lock.
+        let Some(mut synced) = self.synced.try_lock() else { return false };
+        if !synced.index.is_empty() {
             return false;
-        };
+        }
+
         synced.next = synced.next.max(revision + 1);
         self.dispatched.store(synced.next - 1, Ordering::Release);
         true
@@ -369,8 +403,12 @@ impl Shared {
         let mut synced = self.synced.lock();
         let next = synced.next;
         if !synced.index.is_empty() {
-            commit.revisions(next).for_each(|events| synced.deliver(events, &self.budget));
+            for events in commit.revisions(next) {
+                synced.deliver(events, &self.budget);
+            }
         }
+
+        // Advance last, because a watch reports progress up to `dispatched` as soon as its inbox is empty.
         synced.next = next.max(commit.end);
         self.dispatched.store(synced.next - 1, Ordering::Release);
     }
@@ -404,13 +442,15 @@ fn read_failed<T>(reason: impl fmt::Display) -> Result<T, ReadError> {
 impl Synced {
     /// Delivers the events of one revision to the subscriptions that match them.
     fn deliver(&mut self, events: &[Event], budget: &Arc<Budget>) {
-        // Ordered by id, so that a simulation is deterministic.
+        // Find all matches before any delivery, so that an expensive revision can still change to the other method.
+        // They are ordered by id, so that a simulation is deterministic.
         let mut matches: BTreeMap<u64, (Arc<Subscription>, Vec<usize>)> = BTreeMap::new();
         let mut steps = 0;
         for (at, event) in events.iter().enumerate() {
             if steps > FAN_OUT_STEPS_MAX {
                 return self.deliver_by_range(event.kv.mod_revision, events, budget);
             }
+
             steps += self.index.lookup_steps();
             for subscription in self.index.matching(&event.kv.key) {
                 steps += 1;
@@ -425,17 +465,20 @@ impl Synced {
         if matches.is_empty() {
             return;
         }
-        let all: Arc<[Event]> = events.iter().map(copy_event).collect();
+
         // Subscriptions that select the same events share them, so that the budget counts them once.
+        let all: Arc<[Event]> = events.iter().map(copy_event).collect();
+        let select = |indexes: &Vec<usize>| {
+            if indexes.len() == all.len() {
+                Group::new(all.clone(), budget)
+            } else {
+                Group::new(indexes.iter().map(|at| all[*at].clone()).collect(), budget)
+            }
+        };
         let mut groups: BTreeMap<Vec<usize>, Option<Group>> = BTreeMap::new();
         for (subscription, indexes) in matches.into_values() {
-            let group =
-                groups.entry(indexes).or_insert_with_key(|indexes| match indexes.len() == all.len() {
-                    true => Group::new(all.clone(), budget),
-                    false => Group::new(indexes.iter().map(|at| all[*at].clone()).collect(), budget),
-                });
-            if group.as_ref().is_some_and(|group| !subscription.offer(group.share())) {
-                self.index.remove(&subscription);
+            if let Some(group) = groups.entry(indexes).or_insert_with_key(select) {
+                self.offer(&subscription, group);
             }
         }
     }
@@ -446,20 +489,25 @@ impl Synced {
         let mut by_key: Vec<(usize, Event)> = events.iter().map(copy_event).enumerate().collect();
         by_key.sort_by(|(_, one), (_, other)| one.kv.key.cmp(&other.kv.key));
         let position = |key: &Bytes| by_key.partition_point(|(_, event)| event.kv.key < *key);
+
         let mut groups: BTreeMap<_, Option<Group>> = BTreeMap::new();
         let mut steps = 0;
         for subscription in self.index.all() {
             let Watch { keys, no_put, no_delete, .. } = &subscription.watch;
-            let (start, end) = (position(&keys.start), keys.end.as_ref().map_or(events.len(), position));
+            let start = position(&keys.start);
+            let end = keys.end.as_ref().map_or(events.len(), position);
             if start >= end {
                 continue;
             }
+
+            // Once the steps are used up, a watch that needs a new selection must make it itself.
             let selection = (start, end, *no_put, *no_delete);
             if steps > events.len() + FAN_OUT_STEPS_MAX && !groups.contains_key(&selection) {
                 subscription.unsync(revision);
                 self.index.remove(&subscription);
                 continue;
             }
+
             let group = groups.entry(selection).or_insert_with(|| {
                 steps += end - start;
                 let mut wanted: Vec<_> =
@@ -467,16 +515,25 @@ impl Synced {
                 wanted.sort_unstable_by_key(|(at, _)| *at);
                 Group::new(wanted.into_iter().map(|(_, event)| event.clone()).collect(), budget)
             });
-            if group.as_ref().is_some_and(|group| !subscription.offer(group.share())) {
-                self.index.remove(&subscription);
+            if let Some(group) = group {
+                self.offer(&subscription, group);
             }
+        }
+    }
+
+    /// Offers a group to a subscription, and removes the subscription if its inbox is full.
+    fn offer(&mut self, subscription: &Subscription, group: &Group) {
+        let is_still_synced = subscription.offer(group.share());
+        if !is_still_synced {
+            self.index.remove(subscription);
         }
     }
 
     /// Empties the index. The watches continue on their own from the first revision that was not
     /// dispatched.
     fn unsync_all(&mut self) {
-        let next = self.next;
-        self.index.drain().iter().for_each(|subscription| subscription.unsync(next));
+        for subscription in self.index.drain() {
+            subscription.unsync(self.next);
+        }
     }
 }

@@ -35,10 +35,9 @@ impl Kind {
         if let Some(key) = keys.single() {
             return Kind::Key(key.clone());
         }
-        match KeyRange::prefix(keys.start.clone()) == *keys {
-            true => Kind::Prefix(keys.start.clone()),
-            false => Kind::Range,
-        }
+
+        let is_prefix = KeyRange::prefix(keys.start.clone()) == *keys;
+        if is_prefix { Kind::Prefix(keys.start.clone()) } else { Kind::Range }
     }
 }
 
@@ -77,6 +76,7 @@ impl Index {
         let prefixes = self.prefixes.range(..=key.len());
         let prefixes = prefixes.filter_map(|(length, of_length)| of_length.get(&key[..*length]));
         let ranges = self.ranges.values().filter(|subscription| subscription.watch.keys.contains(key));
+
         exact.chain(prefixes).flat_map(Subscriptions::values).chain(ranges)
     }
 

@@ -21,11 +21,13 @@ pub struct Overdraft {
 impl Overdraft {
     /// Adds an entry of any size and returns its id. Discards the oldest entries to make room.
     pub fn push(&mut self, events: Box<dyn Send>, bytes: usize) -> u64 {
+        // Make room first, so that the new entry is never the one that is discarded.
         self.bytes += bytes;
         while self.bytes > OVERDRAFT_BYTES_MAX {
             let Some((_, (_, freed))) = self.entries.pop_first() else { break };
             self.bytes -= freed;
         }
+
         self.last_id += 1;
         self.entries.insert(self.last_id, (events, bytes));
         self.last_id

@@ -65,10 +65,12 @@ impl Ring {
         if revision < self.next {
             return false;
         }
+
         let commit = Commit::new(revision + 1, events);
         self.next = commit.end;
         self.bytes += commit.bytes;
         self.commits.push_back(Arc::new(commit));
+
         while self.bytes > RING_BYTES_MAX || self.next - self.from > RING_REVISIONS_MAX {
             let Some(oldest) = self.commits.pop_front() else { break };
             self.bytes -= oldest.bytes;
@@ -85,6 +87,7 @@ impl Ring {
         if from < self.from {
             return Recent::Gone(self.from);
         }
+
         let skipped = self.commits.partition_point(|commit| commit.end <= from);
         Recent::Commits(self.commits.range(skipped..).take(commits_max).cloned().collect())
     }

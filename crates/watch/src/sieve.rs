@@ -26,7 +26,10 @@ impl Sieve {
     /// Looks at the next event of the revision.
     pub fn sift(&mut self, event: &Event, index: &mut Index) {
         let is_full = self.kept_bytes + size(event) > WHOLE_REVISION_BYTES_MAX;
-        let (mut is_wanted, mut on_their_own) = (false, Vec::new());
+
+        // Decide first, because the index cannot change while it is searched.
+        let mut is_wanted = false;
+        let mut on_their_own = Vec::new();
         for subscription in index.matching(&event.kv.key).filter(|subscription| subscription.wants(event)) {
             let matches = self.matches.entry(subscription.id).or_default();
             *matches += 1;
@@ -36,10 +39,12 @@ impl Sieve {
                 is_wanted = true;
             }
         }
+
         for subscription in on_their_own {
             subscription.unsync(event.kv.mod_revision);
             index.remove(&subscription);
         }
+
         if is_wanted {
             self.kept_bytes += size(event);
             self.kept.push(copy_event(event));

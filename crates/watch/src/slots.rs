@@ -45,12 +45,14 @@ impl Slots {
     pub fn acquire(self: &Arc<Self>, connection: Option<u64>) -> Result<Slot, Error> {
         let mut taken = self.taken.lock();
         let own = taken.by_connection.get(&connection).copied().unwrap_or(0);
+
         let uses_reserve = connection.is_none() || own < RESERVE_WATCHES;
         let limit = if uses_reserve { self.max } else { self.max - self.max / 4 };
         if taken.total >= limit {
             let what = "limits.watches_max".to_owned();
             return Err(Error::Overloaded { what, limit: limit as u64, retry_after: RETRY_AFTER });
         }
+
         taken.total += 1;
         taken.by_connection.insert(connection, own + 1);
         Ok(Slot { slots: self.clone(), connection })
@@ -61,7 +63,9 @@ impl Drop for Slot {
     fn drop(&mut self) {
         let mut taken = self.slots.taken.lock();
         taken.total -= 1;
-        if let Some(own) = taken.by_connection.remove(&self.connection).filter(|own| *own > 1) {
+
+        let own = taken.by_connection.remove(&self.connection).unwrap_or(0);
+        if own > 1 {
             taken.by_connection.insert(self.connection, own - 1);
         }
     }

@@ -48,6 +48,7 @@ impl Group {
         let revision = events.first()?.kv.mod_revision;
         let bytes = events.iter().map(size).sum();
         let count = events.len();
+
         let events = Arc::new(budget.hold(events, bytes));
         Some(Group { revision, events, count, bytes, span: Span::WHOLE, _charge: None })
     }
@@ -86,9 +87,11 @@ pub fn copy_event(event: &Event) -> Event {
 /// Copies a pair, so that it does not keep a whole message or storage block in memory.
 pub fn copy_pair(kv: &KeyValue) -> KeyValue {
     let KeyValue { key, value, .. } = kv;
+
     let mut both = BytesMut::with_capacity(key.len() + value.len());
     both.extend_from_slice(key);
     both.extend_from_slice(value);
+
     let mut value = both.freeze();
     let key: Bytes = value.split_to(key.len());
     KeyValue { key, value, ..*kv }
@@ -158,13 +161,15 @@ impl Subscription {
     /// limit for one catch-up step is reached.
     pub fn find<'a>(&self, commits: impl IntoIterator<Item = &'a Commit>, next: Revision) -> Found {
         let mut found = Found { groups: VecDeque::new(), next };
-        let (bytes_max, mut bytes) = (self.budget.catch_up_bytes(), 0);
+        let bytes_max = self.budget.catch_up_bytes();
+        let mut bytes = 0;
         for commit in commits {
             for events in commit.revisions(next) {
                 if bytes >= bytes_max {
                     found.next = events.first().map_or(found.next, |event| event.kv.mod_revision);
                     return found;
                 }
+
                 if let Some(group) = self.select(events) {
                     bytes += group.bytes;
                     found.groups.push_back(group);
@@ -191,18 +196,21 @@ impl Subscription {
             SyncState::Synced { .. } => return true,
             SyncState::Unsynced { .. } => return false,
         }
-        let full = inbox.groups.len() >= INBOX_REVISIONS_MAX
+
+        // An empty inbox accepts any revision, so that a watch whose reader keeps up never falls behind.
+        let is_full = inbox.groups.len() >= INBOX_REVISIONS_MAX
             || inbox.bytes + group.bytes > INBOX_BYTES_MAX
             || !self.budget.has_room(group.bytes);
-        let accepted = inbox.groups.is_empty() || !full;
-        if accepted {
+        let is_accepted = inbox.groups.is_empty() || !is_full;
+        if is_accepted {
             inbox.bytes += group.bytes;
             inbox.groups.push_back(group.charged(&self.budget));
         } else {
             inbox.sync = SyncState::Unsynced { next: group.revision };
         }
+
         self.changed.notify_one();
-        accepted
+        is_accepted
     }
 
     /// Marks the subscription as unsynced: the dispatcher delivers no event of revision `next` or later.

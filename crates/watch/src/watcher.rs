@@ -84,6 +84,7 @@ impl Watcher {
         let present = hub.state.view().revision;
         let next = if watch.start_revision == 0 { present + 1 } else { watch.start_revision };
         let subscription = hub.subscription(watch, next);
+
         Watcher {
             hub,
             subscription,
@@ -139,8 +140,11 @@ impl Watcher {
         if !self.created {
             return self.create();
         }
+
         loop {
             self.hub.check_open()?;
+
+            // Finish the revision that has begun, because nothing may come between its parts.
             if let Some(sending) = &mut self.sending {
                 let prev_kv = self.subscription.watch.prev_kv;
                 let is_split = sending.sent > 0 || sending.group.span != Span::WHOLE;
@@ -149,18 +153,23 @@ impl Watcher {
                     sending.restore(&self.hub, &self.subscription).await?;
                     continue;
                 };
+
                 if sending.sent + events.len() < sending.group.count {
                     shorten(&mut events);
                 }
                 sending.sent += events.len();
+
                 let Group { revision, count, span, .. } = sending.group;
                 let more = sending.sent < count || span.next_sub > 0;
-                self.sending.take_if(|sending| sending.sent == count);
+                if sending.sent == count {
+                    self.sending = None;
+                }
                 if !more {
                     self.sent_revision = revision;
                 }
                 return Ok(self.output(Output::Events { revision, events, more }));
             }
+
             match self.next_step() {
                 Step::Send(group) => self.sending = Some(Sending { group, sent: 0 }),
                 Step::Progress => return Ok(self.output(Output::Progress(self.sent_revision))),
@@ -177,11 +186,13 @@ impl Watcher {
     /// holds it, so that the outcome does not depend on what happens to be cached.
     fn create(&mut self) -> Result<Output, Error> {
         self.hub.check_open()?;
-        let (requested, compacted) =
-            (self.subscription.watch.start_revision, self.hub.state.view().compact_revision);
+
+        let requested = self.subscription.watch.start_revision;
+        let compacted = self.hub.state.view().compact_revision;
         if requested != 0 && requested < compacted {
             return Err(Error::Compacted { requested, compacted });
         }
+
         self.created = true;
         Ok(self.output(Output::Created(self.sent_revision)))
     }
@@ -194,9 +205,11 @@ impl Watcher {
     }
 
     fn next_step(&mut self) -> Step {
+        // What the watch has found by itself is older than anything in its inbox.
         if let Some(group) = pop_and_shrink(&mut self.found) {
             return Step::Send(group);
         }
+
         // Read `dispatched` first. If the inbox of a synced subscription is empty afterwards, every event up
         // to that revision has been sent.
         let dispatched = self.hub.dispatched();
@@ -204,11 +217,13 @@ impl Watcher {
         if let Some(group) = inbox.pop() {
             return Step::Send(group);
         }
+
         let reached = match inbox.sync {
             SyncState::Synced { .. } => dispatched,
             SyncState::Unsynced { next } => next.saturating_sub(1).min(self.hub.state.view().revision),
         };
         self.sent_revision = self.sent_revision.max(reached);
+
         let interval = self.subscription.watch.progress_interval;
         let progress_due =
             inbox.progress_requested || interval.is_some_and(|interval| self.last_sent.elapsed() >= interval);
@@ -244,14 +259,18 @@ impl Watcher {
     /// revision `next`.
     async fn catch_up(&mut self, next: Revision) -> Result<(), Error> {
         self.tried_to_catch_up = true;
+
+        // The rest of a large revision is only in the history.
         if self.next_sub > 0 {
             let found = self.hub.history(self.subscription.clone(), next, self.next_sub, PART_BYTES).await?;
             self.continue_with(found);
             return Ok(());
         }
+
         if self.hub.sync(&self.subscription, next) {
             return Ok(());
         }
+
         let found = match self.hub.recent(next) {
             Recent::Nothing => return Ok(()),
             Recent::Commits(commits) => {
@@ -295,19 +314,26 @@ impl Sending {
         part_bytes: usize,
     ) -> Result<Option<Vec<WatchEvent>>, ReadError> {
         let from = self.sent;
-        let quick = !prev_kv || (self.group.count - from <= INLINE_READS_MAX && !hub.state.has_slow_reads());
-        if quick {
+        let is_quick =
+            !prev_kv || (self.group.count - from <= INLINE_READS_MAX && !hub.state.has_slow_reads());
+        if is_quick {
             let Some(events) = self.group.events.get() else { return Ok(None) };
             return part(&events[from..], prev_kv.then_some(&hub.state), part_bytes).map(Some);
         }
-        let (events, state, budget) = (self.group.events.clone(), hub.state.clone(), hub.budget.clone());
+
+        // The part waits for the watch to be polled again, so it counts against the budget.
+        let events = self.group.events.clone();
+        let state = hub.state.clone();
+        let budget = hub.budget.clone();
         let reading = read_with_permit(hub.prev_kv_permits.clone(), move || {
             let Some(events) = events.get() else { return Ok(None) };
             let part = part(&events[from..], Some(&state), part_bytes)?;
             let bytes: usize = part.iter().map(|event| size_of::<WatchEvent>() + wire_bytes(event)).sum();
             Ok(Some(budget.hold::<WatchEvent>(part.into(), bytes)))
         });
-        Ok(reading.await?.and_then(|held| held.get()).map(|part| part.to_vec()))
+
+        let Some(held) = reading.await? else { return Ok(None) };
+        Ok(held.get().map(|part| part.to_vec()))
     }
 
     /// Reads the events again if they were discarded. The ring and the history hold them in the same
@@ -316,6 +342,7 @@ impl Sending {
         if self.group.events.get().is_some() {
             return Ok(());
         }
+
         let Group { revision: requested, span, .. } = self.group;
         let found = match hub.recent(requested) {
             Recent::Commits(commits) if span == Span::WHOLE => {
@@ -323,6 +350,7 @@ impl Sending {
             }
             _ => hub.history(subscription.clone(), requested, span.from_sub, span.bytes_max).await?,
         };
+
         let Some(group) = found.groups.into_iter().find(|group| group.revision == requested) else {
             return Err(Error::Compacted { requested, compacted: hub.state.view().compact_revision });
         };
@@ -341,12 +369,14 @@ fn part(
     state: Option<&StateReader>,
     part_bytes: usize,
 ) -> Result<Vec<WatchEvent>, ReadError> {
-    let (mut part, mut bytes) = (Vec::new(), 0);
+    let mut part = Vec::new();
+    let mut bytes = 0;
     for event in events {
         let prev_kv = state.map_or(Ok(None), |state| previous_pair(state, event))?;
         let event = WatchEvent { deleted: event.deleted, kv: event.kv.clone(), prev_kv };
         bytes += wire_bytes(&event);
         part.push(event);
+
         if bytes >= part_bytes {
             break;
         }
@@ -380,6 +410,7 @@ fn previous_pair(state: &StateReader, event: &Event) -> Result<Option<KeyValue>,
         bytes_max: 1,
         keys_only: false,
     };
+
     match state.scan_page(&query) {
         Ok(page) => Ok(page.kvs.first().map(copy_pair)),
         Err(ReadError::Compacted { .. }) => Ok(None),
