@@ -25,43 +25,56 @@ impl Node {
     /// Hands leadership over, completes running requests, syncs the disk, and stops.
     pub fn shutdown(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            let (node, timeout) = (&self.inner, self.inner.base.config.shutdown_timeout);
+            let node = &self.inner;
+            let timeout = node.base.config.shutdown_timeout;
             let deadline = Instant::now() + timeout;
             let drained_by = deadline - timeout / RESERVED_FRACTION;
             let stopped_by = deadline - timeout / RESERVED_FRACTION / 2;
+
+            // Report not ready first, so that new clients go elsewhere during the other steps. A running snapshot can
+            // use that time to finish.
             node.base.lifecycle.set_unready();
             node.snapshots.pacing().speed_up();
+
+            // End the program's locks while the member still writes, because releasing them takes writes. So does
+            // recording the leases of a lone store for its next run.
             node.dismiss_holders().await;
             if node.leases.is_lone_store() && node.state.lease_count() > 0 {
                 node.leases.settle(deadline - timeout / 2).await;
             }
+
+            // Close the watches only now, because the holders of locks watch their keys.
             node.watches.close(Error::ShuttingDown);
+
+            // Transfer leadership while requests are still admitted, because the other members forward theirs to a leader.
             if let Err(error) = node.leadership.hand_over(None, drained_by).await {
                 info!(%error, "leadership was not handed over");
             }
+
+            // Refuse new requests, or the running ones would never drain.
             node.admission.close();
-            while !node.admission.is_idle() && Instant::now() < drained_by {
-                sleep(POLL_INTERVAL).await;
-            }
-            if !node.admission.is_idle() {
-                warn!("some requests are still running: their callers will not learn the outcome");
-            }
-            node.lock_calls.withdraw_all_calls(drained_by).await;
-            node.flush_audit_log(drained_by).await;
-            node.reads.outlast_grant(drained_by).await;
+
+            // Drain while Raft still runs, so that the callers learn their outcomes.
+            node.drain(drained_by).await;
+
+            // Stop the tasks before Raft, which they call. A snapshot is cancelled even if Raft fails to stop.
             node.base.lifecycle.stop();
             let stopped = node.stop_raft(stopped_by).await;
             node.snapshots.pacing().cancel();
             stopped?;
             let _ = timeout_at(stopped_by, node.base.lifecycle.stopped()).await;
-            let synced = timeout_at(deadline, node.sync()).await;
-            synced.map_err(|_| {
-                Error::Stopped("the disk was not synced within shutdown_timeout".to_owned())
-            })??;
+
+            // Sync last, when nothing writes any more.
+            let Ok(synced) = timeout_at(deadline, node.sync()).await else {
+                return Err(Error::Stopped("the disk was not synced within shutdown_timeout".to_owned()));
+            };
+            synced?;
+
             // A cancelled snapshot keeps the state's files open until its next write fails.
             while node.snapshots.is_writing() && Instant::now() < deadline {
                 sleep(POLL_INTERVAL).await;
             }
+
             info!("member has stopped");
             Ok(())
         })
@@ -86,10 +99,11 @@ impl Inner {
     /// Ends the work under the program's locks and elections, and waits for the holders to release them.
     async fn dismiss_holders(&self) {
         // A member that has failed can revoke nothing.
-        let patience =
+        let timeout =
             if self.admission.is_closed() { Duration::ZERO } else { self.base.config.shutdown_timeout };
-        let leases = self.holders.dismiss(Instant::now() + patience / HOLDERS_FRACTION).await;
-        if leases > 0 && !patience.is_zero() {
+
+        let leases = self.holders.dismiss(Instant::now() + timeout / HOLDERS_FRACTION).await;
+        if leases > 0 && !timeout.is_zero() {
             warn!(
                 leases,
                 "the program still has locks or leases, which are left to expire: drop them when they are lost"
@@ -97,10 +111,29 @@ impl Inner {
         }
     }
 
+    /// Waits for the running requests, and then settles what they leave behind. Gives up at `deadline`.
+    async fn drain(&self, deadline: Instant) {
+        while !self.admission.is_idle() && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+        }
+        if !self.admission.is_idle() {
+            warn!("some requests are still running: their callers will not learn the outcome");
+        }
+
+        // These come after the requests, which add claims on locks and lines to the audit log.
+        self.lock_calls.withdraw_all_calls(deadline).await;
+        self.flush_audit_log(deadline).await;
+
+        // The leader's writes wait for this member until its read lease has ended.
+        self.reads.outlast_grant(deadline).await;
+    }
+
     async fn flush_audit_log(&self, deadline: Instant) {
         let Some(log) = self.audit_log.clone() else { return };
         let limit = deadline.saturating_duration_since(Instant::now()).min(AUDIT_FLUSH_TIME_MAX);
-        if !blocking(move || log.flush_within(limit)).await.unwrap_or(false) {
+
+        let is_flushed = blocking(move || log.flush_within(limit)).await.unwrap_or(false);
+        if !is_flushed {
             warn!("the audit log may lack its last lines");
         }
     }
@@ -110,6 +143,7 @@ impl Inner {
     async fn stop_raft(&self, deadline: Instant) -> Result<(), Error> {
         let raft = self.raft.clone();
         let stopping = tokio::spawn(async move { raft.shutdown().await.map_err(|error| error.to_string()) });
+
         match timeout_at(deadline, stopping).await {
             Ok(stopped) => stopped.map_err(|panic| panic.to_string()).flatten().map_err(Error::Stopped),
             Err(_) => {
@@ -122,13 +156,15 @@ impl Inner {
     /// Flushes the state, and syncs and closes the log. A failed flush is harmless, because the
     /// state can be rebuilt from the log.
     async fn sync(&self) -> Result<(), Error> {
-        let (log, state) = (self.log.clone(), self.state.clone());
+        let log = self.log.clone();
+        let state = self.state.clone();
         let synced = blocking(move || {
             if let Err(error) = state.flush() {
                 warn!(%error, "cannot flush the state");
             }
             log.close()
         });
+
         let synced = synced.await.map_err(|panic| Error::Stopped(panic.to_string()))?;
         synced.map_err(|error| Error::Stopped(format!("cannot close the log: {error}")))
     }
