@@ -95,6 +95,7 @@ impl Divergence {
         let asked = request.fingerprint.unwrap_or_default();
         let differs =
             FIELDS.iter().any(|field| field(&asked).zip(field(answer)).is_some_and(|(a, b)| a != b));
+
         if differs && self.differing.lock().insert(member) {
             let CompareRequest { index, revision, .. } = *request;
             error!(
@@ -109,55 +110,99 @@ impl Divergence {
     }
 }
 
+/// One pass over all slices of the state, in the order of their keys.
+#[derive(Default)]
+struct Pass {
+    /// The key after which the next slice begins, or `None` at the start of a pass.
+    after: Option<Bytes>,
+    /// The state's last key when the pass began. The pass ends there.
+    last_key: Option<Bytes>,
+    /// The log index at which the pass began, as long as all voters have confirmed each of its slices.
+    unanimous_since: Option<u64>,
+}
+
+impl Pass {
+    /// Moves past a slice that was confirmed at the log position `index`. If that completes a pass which all voters have
+    /// confirmed, returns the index at which the pass began.
+    fn advance(&mut self, slice: SliceHash, index: u64, is_unanimous: bool) -> Option<u64> {
+        if self.after.is_none() {
+            self.unanimous_since = Some(index);
+        }
+        if !is_unanimous {
+            self.unanimous_since = None;
+        }
+
+        self.after = continue_pass(slice.next, self.last_key.as_ref());
+        let is_complete = self.after.is_none();
+        if is_complete { self.unanimous_since } else { None }
+    }
+}
+
 /// Compares this member's state with that of the voters. Returns only if the member must stop.
 async fn compare_states(comparison: Arc<Comparison>) -> &'static str {
-    let (mut after, mut pause, mut turn) = (None, PAUSE_MIN, 0);
-    // The log index at which this pass over the slices began, as long as all voters have confirmed each of them.
-    let mut unanimous_since = None;
-    let mut last_key = None;
+    let mut pass = Pass::default();
+    let mut pause = PAUSE_MIN;
+    let mut first_asked = 0;
+
     loop {
         sleep(pause).await;
-        let (view, mut others) = (comparison.state.view(), comparison.other_voters());
-        let Some(applied) = view.applied.filter(|_| !others.is_empty()) else { continue };
-        if let Some(disputed) = comparison.divergence.disputed.lock().take() {
-            (after, unanimous_since) = (disputed.after, None);
+
+        let view = comparison.state.view();
+        let mut others = comparison.other_voters();
+        let Some(applied) = view.applied else { continue };
+        if others.is_empty() {
+            continue;
         }
-        if after.is_none() {
-            last_key = comparison.state.last_key();
+
+        // Choose the slice. A disputed one comes first, because one of the two members must be wrong about it.
+        if let Some(disputed) = comparison.divergence.disputed.lock().take() {
+            pass.after = disputed.after;
+            pass.unanimous_since = None;
+        }
+        if pass.after.is_none() {
+            pass.last_key = comparison.state.last_key();
         }
         let mut request = CompareRequest {
             index: applied.index,
             revision: view.revision,
-            after: after.clone(),
+            after: pass.after.clone(),
             fingerprint: None,
         };
+
+        // Take this member's fingerprint. It goes with the request, so that the other member notices a difference too.
         let began = Instant::now();
         let slice = comparison.hash_slice(&request).await;
         pause = (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
         let own = fingerprint(Some(view), slice.as_ref());
         request.fingerprint = Some(own);
-        turn = (turn + 1) % others.len();
-        others.rotate_left(turn);
+
+        // Usually only the first voter is asked, so each round begins with another one.
+        first_asked = (first_asked + 1) % others.len();
+        others.rotate_left(first_asked);
         let answers = comparison.collect_fingerprints(&others, &request).await;
+
+        // Record the verdict before the member stops, so that a restart cannot undo it.
         if is_outvoted(&own, &answers, &comparison.leadership.voters()) {
             if let Err(error) = comparison.identity.record_diverged() {
                 warn!(%error, "cannot record that this member must not start again");
             }
             return DIVERGED;
         }
+
         // A slice is repeated until a voter has confirmed it.
+        let Some(slice) = slice else { continue };
         let confirmations = answers.values().filter(|answer| answer.slice_hash == own.slice_hash).count();
-        let Some(slice) = slice.filter(|_| confirmations > 0) else { continue };
-        let pass_began = if after.is_none() { Some(applied.index) } else { unanimous_since };
-        after = continue_pass(slice.next, last_key.as_ref());
-        unanimous_since = pass_began.filter(|_| confirmations == others.len());
-        if let Some(since) = unanimous_since.filter(|_| after.is_none() && comparison.has_copied_state())
-            && let Err(error) = comparison
-                .identity
-                .record(&comparison.base.lifecycle, move |identity| identity.record_confirmed(since))
-                .await
+        if confirmations == 0 {
+            continue;
+        }
+
+        // A copied state may testify once all voters have confirmed a whole pass.
+        let is_unanimous = confirmations == others.len();
+        let confirmed_since = pass.advance(slice, applied.index, is_unanimous);
+        if let Some(since) = confirmed_since
+            && comparison.has_copied_state()
         {
-            warn!(%error, "cannot record that the other members have confirmed this member's data");
+            comparison.record_confirmed(since).await;
         }
     }
 }
@@ -179,11 +224,23 @@ impl Comparison {
         self.applied.wait_for(request.index, &self.base.begin_internal(TIMEOUT)).await?;
         let position = self.positions.at(request.index);
         let own = fingerprint(position, self.hash_slice(&request).await.as_ref());
+
         let differs = self.divergence.check(from, &request, &own);
         if differs {
             *self.divergence.disputed.lock() = Some(request);
         }
-        Ok(if differs && self.has_copied_state() { Fingerprint::default() } else { own })
+
+        let is_unreliable = differs && self.has_copied_state();
+        Ok(if is_unreliable { Fingerprint::default() } else { own })
+    }
+
+    /// Records that all voters have confirmed a pass which began at the log index `since`.
+    async fn record_confirmed(&self, since: u64) {
+        let recording =
+            self.identity.record(&self.base.lifecycle, move |identity| identity.record_confirmed(since));
+        if let Err(error) = recording.await {
+            warn!(%error, "cannot record that the other members have confirmed this member's data");
+        }
     }
 
     fn has_copied_state(&self) -> bool {
@@ -203,12 +260,14 @@ impl Comparison {
         let mut answers = BTreeMap::new();
         for group in [&voters[..1], &voters[1..]] {
             let asked = join_all(group.iter().map(|id| self.fingerprint_of(*id, request))).await;
+
             let mut is_confirmed = false;
             for (id, answer) in group.iter().zip(asked) {
                 let Some(answer) = answer else { continue };
                 is_confirmed = !self.divergence.check(*id, request, &answer);
                 answers.insert(*id, answer);
             }
+
             if is_confirmed && !self.has_copied_state() {
                 break;
             }
@@ -224,8 +283,13 @@ impl Comparison {
     /// Returns `None` if the revision cannot be read, usually because it was just compacted.
     async fn hash_slice(&self, request: &CompareRequest) -> Option<SliceHash> {
         // The state would take revision 0 to mean its newest.
-        let revision = Some(request.revision).filter(|revision| *revision != 0)?;
-        let (state, after) = (self.state.clone(), request.after.clone());
+        if request.revision == 0 {
+            return None;
+        }
+
+        let state = self.state.clone();
+        let revision = request.revision;
+        let after = request.after.clone();
         let hashed = blocking(move || state.hash_slice(revision, after.as_ref())).await.ok()?;
         hashed.map_err(|error| self.base.unreadable(error)).ok()
     }
