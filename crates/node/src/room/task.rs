@@ -25,13 +25,24 @@ const SMALL_VALUE_BYTES: u64 = 32 << 10;
 /// Runs until the member stops. A compaction and a rewrite take long, so the measurements go on beside them.
 pub async fn make_room(room: Arc<Room>, compactor: Compactor, mut requests: Requests) -> String {
     check_newest_snapshot(room.snapshots.clone()).await;
+
     let mut planner = room.planner();
     let last = Reclaimed { ended: room.base.env.now(), took: Duration::ZERO, upto: None };
     let mut idle = Some(Reclaimer::new(room.clone(), compactor, last));
-    let (mut was_low, mut lacked_space, log) = (false, false, LogLimit::default());
-    let (mut reclaiming, mut compacting) = (Box::pin(Fuse::terminated()), Box::pin(Fuse::terminated()));
+
+    // What has been logged already, so that a problem is not reported in every round.
+    let mut was_low = false;
+    let mut lacked_space = false;
+    let compaction_log = LogLimit::default();
+
+    // The work that runs beside the loop. The reclaimer is either in `idle` or in `reclaiming`.
+    let mut reclaiming = Box::pin(Fuse::terminated());
+    let mut compacting = Box::pin(Fuse::terminated());
+
     loop {
+        // Wait until some work ends, a caller asks to reclaim space, or the next measurement is due.
         let is_urgent = room.is_index_half_full() && room.leadership.leads();
+        let interval = if is_urgent { QUICK_INTERVAL } else { DISK_INTERVAL };
         tokio::select! {
             biased;
             reclaimer = &mut reclaiming => idle = Some(reclaimer),
@@ -41,18 +52,22 @@ pub async fn make_room(room: Arc<Room>, compactor: Compactor, mut requests: Requ
                     reclaiming.set(reclaimer.run(callers).fuse());
                 }
             }
-            () = room.base.tick(if is_urgent { QUICK_INTERVAL } else { DISK_INTERVAL }) => {}
+            () = room.base.tick(interval) => {}
         }
+
+        // Measure the disk first, because the sizes include its free space.
         room.measure_disk(&mut was_low);
-        let sizes = room.sizes(idle.as_ref().map(|it| it.last), !compacting.is_terminated());
+        let reclaimed = idle.as_ref().map(|reclaimer| reclaimer.last);
+        let is_compacting = !compacting.is_terminated();
+        let sizes = room.sizes(reclaimed, is_compacting);
+
         for step in planner.plan(&sizes) {
             match step {
                 Step::HurrySnapshot => room.snapshots.pacing().speed_up(),
                 Step::Purge => room.purge_log().await,
                 Step::Snapshot => {
-                    if let Err(fatal) =
-                        room.take_snapshot(sizes.snapshot, sizes.applied, &mut lacked_space).await
-                    {
+                    let taken = room.take_snapshot(sizes.snapshot, sizes.applied, &mut lacked_space).await;
+                    if let Err(fatal) = taken {
                         return fatal;
                     }
                 }
@@ -62,7 +77,7 @@ pub async fn make_room(room: Arc<Room>, compactor: Compactor, mut requests: Requ
                     }
                 }
                 Step::Compact(revision, cause) => {
-                    compacting.set(compact(&room, revision, cause, &log).fuse())
+                    compacting.set(compact(&room, revision, cause, &compaction_log).fuse())
                 }
             }
         }
@@ -75,6 +90,7 @@ async fn compact(room: &Room, revision: Revision, cause: Cause, log: &LogLimit) 
         // The next plan follows at once, and would only fail again.
         return tokio::time::sleep(DISK_INTERVAL).await;
     }
+
     let what = match cause {
         Cause::Age => {
             return info!(revision, kept = ?room.base.config.history_kept, "compacted the history");
@@ -82,6 +98,7 @@ async fn compact(room: &Room, revision: Revision, cause: Cause, log: &LogLimit) 
         Cause::Index => "the index (index_bytes_max)",
         Cause::Disk => "the disk",
     };
+
     room.base.measures.early_compactions.fetch_add(1, Relaxed);
     if log.allows() {
         warn!(revision, "compacted history that is younger than history_kept, because {what} is nearly full");
@@ -112,6 +129,7 @@ impl Room {
         if let Err(error) = self.space.measure() {
             error!(%error, "cannot read the disk's free space");
         }
+
         let low = self.space.measured_shortage();
         match (mem::replace(was_low, low.is_some()), low) {
             (false, Some(shortage)) => {
@@ -125,8 +143,11 @@ impl Room {
 
     /// Collects the record for a plan, and publishes whether this member's disk has room.
     fn sizes(&self, reclaimed: Option<Reclaimed>, is_compacting: bool) -> Sizes {
-        let (config, view) = (&self.base.config, self.state.view());
-        let (large_value, refusal) = (config.limits.value_bytes_max as u64, self.low_space());
+        let config = &self.base.config;
+        let view = self.state.view();
+        let large_value = config.limits.value_bytes_max as u64;
+        let refusal = self.low_space();
+
         let sizes = Sizes {
             now: self.base.env.now(),
             leads: self.leadership.leads(),
@@ -154,6 +175,8 @@ impl Room {
             is_compacting,
             reclaimed,
         };
+
+        // Whether a quorum has room depends on this member's own answer, so it is filled in last.
         self.space.has_room.store(sizes.has_disk_room(), Relaxed);
         Sizes {
             has_roomy_quorum: self.peers.has_roomy_quorum(&self.leadership.voters(), sizes.has_disk_room()),
