@@ -49,13 +49,16 @@ impl Survivor {
                 data_dir.display()
             )));
         }
+
         let config = Config { data_dir: data_dir.into(), ..Config::default() };
         let dir = DataDir::open(&config, Arc::new(Disks))?;
-        // An earlier recovery may have been interrupted.
+
+        // An earlier recovery may have been interrupted, and may have moved the identity.
         dir.roll_back_replace()?;
-        let identity = dir.stored_identity()?;
-        let identity = identity
-            .ok_or_else(|| Error::Invalid(format!("{} contains no member data", data_dir.display())))?;
+        let Some(identity) = dir.stored_identity()? else {
+            return Err(Error::Invalid(format!("{} contains no member data", data_dir.display())));
+        };
+
         let config = Config { id: identity.node_id, log_store: identity.log_store, ..config };
         let recovered =
             recover(&Disks, &config, &dir, &identity, &|_| {}).map_err(|error| error.explain(dir.path()))?;
@@ -86,6 +89,8 @@ impl Survivor {
     pub fn found_cluster(self) -> Result<(RestoredCluster, MemberAddr), Error> {
         let Survivor { config, identity, recovered, dir } = self;
         let work = dir.join(RECOVERY);
+
+        // Build the new data beside the old, by way of a backup. Only the last step touches the old data.
         let own = save(recovered, &config, &identity, &work)
             .map_err(|error| Error::from(dir.cannot("copy the data to", &work, error)));
         let founded = own.and_then(|own| {
@@ -97,6 +102,8 @@ impl Survivor {
             dir.replace()?;
             Ok((restored, own))
         });
+
+        // Clean up after a failure too, so that the member is left as it was.
         dir.roll_back_replace()?;
         // Ignore errors: leftover files waste space but are otherwise harmless.
         let _ = remove_dir(&work);
@@ -153,15 +160,19 @@ fn save(
 ) -> io::Result<MemberAddr> {
     remove_dir(work)?;
     fs::create_dir(work)?;
+
     let copies = Disks.generations(config, &work.join("state"));
-    let (log, fresh) = (LogStore::new(recovered.log, 0), copies.create_fresh().map_err(io::Error::other)?);
-    let machine = Rewrite::copy(&recovered.machine.pin(), fresh, log.clone(), &|| Ok(()))?
-        .adopt(log.last(), &*copies)?;
+    let log = LogStore::new(recovered.log, 0);
+    let fresh = copies.create_fresh().map_err(io::Error::other)?;
+    let copy = Rewrite::copy(&recovered.machine.pin(), fresh, log.clone(), &|| Ok(()))?;
+    let machine = copy.adopt(log.last(), &*copies)?;
     log.close()?;
+
     let mut file = BufWriter::new(File::create(work.join(BACKUP))?);
     file.write_all(&backup::head(identity.cluster_id))?;
     machine.pin().write(&mut file).map_err(io::Error::other)?;
     file.into_inner()?.sync_all()?;
+
     let (_, encoded) =
         machine.membership().ok_or_else(|| io::Error::other("it contains no cluster membership"))?;
     let (membership, _) = decode_membership(encoded).map_err(io::Error::other)?;
@@ -169,6 +180,7 @@ fn save(
         // The log of a removed member may end with its removal. It can start at any address.
         return Ok(Config::standalone("").advertised());
     };
+
     // Earlier releases stored addresses as they were typed. The member announces its own when it starts.
     let client = Address::parse(&own.client_addr).map(|address| address.to_string()).unwrap_or_default();
     Ok(MemberAddr { peer: Address::tidy(&own.peer_addr), client })

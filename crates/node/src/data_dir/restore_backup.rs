@@ -93,32 +93,15 @@ pub(super) fn restore_after(
     source: &Location,
     point: RestorePoint,
 ) -> Result<RestoredCluster, Error> {
-    if !config.join.is_empty() {
-        return Err(Error::Invalid(
-            "the configuration has `join`, but a backup founds a new cluster: replace `join` with `id` and \
-             `members`, here and for `quorate serve`. To get this member back into a running cluster, start it \
-             with an empty data directory and no backup"
-                .to_owned(),
-        ));
-    }
-    let mut config = super::settings::admit(config.clone())?;
-    if !config.peers.is_empty() {
-        // This replica becomes the only member, and the others join it.
-        (config.id, config.members) = (1, [(1, config.advertised())].into());
-    }
-    let config = &config;
-    if let Some(founder) = config.members.keys().next().filter(|founder| **founder != config.id) {
-        return Err(Error::Invalid(format!(
-            "member {founder} founds the cluster: restore the backup there, and start member {} with an \
-             empty data directory. It will receive the data",
-            config.id
-        )));
-    }
+    // Check the settings and the whole backup before any data is written.
+    let config = &founder_config(config)?;
     let mut file =
         open(source)?.rewindable(&config.data_dir).map_err(|error| Error::Invalid(error.to_string()))?;
     let backup = inspect(&mut file, source)?;
     file.rewind().map_err(|error| Error::Invalid(error.to_string()))?;
     let (revision, time) = select(&backup, point)?;
+
+    // Lock the directory, and clear away an interrupted restore. Any other member data is refused.
     let dir = DataDir::open(config, Arc::new(Disks))?;
     let shown = dir.path().display();
     dir.undo_restore().map_err(|error| dir.cannot("empty", dir.path(), error))?;
@@ -128,6 +111,8 @@ pub(super) fn restore_after(
              or choose another"
         )));
     }
+
+    // Write the data, and remove it again if that fails.
     predecessors.insert(backup.summary.cluster_id);
     let written = write(config, file, revision, predecessors, &dir).map_err(|why| {
         let why = DataError::store("cannot restore", why).explain(dir.path());
@@ -136,29 +121,44 @@ pub(super) fn restore_after(
             Err(error) => format!("{why}. Remove the incomplete data in {shown}: {error}"),
         })
     })?;
-    let Written { cluster_id, at, restored } = written;
-    let Restored { machine, leases_granted_again, keys_with_unknown_ttl, lock_entries_deleted, deleted_keys } =
-        restored;
-    let state = machine.reader();
-    let begins_with = BackupSummary {
-        cluster_id,
-        revision: at.index,
-        compact_revision: at.index,
-        first_time_ms: None,
-        last_time_ms: None,
-        keys: state.view().keys,
-        leases: state.leases(0, usize::MAX).0.len() as u64,
-        bytes: backup.summary.bytes,
-    };
+
     Ok(RestoredCluster {
-        begins_with,
+        begins_with: written.summary(backup.summary.bytes),
         restored_revision: revision,
         restored_time_ms: time,
-        leases_granted_again,
-        keys_with_unknown_ttl: escaped(&keys_with_unknown_ttl),
-        lock_entries_deleted,
-        deleted_keys: escaped(&deleted_keys),
+        leases_granted_again: written.restored.leases_granted_again,
+        keys_with_unknown_ttl: escaped(&written.restored.keys_with_unknown_ttl),
+        lock_entries_deleted: written.restored.lock_entries_deleted,
+        deleted_keys: escaped(&written.restored.deleted_keys),
     })
+}
+
+/// Returns the settings with which this member founds the restored cluster. Fails if it is not the one to found it.
+fn founder_config(config: &Config) -> Result<Config, Error> {
+    if !config.join.is_empty() {
+        return Err(Error::Invalid(
+            "the configuration has `join`, but a backup founds a new cluster: replace `join` with `id` and \
+             `members`, here and for `quorate serve`. To get this member back into a running cluster, start it \
+             with an empty data directory and no backup"
+                .to_owned(),
+        ));
+    }
+
+    let mut config = super::settings::admit(config.clone())?;
+    if !config.peers.is_empty() {
+        // This replica becomes the only member, and the others join it.
+        config.members = [(1, config.advertised())].into();
+        config.id = 1;
+    }
+
+    if let Some(founder) = config.members.keys().next().filter(|founder| **founder != config.id) {
+        return Err(Error::Invalid(format!(
+            "member {founder} founds the cluster: restore the backup there, and start member {} with an \
+             empty data directory. It will receive the data",
+            config.id
+        )));
+    }
+    Ok(config)
 }
 
 fn escaped(keys: &[Bytes]) -> Vec<String> {
@@ -217,6 +217,23 @@ struct Written {
     restored: Restored,
 }
 
+impl Written {
+    /// Describes the state with which the new cluster begins. `bytes` is the size of the backup.
+    fn summary(&self, bytes: u64) -> BackupSummary {
+        let state = self.restored.machine.reader();
+        BackupSummary {
+            cluster_id: self.cluster_id,
+            revision: self.at.index,
+            compact_revision: self.at.index,
+            first_time_ms: None,
+            last_time_ms: None,
+            keys: state.view().keys,
+            leases: state.leases(0, usize::MAX).0.len() as u64,
+            bytes,
+        }
+    }
+}
+
 /// Writes the state, a snapshot of it, a log that begins after the snapshot, and finally the identity. A
 /// member does not start without an identity, so it cannot use an incomplete directory.
 fn write(
@@ -232,7 +249,11 @@ fn write(
         .collect();
     let highest_id = nodes.keys().next_back().copied().unwrap_or(0);
     let members = Membership::new(vec![nodes.keys().copied().collect()], nodes)?;
+
+    // Mark the directory before the first write, so that the remains of a crash can be recognized.
     dir.begin_restore()?;
+
+    // Load the state. Its new position depends on the old one, which is known only once the header is read.
     let mut source = unpack(file)?;
     backup::read_head(&mut source)?;
     let engine = Disks.generations(config, &dir.join("state")).open_current()?;
@@ -244,14 +265,20 @@ fn write(
         let membership = Some((at, encode_membership(&members, highest_id)));
         SnapshotHeader { applied: Some(at), membership, revision: at.index, compact_revision: at.index }
     })?;
+
+    // The other members get the data from this snapshot, because the log has none of it.
     SnapshotStore::open(dir.join("snapshots"))?.write(&restored.machine.pin(), at)?;
+
     let mut identity = Identity::new(config, random().max(1));
     let origin = Origin::restored(predecessors, old_members);
     identity.memory = Some(Memory::new(Some(origin), identity.addresses.clone()));
+
+    // The log names its owner, so it needs the new cluster's id.
     let owner = Owner { cluster_id: identity.cluster_id, node_id: identity.node_id };
     let log = Disks.log(config, &dir.join("log"), owner)?;
     log.purge(at)?;
     log.close()?;
+
     dir.save_identity(&identity)?;
     Ok(Written { cluster_id: identity.cluster_id, at, restored })
 }
