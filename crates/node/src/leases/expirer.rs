@@ -43,10 +43,13 @@ pub async fn run(leases: Arc<Leases>, ticker: Ticker) -> Infallible {
         {
             // An expiry waits until it is applied, which must not hold up the renewals of idle leases.
             tokio::join!(biased; leases.record_progress(term, ticker.clone()), leases.expire_due(term, ticker.clone()));
+
+            // Freeing the deadlines of many leases takes too long for the runtime's thread.
             let table = leases.deadlines.stop();
             drop(blocking(move || drop(table)));
             continue;
         }
+
         let retry = if leases.leadership.leads() { POLL_INTERVAL } else { IDLE_TICK };
         changes.until(leases.base.next_tick(retry)).await;
     }
@@ -84,10 +87,13 @@ impl Leases {
     /// lasted before it was noticed: the quorum timeout if the leader is cut off, or zero if it has yet to take the
     /// leases over.
     fn unserved_for(&self) -> Option<Duration> {
-        let (term, silence_max) = (self.leadership.leading_term()?, self.leadership.timeouts().give_up());
-        match self.deadlines.term() == Some(term) {
-            true => self.leadership.is_cut_off_for(silence_max).then_some(silence_max),
-            false => Some(Duration::ZERO),
+        let term = self.leadership.leading_term()?;
+        let silence_max = self.leadership.timeouts().give_up();
+
+        if self.deadlines.term() == Some(term) {
+            self.leadership.is_cut_off_for(silence_max).then_some(silence_max)
+        } else {
+            Some(Duration::ZERO)
         }
     }
 
@@ -131,6 +137,7 @@ impl Leases {
                 sleep(PROPOSAL_DELAY).await;
                 continue;
             }
+
             tokio::select! {
                 biased;
                 () = self.deadlines.progress_requested() => {}
@@ -144,10 +151,12 @@ impl Leases {
         if self.members.log_format() < CLAIMS_FORMAT || Mutant::LeaseRestartsWithLeader.is_on() {
             return None;
         }
+
         let may_mark = self.may_mark() || Mutant::RenewalNeedsSpace.is_on();
         // Read the index first: the deadlines then include every lease that was granted up to it.
         let applied_index = self.applied.index()?;
-        Some(LeaseProgress { applied_index, ..self.deadlines.take_progress(self.lease_now(), may_mark)? })
+        let progress = self.deadlines.take_progress(self.lease_now(), may_mark)?;
+        Some(LeaseProgress { applied_index, ..progress })
     }
 
     /// Whether leases may be marked as idle. Renewing a marked lease takes a log entry, and that entry is never refused
@@ -196,8 +205,10 @@ impl Leases {
     }
 
     fn take_expired(&self) -> Vec<ExpiredLease> {
-        let (mut leases, mut keys) = (0, 0);
+        let mut leases = 0;
+        let mut keys = 0;
         let has_keys = |lease| self.state.lease_key_count(lease) > 0;
+
         self.deadlines.take_expired(self.lease_now(), has_keys, |lease| {
             keys += self.state.lease_key_count(lease);
             leases += 1;
@@ -239,6 +250,7 @@ impl Leases {
         if Mutant::ExpiredByOldLeader.is_on() {
             return self.writes.propose(call.command(expire), &call).await.map_err(Attempt::Final);
         }
+
         self.while_leading(self.writes.propose_internal(call.command(expire), &call)).await
     }
 

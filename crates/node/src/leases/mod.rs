@@ -102,6 +102,7 @@ impl Leases {
                 .await_leader(leader, call.within("the leader's answer about the lease", asked))
                 .await
         };
+
         self.leadership.call_leader(call, || self.lease_time_here(request, call), there).await
     }
 
@@ -112,10 +113,13 @@ impl Leases {
         let LeaseRequest { lease, renew } = request;
         let confirming = self.reads.join_next_batch(&call.request_id);
         let confirmed = call.within("a quorum to confirm the leader", confirming).await??;
-        let remaining = match renew {
-            true => self.renew_here(lease, confirmed, call).await?,
-            false => self.remaining_here(lease, confirmed, call).await?,
+
+        let remaining = if renew {
+            self.renew_here(lease, confirmed, call).await?
+        } else {
+            self.remaining_here(lease, confirmed, call).await?
         };
+
         let index = self.state.view().applied.unwrap_or(confirmed).index;
         Ok(LeaseTime { read_index: LogId { index, ..confirmed }, remaining })
     }
@@ -123,6 +127,7 @@ impl Leases {
     async fn remaining_here(&self, lease: LeaseId, confirmed: LogId, call: &Call) -> Result<Duration, Error> {
         self.applied.wait_for(confirmed.index, call).await?;
         self.state.check(&call.caller, Need::Identity)?;
+
         // Clients take a missing lease to mean that its keys are gone.
         call.within("the lease's keys to be deleted", self.writes.lease_ended(lease)).await?;
         self.deadlines.remaining(lease, confirmed.term, self.lease_now())
@@ -136,12 +141,15 @@ impl Leases {
             self.deadlines.renew(lease, confirmed.term, now)
         };
         let must_wait = self.deadlines.unapplied.affects(lease) || Mutant::RenewalAwaitsApply.is_on();
+
         // Even a renewal that must wait extends the deadline first, so that the wait cannot end the lease.
         let mut renewed = renew();
         if must_wait || renewed.is_err() {
             self.applied.wait_for(confirmed.index, call).await?;
             renewed = renew();
         }
+
+        // A lease that is idle or being expired has no answer until the log has decided.
         loop {
             if let Some(ttl) = renewed? {
                 return Ok(ttl);

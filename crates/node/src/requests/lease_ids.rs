@@ -46,11 +46,13 @@ impl Requester {
         else {
             return Ok(());
         };
+
         let remedy = match self {
             Requester::Etcd if log_format >= SKIPPING_FORMAT => return Ok(()),
             Requester::Etcd => "use another id, or 0, or lift this limit with `quorate upgrade`",
             Requester::Native => "use another id, or 0",
         };
+
         let (first, last) = (reserved.start, reserved.end - 1);
         Err(Error::Invalid(format!(
             "id is {id}: ids from {first} to {last} are reserved for the cluster; {remedy}"

@@ -63,13 +63,20 @@ impl LeaseApi for Node {
             let mut call = self.enter(options).await?;
             let _permit = node.admission.read_in_turn(&mut call).await?;
             node.leadership.check_is_fit_to_read(&call)?;
-            let LeaseTime { read_index, remaining } =
-                node.leases.lease_time(LeaseRequest { lease, renew: false }, &call).await?;
+
+            // Only the leader knows the remaining time.
+            let request = LeaseRequest { lease, renew: false };
+            let LeaseTime { read_index, remaining } = node.leases.lease_time(request, &call).await?;
+
+            // The rest comes from this member's state, once that is as new as the leader's answer.
             node.applied.wait_for(read_index.index, &call).await?;
             let record = node.state.lease(lease).ok_or(Error::LeaseNotFound(lease))?;
             let key_count = self.visible_key_count(lease);
-            let page =
-                keys_after.map(|after| self.keys_of_lease(lease, &after)).transpose()?.unwrap_or_default();
+            let page = match keys_after {
+                Some(after) => self.keys_of_lease(lease, &after)?,
+                None => LeaseKeys::default(),
+            };
+
             Ok(LeaseInfo {
                 header: node.header(call.request_id, &node.state.view()),
                 id: lease,
@@ -88,11 +95,15 @@ impl LeaseApi for Node {
             let node = &self.inner;
             let mut call = self.enter(options).await?;
             let _permit = node.admission.read_in_turn(&mut call).await?;
+
             node.reads.prove_level(Level::Linearizable.into(), &call).await?;
+
+            // Read one lease more than the limit, to learn whether more follow.
             let limit = if limit == 0 { LIST_MAX } else { limit.min(LIST_MAX) } as usize;
             let (mut records, view) = self.visible_leases(after, limit + 1).await?;
             let more = records.len() > limit;
             records.truncate(limit);
+
             let summary = |record: LeaseRecord| LeaseSummary {
                 id: record.lease,
                 ttl: Duration::from_millis(record.ttl_ms),
@@ -121,10 +132,14 @@ impl Node {
         Box::pin(async move {
             let node = &self.inner;
             let call = Call { can_move: false, ..self.enter(options).await? };
+
+            // Wait for other renewals first, so that the wait holds no permit.
             node.leases.gather_renewals(self.origin).await;
+
             let permit = node.admission.keep_alive(&call)?;
-            let LeaseTime { read_index, remaining } =
-                node.leases.lease_time(LeaseRequest { lease, renew: true }, &call).await?;
+            let request = LeaseRequest { lease, renew: true };
+            let LeaseTime { read_index, remaining } = node.leases.lease_time(request, &call).await?;
+
             // Renewals that wait for a slow disk must not use up the permits of those that do not.
             drop(permit);
             if renewal == Renewal::CatchUp && !node.applied.has(read_index.index) {
@@ -132,6 +147,7 @@ impl Node {
                 node.leadership.check_is_fit_to_read(&call)?;
                 self.unless_stuck(node.applied.wait_for(read_index.index, &call)).await?;
             }
+
             let header = node.header(call.request_id, &node.state.view());
             Ok(KeptAlive { header: Header { term: read_index.term, ..header }, id: lease, ttl: remaining })
         })
@@ -146,6 +162,7 @@ impl Node {
     ) -> BoxFuture<'_, Result<WriteAnswer<Granted>, Error>> {
         Box::pin(async move {
             cooperate().await;
+
             // An older format refuses some of etcd's ids, and generates ids that JavaScript rounds. Neither affects the
             // embedding program. It skips this read, which could fail in an outage that its write would outlast.
             if self.origin == Origin::Program {
@@ -153,7 +170,9 @@ impl Node {
             } else {
                 self.confirm_log_format(SKIPPING_FORMAT, &mut options).await?;
             }
-            self.write(self.grant_operation(requester, grant)?, options, result_of!(Grant)).await
+
+            let operation = self.grant_operation(requester, grant)?;
+            self.write(operation, options, result_of!(Grant)).await
         })
     }
 
@@ -164,21 +183,26 @@ impl Node {
                 grant.id
             )));
         }
+
         let log_format = self.inner.members.log_format();
         requester.check_id(grant.id, log_format)?;
-        let limits = &self.inner.base.config.limits;
-        let applied_index = self.inner.state.view().applied.map_or(0, |at| at.index);
+
         // A member of the first release ignores the lowest id, and would generate another id than the others.
+        let applied_index = self.inner.state.view().applied.map_or(0, |at| at.index);
         let generated_id_min = if log_format == 1 {
             0
         } else {
             requester.generated_id_min(self.inner.base.cluster_id, applied_index)
         };
+
+        // The limits travel with the command, so that all members apply the same ones.
+        let limits = &self.inner.base.config.limits;
         let auth = self.auth();
         let user = self.caller.name().and_then(|name| auth.user(name));
         let others = user.map(|user| self.inner.state.held_by_others(user.id)).unwrap_or_default();
-        let share =
-            self.inner.admission.lease_shares.count(self.origin, auth.check_root(&self.caller).is_err());
+        let is_restricted = auth.check_root(&self.caller).is_err();
+        let share = self.inner.admission.lease_shares.count(self.origin, is_restricted);
+
         let grant = GrantLease {
             lease: grant.id,
             ttl_ms: u64::try_from(grant.ttl.as_millis()).unwrap_or(u64::MAX),
@@ -199,7 +223,8 @@ impl Node {
         options: CallOptions,
     ) -> BoxFuture<'_, Result<BTreeMap<LeaseId, LeaseOwner>, Error>> {
         Box::pin(async move {
-            let (mut owners, mut next_after) = (BTreeMap::new(), Some(0));
+            let mut owners = BTreeMap::new();
+            let mut next_after = Some(0);
             while let Some(after) = next_after {
                 let page = self.page_of_owners(after, options.clone()).await?;
                 owners.extend(page.owners);
@@ -217,7 +242,10 @@ impl Node {
         Box::pin(async move {
             self.read_auth(options).await?;
             let page = self.inner.state.lease_owners(after, LIST_MAX as usize);
-            self.check(Need::Root).map(|()| page)
+
+            // Check after the read, so that the permission is at least as new as the page.
+            self.check(Need::Root)?;
+            Ok(page)
         })
     }
 
@@ -230,12 +258,16 @@ impl Node {
         let is_visible = |lease| {
             self.check(Need::RenewLease(lease)).or_else(|_| self.check(Need::ReadLease(lease))).is_ok()
         };
+
         let mut visible = Vec::new();
         loop {
             let wanted = (limit - visible.len()).max(CHECKED_AT_ONCE);
             let (records, view) = self.inner.state.leases(after, wanted);
             visible.extend(records.iter().filter(|record| is_visible(record.lease)));
+
+            // A caller whose user is gone must get an error, and not an empty list.
             self.check(Need::Identity)?;
+
             match records.last() {
                 Some(last) if records.len() == wanted && visible.len() < limit => after = last.lease,
                 _ => return Ok((visible, view)),
@@ -253,6 +285,7 @@ impl Node {
     fn keys_of_lease(&self, lease: LeaseId, after: &[u8]) -> Result<LeaseKeys, Error> {
         let page = self.inner.state.keys_of_lease(lease, after);
         self.check(Need::ReadLease(lease))?;
+
         // A key on the page may have left the lease before that check.
         let is_hidden = |key: &Bytes| self.check(Need::Read(&KeyRange::key(key.clone()))).is_err();
         if self.is_auth_enabled() && page.keys.iter().any(is_hidden) {
