@@ -14,11 +14,13 @@ impl MembershipChanges {
         | MemberChange::Update { peer_addr, client_addr, .. } = &mut change
         {
             for (text, port) in [(peer_addr, Port::Peer), (client_addr, Port::Client)] {
-                if !text.is_empty() {
-                    let address = Address::parse(text).map_err(Error::Invalid)?;
-                    self.base.config.check_scheme(&address, port).map_err(Error::Invalid)?;
-                    *text = address.to_string();
+                if text.is_empty() {
+                    continue;
                 }
+
+                let address = Address::parse(text).map_err(Error::Invalid)?;
+                self.base.config.check_scheme(&address, port).map_err(Error::Invalid)?;
+                *text = address.to_string();
             }
         }
         Ok(change)
@@ -32,21 +34,26 @@ impl MembershipChanges {
         else {
             return Ok(());
         };
+
         if former == addr || Mutant::WrongAddressAccepted.is_on() || self.answers_at(id, addr).await? {
             return Ok(());
         }
+
         if id == self.base.config.id || self.answers_at(id, &former).await == Ok(true) {
             return Err(Error::ChangeRefused(format!(
                 "member {id} is running at {former}, and does not answer at {addr}. Restart it with the new \
                  address, which it then announces, or use --force and risk an outage"
             )));
         }
+
+        // The member is stopped, so the others must form a quorum without it.
         self.check_votes(plan, false).await
     }
 
     /// Whether the membership lists this member with other addresses than it advertises.
     pub(super) fn is_listed_wrongly(&self) -> bool {
-        let (membership, own) = (self.leadership.membership(), self.base.config.advertised());
+        let membership = self.leadership.membership();
+        let own = self.base.config.advertised();
         let listed = membership.get_node(&self.base.config.id);
         listed.is_some_and(|listed| listed.peer_addr != own.peer || listed.client_addr != own.client)
     }

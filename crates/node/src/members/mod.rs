@@ -70,6 +70,33 @@ const HEARTBEAT_POLL: Duration = Duration::from_millis(10);
 /// The timeout for committing the entry that adds a new member.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The sender of a [`JoinRequest`].
+#[derive(Clone, Copy)]
+enum Applicant {
+    /// A new member that has chosen its own role, with the setting `join`.
+    Joiner,
+    /// A new replica with the setting `peers`. The leader chooses its role.
+    Replica,
+    /// An existing member that announces its addresses.
+    Member(NodeId),
+}
+
+impl Applicant {
+    fn of(request: &JoinRequest) -> Applicant {
+        if request.member_id != 0 {
+            Applicant::Member(request.member_id)
+        } else if request.process != 0 {
+            Applicant::Replica
+        } else {
+            Applicant::Joiner
+        }
+    }
+
+    fn is_new(self) -> bool {
+        !matches!(self, Applicant::Member(_))
+    }
+}
+
 /// Changes the membership, and keeps this member's own entry in it right.
 pub struct MembershipChanges {
     base: Arc<Base>,
@@ -132,9 +159,11 @@ impl MembershipChanges {
     ) -> Result<ChangedMembers, Error> {
         self.leadership.check_is_leader()?;
         self.reads.require_root(call).await?;
+
         // The cluster also makes short changes by itself, which the caller cannot foresee.
-        let patience = call.deadline.saturating_duration_since(Instant::now()) / 4;
-        let _changing = timeout(patience, self.members.queue_change()).await.map_err(|_| in_progress())?;
+        let wait_max = call.deadline.saturating_duration_since(Instant::now()) / 4;
+        let _changing = timeout(wait_max, self.members.queue_change()).await.map_err(|_| in_progress())?;
+
         self.make_change(change, force, call).await
     }
 
@@ -150,11 +179,15 @@ impl MembershipChanges {
         if let MemberChange::Lead(to) = change {
             return self.hand_over_to(*to, call).await;
         }
+
+        // These checks hold even for a forced change.
         if plan.change.is_some() {
             self.check_demotion_lasts(change)?;
             self.check_space(purpose(change))?;
         }
         self.check_versions(*change == MemberChange::Upgrade).await?;
+
+        // `force` skips the checks that guard against an outage.
         let voters: BTreeSet<_> = self.leadership.membership().voter_ids().collect();
         if !force && plan.voters != voters {
             self.check_votes(&plan, *change == MemberChange::Promote(plan.id)).await?;
@@ -162,10 +195,13 @@ impl MembershipChanges {
         if !force && let MemberChange::Update { peer_addr, .. } = change {
             self.check_new_address(&plan, peer_addr).await?;
         }
+
+        // A leader that would lose its vote hands over last, so that a refused change costs no election.
         if !plan.voters.contains(&self.base.config.id) && voters.len() > 1 {
             self.leadership.hand_over(None, call.deadline).await?;
             return Err(self.leadership.not_leader());
         }
+
         info!(?change, force, "changing the membership");
         self.execute_plan(plan, call).await
     }
@@ -178,6 +214,7 @@ impl MembershipChanges {
         } else {
             self.leadership.hand_over(Some(to).filter(|id| *id != 0), call.deadline).await?;
         }
+
         match self.leadership.leader() {
             Leader::Other(id, _) if to == 0 || to == id => Ok(self.changed(id)),
             Leader::Me if to == self.base.config.id => Ok(self.changed(to)),
@@ -190,27 +227,23 @@ impl MembershipChanges {
     /// Assigns an id to a new member, or records the new addresses of an existing one. If another member
     /// is the leader, returns only the leader's address.
     pub async fn join_member(&self, request: JoinRequest) -> Result<JoinReply, Error> {
-        let JoinRequest {
-            peer_addr,
-            client_addr,
-            is_replica,
-            replaces,
-            key,
-            format,
-            member_id,
-            process,
-            announcer,
-        } = request;
+        let applicant = Applicant::of(&request);
+        let JoinRequest { is_replica, replaces, key, format, member_id, process, announcer, .. } = request;
+
         // A member of an earlier release sends its addresses as they were typed.
-        let (peer_addr, client_addr) = (Address::tidy(&peer_addr), Address::tidy(&client_addr));
+        let peer_addr = Address::tidy(&request.peer_addr);
+        let client_addr = Address::tidy(&request.client_addr);
+
+        // Follow a move before looking for the leader, because an election may need the new address.
         let known =
             self.members.peer_addr(member_id).or_else(|| self.leadership.peer_addrs().remove(&member_id));
         if let Some(known) = known.filter(|known| *known != peer_addr) {
             check_syntax(&peer_addr, &client_addr)?;
             self.follow_move(member_id, &known, &peer_addr, announcer).await?;
         }
+
         let redirect = |leader_addr| {
-            let peer_addrs = if member_id == 0 { BTreeMap::new() } else { self.leadership.peer_addrs() };
+            let peer_addrs = if applicant.is_new() { BTreeMap::new() } else { self.leadership.peer_addrs() };
             Ok(JoinReply { leader_addr, peer_addrs, ..JoinReply::default() })
         };
         match self.leadership.leader() {
@@ -218,60 +251,74 @@ impl MembershipChanges {
             Leader::Other(_, peer) => return redirect(peer.peer_addr),
             Leader::Unknown => return redirect(String::new()),
         }
+
+        // Check a replica's address before other changes are locked out, because that waits for the network.
         let member = NewMember { peer_addr, client_addr, is_replica, replaces };
         if process != 0 {
             self.check_claim(&member.peer_addr, key, process).await?;
         }
+
         let _changing = self.members.begin_change().ok_or_else(in_progress)?;
-        let plan = match (member_id, process) {
-            (0, 0) => self.current(|current| current.join(&member, key, format))?,
-            (0, _) => self.plan_admission(&member, key, format).await?,
-            (id, _) => {
+        let plan = match applicant {
+            Applicant::Joiner => self.current(|current| current.join(&member, key, format))?,
+            Applicant::Replica => self.plan_admission(&member, key, format).await?,
+            Applicant::Member(id) => {
                 self.current(|current| current.announce(id, [&member.peer_addr, &member.client_addr]))?
             }
         };
+
+        // A retry, or the announcement of known addresses, changes nothing.
         let id = plan.id;
         if plan.change.is_some() {
-            self.check_space(Purpose::Follow)?;
-            if member_id == 0 {
-                self.check_versions(false).await?;
-            }
-            info!(id, change = ?plan.change, "a member is joining or announcing its addresses");
-            let call = self.base.begin_internal(JOIN_TIMEOUT);
-            let audit = |log| AuditedCall::join(log, id, &member, member_id == 0, &call.request_id);
-            let mut line = self.audit_log.as_ref().map(audit);
-            let changed = self.execute_plan(plan, &call).await;
-            if let Some(line) = &mut line {
-                line.ended(&changed);
-            }
-            changed?;
+            self.execute_join(plan, &member, applicant).await?;
         }
         Ok(JoinReply { cluster_id: self.base.cluster_id, member_id: id, ..JoinReply::default() })
+    }
+
+    /// Checks, performs and audits the change that adds a member or updates its addresses.
+    async fn execute_join(&self, plan: Plan, member: &NewMember, applicant: Applicant) -> Result<(), Error> {
+        self.check_space(Purpose::Follow)?;
+        if applicant.is_new() {
+            self.check_versions(false).await?;
+        }
+
+        // Begin the audit line first, so that it is written even if this call is cancelled.
+        let id = plan.id;
+        info!(id, change = ?plan.change, "a member is joining or announcing its addresses");
+        let call = self.base.begin_internal(JOIN_TIMEOUT);
+        let audit = |log| AuditedCall::join(log, id, member, applicant.is_new(), &call.request_id);
+        let mut line = self.audit_log.as_ref().map(audit);
+
+        let changed = self.execute_plan(plan, &call).await;
+        if let Some(line) = &mut line {
+            line.ended(&changed);
+        }
+        changed.map(drop)
     }
 
     /// Returns the last membership in the log. Fails if that membership has not been applied yet, because the
     /// highest assigned member id is updated only on apply.
     fn applied_membership(&self) -> Result<Arc<StoredMembership>, Error> {
         let stored = self.raft.server_metrics().borrow_watched().membership_config.clone();
-        match stored.log_id().is_none_or(|at| self.applied.has(at.index())) {
-            true => Ok(stored),
-            false => Err(in_progress()),
-        }
+        let is_applied = stored.log_id().is_none_or(|at| self.applied.has(at.index()));
+        if is_applied { Ok(stored) } else { Err(in_progress()) }
     }
 
     /// Calls `plan` with the current members. Fails while the voters are changing.
     fn current<T>(&self, plan: impl FnOnce(Current) -> Result<T, Error>) -> Result<T, Error> {
         let stored = self.applied_membership()?;
-        let (membership, log_id) = (stored.membership(), *stored.log_id());
+        let membership = stored.membership();
         if membership.get_joint_config().len() > 1 {
             return Err(in_progress());
         }
+
         // A leader that has committed its own removal remains the leader briefly. Another membership change
         // during that time would trip an assertion in openraft.
         if membership.get_node(&self.base.config.id).is_none() {
             return Err(Error::NoLeader);
         }
-        plan(Current { membership, log_id, highest_id: self.members.highest_id() })
+
+        plan(Current { membership, log_id: *stored.log_id(), highest_id: self.members.highest_id() })
     }
 
     /// Submits the planned change to Raft and waits until it is committed.
@@ -279,10 +326,14 @@ impl MembershipChanges {
         let Some(change) = plan.change else { return Ok(self.changed(plan.id)) };
         let stored = || self.raft.server_metrics().borrow_watched().membership_config.clone();
         let steps = steps(stored().membership(), change, plan.keeps_demoted);
+        let steps = steps.map_err(|error| Error::ChangeRefused(error.to_string()))?;
+
+        // Each step is appended only on top of the one before, so no other change can come between them.
         let mut last = plan.based_on;
-        for step in steps.map_err(|error| Error::ChangeRefused(error.to_string()))? {
+        for step in steps {
             match call.outcome("the membership change", self.append_step(step, last, call)).await? {
                 Ok(written) => last = Some(written.log_id),
+                // The change is certainly refused only if no step has reached the log.
                 Err(RaftError::APIError(error)) if last == plan.based_on && *stored().log_id() == last => {
                     return Err(refused(error));
                 }
@@ -330,18 +381,20 @@ impl MembershipChanges {
         if !is_upgrade && membership.nodes().all(|(_, peer)| peer.format >= needed) {
             return Ok(());
         }
+
         let others = membership.nodes().filter(|(id, _)| **id != self.base.config.id);
         let outdated = others.map(|(id, peer)| async move {
             let member = self.calls.identify(Via::Member(*id), &peer.peer_addr).await;
             member.map_or(is_upgrade, |member| member.format < needed).then_some(*id)
         });
         let outdated: BTreeSet<_> = join_all(outdated).await.into_iter().flatten().collect();
+        if outdated.is_empty() {
+            return Ok(());
+        }
+
         let problem =
             if is_upgrade { "are unreachable or run an older version" } else { "run an older version" };
-        match outdated.is_empty() {
-            true => Ok(()),
-            false => Err(Error::ChangeRefused(format!("these members {problem}: {}", listed(&outdated)))),
-        }
+        Err(Error::ChangeRefused(format!("these members {problem}: {}", listed(&outdated))))
     }
 
     /// Checks that a majority of the resulting voters is reachable and caught up. A member being promoted
@@ -350,29 +403,17 @@ impl MembershipChanges {
     /// Only responses received after the check starts count. If the majority included a member that has just
     /// died, the cluster could neither complete the change nor undo it.
     async fn check_votes(&self, plan: &Plan, promotes: bool) -> Result<(), Error> {
-        let began = Instant::now();
-        let mut lagging = plan.voters.clone();
-        while !lagging.is_empty() && began.elapsed() < self.leadership.timeouts().answer() {
-            // This fails only if Raft has stopped.
-            let _ = self.raft.trigger().heartbeat().await;
-            sleep(HEARTBEAT_POLL).await;
-            let metrics = self.raft.metrics().borrow_watched().clone();
-            lagging.retain(|id| !self.leadership.is_caught_up(&metrics, *id, began.elapsed()));
+        let lagging = self.lagging_among(&plan.voters).await;
+
+        if promotes {
+            if lagging.contains(&plan.id) {
+                return Err(lagging_error(plan.id));
+            }
+            self.check_index_fits(plan.id).await?;
         }
-        if promotes && lagging.contains(&plan.id) {
-            return Err(lagging_error(plan.id));
-        }
-        if promotes
-            && let Some(limit) = self.index_limit_of(plan.id).await
-            && (1..self.state.index_use().live).contains(&limit)
-        {
-            return Err(Error::ChangeRefused(format!(
-                "the keys need more memory than member {}'s index_bytes_max of {limit} bytes, so the cluster would \
-                 refuse all puts if that member voted. Give it more memory",
-                plan.id
-            )));
-        }
-        if (plan.voters.len() - lagging.len()) * 2 > plan.voters.len() {
+
+        let working = plan.voters.len() - lagging.len();
+        if working * 2 > plan.voters.len() {
             return Ok(());
         }
         Err(Error::ChangeRefused(format!(
@@ -383,11 +424,40 @@ impl MembershipChanges {
         )))
     }
 
+    /// Sends heartbeats, and returns the `voters` that do not show in time that they are caught up.
+    async fn lagging_among(&self, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        let began = Instant::now();
+        let mut lagging = voters.clone();
+        while !lagging.is_empty() && began.elapsed() < self.leadership.timeouts().answer() {
+            // This fails only if Raft has stopped.
+            let _ = self.raft.trigger().heartbeat().await;
+            sleep(HEARTBEAT_POLL).await;
+
+            let metrics = self.raft.metrics().borrow_watched().clone();
+            lagging.retain(|id| !self.leadership.is_caught_up(&metrics, *id, began.elapsed()));
+        }
+        lagging
+    }
+
+    /// Checks that the cluster's keys fit into the index of member `id`, if its limit is known.
+    async fn check_index_fits(&self, id: NodeId) -> Result<(), Error> {
+        let Some(limit) = self.index_limit_of(id).await else { return Ok(()) };
+        if limit == 0 || limit >= self.state.index_use().live {
+            return Ok(());
+        }
+
+        Err(Error::ChangeRefused(format!(
+            "the keys need more memory than member {id}'s index_bytes_max of {limit} bytes, so the cluster would \
+             refuse all puts if that member voted. Give it more memory"
+        )))
+    }
+
     /// Returns another member's `index_bytes_max`. A new member can catch up before a probe has reached it.
     async fn index_limit_of(&self, id: NodeId) -> Option<u64> {
         if let Some(probe) = self.peers.row(id).last_probe {
             return Some(probe.index_bytes_max);
         }
+
         let addr = self.leadership.peer_addrs().remove(&id)?;
         Some(self.calls.identify(Via::Member(id), &addr).await.ok()?.index_bytes_max)
     }

@@ -31,9 +31,7 @@ impl MembershipChanges {
     /// Returns the leader, if this member follows one and is in contact with it.
     fn other_leader(&self) -> Option<NodeId> {
         let Leader::Other(id, _) = self.leadership.leader() else { return None };
-        self.leadership
-            .leader_contact_age()
-            .filter(|age| *age < self.leadership.timeouts().answer())
-            .map(|_| id)
+        let age = self.leadership.leader_contact_age()?;
+        (age < self.leadership.timeouts().answer()).then_some(id)
     }
 }

@@ -93,15 +93,20 @@ impl Current<'_> {
             let why = "the new member runs an older version than the cluster: upgrade it first";
             return Err(Error::Invalid(why.to_owned()));
         }
+
+        // An earlier request has added this data directory already.
         if let Some(id) = self.joined_with(key) {
             self.check_unused(id, &member.peer_addr)?;
             return self.announce(id, [&member.peer_addr, &member.client_addr]);
         }
+
         let joined = Joined::With(key);
         let expected = self.membership.nodes().find(|(_, peer)| is_expected_at(peer, &member.peer_addr));
         let Some((id, peer)) = expected else {
             return self.add(member, joined);
         };
+
+        // The member takes the entry that an operator has registered for it.
         let contradicts =
             member.is_replica && !peer.is_replica || member.replaces != 0 && member.replaces != peer.replaces;
         if contradicts {
@@ -110,6 +115,7 @@ impl Current<'_> {
                  (quorate member remove {id})"
             )));
         }
+
         check_syntax(&member.peer_addr, &member.client_addr)?;
         let NewMember { peer_addr, client_addr, .. } = member.clone();
         Ok(self.set(*id, Peer { joined, peer_addr, client_addr, ..peer.clone() }))
@@ -140,11 +146,13 @@ impl Current<'_> {
             member.replaces = 0;
         }
         member.is_replica = !is_expected && member.replaces == 0 && !has_vacancy(self.membership, voters_max);
+
         // `join` would refuse this too, but with advice that does not work with the setting `peers`.
         let owner = self.joined_with(key).or((!is_expected).then_some(member.replaces));
         if let Some(other) = owner.and_then(|owner| self.other_member_at(owner, &member.peer_addr)) {
             return Err(address_taken(&member.peer_addr, other, &advise_removal(other)));
         }
+
         self.join(&member, key, format).map(Admit::Join)
     }
 
@@ -165,45 +173,61 @@ impl Current<'_> {
     fn add(&self, member: &NewMember, joined: Joined) -> Result<Plan, Error> {
         let NewMember { peer_addr, client_addr, is_replica, replaces } = member.clone();
         if replaces != 0 {
-            self.member(replaces)?;
-            if is_replica || !self.voters().contains(&replaces) {
-                return Err(Error::Invalid(format!(
-                    "only a voter can be replaced, and only by a voter: to replace member {replaces}, \
-                     remove it and add a new one"
-                )));
-            }
-            if let Some((id, _)) = self.membership.nodes().find(|(_, peer)| peer.replaces == replaces) {
-                return Err(Error::Invalid(format!(
-                    "member {id} is already replacing member {replaces}: if {id} is gone, remove it first \
-                     (quorate member remove {id})"
-                )));
-            }
+            self.check_replaceable(replaces, is_replica)?;
         }
+
         let count = self.membership.nodes().count();
         if count >= MEMBERS_MAX {
             return Err(Error::too_large(Limit::Members, MEMBERS_MAX, count + 1));
         }
+
         check_syntax(&peer_addr, &client_addr)?;
         self.check_unused(replaces, &peer_addr)?;
+
         let peer = Peer { peer_addr, client_addr, is_replica, replaces, joined, format: self.format() };
         let id = self.highest_id + 1;
         let change = Some(ChangeMembers::AddNodes([(id, peer)].into()));
         Ok(Plan { id, change, ..self.unchanged() })
     }
 
+    /// Checks that a new member can replace the member `replaces`.
+    fn check_replaceable(&self, replaces: NodeId, is_replica: bool) -> Result<(), Error> {
+        self.member(replaces)?;
+        if is_replica || !self.voters().contains(&replaces) {
+            return Err(Error::Invalid(format!(
+                "only a voter can be replaced, and only by a voter: to replace member {replaces}, \
+                 remove it and add a new one"
+            )));
+        }
+
+        if let Some((id, _)) = self.membership.nodes().find(|(_, peer)| peer.replaces == replaces) {
+            return Err(Error::Invalid(format!(
+                "member {id} is already replacing member {replaces}: if {id} is gone, remove it first \
+                 (quorate member remove {id})"
+            )));
+        }
+        Ok(())
+    }
+
     /// Promotes a learner to a voter. The member that it replaces is removed in the same step.
     fn promote(&self, id: NodeId) -> Result<Plan, Error> {
         let peer = Peer { is_replica: false, replaces: 0, format: self.format(), ..self.member(id)?.clone() };
         let replaced = self.member(id)?.replaces;
+
         let mut voters = self.voters();
-        if !voters.insert(id) {
+        if voters.contains(&id) {
             return Ok(Plan { id, ..self.unchanged() });
         }
+        voters.insert(id);
+
+        // A replaced voter leaves with its vote. One that has been demoted since needs a removal of its own.
         let mut changes = vec![ChangeMembers::SetNodes([(id, peer)].into())];
-        if !voters.remove(&replaced) && self.member(replaced).is_ok() {
+        let replaces_voter = voters.remove(&replaced);
+        if !replaces_voter && self.member(replaced).is_ok() {
             changes.push(ChangeMembers::RemoveNodes([replaced].into()));
         }
         changes.push(ChangeMembers::ReplaceAllVoters(voters.clone()));
+
         let change = Some(ChangeMembers::Batch(changes));
         Ok(Plan { id, change, voters, keeps_demoted: false, ..self.unchanged() })
     }
@@ -214,6 +238,7 @@ impl Current<'_> {
         if voters == self.voters() {
             return Ok(Plan { id, ..self.unchanged() });
         }
+
         let changes = vec![
             ChangeMembers::SetNodes([(id, peer)].into()),
             ChangeMembers::ReplaceAllVoters(voters.clone()),
@@ -224,9 +249,11 @@ impl Current<'_> {
     fn remove(&self, id: NodeId) -> Result<Plan, Error> {
         self.member(id)?;
         let voters = self.voters_without(id)?;
-        let change = match voters == self.voters() {
-            true => ChangeMembers::RemoveNodes([id].into()),
-            false => ChangeMembers::ReplaceAllVoters(voters.clone()),
+
+        let change = if voters == self.voters() {
+            ChangeMembers::RemoveNodes([id].into())
+        } else {
+            ChangeMembers::ReplaceAllVoters(voters.clone())
         };
         let change = Some(self.keeping_format(change));
         Ok(Plan { id, change, voters, keeps_demoted: false, ..self.unchanged() })
@@ -239,10 +266,11 @@ impl Current<'_> {
         let newer = self.membership.nodes().filter(|(_, peer)| peer.format > format);
         let lowered: BTreeMap<_, _> =
             newer.map(|(id, peer)| (*id, Peer { format, ..peer.clone() })).collect();
-        match lowered.is_empty() {
-            true => removal,
-            false => ChangeMembers::Batch(vec![ChangeMembers::SetNodes(lowered), removal]),
+
+        if lowered.is_empty() {
+            return removal;
         }
+        ChangeMembers::Batch(vec![ChangeMembers::SetNodes(lowered), removal])
     }
 
     fn set(&self, id: NodeId, peer: Peer) -> Plan {
@@ -272,10 +300,7 @@ impl Current<'_> {
     fn voters_without(&self, id: NodeId) -> Result<BTreeSet<NodeId>, Error> {
         let mut voters = self.voters();
         voters.remove(&id);
-        match voters.is_empty() {
-            true => Err(only_voter(id)),
-            false => Ok(voters),
-        }
+        if voters.is_empty() { Err(only_voter(id)) } else { Ok(voters) }
     }
 
     /// Checks that a peer address belongs to no member other than `owner`, or the one that it is replacing.
@@ -283,10 +308,9 @@ impl Current<'_> {
     /// No change checks a client address in this way, because members may share one, such as a load balancer's.
     fn check_unused(&self, owner: NodeId, peer_addr: &str) -> Result<(), Error> {
         let Some(other) = self.other_member_at(owner, peer_addr) else { return Ok(()) };
-        let remedy = match self.voters().contains(&other) {
-            true => format!("replace it (--replace {other})"),
-            false => advise_removal(other),
-        };
+
+        let is_voter = self.voters().contains(&other);
+        let remedy = if is_voter { format!("replace it (--replace {other})") } else { advise_removal(other) };
         Err(address_taken(peer_addr, other, &remedy))
     }
 
@@ -295,6 +319,7 @@ impl Current<'_> {
         let replaced = self.membership.get_node(&owner).map_or(0, |peer| peer.replaces);
         let has_address =
             |peer: &Peer| !address.is_empty() && (peer.peer_addr == address || peer.client_addr == address);
+
         let mut others = self.membership.nodes().filter(|(id, _)| ![owner, replaced].contains(id));
         others.find(|(_, peer)| has_address(peer)).map(|(id, _)| *id)
     }
@@ -336,6 +361,7 @@ pub fn check_syntax(peer_addr: &str, client_addr: &str) -> Result<(), Error> {
     if peer_addr.is_empty() {
         return Err(Error::Invalid("a member needs a peer address".to_owned()));
     }
+
     let has_port =
         |address: &str| address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     match [peer_addr, client_addr].into_iter().find(|address| !address.is_empty() && !has_port(address)) {

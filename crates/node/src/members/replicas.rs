@@ -31,6 +31,7 @@ impl MembershipChanges {
         if self.base.config.peers.contains(&address) {
             return Some(address);
         }
+
         let others = addrs.iter().filter(|(other, _)| **other != self.base.config.id);
         let answers = others
             .map(|(other, addr)| timeout(LISTS_TIMEOUT, self.calls.identify(Via::Member(*other), addr)));
@@ -40,17 +41,19 @@ impl MembershipChanges {
 
     /// Foresees the usual refusals of the leader, before any of the program's work is ended.
     pub async fn check_others_suffice(&self) -> Result<(), Error> {
-        let (id, leadership) = (self.base.config.id, &self.leadership);
-        if leadership.is_only_voter() {
-            return Err(only_voter(id));
+        if self.leadership.is_only_voter() {
+            return Err(only_voter(self.base.config.id));
         }
-        let (mut others, addrs) = (leadership.voters().pop().unwrap_or_default(), leadership.peer_addrs());
-        others.remove(&id);
+
+        let mut others = self.leadership.voters().pop().unwrap_or_default();
+        others.remove(&self.base.config.id);
+        let addrs = self.leadership.peer_addrs();
         let silent =
             addrs.iter().filter(|(other, _)| others.contains(other)).map(|(other, addr)| async move {
                 self.calls.identify(Via::Member(*other), addr).await.is_err().then_some(*other)
             });
         let down: BTreeSet<_> = join_all(silent).await.into_iter().flatten().collect();
+
         if down.len() * 2 < others.len() {
             return Ok(());
         }
@@ -67,23 +70,28 @@ impl MembershipChanges {
         if Mutant::ClaimUnchecked.is_on() {
             return Ok(());
         }
+
         // An open connection still leads to the old member after its name has been given to another machine.
         let former: Vec<_> = self.current(|current| Ok(current.former_members(peer_addr, key).collect()))?;
         let at_former = join_all(former.iter().map(|id| self.calls.identify(Via::Member(*id), peer_addr)));
         let (at_former, at_address, alias) =
             tokio::join!(at_former, self.process_at(peer_addr), self.alias_of(peer_addr, process));
+
         let found =
             at_address.map_err(|why| Error::ChangeRefused(format!("the leader cannot reach it: {why}")))?;
-        if at_former.into_iter().flatten().any(|answer| answer.process != process) || found != process {
+        let former_still_answers = at_former.into_iter().flatten().any(|answer| answer.process != process);
+        if former_still_answers || found != process {
             return Err(Error::ChangeRefused(format!("another process answers at {peer_addr}")));
         }
+
         // The replica would join beside that member, and the cluster would count on a voter that is gone.
-        alias.map_or(Ok(()), |(id, alias)| {
-            Err(Error::ChangeRefused(format!(
+        if let Some((id, alias)) = alias {
+            return Err(Error::ChangeRefused(format!(
                 "{alias}, the address of member {id}, leads to this replica too: spell its address that way, or remove \
                  member {id}"
-            )))
-        })
+            )));
+        }
+        Ok(())
     }
 
     /// Returns a member whose address is not `peer_addr`, but leads to the same `process`.
@@ -129,13 +137,15 @@ impl MembershipChanges {
     /// Refuses a demotion that this leader would undo.
     pub(super) fn check_demotion_lasts(&self, change: &MemberChange) -> Result<(), Error> {
         let MemberChange::Demote(id) = change else { return Ok(()) };
-        let (membership, config) = (self.leadership.membership(), &self.base.config);
+        let membership = self.leadership.membership();
+        let config = &self.base.config;
+
         let is_listed = membership.get_node(id).is_some_and(|peer| config.peers.contains(&peer.peer_addr));
-        match is_listed && membership.voter_ids().count() <= config.voters_max {
-            true => Err(Error::Invalid(format!(
+        if is_listed && membership.voter_ids().count() <= config.voters_max {
+            return Err(Error::Invalid(format!(
                 "member {id} is among the peers, so it would get its vote back: lower voters_max first"
-            ))),
-            false => Ok(()),
+            )));
         }
+        Ok(())
     }
 }

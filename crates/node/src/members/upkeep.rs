@@ -39,11 +39,15 @@ pub async fn complete_changes(changes: Arc<MembershipChanges>, mut ticker: Ticke
     loop {
         warnings.update(&changes);
         changes.leave_moves_to_leader();
+
+        // Note the position before the pause, so that a learner that keeps up has reached it afterwards.
         let committed = changes.state.view().applied.map(|at| at.index);
-        match changes.has_steps_left() {
-            true => sleep(COMPLETION_INTERVAL).await,
-            false => ticker.next(COMPLETION_INTERVAL).await,
+        if changes.has_steps_left() {
+            sleep(COMPLETION_INTERVAL).await;
+        } else {
+            ticker.next(COMPLETION_INTERVAL).await;
         }
+
         if changes.leadership.leads()
             && let Err(error) = changes.complete_next(committed).await
         {
@@ -68,16 +72,21 @@ impl MembershipChanges {
     /// link, even a few missing entries can take minutes, and writes might have to wait for the new voter.
     async fn complete_next(&self, committed: Option<u64>) -> Result<(), Error> {
         let stored = self.applied_membership()?;
-        let (membership, call) = (stored.membership(), self.base.begin_internal(STEP_TIMEOUT));
+        let membership = stored.membership();
+        let call = self.base.begin_internal(STEP_TIMEOUT);
+
+        // A joint membership comes first, because no other change is possible until it is complete.
         if membership.get_joint_config().len() > 1 {
             let _changing = self.members.begin_change().ok_or_else(in_progress)?;
             return self.execute_plan(completion(&stored), &call).await.map(drop);
         }
+
         // A member that is elected during its own demotion completes the demotion, and openraft lets it remain
         // the leader. As a learner it cannot serve lease reads, so it hands over.
         if membership.non_write_voter_ids().any(|id| id == self.base.config.id) {
             return self.leadership.hand_over(None, call.deadline).await;
         }
+
         let metrics = self.raft.metrics().borrow_watched().clone();
         let is_promotable = |id: &NodeId| {
             let matched = metrics.replication.as_ref().and_then(|matched| *matched.get(id)?);
@@ -85,6 +94,8 @@ impl MembershipChanges {
                 && matched.map(|at| at.index()) >= committed
                 && self.leadership.is_caught_up(&metrics, *id, self.leadership.timeouts().answer())
         };
+
+        // Promote the first learner that passes the checks. One that is refused must not hold up the others.
         let mut refused = Ok(());
         for id in membership.non_write_voter_ids().filter(is_promotable) {
             // This does not wait for another change, which could make the promotion wrong.
@@ -108,6 +119,7 @@ fn completion(stored: &StoredMembership) -> Plan {
     let voters = membership.get_joint_config().last().cloned().unwrap_or_default();
     let mut leaving = membership.voter_ids().filter(|id| !voters.contains(id));
     let keeps_demoted = leaving.all(|id| membership.get_node(&id).is_some_and(|peer| peer.is_replica));
+
     let change = Some(ChangeMembers::AddVoterIds([].into()));
     Plan { id: 0, change, voters, keeps_demoted, based_on: *stored.log_id() }
 }
@@ -122,12 +134,14 @@ fn completion(stored: &StoredMembership) -> Plan {
 pub async fn announce(changes: Arc<MembershipChanges>, mut ticker: Ticker) -> Infallible {
     loop {
         announce_until_accepted(&changes).await;
+
         let accepted = changes.base.env.now();
         let is_silent = || {
             let is_stale =
                 changes.reads.staleness(&changes.state.view()).is_none_or(|age| age >= SILENCE_MAX);
             is_stale && changes.base.env.now().since(accepted) >= SILENCE_MAX
         };
+
         sleep(ANNOUNCE_INTERVAL).await;
         while !is_silent() && (!changes.is_listed_wrongly() || Mutant::WrongAddressAccepted.is_on()) {
             ticker.next(ANNOUNCE_INTERVAL).await;
@@ -136,7 +150,8 @@ pub async fn announce(changes: Arc<MembershipChanges>, mut ticker: Ticker) -> In
 }
 
 async fn announce_until_accepted(changes: &MembershipChanges) {
-    let (member_id, own) = (changes.base.config.id, changes.base.config.advertised());
+    let member_id = changes.base.config.id;
+    let own = changes.base.config.advertised();
     let request = JoinRequest {
         peer_addr: own.peer,
         client_addr: own.client,
@@ -144,6 +159,7 @@ async fn announce_until_accepted(changes: &MembershipChanges) {
         announcer: changes.process,
         ..JoinRequest::default()
     };
+
     let hints = Mutex::default();
     for attempt in 1.. {
         match changes.announce_once(&request, &hints).await {
@@ -153,34 +169,38 @@ async fn announce_until_accepted(changes: &MembershipChanges) {
             }
             Err(error) => debug!(%error, "the announcement was not accepted"),
         }
-        // If all members have moved, only the configuration has their addresses.
-        let listed = changes.leadership.membership();
-        for (id, configured) in changes
-            .base
-            .config
-            .members
-            .iter()
-            .filter(|(id, _)| !changes.base.config.peer_dial.contains_key(id))
-        {
-            if *id != member_id && listed.get_node(id).is_some_and(|peer| peer.peer_addr != configured.peer) {
-                hints.lock().insert(configured.peer.clone());
-            }
-        }
-        // A peer that has moved refuses a call to its old address, even if `peer_dial` leads that call to it.
-        let dialled = changes.base.config.peer_dial.iter().filter(|(id, _)| **id != member_id);
-        hints.lock().extend(dialled.map(|(_, address)| address.clone()));
 
-        // Also try the join addresses: this member may know no peers yet, or all of them may have been
-        // replaced.
-        match discover(&changes.base.config.join).await {
-            Ok(addresses) => hints.lock().extend(addresses),
-            Err(error) => debug!(%error, "cannot look up the join addresses"),
-        }
+        changes.add_configured_hints(&hints).await;
         sleep(ANNOUNCE_INTERVAL).await;
     }
 }
 
 impl MembershipChanges {
+    /// Adds the addresses from the settings at which other members may be found.
+    async fn add_configured_hints(&self, hints: &Mutex<BTreeSet<String>>) {
+        let config = &self.base.config;
+
+        // If all members have moved, only the configuration has their addresses.
+        let listed = self.leadership.membership();
+        for (id, configured) in &config.members {
+            let has_moved = listed.get_node(id).is_some_and(|peer| peer.peer_addr != configured.peer);
+            if has_moved && *id != config.id && !config.peer_dial.contains_key(id) {
+                hints.lock().insert(configured.peer.clone());
+            }
+        }
+
+        // A peer that has moved refuses a call to its old address, even if `peer_dial` leads that call to it.
+        let dialled = config.peer_dial.iter().filter(|(id, _)| **id != config.id);
+        hints.lock().extend(dialled.map(|(_, address)| address.clone()));
+
+        // Also try the join addresses: this member may know no peers yet, or all of them may have been
+        // replaced.
+        match discover(&config.join).await {
+            Ok(addresses) => hints.lock().extend(addresses),
+            Err(error) => debug!(%error, "cannot look up the join addresses"),
+        }
+    }
+
     /// Announces this member to the leader, by way of all known peers and the addresses in `hints`.
     ///
     /// The replies list more addresses, which are added to `hints` for the next attempt. A voter that joined or
@@ -194,6 +214,7 @@ impl MembershipChanges {
             let reply = self.join_member(request.clone()).await?;
             return follow_redirect(&self.peer_clients, reply, request).await.map(drop);
         }
+
         let mut others: Vec<_> =
             self.leadership.peer_addrs().into_iter().filter(|(id, _)| *id != self.base.config.id).collect();
         for hint in hints.lock().iter().filter(|hint| **hint != request.peer_addr) {
@@ -201,6 +222,7 @@ impl MembershipChanges {
                 others.push((0, hint.clone()));
             }
         }
+
         let answers = others.iter().map(|(id, address)| async move {
             let reply = ask(&self.peer_clients, *id, address, request).await?;
             // Hints are dialled without an id, so `peer_dial` must be applied here.
@@ -209,6 +231,7 @@ impl MembershipChanges {
             }
             follow_redirect(&self.peer_clients, reply, request).await
         });
+
         let mut refused = Err(Error::NoLeader);
         for answer in join_all(answers).await {
             match answer {

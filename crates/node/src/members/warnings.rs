@@ -51,6 +51,7 @@ impl Warnings {
         let now = Instant::now();
         let series = self.refusals.take().filter(|series| now - series.latest < PATIENCE);
         let mut due = series.map_or(now + PATIENCE, |series| series.due);
+
         if due <= now {
             due = now + REMINDER_INTERVAL;
             warn!(%error, "the leader cannot complete a membership change, such as giving a new member its vote");
@@ -59,14 +60,18 @@ impl Warnings {
     }
 
     pub fn update(&mut self, changes: &MembershipChanges) {
-        let (problems, now) = (problems(changes), Instant::now());
+        let problems = problems(changes);
+        let now = Instant::now();
         self.problems.retain(|problem, _| problems.contains(problem));
+
         for problem in problems {
-            let patience = if problem == Problem::TwoVoters { Duration::ZERO } else { PATIENCE };
-            let due = self.problems.entry(problem.clone()).or_insert(now + patience);
+            let is_two_voters = problem == Problem::TwoVoters;
+            let delay = if is_two_voters { Duration::ZERO } else { PATIENCE };
+            let interval = if is_two_voters { TWO_VOTERS_INTERVAL } else { REMINDER_INTERVAL };
+
+            let due = self.problems.entry(problem.clone()).or_insert(now + delay);
             if *due <= now {
-                *due =
-                    now + if problem == Problem::TwoVoters { TWO_VOTERS_INTERVAL } else { REMINDER_INTERVAL };
+                *due = now + interval;
                 problem.log();
             }
         }
@@ -77,6 +82,7 @@ fn problems(changes: &MembershipChanges) -> Vec<Problem> {
     let metrics = changes.raft.metrics().borrow_watched().clone();
     let membership = metrics.membership_config.membership();
     let mut problems = Vec::new();
+
     if changes.leadership.leads() {
         let learners =
             membership.non_write_voter_ids().filter_map(|id| Some((id, membership.get_node(&id)?)));
@@ -90,6 +96,7 @@ fn problems(changes: &MembershipChanges) -> Vec<Problem> {
     {
         problems.push(Problem::NotCalled(changes.base.config.advertised().peer));
     }
+
     let is_growing =
         membership.non_write_voter_ids().any(|id| membership.get_node(&id).is_some_and(|it| !it.is_replica));
     if membership.voter_ids().count() == 2 && !is_growing {

@@ -23,21 +23,26 @@ impl Node {
         options: CallOptions,
     ) -> BoxFuture<'_, Result<ChangedMembers, Error>> {
         Box::pin(async move {
-            let (node, call) = (&self.inner, &self.enter(options).await?);
+            let node = &self.inner;
+            let call = &self.enter(options).await?;
+
             let change = node.changes.with_plain_addresses(change)?;
             if change == MemberChange::Upgrade && !node.leadership.leads() {
                 // A leader of an older version would report success, because it knows of no newer format.
                 node.changes.check_versions(true).await?;
             }
+
             let request = ChangeMembersRequest { change: Some(change.clone().into()), force };
             let there = |_, mut client: PeerClient| {
                 let request = request.clone();
                 async move { client.change_members(request, &call.caller, &call.request_id, call.left()).await }
             };
             let here = || node.changes.change_members_here(&change, force, call);
+
             let audit =
                 |audited| AuditedCall::member_change(audited, &change, self.caller.name(), &call.request_id);
             let mut line = self.audited.as_ref().map(audit);
+
             // Wait for the answer even if the leader changes, because only the answer shows whether the change
             // took effect.
             let changed = call
@@ -64,30 +69,41 @@ impl Node {
     pub fn leave(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             self.inner.changes.check_others_suffice().await?;
-            let left = match self.inner.holders.dismiss(Instant::now() + self.config().shutdown_timeout).await
-            {
+
+            // The locks end first, because a removed member can no longer release them.
+            let deadline = Instant::now() + self.config().shutdown_timeout;
+            let left = match self.inner.holders.dismiss(deadline).await {
                 0 => self.remove_itself().await,
                 leases => Err(Error::ChangeRefused(format!(
                     "the program still has locks or leases ({leases}) after shutdown_timeout: drop them, and leave again"
                 ))),
             };
-            left.inspect_err(|_| self.inner.holders.readmit())
+
+            if left.is_err() {
+                self.inner.holders.readmit();
+            }
+            left
         })
     }
 
     /// Repeats the request for up to `default_timeout`, for example while another member leaves.
     async fn remove_itself(&self) -> Result<(), Error> {
-        let (id, deadline) = (self.id(), Instant::now() + self.config().default_timeout);
+        let id = self.id();
+        let deadline = Instant::now() + self.config().default_timeout;
+
         loop {
-            let removed = match self.inner.base.lifecycle.is_ready() {
-                true => self.change_members(MemberChange::Remove(id), false, CallOptions::default()).await,
+            let removed = if self.inner.base.lifecycle.is_ready() {
+                self.change_members(MemberChange::Remove(id), false, CallOptions::default()).await
+            } else {
                 // It may still be replacing a member, which would then stay behind.
-                false => Err(Error::NotReady("it cannot leave its cluster yet".to_owned())),
+                Err(Error::NotReady("it cannot leave its cluster yet".to_owned()))
             };
+
             // The answer can be lost, because nobody talks to a removed member.
             if removed.is_ok() || self.is_removed() || *self.inner.peer_clients.removal().borrow() {
                 return self.inner.identity.record_removed().map_err(Error::from);
             }
+
             if matches!(removed, Err(Error::Invalid(_) | Error::ShuttingDown)) || Instant::now() >= deadline {
                 return removed.map(drop);
             }
