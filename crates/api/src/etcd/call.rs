@@ -50,15 +50,14 @@ pub struct EtcdCall {
 impl EtcdCall {
     /// Splits a request into the call and its message. Fails if the metadata is invalid.
     pub fn begin<T>(request: Request<T>) -> Result<(EtcdCall, T), Status> {
+        // Read the metadata before the request is taken apart. An error waits for the context, which logs it.
         let requested = CallMetadata::parse(request.metadata());
         let needs_leader = gate::needs_leader(request.metadata().as_ref());
         let (context, message) = RpcContext::split(request)?;
-        match requested {
-            Ok(CallMetadata { consistency, session, opens_session, guards }) => {
-                Ok((EtcdCall { context, consistency, session, opens_session, needs_leader, guards }, message))
-            }
-            Err(why) => Err(status(&context, Error::Invalid(why).into())),
-        }
+
+        let CallMetadata { consistency, session, opens_session, guards } =
+            requested.map_err(|why| status(&context, Error::Invalid(why).into()))?;
+        Ok((EtcdCall { context, consistency, session, opens_session, needs_leader, guards }, message))
     }
 
     /// Returns the consistency requested in the metadata, falling back to the level that etcd would use.
@@ -89,11 +88,11 @@ impl EtcdCall {
 
     /// Awaits `work` that depends on other clients. Only the client's own deadline limits the wait.
     pub async fn wait_on<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, EtcdError> {
-        match self.context.own_deadline() {
+        let result = match self.context.own_deadline() {
             Some(end) => timeout_at(end, work).await.map_err(|_| DEADLINE)?,
             None => work.await,
-        }
-        .map_err(Into::into)
+        };
+        Ok(result?)
     }
 
     /// Converts the result of a handler.
@@ -115,6 +114,7 @@ impl EtcdCall {
 fn status(context: &RpcContext, error: EtcdError) -> Status {
     let is_late = context.own_deadline().is_some_and(|end| end <= Instant::now());
     let error = if is_late { error.at_deadline() } else { error };
+
     if let Some(cause) = &error.cause {
         context.log(cause);
     }
@@ -125,10 +125,12 @@ fn status(context: &RpcContext, error: EtcdError) -> Status {
 pub fn with_evidence<T>(answer: T, evidence: &Evidence) -> Response<T> {
     let mut response = Response::new(answer);
     let metadata = response.metadata_mut();
+
     metadata.insert("quorate-level", from_static(evidence.level_served.name()));
     if evidence.is_from_own_lease() {
         metadata.insert("quorate-own-lease", from_static("true"));
     }
+
     if let Some(age) = evidence.staleness_bound {
         let mut age = AsciiMetadataValue::from(age.as_nanos().div_ceil(1_000_000) as u64);
         // The value rarely repeats, so HPACK must not index it.
@@ -173,6 +175,7 @@ impl CallMetadata {
             let bytes = value.to_bytes().map_err(|_| format!("{GUARD} is not base64"))?;
             guard(&bytes).ok_or_else(|| format!("{GUARD} must be a fencing token, a colon and a key"))
         };
+
         let session_text = text(SESSION)?;
         let opens_session = session_text == Some("open");
         Ok(CallMetadata {
@@ -194,6 +197,7 @@ fn fields(text: &str) -> (&str, impl Iterator<Item = (&str, &str)>) {
 fn consistency(text: &str) -> Result<Consistency, String> {
     let (level, fields) = fields(text);
     let mut consistency = Consistency::from(level.parse::<Level>()?);
+
     for (name, value) in fields {
         match (name, &mut consistency.level) {
             ("max-age", Level::Bounded { max_age }) => {
@@ -205,6 +209,7 @@ fn consistency(text: &str) -> Result<Consistency, String> {
             _ => return Err(format!("{CONSISTENCY}: level {level} has no field {name:?}")),
         }
     }
+
     match consistency.level {
         Level::Bounded { max_age: Duration::ZERO } => {
             Err(format!("{CONSISTENCY}: level bounded needs a maximum age, such as max-age=500ms"))
@@ -216,6 +221,7 @@ fn consistency(text: &str) -> Result<Consistency, String> {
 fn session(text: &str) -> Result<SessionSeq, String> {
     let (id, fields) = fields(text);
     let mut session = SessionSeq { id: number(SESSION, id)?, seq: 0, ack_below: 0 };
+
     for (name, value) in fields {
         match name {
             "seq" => session.seq = number(SESSION, value)?,

@@ -28,10 +28,12 @@ impl Etcd {
         let config = self.node.config();
         let clients = scheme(config.client_tls().is_some());
         let peers = scheme(config.peer_tls().is_some());
+
         let url = |scheme: &str, address: String| match &*address {
             "" => Vec::new(),
             address => vec![format!("{scheme}://{address}")],
         };
+
         let member = |member: v1::Member| pb::Member {
             id: self.member_id(member.id),
             // As in etcd, a member has no name until it has started.
@@ -57,15 +59,12 @@ impl Etcd {
         let address = |url: &String| Address::parse(url).ok().filter(|address| address.wants_tls().is_some());
         let addresses: Option<Vec<_>> = urls.iter().map(|url| Some(address(url)?.to_string())).collect();
         let addresses = addresses.filter(|addresses| !addresses.is_empty()).ok_or(URLS_INVALID)?;
-        match self
-            .node
-            .members()
-            .iter()
-            .any(|member| member.id != id && addresses.contains(&member.peer_addr))
-        {
-            true => Err(URLS_TAKEN),
-            false => Ok(addresses),
+
+        let is_taken = |member: &v1::Member| member.id != id && addresses.contains(&member.peer_addr);
+        if self.node.members().iter().any(is_taken) {
+            return Err(URLS_TAKEN);
         }
+        Ok(addresses)
     }
 
     /// Adds a member at its first URL.
@@ -79,8 +78,11 @@ impl Etcd {
     async fn update(&self, request: pb::MemberUpdateRequest, call: &EtcdCall) -> Result<Changed, EtcdError> {
         let id = self.member_id(request.id);
         let known = self.node.members().into_iter().find(|member| member.id == id).ok_or(MEMBER_NOT_FOUND)?;
+
+        // The present address sorts first, and the others keep their order.
         let mut addresses = self.addresses(id, &request.peer_ur_ls)?;
         addresses.sort_by_key(|address| *address != known.peer_addr);
+
         let mut refusal = URLS_INVALID;
         for peer_addr in addresses {
             let change = MemberChange::Update { id, peer_addr, client_addr: known.client_addr.clone() };
@@ -98,6 +100,7 @@ impl Etcd {
         let id = self.member_id(id);
         let is_only_voter =
             || self.node.members().iter().filter(|member| member.voter).map(|member| member.id).eq([id]);
+
         let removed = self.change(MemberChange::Remove(id), call).await;
         removed.map_err(|error| match error.cause.as_deref() {
             Some(cause @ Error::Invalid(_)) if cause.refusal().is_none() && is_only_voter() => {

@@ -50,6 +50,7 @@ pub fn range(request: pb::RangeRequest) -> Result<EtcdRange, EtcdError> {
     check_key(&request.key)?;
     let order = SortOrder::try_from(request.sort_order).map_err(|_| SORT_OPTION)?;
     let target = SortTarget::try_from(request.sort_target).map_err(|_| SORT_OPTION)?;
+
     let non_negative = |number: i64| number.max(0) as u64;
     let mut range = Range {
         keys: key_range(request.key, request.range_end),
@@ -70,10 +71,12 @@ pub fn range(request: pb::RangeRequest) -> Result<EtcdRange, EtcdError> {
         min_create_revision: non_negative(request.min_create_revision),
         max_create_revision: non_negative(request.max_create_revision),
     };
+
     if request.max_mod_revision < 0 || request.max_create_revision < 0 {
         // Every revision exceeds a negative maximum, so set a filter that matches nothing.
         range.min_mod_revision = u64::MAX;
     }
+
     let has_no_order = order == SortOrder::None && target != SortTarget::Key;
     let sorts_page = has_no_order && range.limit > 0 && !range.has_revision_bounds();
     Ok(EtcdRange { range, sorts_page })

@@ -34,15 +34,23 @@ impl Etcd {
         call: &EtcdCall,
     ) -> Result<Response<CampaignResponse>, EtcdError> {
         let CampaignRequest { name, lease, value } = request;
-        let (node, options) = (self.node(call), call.write_options()?);
+        let node = self.node(call);
+        let options = call.write_options()?;
         let mut entry = Entry::enter(node, &name, lease as u64, value.clone(), options).await?;
-        let (key, rev, lease) = (entry.key.clone(), entry.created as i64, entry.lease as i64);
-        let leader = LeaderKey { name, key, rev, lease };
+        let leader =
+            LeaderKey { name, key: entry.key.clone(), rev: entry.created as i64, lease: entry.lease as i64 };
+
+        // A candidate that campaigns again keeps its place, and gets the new value before it can be elected.
         let has_changed = entry.old_value.as_ref().is_some_and(|old| *old != value);
-        if has_changed && !entry.set_value(value, call.without_session().write_options()?).await? {
-            return Err(ELECTION_LOST);
+        if has_changed {
+            let is_queued = entry.set_value(value, call.without_session().write_options()?).await?;
+            if !is_queued {
+                return Err(ELECTION_LOST);
+            }
         }
+
         call.wait_on(self.node.unless_stuck(entry.wait())).await?;
+
         let response = CampaignResponse { header: Some(header(&entry.header)), leader: Some(leader) };
         let mut response = Response::new(response);
         response.metadata_mut().insert(FENCING_TOKEN, entry.created.into());
@@ -79,8 +87,8 @@ impl Etcd {
     }
 
     async fn leader(&self, name: &[u8], call: &EtcdCall) -> Result<LeaderResponse, EtcdError> {
-        let found = queue::first(&self.node(call), &queue::keys(name), call.options()?).await?;
-        let (at, leader) = (found.0, found.1.ok_or(ELECTION_WITHOUT_LEADER)?);
+        let (at, leader) = queue::first(&self.node(call), &queue::keys(name), call.options()?).await?;
+        let leader = leader.ok_or(ELECTION_WITHOUT_LEADER)?;
         Ok(leader_response(at, leader))
     }
 }
@@ -119,16 +127,20 @@ impl Observer {
             if let Some(value) = self.values.pop_front() {
                 return Ok(value);
             }
+
             let Some(changes) = &mut self.changes else {
                 if let Some(leader) = self.read().await? {
                     return Ok(leader);
                 }
                 continue;
             };
+
             match changes.next().await {
                 Some(Ok(WatchUpdate::Events { header, events })) => {
                     let puts = events.iter().take_while(|event| self.has_leader && !event.deleted);
                     self.values.extend(puts.map(|event| (header.clone(), event.kv.clone())));
+
+                    // The first candidate has arrived, or the leader has gone. Either way, the leader must be read again.
                     if !self.has_leader || events.iter().any(|event| event.deleted) {
                         self.changes = None;
                     }
@@ -144,6 +156,8 @@ impl Observer {
     async fn read(&mut self) -> Result<Option<(Header, KeyValue)>, Error> {
         let (header, leader) = queue::first(&self.node, &self.keys, CallOptions::default()).await?;
         self.has_leader = leader.is_some();
+
+        // The watch begins right after the read, so that no change falls between them.
         let keys = leader.as_ref().map_or(self.keys.clone(), |leader| KeyRange::key(leader.key.clone()));
         let watch = Watch { start_revision: header.revision + 1, ..Watch::new(keys) };
         self.changes = Some(self.node.watch_with(watch).await?);
@@ -174,8 +188,10 @@ impl v3electionpb::election_server::Election for Etcd {
 
     async fn observe(&self, request: Request<LeaderRequest>) -> Reply<Self::ObserveStream> {
         let (call, request) = EtcdCall::begin(request)?;
-        let (node, keys) = (self.node(&call), queue::keys(&request.name));
+        let node = self.node(&call);
+        let keys = queue::keys(&request.name);
         let observer = Observer { node, keys, changes: None, has_leader: false, values: VecDeque::new() };
+
         let leaders = stream::try_unfold(observer, |mut observer| async {
             let (at, leader) = observer.next().await?;
             Ok(Some((leader_response(at, leader), observer)))
@@ -186,8 +202,7 @@ impl v3electionpb::election_server::Election for Etcd {
 
     async fn resign(&self, request: Request<ResignRequest>) -> Reply<ResignResponse> {
         let (call, request) = EtcdCall::begin(request)?;
-        call.reply(
-            self.resign(request, &call).await.map_err(EtcdError::unknown).map_err(EtcdError::repeatable),
-        )
+        let resigned = self.resign(request, &call).await;
+        call.reply(resigned.map_err(EtcdError::unknown).map_err(EtcdError::repeatable))
     }
 }

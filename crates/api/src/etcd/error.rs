@@ -171,16 +171,16 @@ impl From<Error> for EtcdError {
 impl From<EtcdError> for Status {
     fn from(EtcdError { code, text, cause }: EtcdError) -> Status {
         let mut status = Status::new(code, text);
-        if let Some(error) = cause {
-            let metadata = status.metadata_mut();
-            metadata.insert("quorate-reason", error.reason().parse().expect("error reasons are ASCII"));
-            if error.maybe_committed() {
-                metadata.insert("quorate-maybe-committed", AsciiMetadataValue::from_static("true"));
-            }
-            if error.maybe_committed() && code == Unknown {
-                // This overrules a retry policy in the client's gRPC service config (gRFC A6).
-                metadata.insert("grpc-retry-pushback-ms", AsciiMetadataValue::from_static("-1"));
-            }
+        let Some(error) = cause else { return status };
+
+        let metadata = status.metadata_mut();
+        metadata.insert("quorate-reason", error.reason().parse().expect("error reasons are ASCII"));
+        if error.maybe_committed() {
+            metadata.insert("quorate-maybe-committed", AsciiMetadataValue::from_static("true"));
+        }
+        if error.maybe_committed() && code == Unknown {
+            // This overrules a retry policy in the client's gRPC service config (gRFC A6).
+            metadata.insert("grpc-retry-pushback-ms", AsciiMetadataValue::from_static("-1"));
         }
         status
     }

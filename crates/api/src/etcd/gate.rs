@@ -65,11 +65,14 @@ impl Etcd {
 
     /// Completes when the stream of `call` must end for lack of a leader.
     pub(super) fn leader_lost(&self, call: &EtcdCall) -> impl Future<Output = ()> + use<> {
-        let (node, needs_leader) = (self.node.clone(), call.needs_leader);
+        let node = self.node.clone();
+        let needs_leader = call.needs_leader;
+
         async move {
             if !needs_leader {
                 return pending().await;
             }
+
             let mut failed_checks = 0;
             while failed_checks < LEADER_CHECKS {
                 sleep(LEADER_CHECK_INTERVAL).await;

@@ -2,14 +2,17 @@
 
 use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
-use quorate_client::api::{KvApi, LeaseApi};
+use quorate_client::{
+    ScanStream,
+    api::{KvApi, LeaseApi},
+};
 use quorate_node::{Fetched, Node, only_delete, only_put, only_range};
 use quorate_store::state::{EtcdOp, EtcdRange, EtcdTxn, Operation};
 use quorate_types::{
     CallOptions, Consistency, DeleteResult, Error, FIRST_REVISION, Header, KeyRange, KeyValue, Level, Range,
     RangeAnswer, RangeResult, Scan, SortBy, TxnResult, WriteAnswer,
 };
-use tonic::{Request, Response};
+use tonic::{Request, Response, Status};
 
 use super::{
     super::{Messages, Reply},
@@ -37,6 +40,7 @@ impl Etcd {
         if query.range.keys.single().is_some() && !query.range.has_revision_bounds() {
             return Ok(self.get(query.range, consistency, call).await?);
         }
+
         let op = Operation::EtcdTxn(EtcdTxn::only(EtcdOp::Range(query)));
         let build = |at: &Header, result| Ok(range_response(at, only_range(result)?));
         // Boxed so that it does not inflate the future of every get.
@@ -54,6 +58,7 @@ impl Etcd {
         let read = || async { node.range_with(range.clone(), consistency, call.options()?).await };
         let need = |answer: &RangeAnswer| MemoryNeed::of_pairs(&answer.result.kvs);
         let answer = read_in_turn(&call.context, call.context.patient_deadline(), read, need).await?;
+
         Ok(with_evidence(range_response(&answer.header, answer.result), &answer.evidence))
     }
 
@@ -69,6 +74,7 @@ impl Etcd {
         let need = |(answer, _): &(WriteAnswer<Fetched>, _)| MemoryNeed::of(&answer.result);
         let (answer, evidence) =
             read_in_turn(&call.context, call.context.patient_deadline(), read, need).await?;
+
         let mut response = respond(answer.result, call, |result| build(&answer.header, result))?;
         if let Some(evidence) = evidence {
             *response.metadata_mut() = with_evidence((), &evidence).into_parts().0;
@@ -86,6 +92,7 @@ impl Etcd {
     ) -> Result<Response<M>, Error> {
         let (answer, _) = self.node(call).transact(op, Consistency::default(), options).await?;
         admit_written(&call.context, call.context.patient_deadline(), MemoryNeed::of(&answer.result)).await?;
+
         let mut response = respond(answer.result, call, |result| build(&answer.header, result))?;
         *response.metadata_mut() = with_deduplication((), &answer.write).into_parts().0;
         Ok(response)
@@ -100,6 +107,8 @@ impl Etcd {
         let consistency = call.consistency(request.serializable);
         let is_ordered = request.sort_order() != SortOrder::None;
         let query = convert::range(request)?;
+
+        // Refuse what etcd refuses.
         let range = &query.range;
         if range.descending || (is_ordered && range.sort_by != SortBy::Key) {
             return Err(STREAM_ORDER);
@@ -107,11 +116,14 @@ impl Etcd {
         if range.has_revision_bounds() {
             return Err(STREAM_FILTERS);
         }
+
         let message = |part| pb::RangeStreamResponse { range_response: Some(part) };
         if range.sort_by != SortBy::Key {
             let sorted = self.sorted(query, consistency, &call).await?;
             return Ok(stream::iter([Ok(message(sorted))]).boxed());
         }
+
+        // Count first. That fixes the revision, and the count tells which page is the last.
         let range = query.range;
         let (last, revision) = self.last_part(&range, consistency, &call).await?;
         let wanted = match range.limit {
@@ -122,24 +134,16 @@ impl Etcd {
         if wanted == 0 {
             return Ok(stream::iter([Ok(message(last))]).boxed());
         }
+
+        // The count has proved the consistency level for this revision, so the scan needs no proof of its own.
         let scan = Scan { keys: range.keys, revision, keys_only: range.keys_only };
         let pages = self.node(&call).scan(scan, Level::Eventual.into(), call.options()?).await?.chunks;
-        let parts = stream::try_unfold((pages, call, wanted), |(mut pages, call, wanted)| async move {
-            if wanted == 0 {
-                return Ok(None);
-            }
-            let next = call.context.next_chunk(pages.try_next()).await.flatten();
-            let page = next.map_err(|error| call.status(error))?;
-            Ok(page.map(|mut page| {
-                page.truncate(wanted);
-                let left = wanted - page.len();
-                ((page, left == 0), (pages, call, left))
-            }))
-        });
+        let parts = stream::try_unfold(Pages { pages, call, wanted }, Pages::next);
+
         // Send the header with the last pairs, because Kubernetes stops reading once it has all pairs.
-        let parts = parts.map_ok(move |(page, is_last)| {
+        let parts = parts.map_ok(move |Page { pairs, is_last }| {
             let rest = if is_last { last.clone() } else { pb::RangeResponse::default() };
-            message(pb::RangeResponse { kvs: convert::pairs(page), ..rest })
+            message(pb::RangeResponse { kvs: convert::pairs(pairs), ..rest })
         });
         Ok(parts.boxed())
     }
@@ -164,10 +168,12 @@ impl Etcd {
         consistency: Consistency,
         call: &EtcdCall,
     ) -> Result<(pb::RangeResponse, u64), EtcdError> {
+        // The node refuses an empty range. Any key can stand in for it, because only the header is used.
         let is_empty = range.keys.is_empty();
         let keys = if is_empty { KeyRange::key("\0") } else { range.keys.clone() };
         let count = Range { count_only: true, revision: range.revision, ..Range::new(keys) };
         let counted = self.node(call).range_with(count, consistency, call.options()?).await?;
+
         let count = if is_empty { 0 } else { counted.result.count };
         let more = range.limit > 0 && count > range.limit && !range.count_only;
         let revision = if range.revision == 0 { counted.header.revision } else { range.revision };
@@ -181,11 +187,13 @@ impl Etcd {
         call: &EtcdCall,
     ) -> Result<Response<pb::PutResponse>, EtcdError> {
         convert::check_put(&put)?;
+
         let WriteAnswer { header: at, result: prev_kv, write } = if put.ignore_value || put.ignore_lease {
             Box::pin(self.amend(put, call)).await?
         } else {
             self.node(call).put_with(convert::put(put), call.write_options()?).await?
         };
+
         check_written(&call.context, bytes(prev_kv.as_slice()))?;
         let response = pb::PutResponse { header: Some(header(&at)), prev_kv: prev_kv.map(Into::into) };
         Ok(with_deduplication(response, &write))
@@ -201,6 +209,7 @@ impl Etcd {
         let lease = put.lease as u64;
         let op = Operation::EtcdTxn(EtcdTxn::only(EtcdOp::Put(txn::etcd_put(put))));
         let answer = self.node(call).transact_whole(op, call.write_options()?, only_put).await;
+
         if lease != 0 && matches!(answer, Err(Error::KeyNotFound(_))) {
             self.node(call).time_to_live(lease, None, call.options()?).await?;
         }
@@ -213,11 +222,14 @@ impl Etcd {
         call: &EtcdCall,
     ) -> Result<Response<pb::DeleteRangeResponse>, EtcdError> {
         let delete = convert::delete(request)?;
+
         // Only a transaction accepts an empty range.
-        let op = match delete.keys.is_empty() {
-            true => Operation::EtcdTxn(EtcdTxn::only(EtcdOp::Delete(delete))),
-            false => Operation::Delete(delete),
+        let op = if delete.keys.is_empty() {
+            Operation::EtcdTxn(EtcdTxn::only(EtcdOp::Delete(delete)))
+        } else {
+            Operation::Delete(delete)
         };
+
         let build = |at: &Header, result| {
             let DeleteResult { deleted, prev_kvs } = only_delete(result)?;
             let prev_kvs = convert::pairs(prev_kvs);
@@ -235,30 +247,65 @@ impl Etcd {
         let op = txn::txn(request, self.node.limits().txn_ops_max).map(Operation::EtcdTxn);
         let options = call.write_options()?;
         let build = |at: &Header, result| Ok(txn::response(result, header(at), at.revision));
-        match op {
-            Ok(op) if op.is_read_only() && options.guards.is_empty() && options.session.is_none() => {
-                // etcd's clients retry a range at another member, but never a transaction.
-                Ok(Self::evaluate(self.node(call).without_failover(), op, consistency, call, build).await?)
-            }
-            op => Ok(self.commit(op?, options, call, build).await?),
+        let op = op?;
+
+        // Guards and sessions take effect only in the log.
+        let is_plain_read = op.is_read_only() && options.guards.is_empty() && options.session.is_none();
+        if !is_plain_read {
+            return Ok(self.commit(op, options, call, build).await?);
         }
+
+        // etcd's clients retry a range at another member, but never a transaction.
+        Ok(Self::evaluate(self.node(call).without_failover(), op, consistency, call, build).await?)
     }
 
     /// Compacts the history. As in etcd, compacting the same revision twice is an error, although the state
     /// machine allows it. The first revision is exempt, because a new store counts as compacted to it.
     async fn compact_to(&self, revision: i64, call: &EtcdCall) -> Result<pb::CompactionResponse, EtcdError> {
+        // Catch up first, so that the check sees every compaction that has been acknowledged.
         self.catch_up(call, call.options()?).await?;
         let revision = u64::try_from(revision).map_err(|_| COMPACTED)?.max(FIRST_REVISION);
         let is_first = revision == FIRST_REVISION;
         if !is_first && revision <= self.node.compact_revision() {
             return Err(COMPACTED);
         }
+
         let answer = self.node(call).compact(revision, call.write_options()?).await?;
+
         // A concurrent compaction may have passed the check above too.
         if !is_first && self.node.is_repeated_compaction(&answer.write) {
             return Err(COMPACTED);
         }
         Ok(pb::CompactionResponse { header: Some(header(&answer.header)) })
+    }
+}
+
+/// The pages of a range stream that are still to be sent.
+struct Pages {
+    pages: ScanStream,
+    call: EtcdCall,
+    /// The number of pairs that the client still gets.
+    wanted: usize,
+}
+
+struct Page {
+    pairs: Vec<KeyValue>,
+    is_last: bool,
+}
+
+impl Pages {
+    /// Returns the next page, or `None` once the client has all the pairs that it wants.
+    async fn next(mut self) -> Result<Option<(Page, Pages)>, Status> {
+        if self.wanted == 0 {
+            return Ok(None);
+        }
+
+        let next = self.call.context.next_chunk(self.pages.try_next()).await.flatten();
+        let Some(mut pairs) = next.map_err(|error| self.call.status(error))? else { return Ok(None) };
+
+        pairs.truncate(self.wanted);
+        self.wanted -= pairs.len();
+        Ok(Some((Page { pairs, is_last: self.wanted == 0 }, self)))
     }
 }
 

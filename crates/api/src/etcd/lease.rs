@@ -31,10 +31,12 @@ impl Etcd {
         if request.ttl > TTL_MAX_S {
             return Err(TTL_TOO_LARGE);
         }
+
         let requested = Duration::from_secs(request.ttl.max(TTL_MIN_S) as u64);
         let ttl = requested.max(self.node.limits().lease_ttl_min);
         let grant = Grant { id: request.id as u64, ttl, session: call.opens_session };
         let answer = self.node(call).etcd_grant(grant, call.write_options()?).await?;
+
         Ok(pb::LeaseGrantResponse {
             header: Some(header(&answer.header)),
             id: answer.result.id as i64,
@@ -47,6 +49,7 @@ impl Etcd {
         if id == 0 {
             return Err(LEASE_NOT_FOUND);
         }
+
         let answer = self.node(call).revoke(id as u64, call.write_options()?).await?;
         Ok(pb::LeaseRevokeResponse { header: Some(header(&answer.header)) })
     }
@@ -80,6 +83,7 @@ impl Etcd {
             }
             info => self.with_all_keys(info?, call).await?,
         };
+
         Ok(pb::LeaseTimeToLiveResponse {
             header: Some(header(&info.header)),
             id,
@@ -93,6 +97,7 @@ impl Etcd {
     /// the call ends.
     async fn with_all_keys(&self, mut info: LeaseInfo, call: &EtcdCall) -> Result<LeaseInfo, Error> {
         call.context.memory().try_hold(keys_bytes(&info.keys))?;
+
         while info.more {
             let after = info.keys.last().cloned();
             let page = self.node(call).time_to_live(info.id, after, call.options()?).await?;
@@ -108,14 +113,16 @@ impl Etcd {
     async fn list(&self, call: &EtcdCall) -> Result<pb::LeaseLeasesResponse, EtcdError> {
         let mut page = self.node(call).leases(0, 0, call.options()?).await?;
         let mut leases = Vec::new();
+
         loop {
             call.context.memory().try_hold(page.leases.len() * size_of::<pb::LeaseStatus>())?;
-            let last = page.leases.last().map(|lease| lease.id);
+
             let status = |lease: &LeaseSummary| pb::LeaseStatus { id: lease.id as i64 };
             leases.extend(page.leases.iter().filter(|lease| !lease.ttl.is_zero()).map(status));
-            match last.filter(|_| page.more) {
-                Some(last) => page = self.node(call).leases(last, 0, call.options()?).await?,
-                None => return Ok(pb::LeaseLeasesResponse { header: Some(header(&page.header)), leases }),
+
+            match page.leases.last() {
+                Some(last) if page.more => page = self.node(call).leases(last.id, 0, call.options()?).await?,
+                _ => return Ok(pb::LeaseLeasesResponse { header: Some(header(&page.header)), leases }),
             }
         }
     }
@@ -137,6 +144,7 @@ impl pb::lease_server::Lease for Etcd {
 
     async fn lease_grant(&self, request: Request<pb::LeaseGrantRequest>) -> Reply<pb::LeaseGrantResponse> {
         let (call, request) = EtcdCall::begin(request)?;
+
         // A second lease expires unused. But with a chosen id, a repetition would fail because the first one exists.
         let is_repeatable = request.id == 0;
         let granted = self.grant(request, &call).await;
@@ -153,11 +161,16 @@ impl pb::lease_server::Lease for Etcd {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Reply<Self::LeaseKeepAliveStream> {
         let (call, requests) = EtcdCall::begin(request)?;
-        let (etcd, context, renewing) = (self.clone(), call.context.clone(), call.clone());
+
+        let etcd = self.clone();
+        let context = call.context.clone();
+        let renewing = call.clone();
         let responses = respond_concurrently(context, requests, move |request: pb::LeaseKeepAliveRequest| {
-            let (etcd, call) = (etcd.clone(), renewing.clone());
+            let etcd = etcd.clone();
+            let call = renewing.clone();
             async move { etcd.keep_alive(request.id, &call).await }
         });
+
         Ok(Response::new(self.while_led(call, responses.map(Result::flatten).boxed())))
     }
 

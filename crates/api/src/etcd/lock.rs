@@ -23,9 +23,12 @@ impl Etcd {
         call: &EtcdCall,
     ) -> Result<Response<LockResponse>, EtcdError> {
         let LockRequest { name, lease } = request;
-        let (node, options) = (self.node(call), call.write_options()?);
+        let node = self.node(call);
+        let options = call.write_options()?;
         let mut entry = Entry::enter(node, &name, lease as u64, "".into(), options).await?;
+
         let granted = call.wait_on(self.node.unless_stuck(entry.wait())).await?;
+
         let response = LockResponse { header: Some(header(&granted)), key: entry.key.clone() };
         let mut response = Response::new(response);
         response.metadata_mut().insert(FENCING_TOKEN, entry.created.into());

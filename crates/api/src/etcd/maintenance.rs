@@ -20,8 +20,12 @@ impl Etcd {
         let status = self.node.status().await;
         let size = status.state_bytes.max(1) as i64;
         let leader = status.leader_id.map_or(0, |id| self.member_id(id));
+
         let mut errors: Vec<String> = self.raised_alarms().iter().map(alarm_text).collect();
-        errors.extend((leader == 0).then(|| "etcdserver: no leader".to_owned()));
+        if leader == 0 {
+            errors.push("etcdserver: no leader".to_owned());
+        }
+
         pb::StatusResponse {
             header: Some(header(&status.header)),
             version: VERSION.to_owned(),
@@ -65,6 +69,7 @@ impl Etcd {
         };
         let member = self.member_id(request.member_id);
         let raised = action == AlarmAction::Activate;
+
         let alarms = match (action, alarm) {
             (AlarmAction::Get, wanted) => {
                 self.catch_up(call, call.options()?).await?;
@@ -79,19 +84,22 @@ impl Etcd {
                 if raised || was_raised { vec![(alarm, member)] } else { Vec::new() }
             }
         };
+
         let alarms = alarms.into_iter().map(|(alarm, member)| self.alarm_member(alarm, member)).collect();
         Ok(pb::AlarmResponse { header: Some(self.header()), alarms })
     }
 
     /// Makes another voter the leader. Only the leader accepts this, as in etcd.
     async fn move_leader(&self, target: u64, call: &EtcdCall) -> Result<pb::MoveLeaderResponse, EtcdError> {
-        let (target, members) = (self.member_id(target), self.node.members());
+        let target = self.member_id(target);
+        let members = self.node.members();
         if !members.iter().any(|member| member.is_leader && member.id == self.node.id()) {
             return Err(NOT_LEADER);
         }
         if !members.iter().any(|member| member.voter && member.id == target) {
             return Err(TRANSFEREE);
         }
+
         self.node(call).change_members(MemberChange::Lead(target), false, call.options()?).await?;
         Ok(pb::MoveLeaderResponse::default())
     }
@@ -101,6 +109,7 @@ impl Etcd {
         let node = self.node(call);
         let hashing = node.state_hash(revision.max(0) as u64);
         let hashed = call.context.within("the state hash", hashing).await.flatten()?;
+
         Ok(pb::HashKvResponse {
             header: Some(header(&hashed.header)),
             hash: hashed.hash as u32,

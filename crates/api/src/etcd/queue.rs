@@ -90,31 +90,29 @@ impl Entry {
         mut options: CallOptions,
     ) -> Result<Entry, Error> {
         let is_shared = lease != 0 || options.session.is_some();
+
+        // The lease comes first, because its id is part of the key.
         if lease == 0 {
             lease = new_lease(&node, options.clone()).await?;
             // The grant has used up the session's sequence number. The write below needs no session: a retry
             // gets the same lease, and therefore finds the same entry.
             options.session = None;
         }
+
+        // The claim is registered before the write, so that it is withdrawn even if the write's outcome stays unknown.
         let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
-        let put = Put { key: key.clone(), value, lease, prev_kv: false };
-        let join = Txn {
-            compares: vec![is_entry(key.clone(), 0)],
-            then_ops: vec![Op::Put(put.clone())],
-            else_ops: vec![Op::get(key.clone())],
-        };
-        let is_empty = Compare { keys: keys(name), ..is_entry(key.clone(), 0) };
-        let txn =
-            Txn { compares: vec![is_empty], then_ops: vec![Op::Put(put)], else_ops: vec![Op::Txn(join)] };
+        let txn = joining(name, Put { key: key.clone(), value, lease, prev_kv: false });
         let mut claim = node.claim_entry(key.clone(), &mut options).await?;
         let answer = match &mut claim {
             Some(claim) => claim.confirm(txn, options).await?,
             None => node.txn_with(txn, options).await?,
         };
+
         // A stored response says nothing about the queue as it is now.
         let found_free = answer.result.succeeded && !answer.write.deduplicated;
         let written_at = if answer.write.deduplicated { 0 } else { answer.header.revision };
         let old = found_pair(answer.result);
+
         Ok(Entry {
             node: node.without_failover(),
             name: Bytes::copy_from_slice(name),
@@ -137,6 +135,7 @@ impl Entry {
         let put = Put { key: self.key.clone(), value, lease: self.lease, prev_kv: false };
         let compares = vec![is_entry(self.key.clone(), self.created)];
         let txn = Txn { compares, then_ops: vec![Op::Put(put)], else_ops: Vec::new() };
+
         let answer = match &mut self.claim {
             Some(claim) => claim.enter(txn, options).await?,
             None => self.node.txn_with(txn, options).await?,
@@ -150,8 +149,14 @@ impl Entry {
     /// [`Error::LeaseNotFound`] if the lease has ended, and [`Error::LockLost`] if only the entry was deleted.
     pub async fn wait(&mut self) -> Result<Header, Error> {
         let granted = if self.found_free { Ok(self.header.clone()) } else { self.wait_and_confirm().await };
+
+        // A granted entry stays, and a lost one is gone. After any other error, dropping the entry must delete it.
         match granted {
-            Ok(_) => self.claim.take().into_iter().for_each(EntryClaim::keep),
+            Ok(_) => {
+                if let Some(claim) = self.claim.take() {
+                    claim.keep();
+                }
+            }
             Err(Error::LockLost { .. } | Error::LeaseNotFound(_)) => {}
             Err(_) => return granted,
         }
@@ -167,6 +172,8 @@ impl Entry {
                 break header;
             }
         };
+
+        // The guard makes the write fail if the entry has been deleted in the meantime.
         while let Some(claim) = &mut self.claim {
             let guards = vec![Guard { owner_key: self.key.clone(), fencing_token: self.created }];
             match claim.confirm(Txn::default(), CallOptions { guards, ..CallOptions::default() }).await {
@@ -180,9 +187,13 @@ impl Entry {
     }
 
     fn watcher(&self) -> QueueWatcher {
-        let (name, key) = (self.name.clone(), self.key.clone());
-        let entry =
-            WatchedEntry { name, key, token: self.created, lease: self.lease, blocked_by: BlockedBy::AnyKey };
+        let entry = WatchedEntry {
+            name: self.name.clone(),
+            key: self.key.clone(),
+            token: self.created,
+            lease: self.lease,
+            blocked_by: BlockedBy::AnyKey,
+        };
         QueueWatcher::new(&self.node, entry, self.written_at)
     }
 
@@ -190,15 +201,19 @@ impl Entry {
     /// The client may have retried on another member and acquired the lock through the same entry; deleting it
     /// would then give the lock to a second client.
     fn deletion(&self) -> impl Future<Output = ()> + Send + 'static {
-        let (node, key, lease) = (self.node.clone(), self.key.clone(), self.lease);
-        let compares = vec![is_entry(key.clone(), self.created)];
-        let delete = Txn { compares, then_ops: vec![Op::delete(key)], else_ops: Vec::new() };
-        let target = CompareTarget::CreateRevision(self.created - 1);
-        let is_oldest = Compare { keys: keys(&self.name), operator: Operator::Greater, target };
-        let txn = match self.is_shared {
-            true => Txn { compares: vec![is_oldest], then_ops: Vec::new(), else_ops: vec![Op::Txn(delete)] },
-            false => delete,
+        let compares = vec![is_entry(self.key.clone(), self.created)];
+        let delete = Txn { compares, then_ops: vec![Op::delete(self.key.clone())], else_ops: Vec::new() };
+
+        let txn = if self.is_shared {
+            let target = CompareTarget::CreateRevision(self.created - 1);
+            let is_oldest = Compare { keys: keys(&self.name), operator: Operator::Greater, target };
+            Txn { compares: vec![is_oldest], then_ops: Vec::new(), else_ops: vec![Op::Txn(delete)] }
+        } else {
+            delete
         };
+
+        let node = self.node.clone();
+        let lease = self.lease;
         async move {
             let deleted = retry_deletion(|| node.txn_with(txn.clone(), CallOptions::default())).await;
             if let Err(error) = deleted {
@@ -206,6 +221,20 @@ impl Entry {
             }
         }
     }
+}
+
+/// Returns the transaction that adds an entry to the queue `name`, or reads the entry if it exists. It reports success only
+/// if the queue was empty.
+fn joining(name: &[u8], entry: Put) -> Txn {
+    let is_absent = is_entry(entry.key.clone(), 0);
+    let is_empty = Compare { keys: keys(name), ..is_absent.clone() };
+
+    let behind_others = Txn {
+        compares: vec![is_absent],
+        then_ops: vec![Op::Put(entry.clone())],
+        else_ops: vec![Op::get(entry.key.clone())],
+    };
+    Txn { compares: vec![is_empty], then_ops: vec![Op::Put(entry)], else_ops: vec![Op::Txn(behind_others)] }
 }
 
 /// Returns the pair that a transaction has read, at any depth.

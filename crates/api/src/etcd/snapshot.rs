@@ -43,8 +43,9 @@ impl Etcd {
         let consistency = call.consistency(false);
         let parts = self.node(&call).backup(consistency, call.options()?).await?.parts;
         let total_bytes = self.node.status().await.state_bytes;
-        let (sha256, state) = (Context::new(&SHA256), State::Data);
-        let snapshot = Snapshot { parts, call, sha256, sent_bytes: 0, total_bytes, state };
+
+        let sha256 = Context::new(&SHA256);
+        let snapshot = Snapshot { parts, call, sha256, sent_bytes: 0, total_bytes, state: State::Data };
         let parts = stream::try_unfold(snapshot, Snapshot::next);
         Ok(parts.enumerate().map(|(number, part)| part.map(|part| with_version(part, number))).boxed())
     }
@@ -67,6 +68,8 @@ impl Snapshot {
                 None => self.state = State::Checksum,
             }
         }
+
+        // The checksum has a part of its own, after all the data.
         if blob.is_empty() {
             if self.state == State::Done {
                 return Ok(None);
@@ -75,8 +78,10 @@ impl Snapshot {
             let blob = self.end();
             return Ok(Some((pb::SnapshotResponse { blob, ..Default::default() }, self)));
         }
+
         self.sha256.update(&blob);
         self.sent_bytes += blob.len() as u64;
+
         let remaining_bytes = match self.state {
             State::Data => self.total_bytes.saturating_sub(self.sent_bytes).max(1),
             _ => 0,

@@ -38,6 +38,7 @@ fn unchecked(request: pb::TxnRequest, ops_max: usize) -> Result<EtcdTxn, EtcdErr
     let pb::TxnRequest { compare, success, failure } = request;
     let longest = compare.len().max(success.len()).max(failure.len());
     let left = ops_max.checked_sub(longest).ok_or(TOO_MANY_OPS)?;
+
     let all = |ops: Vec<pb::RequestOp>| ops.into_iter().map(|one| op(one, left)).collect::<Result<_, _>>();
     Ok(EtcdTxn {
         compares: compare.into_iter().map(self::compare).collect::<Result<_, _>>()?,
@@ -75,6 +76,7 @@ fn compare(compare: pb::Compare) -> Result<Compare, EtcdError> {
         CompareResult::Greater => Operator::Greater,
         CompareResult::Less => Operator::Less,
     };
+
     // As in etcd, an operand that does not match the target is treated as 0 or as an empty value.
     let (operator, target) = match (target, compare.target_union) {
         (Target::Value, Some(TargetUnion::Value(value))) => (operator, CompareTarget::Value(value)),
@@ -94,6 +96,7 @@ fn compare(compare: pb::Compare) -> Result<Compare, EtcdError> {
         }
         (Target::Mod, _) => (operator, CompareTarget::ModRevision(0)),
     };
+
     Ok(Compare { keys: convert::key_range(compare.key, compare.range_end), operator, target })
 }
 
@@ -131,6 +134,8 @@ impl Writes {
 /// conflict with each other, because only one of them runs.
 fn writes(ops: &[EtcdOp]) -> Result<Writes, EtcdError> {
     let mut all = Writes::default();
+
+    // Deletes come first, so that the puts are checked against them wherever they stand.
     for op in ops {
         if let EtcdOp::Delete(delete) = op
             && delete.keys.end.is_some()
@@ -138,15 +143,21 @@ fn writes(ops: &[EtcdOp]) -> Result<Writes, EtcdError> {
             all.deletes.push(delete.keys.clone());
         }
     }
+
     for op in ops {
         if let EtcdOp::Txn(nested) = op {
-            let (mut either, other) = (writes(&nested.then_ops)?, writes(&nested.else_ops)?);
+            let mut either = writes(&nested.then_ops)?;
+            let other = writes(&nested.else_ops)?;
             either.puts.extend(other.puts);
-            either.puts.iter().try_for_each(|key| all.check(key))?;
+
+            for key in &either.puts {
+                all.check(key)?;
+            }
             all.puts.append(&mut either.puts);
             all.deletes.extend(either.deletes.into_iter().chain(other.deletes));
         }
     }
+
     for op in ops {
         if let EtcdOp::Put(put) = op {
             all.check(&put.put.key)?;
@@ -169,6 +180,7 @@ fn nested(result: TxnResult, revision: Revision, at: &mut Revision) -> pb::TxnRe
         if is_write(&result) {
             *at = revision;
         }
+
         let header = |at: &Revision| Some(pb::ResponseHeader { revision: *at as i64, ..Default::default() });
         let response = match result {
             OpResult::Put(prev_kv) => Response::ResponsePut(pb::PutResponse {
@@ -190,6 +202,7 @@ fn nested(result: TxnResult, revision: Revision, at: &mut Revision) -> pb::TxnRe
         };
         pb::ResponseOp { response: Some(response) }
     };
+
     pb::TxnResponse {
         // A nested transaction has an empty header.
         header: Some(pb::ResponseHeader::default()),

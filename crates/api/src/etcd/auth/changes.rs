@@ -41,9 +41,11 @@ pub fn grant_permission(request: pb::AuthRoleGrantPermissionRequest) -> Result<A
         Type::Write => Access::Write,
         Type::Readwrite => Access::ReadWrite,
     };
+
     if key.is_empty() {
         return Err(Error::from(Refusal::EmptyPermission).into());
     }
+
     let permission = Permission::new(access, key_range(key, range_end));
     Ok(AuthChange::GrantPermission { role: request.name, permission })
 }

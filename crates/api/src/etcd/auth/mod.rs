@@ -15,8 +15,9 @@ impl Etcd {
         change: Result<AuthChange, EtcdError>,
         call: &EtcdCall,
     ) -> Result<Option<pb::ResponseHeader>, EtcdError> {
-        let (node, source) = (self.node(call), call.context.source());
-        Ok(Some(header(&node.change_auth_from(change?, None, source, call.write_options()?).await?)))
+        let node = self.node(call);
+        let own = node.change_auth_from(change?, None, call.context.source(), call.write_options()?).await?;
+        Ok(Some(header(&own)))
     }
 
     async fn log_in(
@@ -24,7 +25,8 @@ impl Etcd {
         request: pb::AuthenticateRequest,
         call: &EtcdCall,
     ) -> Result<pb::AuthenticateResponse, EtcdError> {
-        let (node, source) = (self.node(call), call.context.source());
+        let node = self.node(call);
+        let source = call.context.source();
         let (own, token) = node
             .log_in(&request.name, request.password.into(), Expiry::Sliding, source, call.options()?)
             .await?;
@@ -166,9 +168,8 @@ impl pb::auth_server::Auth for Etcd {
         request: Request<pb::AuthRoleRevokePermissionRequest>,
     ) -> Reply<pb::AuthRoleRevokePermissionResponse> {
         let (call, pb::AuthRoleRevokePermissionRequest { role, key, range_end }) = EtcdCall::begin(request)?;
-        let changed = self
-            .change_auth(Ok(AuthChange::RevokePermission { role, keys: key_range(key, range_end) }), &call)
-            .await;
+        let change = AuthChange::RevokePermission { role, keys: key_range(key, range_end) };
+        let changed = self.change_auth(Ok(change), &call).await;
         call.reply(changed.map(|header| pb::AuthRoleRevokePermissionResponse { header }))
     }
 }

@@ -38,17 +38,20 @@ pub fn from_metadata(metadata: &MetadataMap) -> HeaderMap {
 fn metadata_name(header: &HeaderName) -> Option<HeaderName> {
     let prefixed = header.as_str().strip_prefix(METADATA_PREFIX);
     let name = prefixed.unwrap_or(header.as_str());
+
     let is_etcds = prefixed.is_some() && (REQUIRE_LEADER == name || API_VERSION == name || name == "token");
-    (is_etcds || name.starts_with(OWN) || name.starts_with("quorate_") || FORWARDED.contains(&name))
-        .then(|| name.parse().ok())?
+    let is_own = name.starts_with(OWN) || name.starts_with("quorate_");
+    if is_etcds || is_own || FORWARDED.contains(&name) { name.parse().ok() } else { None }
 }
 
 /// Converts a timeout that has more digits than gRPC allows into milliseconds. etcd's gateway accepts any number.
 fn shortened_timeout(value: &HeaderValue) -> Option<HeaderValue> {
     const COUNT_MAX: u128 = 10_u128.pow(deadline::DIGITS_MAX as u32) - 1;
+
     let text = value.to_str().ok().filter(|text| text.len() > deadline::DIGITS_MAX + 1)?;
     let (count, unit) = text.split_at(text.len() - 1);
     let unit = deadline::parse(&format!("1{unit}")).ok()?;
+
     let millis = unit.as_nanos().saturating_mul(count.parse().ok()?) / 1_000_000;
     format!("{}m", millis.min(COUNT_MAX)).parse().ok()
 }

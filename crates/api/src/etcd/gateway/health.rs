@@ -40,10 +40,12 @@ async fn problem(etcd: &Etcd, query: &str) -> Option<String> {
     if let Some(alarm) = alarms.iter().map(name).find(|name| !has(&format!("exclude={name}"))) {
         return Some(format!("ALARM {alarm}"));
     }
+
     let is_serializable = has("serializable=true");
     if !is_serializable && etcd.node.lacks_leader() {
         return Some("RAFT NO LEADER".to_owned());
     }
+
     let level = if is_serializable { Level::Eventual } else { Level::Linearizable };
     let range = Range { count_only: true, ..Range::new(KeyRange::key("health")) };
     let read = etcd.node.range_with(range, Consistency::from(level), CallOptions::default());

@@ -50,16 +50,20 @@ pub fn parsed_bytes(body: &[u8]) -> Result<usize, Status> {
 pub fn parse(body: &[u8], method: &MethodDescriptor) -> Result<Vec<Bytes>, Status> {
     let invalid = |error: serde_json::Error| Status::invalid_argument(error.to_string());
     let mut values = Deserializer::from_slice(body).into_iter::<IgnoredAny>();
-    let (mut messages, mut start) = (Vec::new(), 0);
+
+    let mut messages = Vec::new();
+    let mut start = 0;
     while values.next().transpose().map_err(invalid)?.is_some() {
         let end = values.byte_offset();
         let message = parse_message(&body[start..end], &method.input()).map_err(invalid)?;
         messages.push(Bytes::from(message.encode_to_vec()));
+
         if !method.is_client_streaming() || !body[end..].trim_ascii_start().starts_with(b"{") {
             break;
         }
         start = end;
     }
+
     if messages.is_empty() {
         messages.push(Bytes::new());
     }
@@ -94,7 +98,9 @@ type Nested<'a> = BTreeMap<u32, Vec<Encoded<'a>>>;
 impl<'a> Encoded<'a> {
     /// Decodes the scalar fields, and leaves the nested messages encoded.
     fn split(&self) -> Result<(DynamicMessage, Nested<'a>), DecodeError> {
-        let (mut scalars, mut nested) = (DynamicMessage::new(self.descriptor.clone()), Nested::new());
+        let mut scalars = DynamicMessage::new(self.descriptor.clone());
+        let mut nested = Nested::new();
+
         let mut rest = self.bytes;
         while !rest.is_empty() {
             let (number, wire_type) = decode_key(&mut rest)?;
@@ -118,9 +124,11 @@ impl Serialize for Encoded<'_> {
             let message = DynamicMessage::decode(self.descriptor.clone(), self.bytes);
             return message.map_err(S::Error::custom)?.serialize_with_options(serializer, &WRITE_OPTIONS);
         }
+
         let (scalars, nested) = self.split().map_err(S::Error::custom)?;
         let scalars = scalars.serialize_with_options(serde_json::value::Serializer, &WRITE_OPTIONS);
         let scalars = scalars.map_err(S::Error::custom)?;
+
         let mut object = serializer.serialize_map(None)?;
         for field in self.descriptor.fields() {
             match (nested.get(&field.number()), scalars.get(field.name())) {

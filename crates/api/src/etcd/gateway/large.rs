@@ -20,9 +20,12 @@ use crate::{
 pub fn body(answer: Answer, descriptor: MessageDescriptor) -> Result<Body, Status> {
     let pair = descriptor.parent_pool().get_message_by_name("mvccpb.KeyValue");
     let pair = pair.ok_or_else(|| Status::internal("there is no descriptor for pairs"))?;
+
+    // The skeleton has a placeholder for each listing. Cut its text there, and send the pairs between the pieces.
     let skeleton = json::format(descriptor, &answer.skeleton)?;
     let placeholder = json::format(pair.clone(), &answer.placeholder)?;
     let texts: Vec<_> = skeleton.split(&placeholder).map(|text| Bytes::from(text.to_owned())).collect();
+
     let listings = answer.listings.clone().into_iter().map(Some).chain([None]);
     let chunks = stream::iter(texts.into_iter().zip(listings)).flat_map(move |(text, listing)| {
         let pages = listing.map(|listing| pages(answer.clone(), listing, pair.clone()));
@@ -41,10 +44,13 @@ fn pages(
         if listing.left() == 0 {
             return Ok(None);
         }
+
         let descriptor = pair.clone();
         let page =
             answer.reader.page(&mut listing, PAGE_BYTES, move |pairs| format(&descriptor, pairs)).await;
         let mut text = page.map_err(|error| answer.failed(error))??;
+
+        // JSON allows no comma after the last pair.
         if listing.left() == 0 {
             text.pop();
         }

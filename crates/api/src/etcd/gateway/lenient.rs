@@ -27,6 +27,7 @@ fn normalize_value(value: &mut Value, kind: &Kind) {
         (Kind::Enum(_), Value::Number(number)) => number.as_f64(),
         _ => None,
     };
+
     if let Some(whole) = float.filter(|float: &f64| float.fract() == 0.0 && float.abs() < EXACT_MAX) {
         *value = Value::from(whole as i64);
     }

@@ -55,6 +55,8 @@ where
     if head.method != Method::POST {
         return failure(&Status::unimplemented("Method Not Allowed: the gateway requires POST"));
     }
+
+    // Charge the headers before the body is read, so that a member without memory refuses at once.
     let Some(memory) = head.extensions.get::<Arc<CallMemory>>().cloned() else {
         return failure(&Status::internal("the request has no memory budget"));
     };
@@ -62,6 +64,7 @@ where
     if let Err(error) = memory.try_hold_buffer(header_bytes) {
         return failure(&refused(error));
     }
+
     let answered = match timeout(REQUEST_TIME_MAX, read(&memory, body, bytes_max)).await {
         Ok(Ok(body)) => call(services, memory, head, body, method).await,
         Ok(Err(status)) => Err(status),
@@ -86,15 +89,18 @@ where
     let mut extensions = Extensions::default();
     extensions.insert(memory.clone());
     let request = tonic::Request::from_parts(headers::to_metadata(&head.headers), extensions, requests);
+
     // No size limit is needed here, because the services already limit their responses.
     let mut grpc = Grpc::new(services).max_decoding_message_size(usize::MAX);
     let called = match grpc.streaming(request, codec::path(&method), Codec).await {
         Err(status) if method.is_server_streaming() => return Ok(failure_with(&status, error_line(&status))),
         called => called?,
     };
+
     let headers = headers::from_metadata(called.metadata());
     let large = called.extensions().get::<Answer>().cloned();
     let mut messages = called.into_inner();
+
     let mut response = if method.is_server_streaming() {
         respond(StatusCode::OK, lines(memory, method.output(), messages))
     } else if let Some(answer) = large {
@@ -104,6 +110,7 @@ where
         let text = format(memory, method.output(), message).await?;
         respond(StatusCode::OK, Body::new(text))
     };
+
     response.headers_mut().extend(headers);
     Ok(response)
 }
@@ -121,6 +128,7 @@ async fn translate<T: Send + 'static>(
         drop(charge);
         translated
     };
+
     if bytes <= INLINE_BYTES_MAX {
         return Ok(work());
     }
@@ -135,6 +143,7 @@ async fn parse(
     let bytes = body.len() + json::parsed_bytes(&body)?;
     memory.check(bytes).map_err(refused)?;
     let messages = translate(memory.clone(), bytes, move || json::parse(&body, &method)).await??;
+
     // The memory already charged for the request body covers the encoded messages, so charge only for the
     // vector that holds them.
     memory.hold(messages.capacity() * size_of::<Bytes>());

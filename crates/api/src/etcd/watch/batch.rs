@@ -59,13 +59,15 @@ impl Batcher {
                 Some(held) => held,
                 None => self.outputs.next().await?,
             };
-            return Some(Ok(match first {
+
+            let item = match first {
                 // The create request has already been acknowledged.
                 Ok(Output::Created(_)) => continue,
                 Ok(Output::Progress(revision)) => Item::Progress(revision),
                 Ok(Output::Events { revision, events, more }) => self.join(events, revision, more),
                 Err(error) => return Some(Err(error)),
-            }));
+            };
+            return Some(Ok(item));
         }
     }
 
@@ -81,7 +83,8 @@ impl Batcher {
                 {
                     bytes += size(&new);
                     events.append(&mut new);
-                    (revision, more) = (next, has_more);
+                    revision = next;
+                    more = has_more;
                 }
                 other => {
                     self.held = Some(other);
@@ -89,12 +92,15 @@ impl Batcher {
                 }
             }
         }
+
+        // The watch keeps its turn while it has begun a revision, or holds events that did not fit.
         let held = match &self.held {
             Some(Ok(Output::Events { revision, .. })) => Some(*revision),
             _ => None,
         };
         let keeps_turn = more || held.is_some();
         self.turn_bytes = if keeps_turn { self.turn_bytes + bytes } else { 0 };
+
         Item::Events {
             events,
             revision: held.unwrap_or(revision),

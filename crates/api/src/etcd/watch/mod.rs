@@ -103,7 +103,8 @@ enum Next {
 
 impl Multiplexer {
     fn new(etcd: Etcd, call: EtcdCall, requests: Messages<pb::WatchRequest>) -> Multiplexer {
-        let (leader_lost, closed) = (etcd.leader_lost(&call), etcd.node.watches_closed());
+        let leader_lost = etcd.leader_lost(&call);
+        let closed = etcd.node.watches_closed();
         let node = etcd.node.clone();
         let ended = async move {
             tokio::select! {
@@ -112,6 +113,7 @@ impl Multiplexer {
                 Err(sick) = node.unless_stuck(std::future::pending::<Result<(), _>>()) => sick,
             }
         };
+
         Multiplexer {
             etcd,
             call,
@@ -129,12 +131,14 @@ impl Multiplexer {
 
     async fn next(&mut self) -> Result<Option<pb::WatchResponse>, Status> {
         loop {
+            // Send what is ready before anything more is read, so that the client sets the pace.
             if let Some(response) = self.ready.pop_front() {
                 return Ok(Some(response));
             }
             if self.watches.is_empty() && self.requests.is_done() {
                 return Ok(None);
             }
+
             match self.next_event().await {
                 Next::Request(request) => {
                     let request = request.map_err(|status| self.unreadable(status))?;
@@ -165,6 +169,7 @@ impl Multiplexer {
         if let Some(mut outputs) = self.turn.take() {
             return self.output(outputs.next().await, outputs);
         }
+
         let ask_again = future::OptionFuture::from(self.ask_again_at.map(sleep_until));
         tokio::select! {
             request = self.requests.next(), if !self.requests.is_done() => {
@@ -213,7 +218,9 @@ impl Multiplexer {
             Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel.watch_id),
             Some(RequestUnion::ProgressRequest(_)) => {
                 self.progress.request(self.watches.keys().copied());
-                self.watches.values().for_each(|watch| watch.progress.send());
+                for watch in self.watches.values() {
+                    watch.progress.send();
+                }
             }
             None => {}
         }
@@ -233,13 +240,18 @@ impl Multiplexer {
         if keys.is_empty() {
             return Ok(self.rejection(WATCH_RANGE_EMPTY));
         }
-        let (node, deadline) = (self.etcd.node(&self.call), self.call.context.part_deadline());
+
+        let node = self.etcd.node(&self.call);
+        let deadline = self.call.context.part_deadline();
         match node.authorize(Need::Read(&keys), deadline).await {
             Ok(()) => {}
             Err(error) if error.refusal().is_some() => return Ok(self.rejection(&self.refusal_reason(error))),
             Err(error) => return Err(self.resumed_after(error)),
         }
+
         let Some(id) = self.id_for(create.watch_id) else { return Ok(self.rejection(WATCH_ID_TAKEN)) };
+
+        // Read the revision once, so that a watch without a start begins exactly after the one in the response.
         let present = self.etcd.header().revision as Revision;
         match self.open(id, &create, keys, present) {
             Ok(()) => {}
@@ -248,8 +260,11 @@ impl Multiplexer {
             }
             Err(error) => return Ok(self.rejection(&EtcdError::from(error).text)),
         }
-        self.progress.created(id, present.max((create.start_revision as Revision).saturating_sub(1)));
+
+        let floor = present.max((create.start_revision as Revision).saturating_sub(1));
+        self.progress.created(id, floor);
         self.ask_later(id);
+
         Ok(pb::WatchResponse { created: true, ..self.response_at(id, present) })
     }
 
@@ -284,25 +299,24 @@ impl Multiplexer {
     ) -> Result<(), Error> {
         let limit = self.etcd.node.limits().watches_per_stream_max;
         if self.watches.len() >= limit {
-            let (what, retry_after) = ("limits.watches_per_stream_max".to_owned(), Duration::ZERO);
-            return Err(Error::Overloaded { what, limit: limit as u64, retry_after });
+            let what = "limits.watches_per_stream_max".to_owned();
+            return Err(Error::Overloaded { what, limit: limit as u64, retry_after: Duration::ZERO });
         }
+
+        let start_revision =
+            if create.start_revision == 0 { present + 1 } else { create.start_revision as u64 };
+        let progress_interval = self.etcd.node.config().watch_progress_interval;
         let watch = Watch {
-            start_revision: if create.start_revision == 0 {
-                present + 1
-            } else {
-                create.start_revision as u64
-            },
+            start_revision,
             no_put: create.filters().any(|filter| filter == FilterType::Noput),
             no_delete: create.filters().any(|filter| filter == FilterType::Nodelete),
             prev_kv: create.prev_kv,
-            progress_interval: create
-                .progress_notify
-                .then_some(self.etcd.node.config().watch_progress_interval),
+            progress_interval: create.progress_notify.then_some(progress_interval),
             ..Watch::new(keys)
         };
         let whole_bytes_max = (!create.fragment).then_some(WHOLE_REVISION_BYTES_MAX);
         let (outputs, progress) = self.etcd.node(&self.call).open_watch_in_parts(watch, whole_bytes_max)?;
+
         let (batches, abort) = abortable(batches(outputs, create.fragment));
         self.outputs.push(batches.map(move |batch| (id, batch)).boxed().into_future());
         self.watches.insert(id, OpenWatch { progress, abort });
@@ -315,11 +329,13 @@ impl Multiplexer {
         if chosen != 0 {
             return (!self.watches.contains_key(&chosen)).then_some(chosen);
         }
+
         while self.watches.contains_key(&self.next_id) {
             self.next_id += 1;
         }
+        let id = self.next_id;
         self.next_id += 1;
-        Some(self.next_id - 1)
+        Some(id)
     }
 
     /// Cancels a watch. The client gets no response if the watch does not exist.
@@ -343,6 +359,7 @@ impl Multiplexer {
         if !self.watches.contains_key(&id) {
             return Ok(());
         }
+
         match output {
             Ok(Item::Progress(revision)) => {
                 let reports = self.progress.reached(id, revision);

@@ -65,9 +65,13 @@ impl Progress {
         if self.floors.get(&id).is_some_and(|floor| revision < *floor) {
             return Vec::new();
         }
-        self.sent_revision = self.sent_revision.max(self.floors.remove(&id).unwrap_or(0));
+
+        let floor = self.floors.remove(&id).unwrap_or(0);
+        self.sent_revision = self.sent_revision.max(floor);
         let revision = self.raise(id, revision);
-        if !self.waiting.remove(&id) {
+
+        let was_awaited = self.waiting.remove(&id);
+        if !was_awaited {
             return vec![(id, revision)];
         }
         self.answer()
@@ -90,6 +94,7 @@ impl Progress {
         if !self.waiting.is_empty() {
             return Vec::new();
         }
+
         match self.reached.values().min().copied() {
             None => Vec::new(),
             Some(lowest) if lowest >= self.sent_revision => {
