@@ -16,7 +16,7 @@ use quorate_common::env::blocking;
 use quorate_store::state::{
     Corruption, Event, HistoryBounds, HistoryPage, HistoryPart, HistoryQuery, ReadError, StateReader,
 };
-use quorate_types::{Error, KeyRange, Revision, Watch};
+use quorate_types::{Error, KeyRange, Revision, Watch, mutant::Mutant};
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore, SetOnce},
     task::yield_now,
@@ -102,6 +102,10 @@ impl Hub {
     /// apply path. Without `events`, they are read from the history.
     pub fn publish(&self, events: Option<Vec<Event>>, revision: Revision) {
         let Some(events) = events else { return self.reset(revision) };
+        debug_assert!(
+            self.shared.leaves_no_gap(&events, revision),
+            "a revision up to {revision} was not published"
+        );
 
         let has_new_revision = self.shared.ring.lock().push(events, revision);
         if has_new_revision && !self.shared.skip_unwatched(revision) {
@@ -220,6 +224,19 @@ impl Shared {
         self.closed.get().map_or(Ok(()), |reason| Err(reason.clone()))
     }
 
+    /// Returns whether `events` have every revision from the end of the ring up to `revision`, in order.
+    fn leaves_no_gap(&self, events: &[Event], revision: Revision) -> bool {
+        let next = self.ring.lock().end();
+
+        // An import skips revisions, and marks them as compacted.
+        if self.state.view().compact_revision >= next || Mutant::SnapshotWithoutWatchEvent.is_on() {
+            return true;
+        }
+
+        let by_revision = events.chunk_by(|one, other| one.kv.mod_revision == other.kv.mod_revision);
+        by_revision.map(|events| events[0].kv.mod_revision).eq(next..=revision)
+    }
+
     /// Creates an unsynced subscription for a watch that begins at revision `next`.
     pub fn subscription(&self, watch: Watch, next: Revision) -> Arc<Subscription> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
@@ -236,6 +253,7 @@ impl Shared {
             return false;
         }
 
+        debug_assert_eq!(subscription.inbox.lock().sync, SyncState::Unsynced { next });
         subscription.inbox.lock().sync = SyncState::Synced { from: next };
         synced.index.insert(subscription.clone());
         true

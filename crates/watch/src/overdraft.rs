@@ -36,6 +36,7 @@ impl Overdraft {
     /// Removes an entry, unless it has been discarded already.
     pub fn remove(&mut self, id: u64) {
         self.bytes -= self.entries.remove(&id).map_or(0, |(_, bytes)| bytes);
+        debug_assert!(!self.entries.is_empty() || self.bytes == 0);
     }
 
     pub fn bytes(&self) -> usize {

@@ -58,6 +58,11 @@ impl Ring {
         Ring { from: next, next, bytes: 0, commits: VecDeque::new() }
     }
 
+    /// Returns the first revision that has not been published yet.
+    pub fn end(&self) -> Revision {
+        self.next
+    }
+
     /// Adds the commit that brought the state to `revision`, then evicts the oldest commits until
     /// the ring is within its bounds. A commit that exceeds them on its own is evicted as well.
     /// Returns false if the commit did not create a revision.
@@ -76,6 +81,7 @@ impl Ring {
             self.bytes -= oldest.bytes;
             self.from = oldest.end;
         }
+        debug_assert!(!self.commits.is_empty() || (self.bytes == 0 && self.from == self.next));
         true
     }
 

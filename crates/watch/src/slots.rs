@@ -68,5 +68,6 @@ impl Drop for Slot {
         if own > 1 {
             taken.by_connection.insert(self.connection, own - 1);
         }
+        debug_assert_eq!(taken.total == 0, taken.by_connection.is_empty());
     }
 }

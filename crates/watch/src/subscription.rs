@@ -46,6 +46,8 @@ impl Group {
     /// Groups events of a single revision. Returns `None` if there are none.
     pub fn new(events: Arc<[Event]>, budget: &Arc<Budget>) -> Option<Group> {
         let revision = events.first()?.kv.mod_revision;
+        debug_assert!(events.iter().all(|event| event.kv.mod_revision == revision));
+
         let bytes = events.iter().map(size).sum();
         let count = events.len();
 
@@ -121,6 +123,7 @@ impl Inbox {
     pub fn pop(&mut self) -> Option<Group> {
         let group = pop_and_shrink(&mut self.groups)?;
         self.bytes -= group.bytes;
+        debug_assert!(!self.groups.is_empty() || self.bytes == 0);
         Some(group)
     }
 }
@@ -196,6 +199,7 @@ impl Subscription {
             SyncState::Synced { .. } => return true,
             SyncState::Unsynced { .. } => return false,
         }
+        debug_assert!(inbox.groups.back().is_none_or(|last| last.revision < group.revision));
 
         // An empty inbox accepts any revision, so that a watch whose reader keeps up never falls behind.
         let is_full = inbox.groups.len() >= INBOX_REVISIONS_MAX

@@ -160,6 +160,7 @@ impl Watcher {
                 sending.sent += events.len();
 
                 let Group { revision, count, span, .. } = sending.group;
+                debug_assert!(revision > self.sent_revision, "revision {revision} is sent twice or too late");
                 let more = sending.sent < count || span.next_sub > 0;
                 if sending.sent == count {
                     self.sending = None;
