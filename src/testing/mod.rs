@@ -39,7 +39,7 @@ use crate::node::Node;
 const MEMBERS_MAX: usize = 15;
 
 /// How long to wait for a start or an election. It is generous, because test machines are often overloaded.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a member may take to prove that it leads, before the others are asked again.
 const PROOF_TIME: Duration = Duration::from_secs(2);
@@ -127,8 +127,8 @@ impl Cluster {
     async fn start_members(mut self, setups: Vec<MemberSetup>) -> Result<Cluster, Error> {
         // The members of a new cluster wait for each other, so they must start concurrently.
         let starting = try_join_all(setups.into_iter().map(|setup| Member::start(Arc::new(setup), 1)));
-        for member in self.background.run(patiently("the members to start", starting)).await? {
-            member.node.ready().timeout(PATIENCE).await?;
+        for member in self.background.run(with_timeout("the members to start", starting)).await? {
+            member.node.ready().timeout(TIMEOUT).await?;
             self.members.insert(member.node.id(), member);
         }
         Ok(self)
@@ -163,7 +163,7 @@ impl Cluster {
             AuthChange::Enable,
         ] {
             leader
-                .change_auth(change, CallOptions { timeout: Some(PATIENCE), ..CallOptions::default() })
+                .change_auth(change, CallOptions { timeout: Some(TIMEOUT), ..CallOptions::default() })
                 .await?;
         }
         Ok(())
@@ -213,7 +213,7 @@ impl Cluster {
                 sleep(POLL_INTERVAL).await;
             }
         };
-        patiently("a leader", search).boxed()
+        with_timeout("a leader", search).boxed()
     }
 
     /// Shuts a member down, unless it is stopped already. A leader hands its leadership over first. To make it
@@ -256,7 +256,7 @@ impl Cluster {
 
     fn start_again(&mut self, id: NodeId) -> BoxFuture<'_, Result<Node, Error>> {
         Box::pin(async move {
-            let starting = patiently("the member to start", self.member_mut(id).start_again());
+            let starting = with_timeout("the member to start", self.member_mut(id).start_again());
             *self.member_mut(id) = self.background.run(starting).await?;
             Ok(self.node(id))
         })
@@ -302,8 +302,8 @@ async fn leads(node: &Node) -> bool {
     status.role == MemberRole::Leader && status.ready && proof.await.is_ok()
 }
 
-async fn patiently<T>(what: &str, future: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    timeout(PATIENCE, future).await.map_err(|_| Error::deadline(what))?
+async fn with_timeout<T>(what: &str, future: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    timeout(TIMEOUT, future).await.map_err(|_| Error::deadline(what))?
 }
 
 /// Describes a failure of the operating system.

@@ -61,7 +61,7 @@ pub enum Origin {
 impl Origin {
     /// Whether its calls wait at an overloaded member, instead of being refused. etcd's clients do not retry a refusal.
     /// Other gRPC clients expect the rest of a burst to wait, as it does behind HTTP/2's limit on calls.
-    fn is_patient(self) -> bool {
+    fn queues_when_overloaded(self) -> bool {
         matches!(self, Origin::EtcdClient(_) | Origin::Burst(_))
     }
 
@@ -93,7 +93,7 @@ pub struct Call {
     pub can_move: bool,
     /// How long the call waits at an overloaded member. Without this, it is refused at once. It is later than
     /// `deadline` if the caller has set no timeout.
-    pub patient_until: Option<Instant>,
+    pub queues_until: Option<Instant>,
     /// The write permit. Raft holds it until the write is done, even if the caller stops waiting.
     pub permit: Option<Retained>,
 }
@@ -101,7 +101,7 @@ pub struct Call {
 impl Call {
     pub fn begin(options: CallOptions, origin: Origin, config: &Config, env: &Env) -> Call {
         let timeout = options.timeout.unwrap_or(config.default_timeout).min(config.timeout_max);
-        let patience = if options.timeout.is_some() { timeout } else { config.timeout_max };
+        let queue_time_max = if options.timeout.is_some() { timeout } else { config.timeout_max };
         let now = Instant::now();
         Call {
             request_id: options.request_id.unwrap_or_else(|| env.request_id()),
@@ -110,7 +110,7 @@ impl Call {
             origin,
             caller: Caller::Trusted,
             can_move: false,
-            patient_until: origin.is_patient().then(|| now + patience),
+            queues_until: origin.queues_when_overloaded().then(|| now + queue_time_max),
             permit: None,
         }
     }
@@ -120,9 +120,9 @@ impl Call {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// Gives a patient call its `timeout` again after it has waited, as far as its patience reaches.
+    /// Gives a call its `timeout` again after it has queued, but not beyond `queues_until`.
     pub fn restart_timeout(&mut self, timeout: Duration) {
-        if let Some(until) = self.patient_until {
+        if let Some(until) = self.queues_until {
             self.deadline = until.min(Instant::now() + timeout);
         }
     }

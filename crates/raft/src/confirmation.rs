@@ -129,15 +129,16 @@ impl Shared {
 
     /// Records a voter's answers, until its stream ends or it leaves a round unanswered for too long.
     async fn ask(&self, voter: NodeId, addr: &str) -> Option<()> {
-        let (mut client, patience) = (self.clients.to(voter, addr).ok()?, || self.peers.timeouts().answer());
+        let (mut client, silence_max) =
+            (self.clients.to(voter, addr).ok()?, || self.peers.timeouts().answer());
         let requests = WatchStream::new(self.begun.subscribe()).map(|round| ConfirmRequest { round });
         let request = client.leader_request(requests);
-        let mut answers = timeout(patience(), client.grpc.confirm(request)).await.ok()?.ok()?.into_inner();
+        let mut answers = timeout(silence_max(), client.grpc.confirm(request)).await.ok()?.ok()?.into_inner();
         let (mut begun, mut answered) = (self.begun.subscribe(), 0);
         loop {
             let overdue = async {
                 drop(begun.wait_for(|round| *round > answered).await);
-                sleep(patience()).await;
+                sleep(silence_max()).await;
             };
             let answer = tokio::select! {
                 biased;

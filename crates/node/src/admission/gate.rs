@@ -1,5 +1,5 @@
-//! Hands out the permits for one kind of request. At the limit, a call is refused, unless it is *patient*
-//! ([`Call::patient_until`]). A patient call waits in a [`Queue`].
+//! Hands out the permits for one kind of request. At the limit, a call is refused, unless it may queue
+//! ([`Call::queues_until`]). Such a call waits in a [`Queue`].
 
 use std::{
     sync::{
@@ -44,7 +44,7 @@ struct Requests {
     shares: Shares,
     queue: Queue,
     /// How many calls that cannot wait may still exceed the limit. The queue takes every permit that is released, so
-    /// it lets one such call pass for each. Otherwise patient clients could lock out all others.
+    /// it lets one such call pass for each. Otherwise clients that queue could lock out all others.
     overtakes: usize,
     refused: u64,
     is_closed: bool,
@@ -141,9 +141,9 @@ impl Gate {
         Ok(self.permit(sender, now, call.deadline - now))
     }
 
-    /// Like [`Gate::admit`], but a patient call waits for its turn, and its timeout then starts again.
-    pub async fn admit_in_turn(self: &Arc<Self>, call: &mut Call) -> Result<Permit, Error> {
-        let Some(until) = call.patient_until else { return self.admit(call, false) };
+    /// Like [`Gate::admit`], but a call that may queue waits for a permit, and its timeout then starts again.
+    pub async fn admit_or_queue(self: &Arc<Self>, call: &mut Call) -> Result<Permit, Error> {
+        let Some(until) = call.queues_until else { return self.admit(call, false) };
         let sender = Sender::of(call);
         let now = Instant::now();
         let budget = call.deadline - now;
@@ -161,7 +161,7 @@ impl Gate {
         Ok(self.permit(sender, Instant::now(), budget))
     }
 
-    /// Begins a patient call if there is room, or else returns its position in the queue.
+    /// Begins a call that may queue if there is room, or else returns its position in the queue.
     fn begin_or_join(
         &self,
         sender: Sender,
@@ -171,7 +171,7 @@ impl Gate {
         let mut requests = self.requests.lock();
         requests.arrive(now)?;
 
-        if requests.has_room_for_patient(sender) {
+        if requests.has_room_for_queuing(sender) {
             requests.begin(sender);
             return Ok(None);
         }
@@ -202,7 +202,7 @@ impl Requests {
         self.count < self.limit.current() || self.shares.is_below_share(sender, self.limit.current())
     }
 
-    fn has_room_for_patient(&self, sender: Sender) -> bool {
+    fn has_room_for_queuing(&self, sender: Sender) -> bool {
         let is_burst = self.count >= BURST_CALLS_MAX && self.shares.count_of(sender) >= BURST_CALLS_MAX;
         !is_burst && self.has_room_for(sender)
     }
@@ -232,7 +232,7 @@ impl Requests {
         self.shares.end(sender);
 
         while let Some(next) = self.queue.next_turn()
-            && self.has_room_for_patient(next)
+            && self.has_room_for_queuing(next)
         {
             self.queue.wake(next);
             self.begin(next);
@@ -280,13 +280,14 @@ mod tests {
     use super::{super::tests::call, *};
 
     const TIMEOUT: Duration = Duration::from_secs(5);
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const QUEUE_TIME_MAX: Duration = Duration::from_secs(60);
 
-    /// Starts a patient call that must wait. It returns its permit and the time that it has left.
+    /// Starts a call that must queue. It returns its permit and the time that it has left.
     fn wait(gate: &Arc<Gate>, client: u64) -> BoxFuture<'_, Result<(Permit, Duration), Error>> {
         let now = Instant::now();
-        let mut call = Call { deadline: now + TIMEOUT, patient_until: Some(now + PATIENCE), ..call(client) };
-        let mut waiting = async move { Ok((gate.admit_in_turn(&mut call).await?, call.left())) }.boxed();
+        let mut call =
+            Call { deadline: now + TIMEOUT, queues_until: Some(now + QUEUE_TIME_MAX), ..call(client) };
+        let mut waiting = async move { Ok((gate.admit_or_queue(&mut call).await?, call.left())) }.boxed();
         assert!((&mut waiting).now_or_never().is_none());
         waiting
     }
@@ -316,7 +317,7 @@ mod tests {
         let gate = Gate::new("test", 1);
         let running = fill(&gate);
         let late = wait(&gate, 1);
-        advance(PATIENCE - 2 * TIMEOUT).await;
+        advance(QUEUE_TIME_MAX - 2 * TIMEOUT).await;
         let recent = wait(&gate, 1);
         advance(TIMEOUT * 3 / 2).await;
         drop(running);
@@ -331,7 +332,7 @@ mod tests {
         let _running = fill(&gate);
         let began = Instant::now();
         assert!(matches!(wait(&gate, 1).await, Err(Error::Overloaded { limit: 1, .. })));
-        assert_eq!(began.elapsed(), PATIENCE);
+        assert_eq!(began.elapsed(), QUEUE_TIME_MAX);
 
         let waiting = wait(&gate, 1);
         gate.close();
@@ -363,7 +364,7 @@ mod tests {
         for limit in [2000, 1000, 500] {
             let stalled = fill(&gate);
             assert_eq!(stalled.len(), limit);
-            advance(PATIENCE).await;
+            advance(QUEUE_TIME_MAX).await;
         }
         advance(Duration::from_secs(2)).await;
         assert_eq!(fill(&gate).len(), 2000);

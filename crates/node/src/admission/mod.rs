@@ -149,9 +149,9 @@ impl Admission {
         self.reads.admit(call, false)
     }
 
-    /// Like [`Admission::read`], but a patient call waits for its turn.
-    pub fn read_in_turn(&self, call: &mut Call) -> impl Future<Output = Result<Permit, Error>> {
-        self.reads.admit_in_turn(call)
+    /// Like [`Admission::read`], but a call that may queue waits for a permit.
+    pub fn read_or_queue(&self, call: &mut Call) -> impl Future<Output = Result<Permit, Error>> {
+        self.reads.admit_or_queue(call)
     }
 
     /// Admits the next part of a stream. If the member is overloaded, the stream waits until the
@@ -171,9 +171,9 @@ impl Admission {
         self.writes.admit(call, false)
     }
 
-    /// Like [`Admission::write`], but a patient call waits for its turn.
-    pub fn write_in_turn(&self, call: &mut Call) -> impl Future<Output = Result<Permit, Error>> {
-        self.writes.admit_in_turn(call)
+    /// Like [`Admission::write`], but a call that may queue waits for a permit.
+    pub fn write_or_queue(&self, call: &mut Call) -> impl Future<Output = Result<Permit, Error>> {
+        self.writes.admit_or_queue(call)
     }
 
     /// Admits a lease renewal regardless of the limit. Otherwise, load from other clients could cost this
@@ -305,7 +305,7 @@ mod tests {
             origin: Origin::Client(client),
             caller: quorate_store::state::Caller::Trusted,
             can_move: true,
-            patient_until: None,
+            queues_until: None,
             permit: None,
         }
     }

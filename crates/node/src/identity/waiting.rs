@@ -9,7 +9,7 @@ use tokio::{sync::watch, time::Instant};
 /// Members that are started together need no explanation for this long.
 const QUIET: Duration = Duration::from_millis(500);
 /// After this long, a wait is a warning, which default logging shows.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WARN_AFTER: Duration = Duration::from_secs(10);
 /// The least time between two lines.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// How often the same warning is repeated.
@@ -38,11 +38,11 @@ impl Waiting {
     }
 
     pub fn report(&mut self, reason: String) {
-        self.log(reason, self.elapsed() >= PATIENCE);
+        self.log(reason, self.elapsed() >= WARN_AFTER);
     }
 
     pub fn report_wait(&mut self, wait: &Wait) {
-        self.log(wait.to_string(), wait.needs_operator() || self.elapsed() >= PATIENCE);
+        self.log(wait.to_string(), wait.needs_operator() || self.elapsed() >= WARN_AFTER);
     }
 
     fn log(&mut self, reason: String, is_warning: bool) {

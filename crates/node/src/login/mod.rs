@@ -131,7 +131,7 @@ impl Logins {
     /// `Invalid` if the password is empty or too long, `Overloaded` or `Deadline`.
     pub async fn hash(&self, password: Secret, lane: Lane, deadline: Instant) -> Result<String, Error> {
         check_password(password.expose())?;
-        self.in_turn(lane, deadline, move || hash_password(password.expose())).await?
+        self.run_in_lane(lane, deadline, move || hash_password(password.expose())).await?
     }
 
     /// Returns whether a new password has the stored `hash`. It does not count as a guess, so only root may ask.
@@ -146,7 +146,7 @@ impl Logins {
         deadline: Instant,
     ) -> Result<bool, Error> {
         check_password(password.expose())?;
-        self.in_turn(lane, deadline, move || password::verify(password.expose(), Some(&hash))).await
+        self.run_in_lane(lane, deadline, move || password::verify(password.expose(), Some(&hash))).await
     }
 
     pub fn lane(&self, user: &str, source: LoginOrigin) -> Lane {
@@ -175,7 +175,7 @@ impl Logins {
         let (verdict, charged) = self.recent.lock().begin(attempt, login, question)?;
         let examine = || {
             let (password, hash) = (password.clone(), stored_hash.map(str::to_owned));
-            self.in_turn(self.lane(user, source), deadline, move || {
+            self.run_in_lane(self.lane(user, source), deadline, move || {
                 password::verify(password.expose(), hash.as_deref())
             })
         };
@@ -191,7 +191,7 @@ impl Logins {
 
     /// Runs `work` on a blocking thread when it is the turn of `lane`. The turn lasts until the work is done, even
     /// if the caller stops waiting.
-    async fn in_turn<T: Send + 'static>(
+    async fn run_in_lane<T: Send + 'static>(
         &self,
         lane: Lane,
         deadline: Instant,

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::MembershipChanges;
 
 /// How long a problem lasts before it is logged. A member that starts or joins needs less.
-const PATIENCE: Duration = Duration::from_secs(5);
+const WARN_AFTER: Duration = Duration::from_secs(5);
 
 /// How often a member that cannot be reached is logged again.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
@@ -30,7 +30,7 @@ enum Problem {
     MissingReplicas(Vec<String>),
 }
 
-/// A series of failed attempts to complete a membership change, each within [`PATIENCE`] of the one before.
+/// A series of failed attempts to complete a membership change, each within [`WARN_AFTER`] of the one before.
 struct Refusals {
     latest: Instant,
     /// When the series is logged next.
@@ -49,8 +49,8 @@ impl Warnings {
     /// Records that this leader could not complete a membership change, and warns if that keeps happening.
     pub fn note_refusal(&mut self, error: &Error) {
         let now = Instant::now();
-        let series = self.refusals.take().filter(|series| now - series.latest < PATIENCE);
-        let mut due = series.map_or(now + PATIENCE, |series| series.due);
+        let series = self.refusals.take().filter(|series| now - series.latest < WARN_AFTER);
+        let mut due = series.map_or(now + WARN_AFTER, |series| series.due);
 
         if due <= now {
             due = now + REMINDER_INTERVAL;
@@ -66,7 +66,7 @@ impl Warnings {
 
         for problem in problems {
             let is_two_voters = problem == Problem::TwoVoters;
-            let delay = if is_two_voters { Duration::ZERO } else { PATIENCE };
+            let delay = if is_two_voters { Duration::ZERO } else { WARN_AFTER };
             let interval = if is_two_voters { TWO_VOTERS_INTERVAL } else { REMINDER_INTERVAL };
 
             let due = self.problems.entry(problem.clone()).or_insert(now + delay);
@@ -88,7 +88,7 @@ fn problems(changes: &MembershipChanges) -> Vec<Problem> {
             membership.non_write_voter_ids().filter_map(|id| Some((id, membership.get_node(&id)?)));
         let started =
             learners.filter(|(id, peer)| peer.joined != Joined::Expected && *id != changes.base.config.id);
-        let silent = started.filter(|(id, _)| !changes.leadership.has_answered(*id, PATIENCE));
+        let silent = started.filter(|(id, _)| !changes.leadership.has_answered(*id, WARN_AFTER));
         problems.extend(silent.map(|(id, peer)| Problem::Unreachable(id, peer.peer_addr.clone())));
     } else if membership.nodes().next().is_none()
         && !changes.base.config.join.is_empty()

@@ -206,7 +206,7 @@ impl Reads {
     /// Waits until this member has applied everything that was committed when the call began.
     pub async fn catch_up_with_leader(&self, call: &Call) -> Result<(), Error> {
         let mut call = call.clone();
-        let _permit = self.admission.read_in_turn(&mut call).await?;
+        let _permit = self.admission.read_or_queue(&mut call).await?;
         self.prove_level(Level::Linearizable.into(), &call).await.map(drop)
     }
 

@@ -26,7 +26,7 @@ impl KvApi for Node {
             let mut call = self.enter(options).await?;
             state::validate_range(&range, self.limits())?;
             self.authorize(Need::Read(&range.keys), call.deadline).await?;
-            let permit = node.admission.read_in_turn(&mut call).await?;
+            let permit = node.admission.read_or_queue(&mut call).await?;
 
             // Prove first, then read: the state only moves forward, so it is at least as new as the proof requires.
             let proof = node.reads.prove_level(consistency, &call).await?;

@@ -61,7 +61,7 @@ impl LeaseApi for Node {
         boxed(async move {
             let node = &self.inner;
             let mut call = self.enter(options).await?;
-            let _permit = node.admission.read_in_turn(&mut call).await?;
+            let _permit = node.admission.read_or_queue(&mut call).await?;
             node.leadership.check_is_fit_to_read(&call)?;
 
             // Only the leader knows the remaining time.
@@ -94,7 +94,7 @@ impl LeaseApi for Node {
         boxed(async move {
             let node = &self.inner;
             let mut call = self.enter(options).await?;
-            let _permit = node.admission.read_in_turn(&mut call).await?;
+            let _permit = node.admission.read_or_queue(&mut call).await?;
 
             node.reads.prove_level(Level::Linearizable.into(), &call).await?;
 

@@ -38,7 +38,7 @@ impl Node {
             let mut call = self.enter(CallOptions::default()).await?;
             node.reads.require_first_catch_up(&call).await?;
             self.check(Need::Root)?;
-            let permit = node.admission.read_in_turn(&mut call).await?;
+            let permit = node.admission.read_or_queue(&mut call).await?;
             let state = node.state.clone();
             let turn = node.admission.hash(&permit, &call).await?;
             let hash = move || {

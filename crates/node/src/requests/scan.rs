@@ -31,7 +31,7 @@ impl Node {
             let node = &self.inner;
             let mut call = self.enter(options).await?;
             let page_timeout = call.left();
-            let permit = node.admission.read_in_turn(&mut call).await?;
+            let permit = node.admission.read_or_queue(&mut call).await?;
             state::validate_range(&Range::new(scan.keys.clone()), &node.base.config.limits)?;
             self.authorize(Need::Read(&scan.keys), call.deadline).await?;
             let proof = node.reads.prove_level(consistency, &call).await?;

@@ -64,7 +64,7 @@ impl Node {
         state::validate_command(&command, self.limits())?;
         let plan = Arc::new(plan_of(&command.op)?);
         self.authorize(Need::Answer(&plan), call.deadline).await?;
-        let permit = node.admission.read_in_turn(&mut call).await?;
+        let permit = node.admission.read_or_queue(&mut call).await?;
         let proof = node.reads.prove_level(consistency, &call).await?;
         if matches!(call.origin, Origin::EtcdClient(_)) {
             // etcd limits the wait for the leader, but not the read. The client's own deadline cancels it.
@@ -135,9 +135,9 @@ impl Node {
         reader: PairReader,
     ) -> Result<Fetched, Error> {
         let node = &self.inner;
-        let is_patient = matches!(self.origin, Origin::EtcdClient(_));
-        let call =
-            reader.call_with(if is_patient { node.base.config.timeout_max } else { reader.call.left() });
+        let queues_when_overloaded = matches!(self.origin, Origin::EtcdClient(_));
+        let timeout = if queues_when_overloaded { node.base.config.timeout_max } else { reader.call.left() };
+        let call = reader.call_with(timeout);
         let plan = reader.plan.clone();
         let complete = move |state: &_, is_cancelled: &dyn Fn() -> bool| {
             plan.complete(state, result, revision, is_cancelled)

@@ -55,7 +55,7 @@ impl Node {
 
         // Validate first, so that an invalid request takes no permit.
         state::validate_command(&command, self.limits())?;
-        call.permit = Some(node.admission.write_in_turn(&mut call).await?.held());
+        call.permit = Some(node.admission.write_or_queue(&mut call).await?.held());
 
         let mut line = self.audited.as_ref().and_then(|audited| audited.command(&command));
         if let Some(line) = &mut line {
@@ -68,7 +68,7 @@ impl Node {
             // Boxed so that it does not inflate the future of every client's write.
             Box::pin(self.propose_once(command, &call)).await
         } else {
-            self.propose_patiently(command, &mut call).await
+            self.propose_despite_overload(command, &mut call).await
         };
         pending.end(&proposed);
 
@@ -104,15 +104,15 @@ impl Node {
         })
     }
 
-    /// Proposes a command. A patient call tries again while the leader is overloaded, which is safe because the
+    /// Proposes a command. A call that may queue tries again while the leader is overloaded, which is safe because the
     /// leader refuses before it appends.
-    async fn propose_patiently(&self, command: Command, call: &mut Call) -> Result<Applied, Error> {
+    async fn propose_despite_overload(&self, command: Command, call: &mut Call) -> Result<Applied, Error> {
         let proposal = Proposal::new(command)?;
         let timeout = call.left();
         loop {
             let pause = match self.inner.writes.propose_encoded(&proposal, call).await {
                 Err(Error::Overloaded { retry_after, .. })
-                    if call.patient_until.is_some_and(|until| Instant::now() + retry_after < until) =>
+                    if call.queues_until.is_some_and(|until| Instant::now() + retry_after < until) =>
                 {
                     retry_after
                 }

@@ -118,21 +118,21 @@ impl Link {
     /// Returns how many of `wanted` bytes may be sent at once, unless the caller has to wait.
     fn try_take(self: &Arc<Self>, wanted: usize) -> Option<usize> {
         let _turn = self.turn.try_lock().ok()?;
-        self.take_in_turn(wanted)
+        self.take_from_window(wanted)
     }
 
     /// Waits until some of `wanted` bytes may be sent, and returns how many.
     async fn take(self: Arc<Self>, wanted: usize) -> usize {
         let _turn = self.turn.lock().await;
         loop {
-            if let Some(taken) = self.take_in_turn(wanted) {
+            if let Some(taken) = self.take_from_window(wanted) {
                 return taken;
             }
             self.released.notified().await;
         }
     }
 
-    fn take_in_turn(self: &Arc<Self>, wanted: usize) -> Option<usize> {
+    fn take_from_window(self: &Arc<Self>, wanted: usize) -> Option<usize> {
         let (mut window, now) = (self.window.lock(), Instant::now());
         let taken = window.take(wanted, now);
         if let Some(probe) = window.due_probe(now) {

@@ -55,11 +55,11 @@ impl<L: LeaderHandler> PeerContext<L> {
     /// Returns this leader, and the voters that have an entry of its term and still answer.
     fn followers(&self) -> BTreeMap<NodeId, String> {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let patience = self.peers.timeouts().give_up();
+        let silence_max = self.peers.timeouts().give_up();
         let follows = |id: &NodeId| {
             let matched = metrics.replication.as_ref().and_then(|all| *all.get(id)?);
             let has_term = matched.is_some_and(|at| log_id(at).term == metrics.vote.leader_id.term);
-            has_term && self.peers.row(*id).has_answered(patience)
+            has_term && self.peers.row(*id).has_answered(silence_max)
         };
 
         let membership = metrics.membership_config.membership();
