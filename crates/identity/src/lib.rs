@@ -41,7 +41,7 @@ pub use self::{
         Record,
         answer::{Answer, Call, Found, Leader, Target},
         directory::{Data, Directory, Settings},
-        memory::{Memory, Origin, Refused, RefusedCause},
+        memory::{Ancestry, Memory, Refused, RefusedCause},
     },
     refusal::IdentityRefusal,
     wait::Wait,

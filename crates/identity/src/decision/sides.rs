@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_types::{ClusterId, Revision};
 
-use crate::{Answer, Data, Origin, Record};
+use crate::{Ancestry, Answer, Data, Record};
 
 /// One cluster, as it appears on the list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub struct Side {
     claims_this_member: bool,
     /// The peer addresses of its voters.
     voters: BTreeSet<String>,
-    origin: Option<Box<Origin>>,
+    origin: Option<Box<Ancestry>>,
     /// The clusters for which one of its members stands aside, even while they are silent.
     stands_aside_for: BTreeSet<ClusterId>,
 }
@@ -81,7 +81,7 @@ impl Side {
         self.voters.extend(answer.voters.iter().cloned());
         self.stands_aside_for.extend(&answer.stands_aside_for);
 
-        // A member of release 0.1.4 passes the origin on without its list.
+        // A member of release 0.1.4 passes the ancestry on without its list.
         if let Some(origin) = &answer.origin
             && self.origin.as_ref().is_none_or(|known| known.list.is_empty())
         {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_types::{ClusterId, NodeId, Revision};
 
-use super::memory::Origin;
+use super::memory::Ancestry;
 
 /// An address to ask.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,7 +64,7 @@ pub struct Answer {
     /// Set if it is the leader of its cluster.
     pub leader: Option<Leader>,
     pub revision: Revision,
-    pub origin: Option<Origin>,
+    pub origin: Option<Ancestry>,
     /// The peer addresses of its cluster's voters. Releases before 0.1.4 name none.
     pub voters: Vec<String>,
 }

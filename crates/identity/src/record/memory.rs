@@ -9,7 +9,7 @@ use super::answer::Answer;
 
 /// The clusters from whose data a cluster was recovered or restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Origin {
+pub struct Ancestry {
     pub predecessors: BTreeSet<ClusterId>,
     /// The peer address at which the new cluster first ran. Empty until then, and for good if the cluster is a drill.
     pub address: String,
@@ -19,10 +19,10 @@ pub struct Origin {
     pub list: BTreeSet<String>,
 }
 
-impl Origin {
+impl Ancestry {
     /// Describes restored data that has not run yet. `members` has the peer addresses of the backup's members.
-    pub fn restored(predecessors: BTreeSet<ClusterId>, members: BTreeSet<String>) -> Origin {
-        Origin { predecessors, address: String::new(), list: members }
+    pub fn restored(predecessors: BTreeSet<ClusterId>, members: BTreeSet<String>) -> Ancestry {
+        Ancestry { predecessors, address: String::new(), list: members }
     }
 
     /// Decides whether the new cluster is a successor or a drill. `list` has `own`, and the peer addresses in its settings.
@@ -56,7 +56,7 @@ impl Origin {
 #[serde(default)]
 pub struct Memory {
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub origin: Option<Origin>,
+    pub origin: Option<Ancestry>,
     /// The configured addresses at which the cluster has had a member since they entered the settings. Any other
     /// configured address is new, and confirms that a member has moved there.
     pub settled: BTreeSet<String>,
@@ -86,7 +86,7 @@ pub(crate) struct Rival {
     #[serde(default)]
     pub has_won: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub origin: Option<Origin>,
+    pub origin: Option<Ancestry>,
 }
 
 /// A refusal that outlasts a restart. It has a file of its own, which an operator can delete to lift it.
@@ -143,7 +143,7 @@ impl Rival {
 }
 
 impl Memory {
-    pub fn new(origin: Option<Origin>, settled: BTreeSet<String>) -> Memory {
+    pub fn new(origin: Option<Ancestry>, settled: BTreeSet<String>) -> Memory {
         Memory { origin, settled, ..Memory::default() }
     }
 

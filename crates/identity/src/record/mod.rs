@@ -147,7 +147,7 @@ impl Record {
     }
 
     fn learn_from_member(&mut self, answer: &Answer) {
-        // Only the member that was recovered or restored knows the origin at first.
+        // Only the member that was recovered or restored knows the ancestry at first.
         if self.memory.origin.is_none() {
             self.memory.origin.clone_from(&answer.origin);
         }

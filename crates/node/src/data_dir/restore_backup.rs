@@ -16,7 +16,7 @@ use bytes::Bytes;
 use quorate_backup::{BackupReader, Location, unpack};
 use quorate_common::env::random;
 use quorate_config::Config;
-use quorate_identity::{Memory, Origin};
+use quorate_identity::{Ancestry, Memory};
 use quorate_raft::{
     codec::{decode_membership, encode_membership},
     format::LOG_FORMAT,
@@ -270,8 +270,8 @@ fn write(
     SnapshotStore::open(dir.join("snapshots"))?.write(&restored.machine.pin(), at)?;
 
     let mut identity = Identity::new(config, random().max(1));
-    let origin = Origin::restored(predecessors, old_members);
-    identity.memory = Some(Memory::new(Some(origin), identity.addresses.clone()));
+    let ancestry = Ancestry::restored(predecessors, old_members);
+    identity.memory = Some(Memory::new(Some(ancestry), identity.addresses.clone()));
 
     // The log names its owner, so it needs the new cluster's id.
     let owner = Owner { cluster_id: identity.cluster_id, node_id: identity.node_id };

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, io, slice, sync::Arc, time::Duration};
 use futures::future::{BoxFuture, join_all, ready};
 use quorate_common::env::{BoxIo, Env, Listener, Net};
 use quorate_config::{Config, discover};
-use quorate_identity::{Answer, Found, Leader, Origin, Record, Target};
+use quorate_identity::{Ancestry, Answer, Found, Leader, Record, Target};
 use quorate_raft::{
     peer_clients::{PeerClient, PeerClients},
     timeouts::Timeouts,
@@ -171,7 +171,7 @@ pub fn answers(
 /// Converts a reply, without comparing logs.
 pub fn answer(reply: IdentifyReply) -> Answer {
     let leader = leader(&reply);
-    let origin = Origin {
+    let origin = Ancestry {
         predecessors: reply.predecessors.into_iter().collect(),
         address: reply.origin_addr,
         list: reply.origin_list.into_iter().collect(),

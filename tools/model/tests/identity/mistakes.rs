@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, mem};
 
-use quorate_identity::{Memory, Origin};
+use quorate_identity::{Ancestry, Memory};
 
 use crate::{
     rules::Rules,
@@ -246,7 +246,7 @@ impl World {
     }
 
     fn prepare(&mut self, host: Host, predecessors: BTreeSet<u64>, writes: u64, past: Past) {
-        let origin = Origin::restored(predecessors, past.in_backup.iter().map(|at| address(*at)).collect());
+        let origin = Ancestry::restored(predecessors, past.in_backup.iter().map(|at| address(*at)).collect());
         let memory = Memory::new(Some(origin), BTreeSet::new());
 
         let store = Store { is_prepared: true, memory, past, ..self.new_cluster([(1, host)].into(), writes) };

@@ -27,7 +27,7 @@ use quorate_types::{ClusterId, Revision};
 
 use super::arguments::{Arguments, usual_id, with_ids};
 use crate::{
-    Answer, Call, Data, Directory, Found, IdentityRefusal, Leader, Memory, Move, MoveStep, Origin, Record,
+    Ancestry, Answer, Call, Data, Directory, Found, IdentityRefusal, Leader, Memory, Move, MoveStep, Record,
     Settings, Step, Witness, listed,
 };
 
@@ -294,20 +294,20 @@ fn with_data(answer: Answer, cluster_id: ClusterId, args: &mut Arguments) -> Ans
     }
 }
 
-/// Reads the origin of data that was restored `from` a cluster. `backup` has the members in the backup.
-fn restored_origin(args: &mut Arguments) -> Option<Origin> {
+/// Reads the ancestry of data that was restored `from` a cluster. `backup` has the members in the backup.
+fn restored_origin(args: &mut Arguments) -> Option<Ancestry> {
     let predecessor = args.number("from")?;
     let members = args.list("backup").unwrap_or_default();
-    Some(Origin::restored([predecessor].into(), members.into_iter().collect()))
+    Some(Ancestry::restored([predecessor].into(), members.into_iter().collect()))
 }
 
-/// Reads the origin of a restored cluster that has run: `first_at` an address with a `first_list`, or as an earlier release
+/// Reads the ancestry of a restored cluster that has run: `first_at` an address with a `first_list`, or as an earlier release
 /// has stored it, with `stored_address` and `stored_list`.
-fn origin(args: &mut Arguments) -> Option<Origin> {
+fn origin(args: &mut Arguments) -> Option<Ancestry> {
     let mut origin = restored_origin(args)?;
     if let Some(address) = args.text("stored_address") {
         let list = args.list("stored_list").unwrap_or_default().into_iter().collect();
-        return Some(Origin { address, list, ..origin });
+        return Some(Ancestry { address, list, ..origin });
     }
 
     let address = args.text("first_at").expect("the first address");
