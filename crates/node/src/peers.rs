@@ -92,9 +92,9 @@ impl LeaderHandler for NodeHandler {
         self.node().map(|node| node.guard.milestones()).unwrap_or_default()
     }
 
-    fn note_survivor(&self, from: NodeId, revision: Revision) {
+    fn note_member_ahead(&self, from: NodeId, revision: Revision) {
         if let Ok(node) = self.node() {
-            node.guard.note_survivor(from, revision);
+            node.guard.note_member_ahead(from, revision);
         }
     }
 

@@ -64,7 +64,7 @@ pub struct Memory {
     /// after a long time compares them with its own log, to find out whether the cluster has lost writes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub milestones: Vec<(u64, u64)>,
-    /// The members that have reported writes which this cluster has lost, each with its revision.
+    /// The members that are ahead: each has reported writes, up to this revision, which the cluster has lost.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) survivors: Vec<(NodeId, Revision)>,
     /// The members of the clusters for which this member stands aside. Empty while it serves.

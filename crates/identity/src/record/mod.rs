@@ -212,7 +212,7 @@ impl Record {
     }
 
     /// Notes that the member `id` has stopped, because it has writes up to `revision` that this cluster has lost.
-    pub fn observe_survivor(&mut self, id: NodeId, revision: Revision) {
+    pub fn observe_member_ahead(&mut self, id: NodeId, revision: Revision) {
         let Directory::Member(data) = &self.directory else { return };
 
         // An old snapshot can have an id that is no member's any more. One such report is enough for the alert.

@@ -136,7 +136,7 @@ async fn wait_for_cluster(
                             cluster_id,
                         ))));
                     }
-                    // A survivor still names its last leader, at whose address a replica without data answers `NotReady`.
+                    // A remaining member still names its last leader, at whose address a replica without data answers `NotReady`.
                     Err(Error::NoLeader | Error::NoQuorum | Error::NotReady(_)) => {
                         waiting.report_wait(&record.wait_for_leader(&members));
                     }

@@ -112,7 +112,7 @@ pub trait LeaderHandler: ReadIndexHandler {
     fn milestones(&self) -> Vec<LogId>;
 
     /// Notes that the member `from` has stopped, because it has writes up to `revision` that this cluster has lost.
-    fn note_survivor(&self, from: NodeId, revision: Revision);
+    fn note_member_ahead(&self, from: NodeId, revision: Revision);
 
     /// Fails if this member must not take entries from the leader `from`, which advertises `address`.
     fn check_leader(&self, from: NodeId, address: &str) -> Result<(), Error>;
@@ -696,7 +696,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
             let pb::IdentifyRequest { wants_log, compared_index, lost_revision } = *request.get_ref();
             reply.leader_log = wants_log.then(|| context.leader_log(compared_index)).flatten();
             if let Some(revision) = lost_revision.filter(|_| is_member) {
-                context.leader.note_survivor(caller.from, revision);
+                context.leader.note_member_ahead(caller.from, revision);
             }
         }
         Ok(Response::new(reply))

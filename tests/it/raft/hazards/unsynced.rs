@@ -182,7 +182,7 @@ impl LeaderHandler for UnusedNode {
         Vec::new()
     }
 
-    fn note_survivor(&self, _: NodeId, _: u64) {}
+    fn note_member_ahead(&self, _: NodeId, _: u64) {}
 
     fn check_leader(&self, _: NodeId, _: &str) -> Result<(), Error> {
         Ok(())

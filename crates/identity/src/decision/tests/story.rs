@@ -61,7 +61,7 @@ impl Runner for Story {
             "call" => self.call(&mut args),
             "append" => self.append(&args.address()),
             "found" => self.found(&mut args),
-            "report" => self.record().observe_survivor(usual_id(&args.address()), REVISION),
+            "report" => self.record().observe_member_ahead(usual_id(&args.address()), REVISION),
             "removed" => self.record().observe_removal(),
             "move" => self.judge_move(&mut args),
             name => return Err(format!("unknown command {name}").into()),

@@ -93,8 +93,8 @@ impl IdentityGuard {
         self.own_identity.news.notify_one();
     }
 
-    pub fn note_survivor(&self, id: NodeId, revision: Revision) {
-        self.own_identity.record.lock().observe_survivor(id, revision);
+    pub fn note_member_ahead(&self, id: NodeId, revision: Revision) {
+        self.own_identity.record.lock().observe_member_ahead(id, revision);
         self.own_identity.news.notify_one();
     }
 
