@@ -528,7 +528,7 @@ impl Config {
         }
     }
 
-    /// Returns how much history is kept when room runs out, or `None` if none of it gives way.
+    /// Returns how much history is kept when room runs out, or `None` if none of it is discarded early.
     #[doc(hidden)]
     pub fn history_kept_under_pressure(&self) -> Option<Duration> {
         let kept = self.history_kept_min.or((self.history_kept == HISTORY_KEPT).then_some(HISTORY_KEPT_MIN));

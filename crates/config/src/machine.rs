@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_that_is_kept_for_ever_does_not_give_way() {
+    fn a_history_that_is_kept_for_ever_is_not_discarded_early() {
         let mut config = Config { history_kept: std::time::Duration::ZERO, ..Config::default() };
         dedicate(&mut config, 4 << 30, |setting| setting == "history_kept");
         assert_eq!(config.history_kept_under_pressure(), None);

@@ -379,7 +379,7 @@ async fn starting_a_snapshot_resets_the_applied_bytes_counter() {
 }
 
 #[tokio::test]
-async fn the_older_history_gives_way_before_the_disk_is_full() {
+async fn the_older_history_is_discarded_before_the_disk_is_full() {
     let cluster = Cluster::start(1, |config| config.history_kept_min = Some(Duration::ZERO)).await;
     let node = &cluster.nodes[0];
     put_values(node, 20, 1 << 20).await;
@@ -403,7 +403,7 @@ async fn a_filling_disk_gets_a_snapshot_that_fits_only_because_of_a_compaction()
 }
 
 #[tokio::test]
-async fn the_history_gives_way_before_the_followers_of_a_large_leader_are_full() {
+async fn the_history_is_discarded_before_the_followers_of_a_large_leader_are_full() {
     let cluster = Cluster::start(3, |config| {
         no_elections(config);
         config.history_kept_min = Some(Duration::ZERO);

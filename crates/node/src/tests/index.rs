@@ -34,7 +34,7 @@ async fn put_long_key(node: &Node, number: u32) -> Result<(), Error> {
 }
 
 #[tokio::test]
-async fn history_gives_way_and_only_keys_fill_the_index() {
+async fn history_is_discarded_and_only_keys_fill_the_index() {
     let cluster = Cluster::start(1, |config| {
         (config.index_bytes_max, config.history_kept_min) = (32 << 10, Some(Duration::ZERO))
     })

@@ -85,7 +85,7 @@ fn values_grow_with_requests_unless_their_limit_is_set() {
 }
 
 #[test]
-fn history_that_a_python_program_asks_for_never_gives_way() {
+fn history_that_a_python_program_asks_for_is_never_discarded_early() {
     for kept in ["0s", "30m", "1h"] {
         let settings = serde_json::json!({ "history_kept": kept });
         let config = config_from_json(&settings.to_string()).expect("loads");
