@@ -128,7 +128,7 @@ impl Record {
     }
 
     /// Returns the rivals for which this member must stand aside even when they fall silent.
-    pub(crate) fn lasting_winners(&self) -> Vec<ClusterId> {
+    pub(crate) fn winners_to_remember(&self) -> Vec<ClusterId> {
         let Some(data) = self.data() else { return Vec::new() };
         let sides = self.rivals_and_own(data);
         let Some(own) = sides.iter().find(|side| side.cluster_id == data.cluster_id) else {

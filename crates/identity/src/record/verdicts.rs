@@ -43,7 +43,7 @@ impl Record {
         let member_id = self.settings.id;
         let refused = |cluster_id, cause, found_at| Refused { cluster_id, member_id, cause, found_at };
 
-        let lasting = match (&self.directory, refusal) {
+        let remembered = match (&self.directory, refusal) {
             // Restored data would displace its old cluster, and any other that lacks a majority of the list.
             (Directory::Restored(own), IdentityRefusal::StillAnswers(running)) => {
                 refused(*own, RefusedCause::OldClusterRuns, running.addresses.clone())
@@ -63,7 +63,7 @@ impl Record {
             }
             _ => return,
         };
-        self.refused = Some(lasting);
+        self.refused = Some(remembered);
     }
 
     /// Whether most voters find this member at another address, and no fork can have reused its id.
@@ -76,7 +76,7 @@ impl Record {
 
     fn remember_winners(&mut self) {
         let mut winners = self.memory.winners();
-        winners.extend(self.lasting_winners());
+        winners.extend(self.winners_to_remember());
 
         for (address, answers) in self.answers.clone() {
             self.replace_rivals(&address, &answers, &winners);
