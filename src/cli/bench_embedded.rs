@@ -58,9 +58,9 @@ impl Comparison {
 struct Report {
     /// `lease` against `eventual`, at the idle leader of the cluster without local reads.
     leader: Comparison,
-    /// The same at a follower with local reads, while the leader is written to.
+    /// `lease` against `eventual`, at a follower with local reads, while the leader is written to.
     follower: Comparison,
-    /// The rate that those writes reached. They are made one at a time.
+    /// The rate that the writes to the leader reached. They are made one at a time.
     puts_per_s: f64,
     /// A put with local reads against one without.
     put: Comparison,

@@ -10,7 +10,7 @@ use tracing::Instrument;
 /// The work that nobody waits for. It holds data directories and ports until it ends.
 static UNATTENDED: LazyLock<TaskTracker> = LazyLock::new(TaskTracker::new);
 
-/// Waits for that work.
+/// Waits up to `limit` for abandoned starts and shutdowns.
 pub(super) async fn await_all(limit: Duration) {
     UNATTENDED.close();
     let _ = timeout(limit, UNATTENDED.wait()).await;

@@ -21,7 +21,7 @@ use crate::{node::Node, server::Server};
 
 /// What a member keeps across restarts.
 pub(super) struct MemberSetup {
-    /// Its `data_dir` holds one directory for each run of the member.
+    /// The member's settings. Their `data_dir` holds one directory for each run of the member.
     config: Config,
     net: Arc<MemberNet>,
     client_port: Port,

@@ -9,11 +9,11 @@ use crate::Config;
 /// What a member does with a configured address.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// It listens on the address.
+    /// The member listens on the address.
     Listens,
-    /// It dials the address, and cannot run without it.
+    /// The member dials the address, and cannot run without it.
     Dials,
-    /// It tells others the address, or needs it only to join.
+    /// The member tells others the address, or needs it only to join.
     Other,
 }
 

@@ -15,7 +15,7 @@ use crate::{
 pub enum Wait {
     /// Some replicas do not answer, for these causes. They may have data.
     Silent(Vec<String>),
-    /// These replicas would not found the same cluster.
+    /// The listed replicas would not found the same cluster.
     OtherList(Vec<String>),
     /// The replica with this address, which is the first one, founds the cluster.
     NotFirst(String),

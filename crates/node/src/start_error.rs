@@ -50,7 +50,7 @@ impl StartCause {
     }
 }
 
-/// Also recovers the causes `Settings` and `DataDir` from an [`Error`] that has left the member, such as that of
+/// Recovers the causes `Settings` and `DataDir` from an [`Error`] that has left the member, such as that of
 /// `Config::validate`. Inside the member, those causes are set where the failure occurs.
 impl From<Error> for StartError {
     fn from(error: Error) -> StartError {

@@ -25,7 +25,7 @@ use super::{
 
 /// The copy has caught up once it lacks no more than this many entries.
 const LAG_MAX: u64 = 256;
-/// It stops trying after this many rounds, so that writes wait for it if they are faster than it is.
+/// The copy stops catching up after this many rounds. Writes that are faster than the copy then wait for it.
 const ROUNDS_MAX: usize = 16;
 
 /// The free space is checked each time this much has been copied.

@@ -15,7 +15,7 @@ use super::{HISTORY_BYTES, WATCHES_BYTES_MAX, overdraft::Overdraft};
 pub struct Budget {
     /// The sum of all charges. It excludes the overdraft.
     bytes: AtomicUsize,
-    /// No other lock is taken while this one is held.
+    /// The events that did not fit in the budget. No other lock is taken while this one is held.
     overdraft: Mutex<Overdraft>,
 }
 

@@ -44,11 +44,11 @@ pub struct Hub {
 /// The state shared by the apply path, the dispatcher and the watches.
 pub struct Shared {
     pub state: StateReader,
-    /// Locked only to push a commit or to copy a few references.
+    /// The most recent commits. Locked only to push a commit or to copy a few references.
     ring: Mutex<Ring>,
     /// Notified when the ring changes.
     published: Notify,
-    /// Lock order: this one first, then an inbox or the ring.
+    /// The synced subscriptions. Lock order: this one first, then an inbox or the ring.
     synced: Mutex<Synced>,
     /// The last revision that was delivered to the synced subscriptions.
     dispatched: AtomicU64,

@@ -18,7 +18,7 @@ pub struct Slots {
 #[derive(Default)]
 struct Taken {
     total: usize,
-    /// Has an entry only for connections with open watches.
+    /// The number of open watches of each connection that has any.
     by_connection: BTreeMap<Option<u64>, usize>,
 }
 

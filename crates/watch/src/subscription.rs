@@ -32,7 +32,7 @@ impl Span {
 /// The events of one revision that a watch sends.
 pub struct Group {
     pub revision: Revision,
-    /// Shared by all watches that send the same events.
+    /// The events, shared by all watches that send the same ones.
     pub events: Arc<Buffered<Event>>,
     /// The number of events.
     pub count: usize,
@@ -132,7 +132,7 @@ impl Inbox {
 pub struct Subscription {
     pub id: u64,
     pub watch: Watch,
-    /// The dispatcher waits for this lock: hold it only briefly.
+    /// The delivered events. The dispatcher waits for this lock: hold it only briefly.
     pub inbox: Mutex<Inbox>,
     /// Notified when the inbox changes.
     pub changed: Notify,

@@ -24,9 +24,9 @@ pub(super) const SYSTEM_TIMEOUT: Duration = Duration::from_secs(30);
 const MARKER: &str = "QUORATE_TEST_DAEMON";
 
 pub(super) struct Daemon {
-    /// What messages call it, such as `node 1`.
+    /// What messages call the daemon, such as `node 1`.
     pub name: String,
-    /// The directory with its `log` and its `pid` file.
+    /// The directory with the daemon's `log` and its `pid` file.
     pub dir: PathBuf,
     pub signature: Signature,
 }

@@ -37,7 +37,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug)]
 pub(super) struct ClusterDir {
     path: PathBuf,
-    /// With authentication on, only a user can ask the nodes who leads.
+    /// The user that asks the nodes who leads, if authentication is on.
     pub credentials: Option<Credentials>,
 }
 

@@ -85,7 +85,7 @@ pub(super) async fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Does something to one node, and returns the node.
+/// Performs an action on one node, and returns the node.
 async fn act(
     dir: &ClusterDir,
     target: Target,

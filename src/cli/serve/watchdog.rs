@@ -79,7 +79,8 @@ impl Watchdog {
     }
 }
 
-/// Hooks that rotate logs or certificates send SIGHUP out of habit, and systemd would not restart the member.
+/// Ignores SIGHUP. Hooks that rotate logs or certificates send it out of habit, and systemd would not restart
+/// the member.
 async fn ignore(mut signals: Signals) {
     loop {
         let signal = signals.next().await;

@@ -91,7 +91,7 @@ impl LossyWriter {
     }
 }
 
-/// Each call must pass whole lines.
+/// Accepts log output. Each call must pass whole lines.
 impl Write for LossyWriter {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         let mut lines = self.shared.lines.lock();

@@ -167,7 +167,7 @@ impl From<Error> for EtcdError {
     }
 }
 
-/// The metadata carries Quorate's error reason and says whether a write may still be applied.
+/// Adds metadata that carries Quorate's error reason and says whether a write may still be applied.
 impl From<EtcdError> for Status {
     fn from(EtcdError { code, text, cause }: EtcdError) -> Status {
         let mut status = Status::new(code, text);

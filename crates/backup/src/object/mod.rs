@@ -22,7 +22,7 @@ impl<S: ObjectStore + PaginatedListStore> ListingStore for S {}
 #[derive(Clone, Debug)]
 pub struct Object {
     store: Arc<dyn ListingStore>,
-    /// The same store, with the patience for large requests.
+    /// A second client for the store, with longer timeouts for large requests.
     uploads: Arc<dyn ListingStore>,
     path: Path,
     /// The variables that are set, and that only the vendor's own tools read.

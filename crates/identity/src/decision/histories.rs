@@ -15,7 +15,7 @@ struct Fork<'a> {
     address: &'a String,
     answer: &'a Answer,
     leader: &'a Leader,
-    /// Whether that leader has this member among its voters.
+    /// Whether the other history's leader has this member among its voters.
     has_this_member: bool,
 }
 

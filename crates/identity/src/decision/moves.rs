@@ -27,9 +27,9 @@ pub struct Move {
 #[derive(Clone, Debug, Default)]
 pub struct Witness {
     pub id: NodeId,
-    /// The answer at its address.
+    /// The answer at the witness's address.
     pub answer: Option<Answer>,
-    /// The address that it has announced itself, if it answers there. Several members may move at once.
+    /// The address that the witness has announced itself, if it answers there. Several members may move at once.
     pub moved_to: Option<String>,
     /// The process that it finds at the address of the member that moves.
     pub finds: Option<Found>,

@@ -17,9 +17,9 @@ pub struct Side {
     pub revision: Revision,
     is_serving: bool,
     has_majority: bool,
-    /// Whether it expects one of its own members at this member's address.
+    /// Whether the cluster expects one of its own members at this member's address.
     claims_this_member: bool,
-    /// The peer addresses of its voters.
+    /// The peer addresses of the cluster's voters.
     voters: BTreeSet<String>,
     origin: Option<Box<Ancestry>>,
     /// The clusters for which one of its members stands aside, even while they are silent.

@@ -40,32 +40,32 @@ pub struct Answer {
     /// A random number that tells the process from all others.
     pub process: u64,
     pub member_id: NodeId,
-    /// The cluster that has given it its id, or 0.
+    /// The cluster that has given the process its member id, or 0.
     pub cluster_id: ClusterId,
-    /// Whether it has run Raft in that cluster.
+    /// Whether the process has run Raft in its cluster.
     pub has_data: bool,
-    /// Whether it would found a cluster with its `peers`.
+    /// Whether the process would found a cluster with its `peers`.
     pub is_vacant: bool,
-    /// The cluster from which it was removed, if it has not joined one since.
+    /// The cluster from which the process was removed, if it has not joined one since.
     pub left: Option<ClusterId>,
-    /// Its setting `peers`.
+    /// The process's setting `peers`.
     pub peers: Vec<String>,
-    /// How many of those it would make voters of a new cluster.
+    /// How many of its `peers` the process would make voters of a new cluster.
     pub founders: u32,
-    /// The newest log format that it can read, or 0 for the first release.
+    /// The newest log format that the process can read, or 0 for the first release.
     pub log_format: u32,
     pub is_serving: bool,
-    /// The clusters for which it stands aside, even while they are silent.
+    /// The clusters for which the process stands aside, even while they are silent.
     pub stands_aside_for: BTreeSet<ClusterId>,
-    /// Whether it has started at another address than its data had for it.
+    /// Whether the process has started at another address than its data had for it.
     pub has_moved: bool,
-    /// Whether it has refused a call of the asking member, because it knows that member as removed.
+    /// Whether the process has refused a call of the asking member, because it knows that member as removed.
     pub reports_removal: bool,
-    /// Set if it is the leader of its cluster.
+    /// Set if the process is the leader of its cluster.
     pub leader: Option<Leader>,
     pub revision: Revision,
     pub origin: Option<Ancestry>,
-    /// The peer addresses of its cluster's voters. Releases before 0.1.4 name none.
+    /// The peer addresses of the voters in the process's cluster. Releases before 0.1.4 name none.
     pub voters: Vec<String>,
 }
 

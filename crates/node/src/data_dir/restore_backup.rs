@@ -69,11 +69,11 @@ pub struct RestoredCluster {
     /// The number of expired or revoked leases that were granted again because keys at the restored
     /// revision belong to them.
     pub leases_granted_again: u64,
-    /// The keys on those of them whose time to live is unknown, escaped like `deleted_keys`.
+    /// The keys on the leases that were granted again and whose time to live is unknown, escaped like `deleted_keys`.
     pub keys_with_unknown_ttl: Vec<String>,
     /// The number of holders and waiters that were taken out of the queues of locks and elections.
     pub lock_entries_deleted: u64,
-    /// Their keys, with bytes that are not printable ASCII escaped.
+    /// The keys of the deleted lock entries, with bytes that are not printable ASCII escaped.
     pub deleted_keys: Vec<String>,
 }
 

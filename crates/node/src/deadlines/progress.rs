@@ -20,8 +20,8 @@ const LEASES_MAX: usize = 512;
 
 /// The time between two readings is at most this fraction of the shortest idle lease.
 const READINGS_PER_TTL: u32 = 10;
-/// It is also at most this fraction of the term so far. A leader that has just been elected is the most likely
-/// to be replaced.
+/// The time between two readings is at most this fraction of the term so far. A leader that has just been
+/// elected is the most likely to be replaced.
 const READINGS_PER_TERM: u32 = 4;
 const READING_INTERVAL_MIN: Duration = Duration::from_millis(200);
 

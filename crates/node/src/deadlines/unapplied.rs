@@ -24,7 +24,7 @@ pub struct Unapplied(Arc<Mutex<BTreeMap<Change, usize>>>);
 pub struct Tracked(Unapplied, Vec<Change>);
 
 impl Unapplied {
-    /// Call this before `op` is proposed. Expiries need no tracking, because the deadlines know about them.
+    /// Tracks an `op` that is about to be proposed. Expiries need no tracking, because the deadlines know about them.
     pub fn track(&self, op: &Operation) -> Option<Tracked> {
         let mut changes = match op {
             Operation::Revoke(lease) => vec![Change::Revocation(*lease)],

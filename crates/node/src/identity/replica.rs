@@ -44,7 +44,7 @@ const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// How an empty replica gets its cluster.
 enum Entrance {
-    /// It bootstraps the cluster, with these settings.
+    /// The replica bootstraps the cluster, with these settings.
     Founder(Box<Config>),
     /// The cluster has assigned an id.
     Member(Box<Identity>),

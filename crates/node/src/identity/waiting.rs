@@ -6,7 +6,7 @@ use quorate_identity::Wait;
 use quorate_telemetry::{info, warn};
 use tokio::{sync::watch, time::Instant};
 
-/// Members that are started together need no explanation for this long.
+/// A wait is not reported for this long, because members that are started together need no explanation.
 const QUIET: Duration = Duration::from_millis(500);
 /// After this long, a wait is a warning, which default logging shows.
 const WARN_AFTER: Duration = Duration::from_secs(10);

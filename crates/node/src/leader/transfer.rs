@@ -108,9 +108,9 @@ pub struct Candidate {
     /// `None` if its release reports none.
     pub health: Option<HealthReport>,
     pub headroom: Headroom,
-    /// Its distance from this leader.
+    /// The candidate's distance from this leader.
     pub distance: Duration,
-    /// The last log index that it is known to have.
+    /// The last log index that the candidate is known to have.
     pub matched: Option<u64>,
 }
 

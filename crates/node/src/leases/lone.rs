@@ -41,7 +41,7 @@ impl Leases {
         self.poll_until(deadline, || self.deadlines.is_settled(now) || !self.may_mark()).await;
     }
 
-    /// Also returns if this member stops.
+    /// Waits until `is_done` returns true, the deadline passes, or this member stops.
     async fn poll_until(&self, deadline: Instant, is_done: impl Fn() -> bool) {
         let stopping = self.base.lifecycle.stopping();
         let is_running = || !self.base.lifecycle.has_failed() && !stopping.is_cancelled();

@@ -49,7 +49,7 @@ pub struct Leases {
     space: Arc<DiskSpace>,
     deadlines: Arc<Deadlines>,
     renewal_pace: pace::Pace,
-    /// Only an embedded member without addresses has this file.
+    /// Carries the lease clock from one run to the next. Only an embedded member without addresses has this file.
     clock_file: Option<ClockFile>,
     /// Whether the program has opened a client port, which it can do without any address in its settings.
     has_clients: AtomicBool,

@@ -19,7 +19,7 @@ use super::{Digest, Login};
 const FAILURES_PER_USER_MAX: u32 = 10;
 const USER_FAILURE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The same for all users together.
+/// How many wrong passwords an address can try at once for all users together, and how soon it can try one more.
 const FAILURES_PER_ADDRESS_MAX: u32 = 100;
 const ADDRESS_FAILURE_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -20,8 +20,8 @@ const OFFSETS: Range<u64> = 1 << 38..3 << 38;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Requester {
     Native,
-    /// Its clients expect ids with 16 hexadecimal digits. They may choose any id, because an import brings the
-    /// ids that etcd has made.
+    /// etcd's clients expect ids with 16 hexadecimal digits. They may choose any id, because an import brings
+    /// the ids that etcd has made.
     Etcd,
 }
 

@@ -11,9 +11,9 @@ use std::{fmt, time::Duration};
 pub struct Sickness {
     /// What is slow.
     pub cause: SicknessCause,
-    /// How long that makes work wait.
+    /// How long the slow part makes work wait.
     pub delay: Duration,
-    /// Whether it has stopped altogether.
+    /// Whether the slow part has stopped altogether.
     pub is_stuck: bool,
 }
 

@@ -132,7 +132,7 @@ impl PeerNetwork {
         unconfirmed.map(|prev| self.network.log.checksums_upto(prev.index)).unwrap_or_default()
     }
 
-    /// Call this just before an append is sent.
+    /// Records an append. Call this just before it is sent.
     pub(super) fn begin(&self, request: &pb::AppendRequest) -> Sent {
         let term = term_of(request);
         if let Some(commit) = request.commit {

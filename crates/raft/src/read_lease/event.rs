@@ -10,13 +10,13 @@ pub type Observer = Box<dyn Fn(Event) + Send + Sync>;
 /// Why a member gives up its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// It is about to store a vote, so another member may become the leader.
+    /// The member is about to store a vote, so another member may become the leader.
     Vote,
-    /// It is about to store a membership. The new voters may have promised nothing.
+    /// The member is about to store a membership. The new voters may have promised nothing.
     Membership,
-    /// It is about to hand over leadership, which releases the voters from their promises.
+    /// The member is about to hand over leadership, which releases the voters from their promises.
     Transfer,
-    /// Its leader has recalled the grant.
+    /// The member's leader has recalled the grant.
     Recall,
 }
 

@@ -127,8 +127,8 @@ impl ReadLeases {
         }
     }
 
-    /// Call this before the leader announces a commit. A follower may apply and show the entries before the leader
-    /// does, which waits for its own disk.
+    /// Records a commit that the leader is about to announce. A follower may apply and show the entries before the
+    /// leader does, which waits for its own disk.
     pub fn disclose(&self, commit: Position) {
         self.report(Event::Disclosed(commit));
         if !Mutant::DisclosureIgnored.is_on() {
@@ -136,8 +136,8 @@ impl ReadLeases {
         }
     }
 
-    /// Call this before a follower acknowledges entries. The leader may then commit them, and this member would
-    /// learn that only later.
+    /// Records entries that this follower is about to acknowledge. The leader may then commit them, and this member
+    /// would learn that only later.
     pub fn acknowledge(&self, last: Position) {
         self.report(Event::Acknowledged(last));
         if !Mutant::ReceiptIgnored.is_on() {

@@ -39,7 +39,7 @@ const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
 pub struct Router<M, S> {
     pub cluster_id: Arc<OnceLock<ClusterId>>,
     pub members: M,
-    /// The same service as `members`, but limited to messages of [`MESSAGE_BYTES_MAX`].
+    /// The peer service for callers that are not members, limited to messages of [`MESSAGE_BYTES_MAX`].
     pub non_members: S,
 }
 

@@ -144,7 +144,7 @@ pub struct SnapshotStore {
     next: AtomicU64,
     needs_replacement: AtomicBool,
     pacing: Pacing,
-    /// Each snapshot holds a read lock while it is being written.
+    /// Shows whether a snapshot is being written: each one holds a read lock until it is done.
     writing: RwLock<()>,
 }
 

@@ -52,7 +52,7 @@ impl FreeSpace {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     Bytes,
-    /// Each file needs one inode.
+    /// The file system's inodes, of which each file needs one.
     Inodes,
 }
 

@@ -13,7 +13,7 @@ use crate::etcd::{
 /// The lowest key as the start of a range, and "no end" as its end.
 const ZERO: Bytes = Bytes::from_static(b"\0");
 
-/// An empty password counts as none: etcd would let anyone log in with it.
+/// Converts a request to add a user. An empty password counts as none: etcd would let anyone log in with it.
 pub fn add_user(request: pb::AuthUserAddRequest) -> Result<AuthChange, EtcdError> {
     refuse_hash(&request.hashed_password)?;
     let has_password = !request.password.is_empty() && !request.options.is_some_and(|it| it.no_password);

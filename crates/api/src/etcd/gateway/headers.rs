@@ -15,7 +15,7 @@ const METADATA_PREFIX: &str = "grpc-metadata-";
 /// The prefix of Quorate's own metadata, which is forwarded in both directions.
 const OWN: &str = "quorate-";
 
-/// The other headers that need no [`METADATA_PREFIX`].
+/// The headers besides Quorate's own that are forwarded even without [`METADATA_PREFIX`].
 const FORWARDED: [&str; 3] = [REQUEST_ID, "traceparent", "authorization"];
 
 /// Returns the metadata for the call that a request stands for. It contains only what a service reads, so a

@@ -20,9 +20,9 @@ pub struct Files {
     names: Names,
     /// The start of the interval in which this member last looked at the directory.
     interval: Duration,
-    /// The backups that it knew of then.
+    /// The backups that this member knew of in `interval`.
     known: BTreeSet<BackupId>,
-    /// The backups that it knew of before that interval. They do not belong to it, whatever their dates.
+    /// The backups that this member knew of before `interval`. They do not belong to it, whatever their dates.
     earlier: BTreeSet<BackupId>,
 }
 
