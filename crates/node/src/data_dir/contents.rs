@@ -36,21 +36,22 @@ const HARMLESS: [&str; 6] =
 
 /// Why data is set aside. It names the subdirectory: `before-removal`, then `before-removal-2`, and so on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Occasion {
+pub enum AsideReason {
     Removal,
     Recovery,
     /// An operator has run `quorate set-aside`.
     Command,
 }
 
-impl Occasion {
-    pub(super) const ALL: [Occasion; 3] = [Occasion::Removal, Occasion::Recovery, Occasion::Command];
+impl AsideReason {
+    pub(super) const ALL: [AsideReason; 3] =
+        [AsideReason::Removal, AsideReason::Recovery, AsideReason::Command];
 
     pub(super) fn first_name(self) -> &'static str {
         match self {
-            Occasion::Removal => "before-removal",
-            Occasion::Recovery => "before-recovery",
-            Occasion::Command => "set-aside",
+            AsideReason::Removal => "before-removal",
+            AsideReason::Recovery => "before-recovery",
+            AsideReason::Command => "set-aside",
         }
     }
 
@@ -59,7 +60,7 @@ impl Occasion {
         format!("{}.partial", self.first_name())
     }
 
-    /// Returns the names of this occasion's subdirectories in `dir`, from the oldest to the newest.
+    /// Returns the names of the subdirectories in `dir` that have this reason, from the oldest to the newest.
     pub(super) fn names_in(self, dir: &Path) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(dir)? {
@@ -69,7 +70,7 @@ impl Occasion {
         Ok(names)
     }
 
-    /// Returns a name that comes after all of [`Occasion::names_in`].
+    /// Returns a name that comes after all of [`AsideReason::names_in`].
     pub(super) fn next_name(self, dir: &Path) -> io::Result<String> {
         Ok(match self.names_in(dir)?.last().and_then(|name| self.number_of(name)) {
             Some(last) => format!("{}-{}", self.first_name(), last.saturating_add(1)),
@@ -92,7 +93,7 @@ pub fn has_identity(path: &Path) -> bool {
 
 /// Whether a directory has a member's files, even if some are lost. A folder named `log` alone could be any program's.
 pub(super) fn has_member_files(path: &Path) -> bool {
-    let signs = [IDENTITY, "log/KIND", "state/CURRENT", Occasion::Removal.first_name()];
+    let signs = [IDENTITY, "log/KIND", "state/CURRENT", AsideReason::Removal.first_name()];
     signs.iter().any(|name| path.join(name).exists())
 }
 
@@ -140,9 +141,9 @@ pub(super) fn refuse_foreign(path: &Path) -> Result<(), DataError> {
 
 /// Whether Quorate has set data aside here. Other files, such as an audit log, stay behind when it does.
 fn has_set_data_aside(path: &Path) -> bool {
-    Occasion::ALL.iter().any(|occasion| {
-        path.join(occasion.partial_name()).exists()
-            || occasion.names_in(path).is_ok_and(|names| !names.is_empty())
+    AsideReason::ALL.iter().any(|reason| {
+        path.join(reason.partial_name()).exists()
+            || reason.names_in(path).is_ok_and(|names| !names.is_empty())
     })
 }
 

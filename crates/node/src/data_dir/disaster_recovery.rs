@@ -18,7 +18,7 @@ use quorate_store::state::snapshot::backup;
 use quorate_types::{ClusterId, Error, LogId, NodeId, input::Address};
 
 use super::{
-    contents::{DATA, IDENTITY, Occasion, RECOVERED, RECOVERY, remove_dir},
+    contents::{AsideReason, DATA, IDENTITY, RECOVERED, RECOVERY, remove_dir},
     crash_recovery::{RecoveredState, recover},
     identity::{DataDir, Identity},
     restore_backup::{RestorePoint, RestoredCluster, restore_after},
@@ -115,7 +115,7 @@ impl DataDir {
     /// Sets the member's data aside, and puts the recovered data in its place. The identity comes last, so a member cannot
     /// start with incomplete data.
     fn replace(&self) -> Result<(), Error> {
-        self.set_aside(Occasion::Recovery)?;
+        self.set_aside(AsideReason::Recovery)?;
 
         let new = self.join(RECOVERED);
         let moved = DATA.iter().chain(&[IDENTITY]).try_for_each(|name| move_entry(name, &new, self.path()));
@@ -135,7 +135,7 @@ impl DataDir {
 
 /// Returns the data that the last recovery has set aside to `dir`, and the recovered data to where it was built.
 fn move_back(dir: &Path) -> io::Result<()> {
-    let Some(former) = Occasion::Recovery.names_in(dir)?.pop() else { return Ok(()) };
+    let Some(former) = AsideReason::Recovery.names_in(dir)?.pop() else { return Ok(()) };
     let former = dir.join(former);
     for name in DATA.iter().chain(&[IDENTITY]).filter(|name| former.join(name).exists()) {
         move_entry(name, dir, &dir.join(RECOVERED))?;

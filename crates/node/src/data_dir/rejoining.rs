@@ -5,7 +5,7 @@ use std::{fs, io, path::Path};
 use quorate_types::ClusterId;
 
 use super::{
-    contents::{DATA, IDENTITY, Occasion, older_data},
+    contents::{AsideReason, DATA, IDENTITY, older_data},
     identity::{DataDir, Identity},
 };
 use crate::start_error::StartError;
@@ -13,7 +13,7 @@ use crate::start_error::StartError;
 impl DataDir {
     /// Returns the cluster from which this replica was last removed.
     pub fn left_cluster(&self) -> Result<Option<ClusterId>, StartError> {
-        let names = Occasion::Removal
+        let names = AsideReason::Removal
             .names_in(self.path())
             .map_err(|error| self.cannot("read", self.path(), error))?;
         let mut files = names.iter().map(|name| self.join(name).join(IDENTITY));

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     data_dir::{
-        contents::Occasion,
+        contents::AsideReason,
         identity::{DataDir, Identity},
     },
     lifecycle::Lifecycle,
@@ -198,7 +198,7 @@ fn is_restored(dir: &DataDir) -> bool {
 }
 
 fn set_aside(dir: &DataDir, own: &Identity) -> Result<(), StartError> {
-    let moved_to = dir.set_aside(Occasion::Removal)?;
+    let moved_to = dir.set_aside(AsideReason::Removal)?;
     warn!(id = own.node_id, moved_to = %moved_to.display(), "this replica has left its cluster, and starts without data. If it has served clients since its removal, as old copies of a \
          majority can, only the data that was moved has those writes (docs/runbook.md#lost-writes)");
     Ok(())

@@ -16,7 +16,7 @@ use quorate_telemetry::warn;
 use quorate_types::Error;
 
 use super::{
-    contents::{DATA, IDENTITY, LOCK, MARKS, Occasion, has_member_files},
+    contents::{AsideReason, DATA, IDENTITY, LOCK, MARKS, has_member_files},
     error::DataError,
     identity::DataDir,
     stores::Disks,
@@ -34,41 +34,41 @@ pub fn set_aside(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
 
     // A mistyped path must not be created, and must not lose a folder named `log`.
     let is_ours = has_member_files(data_dir) || data_dir.join(LOCK).exists();
-    if !is_ours && !entries_to_move(data_dir, Occasion::Command).map_err(unreadable)?.is_empty() {
+    if !is_ours && !entries_to_move(data_dir, AsideReason::Command).map_err(unreadable)?.is_empty() {
         return Err(Error::Invalid(format!("{shown} is not a quorate data directory")));
     }
 
     let config = Config { data_dir: data_dir.into(), ..Config::default() };
     let dir = DataDir::open(&config, Arc::new(Disks))?;
-    if entries_to_move(data_dir, Occasion::Command).map_err(unreadable)?.is_empty() {
+    if entries_to_move(data_dir, AsideReason::Command).map_err(unreadable)?.is_empty() {
         return Ok(None);
     }
-    Ok(Some(dir.set_aside(Occasion::Command)?))
+    Ok(Some(dir.set_aside(AsideReason::Command)?))
 }
 
 impl DataDir {
     /// Moves the member's data into a new subdirectory, and returns its path.
-    pub fn set_aside(&self, occasion: Occasion) -> Result<PathBuf, StartError> {
-        let moved = begin(self.path(), occasion).and_then(|()| complete(self.path(), occasion));
-        moved.map_err(|error| self.cannot_move(occasion, error))
+    pub fn set_aside(&self, reason: AsideReason) -> Result<PathBuf, StartError> {
+        let moved = begin(self.path(), reason).and_then(|()| complete(self.path(), reason));
+        moved.map_err(|error| self.cannot_move(reason, error))
     }
 
     /// Completes a move that was interrupted.
     pub(super) fn resume_setting_aside(&self) -> Result<(), StartError> {
-        for occasion in Occasion::ALL {
+        for reason in AsideReason::ALL {
             // Only an empty directory can be removed. Its move has not begun, and an earlier release may have run since.
-            let partial = self.join(&occasion.partial_name());
+            let partial = self.join(&reason.partial_name());
             if !partial.exists() || fs::remove_dir(&partial).is_ok() {
                 continue;
             }
 
-            let path = complete(self.path(), occasion).map_err(|error| self.cannot_move(occasion, error))?;
+            let path = complete(self.path(), reason).map_err(|error| self.cannot_move(reason, error))?;
             warn!(path = %path.display(), "finished setting data aside after an interruption");
         }
         Ok(())
     }
 
-    fn cannot_move(&self, occasion: Occasion, mut error: io::Error) -> StartError {
+    fn cannot_move(&self, reason: AsideReason, mut error: io::Error) -> StartError {
         // An overlay file system does not rename the folders of its lower layer, and no system renames a mount point.
         if matches!(error.kind(), io::ErrorKind::CrossesDevices | io::ErrorKind::ResourceBusy) {
             let cause = "a folder of the data comes from a container's image, or is a mount point";
@@ -78,17 +78,17 @@ impl DataDir {
             );
         }
 
-        self.cannot("move the data to", &self.join(&occasion.partial_name()), error)
+        self.cannot("move the data to", &self.join(&reason.partial_name()), error)
     }
 }
 
-fn begin(dir: &Path, occasion: Occasion) -> io::Result<()> {
-    let partial = dir.join(occasion.partial_name());
+fn begin(dir: &Path, reason: AsideReason) -> io::Result<()> {
+    let partial = dir.join(reason.partial_name());
 
     // Releases up to 0.1.4 moved a removed member's data straight to the final name, and its identity last.
-    let earlier = dir.join(occasion.first_name());
+    let earlier = dir.join(reason.first_name());
     let has_no_twin = |name: &&str| !(earlier.join(name).exists() && dir.join(name).exists());
-    if occasion == Occasion::Removal && earlier.is_dir() && DATA.iter().chain(&[IDENTITY]).all(has_no_twin) {
+    if reason == AsideReason::Removal && earlier.is_dir() && DATA.iter().chain(&[IDENTITY]).all(has_no_twin) {
         fs::rename(earlier, partial)?;
     } else {
         fs::create_dir(partial)?;
@@ -96,9 +96,9 @@ fn begin(dir: &Path, occasion: Occasion) -> io::Result<()> {
     sync_dir(dir)
 }
 
-fn complete(dir: &Path, occasion: Occasion) -> io::Result<PathBuf> {
-    let partial = dir.join(occasion.partial_name());
-    for name in entries_to_move(dir, occasion)? {
+fn complete(dir: &Path, reason: AsideReason) -> io::Result<PathBuf> {
+    let partial = dir.join(reason.partial_name());
+    for name in entries_to_move(dir, reason)? {
         if let Err(error) = move_entry(&name, dir, &partial) {
             // The first error names the cause. If this fails too, the next start tries the move again.
             let _ = undo(dir, &partial);
@@ -106,7 +106,7 @@ fn complete(dir: &Path, occasion: Occasion) -> io::Result<PathBuf> {
         }
     }
 
-    let target = dir.join(occasion.next_name(dir)?);
+    let target = dir.join(reason.next_name(dir)?);
     fs::rename(partial, &target)?;
     sync_dir(dir)?;
     Ok(target)
@@ -135,20 +135,20 @@ fn undo(dir: &Path, partial: &Path) -> io::Result<()> {
 }
 
 /// Lists what is left to move. The identity comes first, because no release starts on data that lacks it.
-fn entries_to_move(dir: &Path, occasion: Occasion) -> io::Result<Vec<String>> {
+fn entries_to_move(dir: &Path, reason: AsideReason) -> io::Result<Vec<String>> {
     let mut names = vec![IDENTITY.to_owned()];
     names.extend(DATA.map(String::from));
 
     // A recovery still needs its own files.
-    if occasion != Occasion::Recovery {
+    if reason != AsideReason::Recovery {
         names.extend(MARKS.map(String::from));
     }
 
     // The operator wants a directory without a past. A removal would keep the replica from bootstrapping a cluster, and
     // an interrupted recovery needs its subdirectory.
-    if occasion == Occasion::Command {
-        names.extend(Occasion::Removal.names_in(dir)?);
-        names.extend(Occasion::Recovery.names_in(dir)?);
+    if reason == AsideReason::Command {
+        names.extend(AsideReason::Removal.names_in(dir)?);
+        names.extend(AsideReason::Recovery.names_in(dir)?);
     }
 
     names.retain(|name| dir.join(name).exists());

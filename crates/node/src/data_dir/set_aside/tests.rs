@@ -41,7 +41,7 @@ fn each_removal_keeps_its_data_and_the_last_counts_until_an_operator_acts() {
     for cluster_id in 1..=11 {
         fill(root, cluster_id);
         let dir = open(root).unwrap();
-        dir.set_aside(Occasion::Removal).unwrap();
+        dir.set_aside(AsideReason::Removal).unwrap();
         assert_eq!(dir.left_cluster(), Ok(Some(cluster_id)));
     }
 
@@ -53,18 +53,18 @@ fn each_removal_keeps_its_data_and_the_last_counts_until_an_operator_acts() {
 
 #[test]
 fn a_crash_at_any_step_leaves_the_data_in_one_place() {
-    for occasion in Occasion::ALL {
+    for reason in AsideReason::ALL {
         for moved in 0..=IDENTITY_FIRST.len() {
             let root = tempdir().unwrap();
             let root = root.path();
             fill(root, 7);
-            move_some(&IDENTITY_FIRST[..moved], root, &root.join(occasion.partial_name()));
+            move_some(&IDENTITY_FIRST[..moved], root, &root.join(reason.partial_name()));
 
             if moved == 0 {
                 assert_holds(root, 7);
             } else {
                 assert_eq!(open(root).unwrap().stored_identity(), Ok(None));
-                assert_holds(&root.join(occasion.first_name()), 7);
+                assert_holds(&root.join(reason.first_name()), 7);
             }
         }
     }
@@ -89,7 +89,7 @@ fn a_removal_that_an_earlier_release_has_begun_is_completed() {
         fill(root, 7);
         move_some(&DATA[..moved], root, &root.join("before-removal"));
 
-        assert_holds(&open(root).unwrap().set_aside(Occasion::Removal).unwrap(), 7);
+        assert_holds(&open(root).unwrap().set_aside(AsideReason::Removal).unwrap(), 7);
     }
 }
 
