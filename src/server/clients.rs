@@ -19,7 +19,7 @@ use crate::node::Node;
 /// How long a client can be silent before it is pinged.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Time to wait for the response to a ping before the connection gives way to other clients.
+/// Time to wait for the response to a ping before the connection may be closed to make room for other clients.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a silent client can keep its connection. etcd sends its first ping after this time.

@@ -136,7 +136,7 @@ async fn a_lone_member_that_inherits_an_address_of_another_cluster_keeps_serving
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_majority_without_peers_gives_way_to_a_recovered_member() {
+async fn an_old_majority_without_peers_stands_aside_for_a_recovered_member() {
     let mut cluster = grown(3).await;
     [1, 2, 3].into_iter().for_each(|id| cluster.kill(id));
     cli::run(&["recover", "--yes", "--data-dir", &cluster.data_dir(1).to_string_lossy()]).expect(0);

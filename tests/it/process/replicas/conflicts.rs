@@ -116,7 +116,7 @@ async fn a_wrong_volume_stands_aside_and_every_monitor_says_so() {
 }
 
 #[tokio::test]
-async fn the_old_majority_gives_way_to_a_recovery_even_while_that_is_down() {
+async fn the_old_majority_stands_aside_for_a_recovery_even_while_that_is_down() {
     let (mut machines, peers) = cluster(&[]).await;
     machines.iter_mut().for_each(Machine::kill);
     let [recovered, second, third] = &mut machines;
