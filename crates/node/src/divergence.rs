@@ -196,7 +196,7 @@ async fn compare_states(comparison: Arc<Comparison>) -> &'static str {
             continue;
         }
 
-        // A copied state may testify once all voters have confirmed a whole pass.
+        // A state that came as a snapshot counts against others only once all voters have confirmed a pass.
         let is_unanimous = confirmations == others.len();
         let confirmed_since = pass.advance(slice, applied.index, is_unanimous);
         if let Some(since) = confirmed_since

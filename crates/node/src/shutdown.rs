@@ -36,8 +36,8 @@ impl Node {
             node.base.lifecycle.set_unready();
             node.snapshots.pacing().speed_up();
 
-            // End the program's locks while the member still writes, because releasing them takes writes. So does
-            // recording the leases of a lone store for its next run.
+            // End the program's locks while the member still writes, because releasing a lock is a write. A lone
+            // store also needs writes to record its leases for the next run.
             node.dismiss_holders().await;
             if node.leases.is_lone_store() && node.state.lease_count() > 0 {
                 node.leases.settle(deadline - timeout / 2).await;
@@ -57,7 +57,8 @@ impl Node {
             // Drain while Raft still runs, so that the callers learn their outcomes.
             node.drain(drained_by).await;
 
-            // Stop the tasks before Raft, which they call. A snapshot is cancelled even if Raft fails to stop.
+            // Cancel the tasks first, because they call Raft, but wait for them only once Raft has stopped.
+            // A snapshot is cancelled even if Raft fails to stop.
             node.base.lifecycle.stop();
             let stopped = node.stop_raft(stopped_by).await;
             node.snapshots.pacing().cancel();
@@ -120,11 +121,11 @@ impl Inner {
             warn!("some requests are still running: their callers will not learn the outcome");
         }
 
-        // These come after the requests, which add claims on locks and lines to the audit log.
+        // Requests add claims on locks and lines to the audit log, so both are dealt with after the requests.
         self.lock_calls.withdraw_all_calls(deadline).await;
         self.flush_audit_log(deadline).await;
 
-        // The leader's writes wait for this member until its read lease has ended.
+        // Keep acknowledging entries until the read lease has ended, or the leader's writes would stall.
         self.reads.outlast_grant(deadline).await;
     }
 

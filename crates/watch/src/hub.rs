@@ -397,7 +397,7 @@ impl Shared {
         let mut synced = self.synced.lock();
         let Recent::Gone(from) = self.recent(synced.next) else { return };
 
-        // The watches continue from the dispatcher's old position, so they are released before it moves.
+        // Unsync the watches before the dispatcher moves, because they continue from its old position.
         synced.unsync_all();
         synced.next = from;
         self.dispatched.store(from - 1, Ordering::Release);
@@ -460,7 +460,7 @@ fn read_failed<T>(reason: impl fmt::Display) -> Result<T, ReadError> {
 impl Synced {
     /// Delivers the events of one revision to the subscriptions that match them.
     fn deliver(&mut self, events: &[Event], budget: &Arc<Budget>) {
-        // Find all matches before any delivery, so that an expensive revision can still change to the other method.
+        // Find all matches before any delivery, so that a costly revision can still go to `deliver_by_range`.
         // They are ordered by id, so that a simulation is deterministic.
         let mut matches: BTreeMap<u64, (Arc<Subscription>, Vec<usize>)> = BTreeMap::new();
         let mut steps = 0;
@@ -518,7 +518,7 @@ impl Synced {
                 continue;
             }
 
-            // Once the steps are used up, a watch that needs a new selection must make it itself.
+            // Once the steps are used up, a watch that needs a new selection is unsynced, and catches up by itself.
             let selection = (start, end, *no_put, *no_delete);
             if steps > events.len() + FAN_OUT_STEPS_MAX && !groups.contains_key(&selection) {
                 subscription.unsync(revision);

@@ -201,7 +201,7 @@ impl Subscription {
         }
         debug_assert!(inbox.groups.back().is_none_or(|last| last.revision < group.revision));
 
-        // An empty inbox accepts any revision, so that a watch whose reader keeps up never falls behind.
+        // An empty inbox accepts any revision, so that one large revision does not unsync a watch that keeps up.
         let is_full = inbox.groups.len() >= INBOX_REVISIONS_MAX
             || inbox.bytes + group.bytes > INBOX_BYTES_MAX
             || !self.budget.has_room(group.bytes);

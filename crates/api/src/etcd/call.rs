@@ -50,7 +50,7 @@ pub struct EtcdCall {
 impl EtcdCall {
     /// Splits a request into the call and its message. Fails if the metadata is invalid.
     pub fn begin<T>(request: Request<T>) -> Result<(EtcdCall, T), Status> {
-        // Read the metadata before the request is taken apart. An error waits for the context, which logs it.
+        // Parse the metadata before the request is taken apart, but fail only once there is a context to log the error.
         let requested = CallMetadata::parse(request.metadata());
         let needs_leader = gate::needs_leader(request.metadata().as_ref());
         let (context, message) = RpcContext::split(request)?;

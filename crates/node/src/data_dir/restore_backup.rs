@@ -253,7 +253,7 @@ fn write(
     // Mark the directory before the first write, so that the remains of a crash can be recognized.
     dir.begin_restore()?;
 
-    // Load the state. Its new position depends on the old one, which is known only once the header is read.
+    // Load the state. Its new log position depends on the backup's header, so a closure computes it.
     let mut source = unpack(file)?;
     backup::read_head(&mut source)?;
     let engine = Disks.generations(config, &dir.join("state")).open_current()?;

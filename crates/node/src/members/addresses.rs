@@ -46,7 +46,7 @@ impl MembershipChanges {
             )));
         }
 
-        // The member is stopped, so the others must form a quorum without it.
+        // The member answers at neither address, so the others must form a quorum without it.
         self.check_votes(plan, false).await
     }
 

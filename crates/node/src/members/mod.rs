@@ -234,7 +234,7 @@ impl MembershipChanges {
         let peer_addr = Address::tidy(&request.peer_addr);
         let client_addr = Address::tidy(&request.client_addr);
 
-        // Follow a move before looking for the leader, because an election may need the new address.
+        // Handle a changed address before looking for the leader, because an election may need the new address.
         let known =
             self.members.peer_addr(member_id).or_else(|| self.leadership.peer_addrs().remove(&member_id));
         if let Some(known) = known.filter(|known| *known != peer_addr) {

@@ -220,7 +220,7 @@ impl Current<'_> {
         }
         voters.insert(id);
 
-        // A replaced voter leaves with its vote. One that has been demoted since needs a removal of its own.
+        // Replacing the voters removes the replaced member. If it was demoted since, it needs a separate removal.
         let mut changes = vec![ChangeMembers::SetNodes([(id, peer)].into())];
         let replaces_voter = voters.remove(&replaced);
         if !replaces_voter && self.member(replaced).is_ok() {

@@ -40,7 +40,7 @@ pub async fn complete_changes(changes: Arc<MembershipChanges>, mut ticker: Ticke
         warnings.update(&changes);
         changes.leave_moves_to_leader();
 
-        // Note the position before the pause, so that a learner that keeps up has reached it afterwards.
+        // Note the applied index before the pause, so that a learner that keeps up has reached it afterwards.
         let committed = changes.state.view().applied.map(|at| at.index);
         if changes.has_steps_left() {
             sleep(COMPLETION_INTERVAL).await;

@@ -165,7 +165,7 @@ impl<E: Future<Output = (End, Instant)>> Wait<'_, E> {
             Err(error) => self.record.note(Event::Failed(error)),
         }
 
-        // Look for the end before leaving, because the time allowed for leaving counts from the end.
+        // Check whether the wait has ended, because the time allowed for leaving the queue counts from that moment.
         let ended = self.end.clone().now_or_never();
         if let Some((end, _)) = ended {
             self.record.note(Event::Ended(end));
@@ -188,7 +188,8 @@ impl<E: Future<Output = (End, Instant)>> Wait<'_, E> {
         let arrival = self.join(lease).await?;
         let Some(lease) = lease.as_ref() else { return Ok(None) };
 
-        // A waiter whose time is up still reads the queue once, to tell a busy lock from an outage.
+        // A waiter that was stopped gives up now. One whose time is up still reads the queue once, to tell a busy lock
+        // from an outage.
         let is_stopped = matches!(self.end.peek(), Some((End::Stopped, _)));
         if is_stopped {
             return Ok(None);
