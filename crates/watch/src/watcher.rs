@@ -145,30 +145,11 @@ impl Watcher {
             self.hub.check_open()?;
 
             // Finish the revision that has begun, because nothing may come between its parts.
-            if let Some(sending) = &mut self.sending {
-                let prev_kv = self.subscription.watch.prev_kv;
-                let is_split = sending.sent > 0 || sending.group.span != Span::WHOLE;
-                let part_bytes = if is_split { self.part_bytes.min(PART_BYTES) } else { self.part_bytes };
-                let Some(mut events) = sending.next_part(&self.hub, prev_kv, part_bytes).await? else {
-                    sending.restore(&self.hub, &self.subscription).await?;
-                    continue;
-                };
-
-                if sending.sent + events.len() < sending.group.count {
-                    shorten(&mut events);
+            if self.sending.is_some() {
+                match self.next_part().await? {
+                    Some(part) => return Ok(part),
+                    None => continue,
                 }
-                sending.sent += events.len();
-
-                let Group { revision, count, span, .. } = sending.group;
-                debug_assert!(revision > self.sent_revision, "revision {revision} is sent twice or too late");
-                let more = sending.sent < count || span.next_sub > 0;
-                if sending.sent == count {
-                    self.sending = None;
-                }
-                if !more {
-                    self.sent_revision = revision;
-                }
-                return Ok(self.output(Output::Events { revision, events, more }));
             }
 
             match self.next_step() {
@@ -181,6 +162,37 @@ impl Watcher {
                 }
             }
         }
+    }
+
+    /// Returns the next part of the revision that is being sent. Returns `None` if its events first had to be read again.
+    async fn next_part(&mut self) -> Result<Option<Output>, Error> {
+        let Some(sending) = &mut self.sending else { return Ok(None) };
+
+        let prev_kv = self.subscription.watch.prev_kv;
+        let is_split = sending.sent > 0 || sending.group.span != Span::WHOLE;
+        let part_bytes = if is_split { self.part_bytes.min(PART_BYTES) } else { self.part_bytes };
+        let Some(mut events) = sending.next_part(&self.hub, prev_kv, part_bytes).await? else {
+            sending.restore(&self.hub, &self.subscription).await?;
+            return Ok(None);
+        };
+
+        if sending.sent + events.len() < sending.group.count {
+            shorten(&mut events);
+        }
+        sending.sent += events.len();
+
+        // A large revision can continue in another group, so the end of this one need not complete it.
+        let Group { revision, count, span, .. } = sending.group;
+        debug_assert!(revision > self.sent_revision, "revision {revision} is sent twice or too late");
+        let more = sending.sent < count || span.next_sub > 0;
+        if sending.sent == count {
+            self.sending = None;
+        }
+        if !more {
+            self.sent_revision = revision;
+        }
+
+        Ok(Some(self.output(Output::Events { revision, events, more })))
     }
 
     /// Returns the initial [`Output::Created`]. A compacted start revision is refused even if the ring still

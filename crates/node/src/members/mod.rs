@@ -254,7 +254,8 @@ impl MembershipChanges {
 
         // Check a replica's address before other changes are locked out, because that waits for the network.
         let member = NewMember { peer_addr, client_addr, is_replica, replaces };
-        if process != 0 {
+        let names_its_process = process != 0;
+        if names_its_process {
             self.check_claim(&member.peer_addr, key, process).await?;
         }
 
