@@ -15,7 +15,7 @@ use http_body::{Body as _, Frame};
 use tonic::{Code, Status, body::Body};
 
 use super::{
-    buffers::{IdleTimer, SendBuffer},
+    buffers::{Awaited, IdleTimer, SendBuffer},
     memory::{CallMemory, Charge},
     stall::StallTimer,
 };
@@ -73,7 +73,7 @@ pub async fn answer(
         }
         match answering.as_mut().poll(cx) {
             Poll::Ready(Ok(response)) => Poll::Ready(Some(response)),
-            Poll::Pending => idle.poll_abort(&memory, cx).map(|()| Some(aborted(&memory))),
+            Poll::Pending => idle.poll_abort(&memory, Awaited::Response, cx).map(|()| Some(aborted(&memory))),
         }
     });
     let Some(response) = answered.await else { return };
@@ -161,7 +161,7 @@ impl BodySender {
         if self.memory.is_paged() {
             return Poll::Pending;
         }
-        ready!(self.idle.poll_abort(&self.memory, cx));
+        ready!(self.idle.poll_abort(&self.memory, Awaited::Message, cx));
         Poll::Ready(Err(self.abort(&self.memory.aborted())))
     }
 
@@ -188,14 +188,26 @@ impl BodySender {
                 Poll::Ready(Some(Ok(_))) => {}
                 Poll::Ready(_) => return Poll::Ready(Err(Ended)),
                 Poll::Pending => {
-                    let is_idle = self.idle.poll_abort(&self.memory, cx).is_ready();
-                    if is_idle || (ready!(self.stall.poll_check(cx)).is_stalled && self.memory.must_yield()) {
-                        return Poll::Ready(Err(self.reset()));
-                    }
+                    ready!(self.poll_too_slow(cx));
+                    return Poll::Ready(Err(self.reset()));
                 }
             }
         }
         Poll::Ready(Ok(self.stream.capacity()))
+    }
+
+    /// Resolves when the client does not read this answer, and other calls need its memory.
+    fn poll_too_slow(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.idle.poll_abort(&self.memory, Awaited::Window, cx).is_ready() {
+            return Poll::Ready(());
+        }
+
+        loop {
+            let check = ready!(self.stall.poll_check(self.memory.connection(), cx));
+            if check.is_stalled && !check.is_connection_flowing && self.memory.must_yield() {
+                return Poll::Ready(());
+            }
+        }
     }
 
     /// Ends the call between two messages. Plain HTTP clients ignore trailers, so their stream is reset.

@@ -45,19 +45,35 @@ impl Buffers {
     }
 }
 
+/// What a call is waiting for while it transfers nothing.
+#[derive(Clone, Copy)]
+pub enum Awaited {
+    /// The service's response.
+    Response,
+    /// The next message of a streamed response.
+    Message,
+    /// Room in the client's flow-control window.
+    Window,
+}
+
 /// Decides when to abort an idle call. Calls with small buffers are never aborted, and start no timer.
 #[derive(Default)]
 pub struct IdleTimer(StallTimer);
 
 impl IdleTimer {
     /// Resolves when the call is idle and other calls need its memory.
-    pub fn poll_abort(&mut self, memory: &CallMemory, cx: &mut Context<'_>) -> Poll<()> {
+    pub fn poll_abort(&mut self, memory: &CallMemory, awaited: Awaited, cx: &mut Context<'_>) -> Poll<()> {
         let Buffers { bytes, transferred, on_growth } = &memory.buffers;
         on_growth.register(cx.waker());
+
         while bytes.load(Relaxed) > CALL_BYTES {
-            ready!(self.0.poll_check(cx));
+            let check = ready!(self.0.poll_check(memory.connection(), cx));
             let is_idle = transferred.swap(0, Relaxed) < bytes.load(Relaxed) / IDLE_FRACTION;
-            if is_idle && memory.must_yield() {
+            let is_excused = match awaited {
+                Awaited::Response | Awaited::Message => false,
+                Awaited::Window => check.is_connection_flowing,
+            };
+            if is_idle && !is_excused && memory.must_yield() {
                 return Poll::Ready(());
             }
         }

@@ -75,8 +75,8 @@ impl RequestBody {
     /// Waits for the rest of a message. Fails on timeout, or if the client stalls while memory is short.
     fn poll_rest(&mut self, cx: &mut Context<'_>) -> Poll<Error> {
         loop {
-            let check = ready!(self.stall.poll_check(cx));
-            if check.is_stalled && self.memory.must_yield() {
+            let check = ready!(self.stall.poll_check(self.memory.connection(), cx));
+            if check.is_stalled && !check.is_connection_flowing && self.memory.must_yield() {
                 return Poll::Ready(self.memory.exhausted());
             }
             if check.waited >= MESSAGE_TIME_MAX {

@@ -269,6 +269,33 @@ async fn calls_with_unread_responses_are_aborted_under_memory_pressure() {
     assert!(connections.memory().held() <= 6 * MIB, "{} bytes", connections.memory().held());
 }
 
+/// Regression: answers that were only queued behind others on their connection counted as stalled.
+#[tokio::test(start_paused = true)]
+async fn a_client_that_keeps_reading_gets_every_answer_while_memory_is_short() {
+    let (client, _) = served(16 * MIB, |request: Request<Body>| {
+        // A refusal makes the connection give up the memory of its stalled calls.
+        let memory = request.extensions().get::<Arc<CallMemory>>().expect("a budget");
+        let _ = memory.check(4 * MIB);
+        ready(Ok(Response::new(Body::new("x".repeat(MIB / 8)))))
+    });
+    let requests = connect(client, 65_535).await;
+    let mut bodies = Vec::new();
+    for _ in 0..48 {
+        bodies.push(open(&requests).await.0.await.expect("the headers").into_body());
+    }
+
+    let link = tokio::sync::Mutex::new(());
+    let read_slowly = async |mut body: h2::RecvStream| {
+        while let Some(data) = body.data().await {
+            let bytes = data.expect("no reset").len();
+            let _link = link.lock().await;
+            sleep(Duration::from_micros(10 * bytes as u64)).await;
+            body.flow_control().release_capacity(bytes).expect("capacity");
+        }
+    };
+    futures::future::join_all(bodies.into_iter().map(read_slowly)).await;
+}
+
 /// Responds with one large message, and then keeps the stream open like a watch.
 fn one_large_event() -> Ready<Answer> {
     let data = stream::iter([Ok(http_body::Frame::data(message(MIB)))]).chain(stream::pending());
