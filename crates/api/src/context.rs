@@ -75,7 +75,7 @@ impl RpcContext {
         memory: Arc<CallMemory>,
     ) -> Result<RpcContext, (Error, String)> {
         let request_id = request_id(metadata).map_err(|error| (error, random_id()))?;
-        let requested = match memory.check(0).and_then(|()| requested_timeout(metadata)) {
+        let requested = match memory.check_new_call().and_then(|()| requested_timeout(metadata)) {
             Ok(requested) => requested,
             Err(error) => return Err((error, request_id)),
         };

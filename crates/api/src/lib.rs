@@ -37,6 +37,7 @@ pub mod context;
 mod deadline;
 pub mod etcd;
 mod fast_path;
+mod json_body;
 mod large;
 mod metadata;
 mod native;

@@ -179,6 +179,7 @@ where
             false if is_etcd => call.patient_deadline(),
             false => call.deadline(),
         };
+        call.memory().allow_waiting(end);
         let (id, end) = (call.id().to_owned(), end + BACKSTOP);
         let margin = call.margin().filter(|_| is_etcd);
         // The method is copied only if it will be logged.

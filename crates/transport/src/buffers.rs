@@ -70,7 +70,11 @@ impl IdleTimer {
             let check = ready!(self.0.poll_check(memory.connection(), cx));
             let is_idle = transferred.swap(0, Relaxed) < bytes.load(Relaxed) / IDLE_FRACTION;
             let is_excused = match awaited {
-                Awaited::Response | Awaited::Message => false,
+                // A short call frees its memory soon, unless its client withholds the request.
+                Awaited::Response => {
+                    memory.wait_deadline().is_some() && (memory.is_received() || check.is_connection_flowing)
+                }
+                Awaited::Message => false,
                 Awaited::Window => check.is_connection_flowing,
             };
             if is_idle && !is_excused && memory.must_yield() {
@@ -88,6 +92,11 @@ pub struct ReceiveBuffer {
 }
 
 impl ReceiveBuffer {
+    /// Returns a buffer of `bytes`, which the caller charges.
+    pub fn prepaid(bytes: usize) -> ReceiveBuffer {
+        ReceiveBuffer { bytes }
+    }
+
     /// Makes room for a message of `bytes`. The room stays charged until the call ends.
     ///
     /// # Errors

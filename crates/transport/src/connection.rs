@@ -11,7 +11,7 @@ use std::{
 };
 
 use h2::{RecvStream, server::SendResponse};
-use http::{Request, Response};
+use http::{Request, Response, header::CONTENT_LENGTH};
 use quorate_common::env::{BoxIo, pausable};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
@@ -31,6 +31,7 @@ use super::{
     memory::CallMemory,
     request::RequestBody,
     silence::silence,
+    windows::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, Windows},
 };
 
 /// The start of the HTTP/2 connection preface. No HTTP/1.1 request starts with these bytes.
@@ -41,11 +42,6 @@ const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The grace period before an evicted connection is closed.
 const EVICTION_GRACE: Duration = Duration::from_secs(1);
-
-/// The flow-control windows for a stream and for the whole connection. A single stream cannot
-/// exhaust the connection's window.
-const STREAM_WINDOW_BYTES: u32 = 512 << 10;
-const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
 
 /// The limit on the overhead of small unread frames in the HTTP/2 library, which counts up to 256 bytes per
 /// frame. It is high enough for a client to fill its window with two-byte messages. The overhead is
@@ -128,6 +124,7 @@ pub async fn serve<S>(
         sleep(EVICTION_GRACE).await;
     });
     let (mut is_draining, mut joined_at, mut calls) = (false, 0, 0);
+    let mut windows = Windows::new();
     loop {
         if calls > CALLS_PER_TURN {
             calls = 0;
@@ -136,7 +133,11 @@ pub async fn serve<S>(
         let accepted = tokio::select! {
             biased;
             accepted = poll_fn(|cx| {
+                windows.adjust(&mut http, connection, cx);
                 let accepted = http.poll_accept(cx);
+                if accepted.is_pending() {
+                    windows.adjust(&mut http, connection, cx);
+                }
                 calls = if accepted.is_ready() { calls + 1 } else { 0 };
                 if accepted.is_pending() && connection.received() - joined_at >= JOIN_INTERVAL_BYTES {
                     joined_at = connection.received();
@@ -192,7 +193,12 @@ fn begin<S>(
     admitted.record_use();
     let memory = CallMemory::new(admitted.connection.clone());
     let bytes_max = settings.message_bytes_max;
-    let mut request = request.map(|stream| Body::new(RequestBody::new(stream, memory.clone(), bytes_max)));
+    let has_length = request.headers().contains_key(CONTENT_LENGTH);
+    let mut request = request.map(|stream| {
+        let body = RequestBody::new(stream, memory.clone(), bytes_max);
+        // A service may wait for the memory for a body of known length before it reads any of it.
+        Body::new(if has_length { body.with_inbox() } else { body })
+    });
     request.extensions_mut().insert(memory.clone());
     tokio::spawn(pausable(answer(service.call(request), reply, memory)));
 }

@@ -24,6 +24,8 @@ use super::{
     inbox::Inboxes,
     lasting::OpenCalls,
     memory::{Memory, Share},
+    waiting::Queues,
+    windows::Backlog,
 };
 
 /// An idle connection keeps its slot for this long after its last use. Otherwise clients would evict each other before
@@ -90,6 +92,8 @@ pub struct Connection {
     pub(super) calls: OpenCalls,
     /// The request bodies that are still arriving.
     pub inboxes: Inboxes,
+    pub(super) queues: Queues,
+    pub(super) backlog: Backlog,
     received: AtomicU64,
     sent: AtomicU64,
     /// When the last call began, in milliseconds since the port was opened. Before the first call, this is
@@ -111,6 +115,8 @@ impl Connection {
             share: Share::new(memory),
             calls: OpenCalls::default(),
             inboxes: Inboxes::default(),
+            queues: Queues::default(),
+            backlog: Backlog::default(),
             received: AtomicU64::new(0),
             sent: AtomicU64::new(0),
             used_at_ms: AtomicU64::new(0),

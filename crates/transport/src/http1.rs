@@ -31,6 +31,7 @@ use super::{
     connections::{Admitted, Connection},
     memory::CallMemory,
     stall,
+    waiting::Stage,
 };
 
 /// The timeout for receiving request headers. It also serves as the idle timeout.
@@ -106,10 +107,15 @@ fn charged(body: Body, memory: Arc<CallMemory>, is_working: Arc<AtomicBool>) -> 
 /// Resolves when the client has stalled while other connections need the memory that it holds.
 async fn hoards_memory(connection: &Connection, is_working: &AtomicBool) {
     loop {
-        let before = connection.moved();
+        let moved = connection.moved();
+        let held = connection.share.held();
         sleep(stall::INTERVAL).await;
-        let is_stalled = connection.moved() - before < stall::BYTES_MIN as u64;
-        if is_stalled && !is_working.load(Relaxed) && connection.share.is_greedy() {
+
+        // A request that has only just got its memory has had no time to arrive.
+        let is_new = connection.share.held() > held;
+        let waits_for_member = is_working.load(Relaxed) || connection.queues.waiting(Stage::Request) > 0;
+        let is_stalled = connection.moved() - moved < stall::BYTES_MIN as u64;
+        if is_stalled && !is_new && !waits_for_member && connection.share.is_greedy() {
             return;
         }
     }

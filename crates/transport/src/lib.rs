@@ -16,6 +16,8 @@
 //! - *Memory.* Requests are charged from their first byte until their call ends, and answers until they are
 //!   sent (`memory`). Beyond the limit, new calls are refused, and stalled calls are aborted on the
 //!   connections that hold the most memory. Idle calls with large buffers are aborted too (`buffers`).
+//! - *Bursts.* A service can let a short call wait for memory (`waiting`). Flow control then keeps its request in
+//!   the client (`windows`).
 //! - *TLS.* The handshake runs in the connection's own task (`tls`).
 //! - *Cancelled calls and small messages* never close a connection.
 //! - *What gRPC clients send.* A request may have any `:authority` (`authority`), and compressed messages (`gzip`).
@@ -41,6 +43,8 @@ mod stall;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod waiting;
+mod windows;
 
 use std::{any::Any, convert::Infallible, io, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 

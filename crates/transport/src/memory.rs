@@ -4,11 +4,12 @@
 //! single connection may hold more than half of the limit. The last quarter is divided evenly among the
 //! connections, so a client with small requests is served even if others hold all the rest.
 //!
+//! Only the fixed charges of new calls can take a connection beyond its half, because HTTP/2 limits their number.
 //! A response that has already been produced may exceed these shares, but is dropped if the whole limit is used.
 
 use std::{
     sync::{
-        Arc,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicIsize, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -22,8 +23,10 @@ use tonic::Status;
 use super::{
     buffers::Buffers,
     connections::Connection,
+    inbox::Inbox,
     lasting::{BURST_CALLS_MAX, CallLimits, Lasting},
     stall,
+    waiting::Overdraft,
 };
 
 /// The fixed charge for each open call, covering its task, buffers and headers. Messages up to this
@@ -70,6 +73,9 @@ pub struct Memory {
     watches: AtomicUsize,
     /// Demand from calls that were refused because they did not fit in the shared pool.
     demand: Demand,
+    /// The number of calls that wait for memory, on all connections.
+    pub(super) waiting: AtomicUsize,
+    pub(super) overdraft: Overdraft,
 }
 
 impl Memory {
@@ -81,6 +87,8 @@ impl Memory {
             connections: AtomicUsize::new(0),
             watches: AtomicUsize::new(0),
             demand: Demand::default(),
+            waiting: AtomicUsize::new(0),
+            overdraft: Overdraft::default(),
         }
     }
 
@@ -157,21 +165,45 @@ impl Share {
 
     /// Returns whether another `bytes` fit, and records the demand if they do not.
     fn admits(&self, bytes: usize) -> bool {
-        let memory = &*self.memory;
-        let fits_pool = memory.held() + bytes <= memory.shared_bytes_max();
-        if (fits_pool && self.held() + bytes <= memory.bytes_max / 2) || self.fits_reserve(bytes) {
+        if self.fits(bytes) || self.fits_reserve(bytes) {
             return true;
         }
-        // Record no demand for a call that would not fit even if all other calls freed their memory.
-        if bytes + CALL_BYTES <= memory.bytes_max / 2 {
-            let demand = if fits_pool { &self.demand } else { &memory.demand };
-            demand.record(bytes);
-        }
+        self.record_demand(bytes);
         false
     }
 
+    /// Records that a call needs `bytes`, unless they would not fit even if all other calls freed their memory.
+    pub(super) fn record_demand(&self, bytes: usize) {
+        if self.could_fit(bytes) {
+            let demand = if self.fits_pool(bytes) { &self.demand } else { &self.memory.demand };
+            demand.record(bytes);
+        }
+    }
+
+    /// Whether a call could hold `bytes` if it were the only one.
+    pub(super) fn could_fit(&self, bytes: usize) -> bool {
+        bytes + CALL_BYTES <= self.memory.bytes_max / 2
+    }
+
+    /// Whether another `bytes` fit in the shared pool, and within this connection's limit.
+    pub(super) fn fits(&self, bytes: usize) -> bool {
+        self.fits_pool(bytes) && self.held() + bytes <= self.memory.bytes_max / 2
+    }
+
+    fn fits_pool(&self, bytes: usize) -> bool {
+        self.memory.held() + bytes <= self.memory.shared_bytes_max()
+    }
+
+    /// Whether another `bytes` would fit if waiting calls had no fixed charge. `waiting` of them are this connection's.
+    pub(super) fn fits_without_waiting(&self, bytes: usize, waiting: usize) -> bool {
+        let memory = &*self.memory;
+        let own = self.held().saturating_sub(waiting * CALL_BYTES);
+        let all = memory.held().saturating_sub(memory.waiting.load(Relaxed) * CALL_BYTES);
+        own + bytes <= memory.bytes_max / 2 && all + bytes <= memory.shared_bytes_max()
+    }
+
     /// Whether another `bytes` fit in the part of the budget that is reserved for this connection.
-    fn fits_reserve(&self, bytes: usize) -> bool {
+    pub(super) fn fits_reserve(&self, bytes: usize) -> bool {
         self.held() + bytes <= self.memory.bytes_max / 4 / self.memory.connections()
     }
 
@@ -197,6 +229,13 @@ pub struct CallMemory {
     pub(super) buffers: Buffers,
     is_paged: AtomicBool,
     is_write: AtomicBool,
+    /// Whether the whole request has arrived.
+    is_received: AtomicBool,
+    /// Until when the request may wait for memory. It is unset if the service does not allow that.
+    pub(super) wait_deadline: OnceLock<Instant>,
+    pub(super) overdraft: Overdraft,
+    /// The unread frames of the request, unless it is read directly.
+    pub(super) inbox: OnceLock<Weak<Inbox>>,
     /// Whether the call counts as each kind of [`Lasting`]. An HTTP request can make several gRPC calls.
     claimed: [AtomicBool; Lasting::ALL.len()],
 }
@@ -206,9 +245,18 @@ impl CallMemory {
     /// the budget and refuse the call.
     pub fn new(connection: Arc<Connection>) -> Arc<CallMemory> {
         connection.calls.all.fetch_add(1, Relaxed);
-        let (held, is_paged, is_write, claimed) = Default::default();
-        let memory =
-            CallMemory { connection, held, buffers: Buffers::default(), is_paged, is_write, claimed };
+        let memory = CallMemory {
+            connection,
+            held: AtomicUsize::new(0),
+            buffers: Buffers::default(),
+            is_paged: AtomicBool::new(false),
+            is_write: AtomicBool::new(false),
+            is_received: AtomicBool::new(false),
+            wait_deadline: OnceLock::new(),
+            overdraft: Overdraft::default(),
+            inbox: OnceLock::new(),
+            claimed: Default::default(),
+        };
         memory.hold(CALL_BYTES);
         Arc::new(memory)
     }
@@ -247,7 +295,25 @@ impl CallMemory {
 
     /// Whether this is a short call, on a connection that has more of them than [`BURST_CALLS_MAX`].
     pub fn is_in_burst(&self) -> bool {
-        self.connection.calls.short() > BURST_CALLS_MAX && !self.claimed.iter().any(|kind| kind.load(Relaxed))
+        self.connection.calls.short() > BURST_CALLS_MAX && !self.is_lasting()
+    }
+
+    fn is_lasting(&self) -> bool {
+        self.claimed.iter().any(|kind| kind.load(Relaxed))
+    }
+
+    /// Returns until when the request may wait for memory, or `None` if it must be refused instead.
+    pub(super) fn wait_deadline(&self) -> Option<Instant> {
+        self.wait_deadline.get().copied().filter(|_| !self.is_lasting())
+    }
+
+    /// Records that the whole request has arrived.
+    pub(super) fn note_received(&self) {
+        self.is_received.store(true, Relaxed);
+    }
+
+    pub(super) fn is_received(&self) -> bool {
+        self.is_received.load(Relaxed)
     }
 
     fn has_room_for(&self, kind: Lasting) -> bool {
@@ -296,6 +362,15 @@ impl CallMemory {
         }
     }
 
+    /// Checks that the port has room for the call's fixed charge. The limit of the connection does not apply, because
+    /// the first calls of a burst may have reached it.
+    ///
+    /// # Errors
+    /// `Overloaded`, with the name and the value of the limit.
+    pub fn check_new_call(&self) -> Result<(), Error> {
+        if self.connection.share.fits_pool(0) { Ok(()) } else { self.check(0) }
+    }
+
     /// Reserves `bytes` if they fit in the budget.
     ///
     /// # Errors
@@ -311,9 +386,15 @@ impl CallMemory {
     /// # Errors
     /// `Overloaded`, with the name and the value of the limit.
     pub fn try_hold_buffer(&self, bytes: usize) -> Result<(), Error> {
-        self.try_hold(bytes)?;
-        self.buffers.grow(bytes);
+        self.check(bytes)?;
+        self.hold_buffer(bytes);
         Ok(())
+    }
+
+    /// Charges a buffer that has been admitted, until the call ends.
+    pub(super) fn hold_buffer(&self, bytes: usize) {
+        self.hold(bytes);
+        self.buffers.grow(bytes);
     }
 
     /// Charges a response until the returned guard is dropped. A small response is covered by the call's
@@ -388,6 +469,7 @@ impl CallMemory {
 impl Drop for CallMemory {
     fn drop(&mut self) {
         self.connection.share.release(*self.held.get_mut());
+        self.connection.share.memory.overdraft.repay(&self.overdraft);
         self.connection.calls.all.fetch_sub(1, Relaxed);
 
         let claimed = Lasting::ALL.into_iter().filter(|kind| self.claimed[*kind as usize].load(Relaxed));

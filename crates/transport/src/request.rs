@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use h2::RecvStream;
 use http_body::{Body, Frame};
 use quorate_common::pb::convert::to_status;
@@ -18,9 +19,10 @@ use tonic::codegen::StdError;
 
 use super::{
     buffers::ReceiveBuffer,
-    inbox::{Inbox, poll_data},
-    memory::CallMemory,
+    inbox::{Inbox, release},
+    memory::{CALL_BYTES, CallMemory},
     stall::StallTimer,
+    waiting::Stage,
 };
 
 /// The time allowed between the first and the last byte of a message. This matters mainly for streams, which
@@ -32,6 +34,10 @@ pub struct RequestBody {
     messages: Messages,
     memory: Arc<CallMemory>,
     stall: StallTimer,
+    /// The wait for the memory for the first message.
+    admission: Option<BoxFuture<'static, Result<(), Error>>>,
+    /// Whether the next chunk was put back, so that `messages` has already seen it.
+    is_put_back: bool,
 }
 
 /// The source of a request's frames. Most requests arrive in one piece and are read directly. The
@@ -46,9 +52,26 @@ enum Frames {
 impl Frames {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
         match self {
-            Frames::Direct(stream) => poll_data(stream, cx),
+            Frames::Direct(stream) => stream.poll_data(cx),
             Frames::Joined(inbox) => inbox.poll_data(cx),
             Frames::Moving => Poll::Ready(None),
+        }
+    }
+
+    /// Lets the client send another `bytes`.
+    fn release(&mut self, bytes: usize) {
+        match self {
+            Frames::Direct(stream) => release(stream, bytes),
+            Frames::Joined(inbox) => inbox.release(bytes),
+            Frames::Moving => {}
+        }
+    }
+
+    /// Makes `data` the next chunk again.
+    fn put_back(&mut self, data: Bytes, memory: &Arc<CallMemory>) {
+        self.register(memory);
+        if let Frames::Joined(inbox) = self {
+            inbox.put_back(data);
         }
     }
 
@@ -57,6 +80,7 @@ impl Frames {
             Frames::Direct(stream) => {
                 let inbox = Arc::new(Inbox::new(stream, memory.clone()));
                 memory.connection().inboxes.add(&inbox);
+                memory.inbox.get_or_init(|| Arc::downgrade(&inbox));
                 Frames::Joined(inbox)
             }
             registered => registered,
@@ -69,7 +93,90 @@ impl RequestBody {
     /// them as soon as it reads their header.
     pub fn new(stream: RecvStream, memory: Arc<CallMemory>, message_bytes_max: usize) -> RequestBody {
         let messages = Messages { bytes_max: message_bytes_max, ..Messages::default() };
-        RequestBody { frames: Frames::Direct(stream), messages, memory, stall: StallTimer::default() }
+        RequestBody {
+            frames: Frames::Direct(stream),
+            messages,
+            memory,
+            stall: StallTimer::default(),
+            admission: None,
+            is_put_back: false,
+        }
+    }
+
+    /// Collects the frames that arrive before the body is first read.
+    pub fn with_inbox(mut self) -> RequestBody {
+        if !self.is_end_stream() {
+            self.frames.register(&self.memory);
+        }
+        self
+    }
+
+    /// Charges the messages that begin in `data`, and returns it. If the first message must wait for its memory, the
+    /// chunk is put back unreleased instead, so that the client sends no more of it.
+    fn admit(&mut self, data: Bytes) -> Result<Option<Bytes>, Error> {
+        if !mem::take(&mut self.is_put_back) {
+            self.messages.follow(&data, &self.memory)?;
+        }
+
+        let Some(bytes) = self.messages.uncharged.take() else { return Ok(Some(data)) };
+        if self.memory.admit_at_once(Stage::Request, bytes) {
+            self.memory.hold_buffer(bytes);
+            return Ok(Some(data));
+        }
+
+        self.frames.put_back(data, &self.memory);
+        self.is_put_back = true;
+        self.stall.reset();
+
+        let memory = self.memory.clone();
+        self.admission = Some(Box::pin(async move { memory.hold_request(bytes).await }));
+        Ok(None)
+    }
+
+    /// Records that `bytes` are passed to the service.
+    fn record_read(&mut self, bytes: usize) {
+        self.frames.release(bytes);
+        self.memory.buffers.record_transfer(bytes);
+
+        // The service may stop reading a stream of messages at any time.
+        if self.messages.count > 1 {
+            self.frames.register(&self.memory);
+        }
+
+        if self.messages.is_partial() {
+            self.stall.record(bytes);
+        } else {
+            self.stall.reset();
+        }
+    }
+
+    /// Returns the next chunk of the request, once the memory for its message is reserved.
+    fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, StdError>> {
+        let refused = |error: Error| StdError::from(to_status(&error, ""));
+        loop {
+            if let Some(admission) = &mut self.admission {
+                let admitted = ready!(admission.as_mut().poll(cx));
+                self.admission = None;
+                admitted.map_err(refused)?;
+            }
+
+            let Poll::Ready(next) = self.frames.poll(cx) else {
+                self.frames.register(&self.memory);
+                if !self.messages.is_partial() {
+                    return Poll::Pending;
+                }
+                return self.poll_rest(cx).map(|error| Err(refused(error)));
+            };
+            let Some(data) = next.transpose()? else {
+                self.memory.note_received();
+                return Poll::Ready(Ok(None));
+            };
+
+            if let Some(data) = self.admit(data).map_err(refused)? {
+                self.record_read(data.len());
+                return Poll::Ready(Ok(Some(data)));
+            }
+        }
     }
 
     /// Waits for the rest of a message. Fails on timeout, or if the client stalls while memory is short.
@@ -94,32 +201,7 @@ impl Body for RequestBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, StdError>>> {
-        let this = &mut *self;
-        let refused = |error: &Error| Poll::Ready(Some(Err(to_status(error, "").into())));
-        match this.frames.poll(cx) {
-            Poll::Ready(Some(Ok(data))) => {
-                if let Err(error) = this.messages.follow(&data, &this.memory) {
-                    return refused(&error);
-                }
-                this.memory.buffers.record_transfer(data.len());
-                if this.messages.count > 1 {
-                    this.frames.register(&this.memory);
-                }
-                match this.messages.is_partial() {
-                    true => this.stall.record(data.len()),
-                    false => this.stall.reset(),
-                }
-                Poll::Ready(Some(Ok(Frame::data(data))))
-            }
-            Poll::Ready(end) => Poll::Ready(end.map(|failed| failed.map(Frame::data).map_err(Into::into))),
-            Poll::Pending => {
-                this.frames.register(&this.memory);
-                match this.messages.is_partial() {
-                    true => refused(&ready!(this.poll_rest(cx))),
-                    false => Poll::Pending,
-                }
-            }
-        }
+        self.poll_data(cx).map(Result::transpose).map_ok(Frame::data)
     }
 
     fn is_end_stream(&self) -> bool {
@@ -136,6 +218,8 @@ struct Messages {
     /// Bytes of the message that have not arrived.
     missing: usize,
     buffer: ReceiveBuffer,
+    /// The size of a first message that may wait for its memory. The caller of `follow` must charge it.
+    uncharged: Option<usize>,
     count: u64,
     bytes_max: usize,
 }
@@ -171,10 +255,16 @@ impl Messages {
         let length = u32::from_be_bytes(length) as usize;
         (self.header_bytes, self.missing) = (0, length);
         self.count += 1;
-        if length <= self.bytes_max {
-            self.buffer.fit(length, memory)?;
+        if length > self.bytes_max {
+            return Ok(());
         }
-        Ok(())
+
+        if self.count == 1 && length > CALL_BYTES && memory.wait_deadline().is_some() {
+            self.buffer = ReceiveBuffer::prepaid(length);
+            self.uncharged = Some(length);
+            return Ok(());
+        }
+        self.buffer.fit(length, memory)
     }
 
     /// Returns whether a message has been partially received.
@@ -186,10 +276,7 @@ impl Messages {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::{
-            connections::Connection,
-            memory::{CALL_BYTES, Memory},
-        },
+        super::{connections::Connection, memory::Memory},
         *,
     };
 

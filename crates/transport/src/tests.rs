@@ -248,6 +248,46 @@ async fn partial_messages_are_refused_over_the_limit_and_otherwise_time_out() {
     assert_eq!(connections.memory().held(), 0);
 }
 
+/// Starts a call, and sends a message of `bytes`.
+async fn send(requests: &SendRequest<Bytes>, bytes: usize) -> h2::client::ResponseFuture {
+    let (answer, mut stream) = open(requests).await;
+    stream.send_data(message(bytes), true).expect("sent");
+    answer
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_wait_for_memory_in_their_client_and_a_small_one_overtakes_them() {
+    const LARGE: usize = 200_000;
+    let commit = CancellationToken::new();
+    let committed = commit.clone();
+    let (client, connections) = served(16 * MIB, move |request: Request<Body>| {
+        let committed = committed.clone();
+        async move {
+            let memory = request.extensions().get::<Arc<CallMemory>>().expect("a budget");
+            memory.allow_waiting(Instant::now() + Duration::from_secs(60));
+            if read(request.into_body()).await.expect("no refusal") > LARGE {
+                committed.cancelled().await;
+            }
+            done().await
+        }
+    });
+    let requests = connect(client, 65_535).await;
+    let mut answers = Vec::new();
+    for _ in 0..300 {
+        answers.push(send(&requests, LARGE).await);
+    }
+
+    // A slow disk keeps the admitted calls open for longer than a client may stall.
+    sleep(Duration::from_secs(10)).await;
+    assert!(connections.moved() < 12 * MIB as u64, "{} bytes have arrived", connections.moved());
+    assert_eq!(send(&requests, 100).await.await.expect("an answer").status(), 200);
+
+    commit.cancel();
+    for answer in answers {
+        assert_eq!(answer.await.expect("an answer").status(), 200);
+    }
+}
+
 /// Leaves eight 1 MiB answers unread. They count against the budget until their calls are aborted.
 #[tokio::test(start_paused = true)]
 async fn calls_with_unread_responses_are_aborted_under_memory_pressure() {

@@ -1,11 +1,12 @@
 //! Tests that what works on a default etcd does not run into Quorate's limits.
 
 use futures::future::try_join_all;
-use quorate_client::pb::v1;
+use quorate_client::pb::v1::{self, keys::Of};
 use quorate_etcd_proto::{
     etcdserverpb::{self as pb, request_op},
     v3lockpb::LockRequest,
 };
+use quorate_lab::torture::hostile::{RawClient, framed};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -55,6 +56,83 @@ async fn a_burst_of_native_calls_on_one_connection_waits_too() {
     let put = v1::PutRequest { key: "a".into(), ..Default::default() };
     let puts = (0..2500).map(|_| caller.call("/quorate.v1.Kv/Put", put.clone()));
     try_join_all(puts).await.expect("no call is refused");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_of_large_puts_waits_for_memory() {
+    let (cluster, _) = member("--client-bytes-max 16MiB --default-timeout 60s").await;
+    let client = RawClient::connect(cluster.client_addr(1), 65_535).await.expect("a connection");
+    let put =
+        framed(&v1::PutRequest { key: "a".into(), value: vec![0; 60_000].into(), ..Default::default() });
+
+    // Like Go's client, this one begins every request before it completes any.
+    let mut calls = Vec::new();
+    for _ in 0..200 {
+        let (answer, mut request) = client.open("Kv/Put").await.expect("an open connection");
+        request.send_data(put.slice(..1000), false).expect("sent");
+        calls.push((answer, request));
+    }
+    let read = client.ask("Kv/Range", &v1::RangeRequest::default()).await.expect("sent");
+    read.await.expect("a small call overtakes the puts");
+
+    for (_, request) in &mut calls {
+        request.send_data(put.slice(1000..), true).expect("no put is refused");
+    }
+    for (answer, _request) in calls {
+        assert_eq!(answer.await.expect("an answer").headers().get("grpc-message"), None);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_calls_are_accepted_while_answers_wait_for_memory() {
+    let (cluster, caller) = member("--client-bytes-max 16MiB --default-timeout 60s").await;
+    let value = vec![0; 100_000].into();
+    caller.call(PUT, pb::PutRequest { key: "a".into(), value, ..Default::default() }).await.expect("a put");
+
+    // The client reads no answer before it has sent all of its calls.
+    let client = RawClient::connect(cluster.client_addr(1), 65_535).await.expect("a connection");
+    let query =
+        v1::RangeQuery { keys: Some(v1::Keys { of: Some(Of::Prefix("a".into())) }), ..Default::default() };
+    let range = v1::RangeRequest { query: Some(query), consistency: None };
+    let mut answers = Vec::new();
+    for _ in 0..150 {
+        answers.push(client.ask("Kv/Range", &range).await.expect("sent"));
+        // A round trip on another connection gives the member time to build the answer.
+        caller.call(RANGE, pb::RangeRequest { key: "none".into(), ..get() }).await.expect("a get");
+    }
+
+    let read = async |answer: h2::client::ResponseFuture| {
+        let (head, mut body) = answer.await?.into_parts();
+        assert_eq!(head.headers.get("grpc-message"), None);
+        while let Some(data) = body.data().await {
+            body.flow_control().release_capacity(data?.len())?;
+        }
+        Ok::<_, h2::Error>(())
+    };
+    try_join_all(answers.into_iter().map(read)).await.expect("no call is reset");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_of_large_json_requests_waits_for_memory() {
+    let (cluster, _) = member("--client-bytes-max 16MiB --default-timeout 60s").await;
+    let value = "YWFh".repeat(75_000);
+    let gateway = ("POST /v3/kv/put", format!(r#"{{"key":"YQ==","value":"{value}"}}"#));
+    let native = ("PUT /v1/kv/a", format!(r#"{{"value":"{value}"}}"#));
+
+    for (route, body) in [gateway, native] {
+        let length = body.len();
+        let request =
+            format!("{route} HTTP/1.1\r\nhost: localhost\r\ncontent-length: {length}\r\n\r\n{body}");
+        let send = async || {
+            let mut socket = TcpStream::connect(cluster.client_addr(1)).await?;
+            socket.write_all(request.as_bytes()).await?;
+            let mut status = [0; 12];
+            socket.read_exact(&mut status).await?;
+            assert_eq!(String::from_utf8_lossy(&status), "HTTP/1.1 200", "{route}");
+            Ok::<_, std::io::Error>(())
+        };
+        try_join_all((0..60).map(|_| send())).await.expect(route);
+    }
 }
 
 /// Regression: jetcd opens a stream for each watch, and all its calls hung after 1,024 of them.

@@ -1,12 +1,10 @@
 //! Makes answers wait their turn for the memory budget of the client port.
 
-use std::time::Duration;
-
 use quorate_node::Fetched;
 use quorate_store::state::Listing;
 use quorate_transport::CallMemory;
 use quorate_types::{Error, KeyValue, OpResult, TxnResult};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::PAGE_BYTES;
 use crate::context::RpcContext;
@@ -17,9 +15,6 @@ const SMALL_ANSWER_BYTES_MAX: usize = 512;
 
 /// The memory for sending an answer page by page: a page can have twice its nominal size, and is encoded.
 const PAGED_BYTES: usize = 4 * PAGE_BYTES;
-
-/// How often a waiting answer looks at the budget.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The memory that an answer needs.
 #[derive(Clone, Copy, Debug)]
@@ -49,24 +44,18 @@ impl MemoryNeed {
         bytes
     }
 
-    /// Checks that the answer fits. A large one must leave room, so that it does not make new calls fail. It
-    /// never needs more than an idle member has.
-    fn check(self, memory: &CallMemory) -> Result<(), Error> {
-        let quarter = memory.answer_bytes_max();
-        match self {
-            MemoryNeed::Whole(..=SMALL_ANSWER_BYTES_MAX) => Ok(()),
-            MemoryNeed::Whole(bytes @ ..PAGE_BYTES) => memory.check(bytes),
-            large => memory.check(large.bytes().min(quarter) + quarter / 2),
-        }
+    /// Returns the bytes that must fit in the budget. They are never more than an idle member has.
+    fn bytes_to_fit(self, memory: &CallMemory) -> usize {
+        self.bytes().min(memory.answer_bytes_max())
+    }
+
+    /// Returns whether the answer can be sent without waiting.
+    fn is_admitted(self, memory: &CallMemory) -> bool {
+        self.bytes() <= SMALL_ANSWER_BYTES_MAX || memory.admit_answer(self.bytes_to_fit(memory))
     }
 
     async fn wait(self, memory: &CallMemory, until: Instant) -> Result<(), Error> {
-        loop {
-            match self.check(memory) {
-                Err(_) if Instant::now() + POLL_INTERVAL < until => sleep(POLL_INTERVAL).await,
-                checked => return checked,
-            }
-        }
+        memory.wait_for_answer(self.bytes_to_fit(memory), until).await
     }
 
     fn take(self, memory: &CallMemory) {
@@ -91,7 +80,7 @@ pub async fn read_in_turn<T, F: Future<Output = Result<T, Error>>>(
         let answer = read().await?;
         let needed = need(&answer);
         let is_reserved = reserved.take().is_some_and(|reserved| needed.bytes() <= reserved.bytes);
-        if is_reserved || needed.check(memory).is_ok() {
+        if is_reserved || needed.is_admitted(memory) {
             needed.take(memory);
             return Ok(answer);
         }
@@ -166,7 +155,9 @@ pub fn txn_bytes(result: &TxnResult) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use std::cell::Cell;
+    use std::{cell::Cell, time::Duration};
+
+    use tokio::time::sleep;
 
     use super::*;
     use crate::context::tests::limited_call;

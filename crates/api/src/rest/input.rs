@@ -14,6 +14,8 @@ use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use tokio::time::timeout;
 use tonic::body::Body;
 
+use crate::json_body::{BodyCharge, BodyLimits};
+
 /// A request is in memory as text, as arguments and as a message.
 const COPIES: usize = 3;
 
@@ -33,9 +35,11 @@ impl<'a> Input<'a> {
         config: &Config,
     ) -> Result<Self, Error> {
         let query = head.uri.query().unwrap_or_default();
-        let headers: usize = head.headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
-        memory.try_hold_buffer(headers + COPIES * (head.uri.path().len() + query.len()))?;
-        let body = receive(body, memory, crate::json_bytes_max(&config.limits));
+        let bytes_max = crate::json_bytes_max(&config.limits);
+        let limits = BodyLimits { bytes_max, copies: COPIES, wait_max: config.timeout_max };
+        let charge = BodyCharge::reserve(memory, head, &limits).await?;
+
+        let body = receive(body, charge, bytes_max);
         let body =
             timeout(config.timeout_max, body).await.map_err(|_| Error::deadline("the request body"))??;
         check_headers(head)?;
@@ -71,7 +75,7 @@ impl<'a> Input<'a> {
     }
 }
 
-async fn receive(mut body: Body, memory: &CallMemory, bytes_max: usize) -> Result<Vec<u8>, Error> {
+async fn receive(mut body: Body, mut charge: BodyCharge<'_>, bytes_max: usize) -> Result<Vec<u8>, Error> {
     let mut received = Vec::new();
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|status| convert::from_status(&status, "the client", RequestKind::Read))?;
@@ -83,7 +87,7 @@ async fn receive(mut body: Body, memory: &CallMemory, bytes_max: usize) -> Resul
                 received.len() + data.len(),
             ));
         }
-        memory.try_hold_buffer(COPIES * data.len())?;
+        charge.add(data.len())?;
         received.extend_from_slice(&data);
     }
     Ok(received)

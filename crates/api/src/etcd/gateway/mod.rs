@@ -22,7 +22,7 @@ use prost_reflect::{MessageDescriptor, MethodDescriptor};
 use quorate_common::env::blocking;
 use quorate_transport::CallMemory;
 use quorate_types::Error;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tonic::{Code, Extensions, Status, Streaming, body::Body, client::Grpc};
 use tower::Service;
 
@@ -31,7 +31,10 @@ pub use self::{
     health::page,
     routes::{ROUTES, is_route},
 };
-use crate::large::Answer;
+use crate::{
+    json_body::{BodyCharge, BodyLimits},
+    large::Answer,
+};
 
 /// The timeout for receiving a request body.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
@@ -60,12 +63,14 @@ where
     let Some(memory) = head.extensions.get::<Arc<CallMemory>>().cloned() else {
         return failure(&Status::internal("the request has no memory budget"));
     };
-    let header_bytes = head.headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
-    if let Err(error) = memory.try_hold_buffer(header_bytes) {
-        return failure(&refused(error));
-    }
+    let limits = BodyLimits { bytes_max, copies: 1, wait_max: REQUEST_TIME_MAX };
+    let charge = match BodyCharge::reserve(&memory, &head, &limits).await {
+        Ok(charge) => charge,
+        Err(error) => return failure(&refused(error)),
+    };
 
-    let answered = match timeout(REQUEST_TIME_MAX, read(&memory, body, bytes_max)).await {
+    let received = timeout(REQUEST_TIME_MAX, read(charge, body, bytes_max)).await;
+    let answered = match received {
         Ok(Ok(body)) => call(services, memory, head, body, method).await,
         Ok(Err(status)) => Err(status),
         Err(_) => Err(Status::deadline_exceeded(format!(
@@ -141,7 +146,7 @@ async fn parse(
     body: Bytes,
 ) -> Result<Vec<Bytes>, Status> {
     let bytes = body.len() + json::parsed_bytes(&body)?;
-    memory.check(bytes).map_err(refused)?;
+    memory.wait_for_answer(bytes, Instant::now() + REQUEST_TIME_MAX).await.map_err(refused)?;
     let messages = translate(memory.clone(), bytes, move || json::parse(&body, &method)).await??;
 
     // The memory already charged for the request body covers the encoded messages, so charge only for the
@@ -163,14 +168,14 @@ fn refused(error: Error) -> Status {
 }
 
 /// Reads a request body and charges it to the call's memory budget until the call completes.
-async fn read(memory: &CallMemory, mut body: Body, bytes_max: usize) -> Result<Bytes, Status> {
+async fn read(mut charge: BodyCharge<'_>, mut body: Body, bytes_max: usize) -> Result<Bytes, Status> {
     let mut read = BytesMut::new();
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame?.into_data() else { continue };
         if read.len() + data.len() > bytes_max {
             return Err(Status::invalid_argument("etcdserver: request is too large"));
         }
-        memory.try_hold_buffer(data.len()).map_err(refused)?;
+        charge.add(data.len()).map_err(refused)?;
         read.extend_from_slice(&data);
     }
     Ok(read.freeze())
