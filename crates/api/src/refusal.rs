@@ -2,17 +2,24 @@
 //!
 //! tonic answers a message that it cannot decode with a bare `INTERNAL`, and one that is too large
 //! with `OUT_OF_RANGE`. Both are client errors, so they become [`Error::Invalid`] and
-//! [`Error::TooLarge`], which tell the client what to change.
+//! [`Error::TooLarge`], which tell the client what to change. tonic also passes on the transport's refusals, which
+//! etcd's clients must get in etcd's words.
 
 use http::{HeaderValue, Response};
-use quorate_common::pb::convert;
+use quorate_common::pb::convert::{self, RequestKind};
 use quorate_types::{Error, Limit};
 use tonic::{Code, Status, body::Body};
 
+use crate::etcd::EtcdError;
+
 /// Replaces the response if tonic itself refused the request. Statuses from our own handlers carry
 /// details and pass unchanged.
-pub fn explain(mut response: Response<Body>, request_id: &str) -> Response<Body> {
+pub fn explain(mut response: Response<Body>, request_id: &str, is_etcd: bool) -> Response<Body> {
     let Some(status) = Status::from_header_map(response.headers()) else { return response };
+    if is_etcd && let Some(overload) = etcd_overload(&status) {
+        return overload.into_http();
+    }
+
     // tonic refuses an unknown compression with a list of those that it knows. It never sees gzip.
     if let Some(known) = response.headers_mut().get_mut("grpc-accept-encoding") {
         *known = HeaderValue::from_static("gzip,identity");
@@ -21,6 +28,16 @@ pub fn explain(mut response: Response<Body>, request_id: &str) -> Response<Body>
         Some(error) => convert::to_status(&error, request_id).into_http(),
         None => response,
     }
+}
+
+/// Returns etcd's error for a request that the transport has refused for lack of memory, or `None` for any other status.
+pub fn etcd_overload(status: &Status) -> Option<Status> {
+    // The statuses of etcd's handlers have no details.
+    if status.details().is_empty() {
+        return None;
+    }
+    let error = convert::from_status(status, "the client", RequestKind::Read);
+    matches!(error, Error::Overloaded { .. }).then(|| EtcdError::from(error).into())
 }
 
 /// Returns the error behind a refusal by tonic itself, or `None` for any other status.

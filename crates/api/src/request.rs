@@ -194,7 +194,7 @@ where
         let response = timeout_at(end, trace::within(span, self.inner.call(request)));
         Box::pin(async move {
             let response = match response.await {
-                Ok(response) => refusal::explain(large::attach(response?), &id),
+                Ok(response) => refusal::explain(large::attach(response?), &id, is_etcd),
                 Err(_) => timeout_response(is_etcd, &id),
             };
             // An etcd client must not get a timeout before its own timer fires: see `deadline`.

@@ -21,6 +21,8 @@ use crate::support::{
     http,
 };
 
+const LOCK: &str = "/v3lockpb.Lock/Lock";
+
 /// Starts a member with these flags, and connects to it.
 async fn member(flags: &str) -> (Cluster, Caller) {
     let flags = flags.split(' ').map(str::to_owned).collect();
@@ -133,6 +135,27 @@ async fn a_burst_of_large_json_requests_waits_for_memory() {
         };
         try_join_all((0..60).map(|_| send())).await.expect(route);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_gets_no_memory_is_refused_in_etcds_words() {
+    let (_cluster, caller) = member("--client-bytes-max 16MiB").await;
+    caller.call(LOCK, LockRequest { name: "job".into(), lease: 0 }).await.expect("a free lock");
+
+    // Lock calls do not wait for memory, and each of these would keep its request until the lock is free.
+    let padded = || PaddedLock { name: "job".into(), padding: vec![0; 1 << 20] };
+    let waiters = (0..9).map(|_| caller.call(LOCK, padded()));
+    let refused = try_join_all(waiters).await.expect_err("a connection gets half of the budget");
+    assert_error(refused, Code::ResourceExhausted, "etcdserver: too many requests");
+}
+
+/// A `LockRequest` with a field that the member ignores.
+#[derive(Clone, PartialEq, prost::Message)]
+struct PaddedLock {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(bytes = "vec", tag = "15")]
+    padding: Vec<u8>,
 }
 
 /// Regression: jetcd opens a stream for each watch, and all its calls hung after 1,024 of them.

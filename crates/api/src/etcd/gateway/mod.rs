@@ -32,8 +32,10 @@ pub use self::{
     routes::{ROUTES, is_route},
 };
 use crate::{
+    etcd::EtcdError,
     json_body::{BodyCharge, BodyLimits},
     large::Answer,
+    refusal,
 };
 
 /// The timeout for receiving a request body.
@@ -164,14 +166,15 @@ async fn format(
 }
 
 fn refused(error: Error) -> Status {
-    Status::resource_exhausted(error.to_string())
+    EtcdError::from(error).into()
 }
 
 /// Reads a request body and charges it to the call's memory budget until the call completes.
 async fn read(mut charge: BodyCharge<'_>, mut body: Body, bytes_max: usize) -> Result<Bytes, Status> {
     let mut read = BytesMut::new();
     while let Some(frame) = body.frame().await {
-        let Ok(data) = frame?.into_data() else { continue };
+        let frame = frame.map_err(|status| refusal::etcd_overload(&status).unwrap_or(status))?;
+        let Ok(data) = frame.into_data() else { continue };
         if read.len() + data.len() > bytes_max {
             return Err(Status::invalid_argument("etcdserver: request is too large"));
         }
