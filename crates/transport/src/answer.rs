@@ -66,7 +66,10 @@ pub async fn answer(
     memory: Arc<CallMemory>,
 ) {
     let mut call = OpenCall { reply, has_ended: false };
-    let (mut answering, mut idle) = (pin!(answering), IdleTimer::default());
+    let mut idle = IdleTimer::default();
+
+    // Look for a reset first, so that the work of a cancelled call does not start.
+    let mut answering = pin!(answering);
     let answered = poll_fn(|cx| {
         if call.reply.poll_reset(cx).is_ready() {
             return Poll::Ready(None);
@@ -77,9 +80,12 @@ pub async fn answer(
         }
     });
     let Some(response) = answered.await else { return };
+
     let (head, body) = response.into_parts();
-    let (is_complete, is_grpc) = (body.is_end_stream(), is_grpc(&head.headers));
+    let is_complete = body.is_end_stream();
+    let is_grpc = is_grpc(&head.headers);
     let Ok(stream) = call.reply.send_response(Response::from_parts(head, ()), is_complete) else { return };
+
     if !is_complete {
         let mut sender = BodySender { stream, memory, is_grpc, idle, stall: StallTimer::default() };
         // An error means that the client is no longer waiting for the answer.
@@ -144,6 +150,8 @@ impl BodySender {
                 }
             }
         }
+
+        // A body without trailers ends with an empty frame.
         self.stream.send_data(Piece { bytes: Bytes::new(), _charge: None }, true).map_err(|_| Ended)
     }
 
@@ -158,6 +166,8 @@ impl BodySender {
         if self.stream.poll_reset(cx).is_ready() {
             return Poll::Ready(Err(Ended));
         }
+
+        // The member is reading the next page, so the pause is not the client's.
         if self.memory.is_paged() {
             return Poll::Pending;
         }
@@ -170,13 +180,16 @@ impl BodySender {
         while !data.is_empty() {
             self.stream.reserve_capacity(data.len().min(PIECE_BYTES_MAX));
             let capacity = poll_fn(|cx| self.poll_capacity(cx)).await?;
+
             let bytes = data.split_to(capacity.min(data.len()));
             self.stall.record(bytes.len());
             self.memory.buffers.record_transfer(bytes.len());
+
             // All pieces share one buffer, so the last piece carries the charge for all of them.
             let piece = Piece { bytes, _charge: charge.take_if(|_| data.is_empty()) };
             self.stream.send_data(piece, false).map_err(|_| Ended)?;
         }
+
         self.stall.reset();
         Ok(())
     }

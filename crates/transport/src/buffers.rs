@@ -124,10 +124,12 @@ impl SendBuffer {
     /// # Errors
     /// Fails if the frame needs more memory and the budget is exhausted.
     pub fn charge(&mut self, bytes: usize, memory: &Arc<CallMemory>) -> Result<Arc<Charge>, Status> {
+        // A frame that is still being sent keeps the buffer, so the next one needs a charge of its own.
         let is_reused = |charge: &&Arc<Charge>| bytes <= self.bytes && Arc::strong_count(charge) == 1;
         if let Some(charge) = self.charge.as_ref().filter(is_reused) {
             return Ok(charge.clone());
         }
+
         let charge = Arc::new(memory.charge(bytes)?);
         if bytes > self.bytes.max(CALL_BYTES) {
             memory.buffers.grow(bytes - self.bytes);

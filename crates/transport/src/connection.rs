@@ -59,7 +59,7 @@ const REFUSED_CALLS_TIME: Duration = Duration::from_secs(30);
 
 /// The number of calls that a connection starts before yielding. Otherwise thousands of calls would
 /// be queued ahead of the next heartbeat, and a burst would cause an election.
-const CALLS_PER_TURN: usize = 16;
+const CALLS_PER_YIELD: usize = 16;
 
 /// The maximum size of a request's headers.
 const HEADER_BYTES_MAX: u32 = 16 << 10;
@@ -86,27 +86,26 @@ fn http2(settings: &Settings) -> h2::server::Builder {
 
 /// Serves a connection until the client closes it or is silent for too long. After `stop` it drains
 /// the calls in flight. Dropping the future closes the connection at once.
-pub async fn serve<S>(
-    io: BoxIo,
-    mut service: S,
-    admitted: Admitted,
-    settings: Settings,
-    stop: CancellationToken,
-) where
+pub async fn serve<S>(io: BoxIo, service: S, admitted: Admitted, settings: Settings, stop: CancellationToken)
+where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
     S::Future: Send + 'static,
 {
     let connection = &admitted.connection;
+
+    // Count the bytes below TLS, so that a part of a record is a sign of life too.
     let io = Counted::new(io, connection.clone());
     let opened = tokio::select! {
         opened = timeout(HANDSHAKE_TIME_MAX, open(io, &settings)) => opened,
         () = connection.evicted() => return,
     };
-    let io = match opened {
-        Ok(Ok((io, true))) => io,
-        Ok(Ok((io, false))) => return http1::serve(io, service, &admitted, stop).await,
-        Ok(Err(_)) | Err(_) => return quorate_telemetry::debug!("closed a connection that sent no request"),
+    let Ok(Ok((io, is_http2))) = opened else {
+        return quorate_telemetry::debug!("closed a connection that sent no request");
     };
+    if !is_http2 {
+        return http1::serve(io, service, &admitted, stop).await;
+    }
+
     let handshake = timeout(HANDSHAKE_TIME_MAX, http2(&settings).handshake(WithoutAuthority::new(io)));
     let opened = tokio::select! {
         opened = handshake => opened,
@@ -115,49 +114,100 @@ pub async fn serve<S>(
     let Ok(Ok(mut http)) = opened else {
         return quorate_telemetry::debug!("closed a connection that did not speak HTTP/2");
     };
-    let mut silent = pin!(silence(http.ping_pong(), connection, &settings));
-    let mut ending = pin!(async {
+
+    serve_calls(&mut http, service, &admitted, &settings, &stop).await;
+}
+
+/// Starts the calls of an HTTP/2 connection until the connection must be closed.
+async fn serve_calls<IO, S>(
+    http: &mut h2::server::Connection<IO, Piece>,
+    mut service: S,
+    admitted: &Admitted,
+    settings: &Settings,
+    stop: &CancellationToken,
+) where
+    IO: AsyncRead + AsyncWrite + Unpin,
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S::Future: Send + 'static,
+{
+    let connection = &admitted.connection;
+    let mut silent = pin!(silence(http.ping_pong(), connection, settings));
+
+    // A shutdown and an eviction both let the open calls finish. Only an eviction limits their time here.
+    let mut must_drain = pin!(async {
         tokio::select! { () = stop.cancelled() => {}, () = connection.evicted() => {} }
     });
-    let mut expired = pin!(async {
+    let mut grace_ended = pin!(async {
         connection.evicted().await;
         sleep(EVICTION_GRACE).await;
     });
-    let (mut is_draining, mut joined_at, mut calls) = (false, 0, 0);
-    let mut windows = Windows::new();
+
+    let mut intake = Intake { calls_in_a_row: 0, received_at_join: 0, windows: Windows::new() };
+    let mut is_draining = false;
     loop {
-        if calls > CALLS_PER_TURN {
-            calls = 0;
+        if intake.calls_in_a_row > CALLS_PER_YIELD {
+            intake.calls_in_a_row = 0;
             yield_now().await;
         }
+
+        // Read first, so that an answer to a ping that has arrived counts before its timeout does.
         let accepted = tokio::select! {
             biased;
-            accepted = poll_fn(|cx| {
-                windows.adjust(&mut http, connection, cx);
-                let accepted = http.poll_accept(cx);
-                if accepted.is_pending() {
-                    windows.adjust(&mut http, connection, cx);
-                }
-                calls = if accepted.is_ready() { calls + 1 } else { 0 };
-                if accepted.is_pending() && connection.received() - joined_at >= JOIN_INTERVAL_BYTES {
-                    joined_at = connection.received();
-                    connection.inboxes.join(cx);
-                }
-                accepted
-            }) => accepted,
-            () = &mut ending, if !is_draining => {
+            accepted = poll_fn(|cx| intake.poll_call(http, connection, cx)) => accepted,
+            () = &mut must_drain, if !is_draining => {
                 is_draining = true;
                 http.graceful_shutdown();
                 continue;
             }
             () = &mut silent => return,
-            () = &mut expired => return,
+            () = &mut grace_ended => return,
         };
+
         match accepted {
-            Some(Ok((request, reply))) => begin(&mut service, request, reply, &admitted, &settings),
+            Some(Ok((request, reply))) => begin(&mut service, request, reply, admitted, settings),
             Some(Err(error)) => return quorate_telemetry::debug!(%error, "connection failed"),
             None => return,
         }
+    }
+}
+
+/// A call whose headers have arrived.
+type NewCall = (Request<RecvStream>, SendResponse<Piece>);
+
+/// The state that a connection keeps while it receives calls.
+struct Intake {
+    /// The calls that have started since the task last paused.
+    calls_in_a_row: usize,
+    /// The bytes that the connection had received when its unread frames were last coalesced.
+    received_at_join: u64,
+    windows: Windows,
+}
+
+impl Intake {
+    /// Reads and writes the connection until a call arrives. Returns `None` once the connection is closed.
+    fn poll_call<IO: AsyncRead + AsyncWrite + Unpin>(
+        &mut self,
+        http: &mut h2::server::Connection<IO, Piece>,
+        connection: &Connection,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<NewCall, h2::Error>>> {
+        // Adjust first, so that the library announces no window for a backlog that is gone.
+        self.windows.adjust(http, connection, cx);
+
+        if let Poll::Ready(accepted) = http.poll_accept(cx) {
+            self.calls_in_a_row += 1;
+            return Poll::Ready(accepted);
+        }
+        self.calls_in_a_row = 0;
+
+        // The library may just have read the acknowledgement that the next adjustment was waiting for.
+        self.windows.adjust(http, connection, cx);
+
+        if connection.received() - self.received_at_join >= JOIN_INTERVAL_BYTES {
+            self.received_at_join = connection.received();
+            connection.inboxes.join(cx);
+        }
+        Poll::Pending
     }
 }
 
@@ -192,6 +242,7 @@ fn begin<S>(
 {
     admitted.record_use();
     let memory = CallMemory::new(admitted.connection.clone());
+
     let bytes_max = settings.message_bytes_max;
     let has_length = request.headers().contains_key(CONTENT_LENGTH);
     let mut request = request.map(|stream| {
@@ -200,6 +251,7 @@ fn begin<S>(
         Body::new(if has_length { body.with_inbox() } else { body })
     });
     request.extensions_mut().insert(memory.clone());
+
     tokio::spawn(pausable(answer(service.call(request), reply, memory)));
 }
 
@@ -243,6 +295,7 @@ impl<IO: AsyncRead + Unpin> AsyncRead for Counted<IO> {
             self.peeked.drain(..read);
             return Poll::Ready(Ok(()));
         }
+
         let before = buf.filled().len();
         let read = Pin::new(&mut self.io).poll_read(cx, buf);
         self.connection.record_received(buf.filled().len() - before);

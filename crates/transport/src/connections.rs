@@ -176,12 +176,14 @@ impl Connection {
         if !open.guests.contains(&self.id) {
             return Ok(());
         }
+
         if open.evict_idle(port.max, port.now_ms()) || open.evict_greedy(self.address) {
             open.give_slot(self);
             return Ok(());
         }
-        let (what, retry_after) = ("limits.connections_max".to_owned(), Duration::from_secs(1));
-        Err(Error::Overloaded { what, limit: port.max as u64, retry_after })
+
+        let what = "limits.connections_max".to_owned();
+        Err(Error::Overloaded { what, limit: port.max as u64, retry_after: Duration::from_secs(1) })
     }
 
     fn is_unused(&self, now_ms: u64) -> bool {
@@ -237,7 +239,10 @@ impl Connections {
 
     /// Admits a connection from `address`. Returns `None` while too many evicted ones are still closing.
     pub fn admit(self: &Arc<Self>, address: Option<IpAddr>) -> Option<Admitted> {
-        let (mut open, guests_max) = (self.open.lock(), (self.max / 16).max(GUESTS_MIN));
+        let guests_max = (self.max / 16).max(GUESTS_MIN);
+        let mut open = self.open.lock();
+
+        // Evict even if this connection is then refused, so that a later one finds room.
         let has_slot = open.evict_idle(self.max, self.now_ms());
         if open.by_id.len() >= self.max + 2 * guests_max {
             return None;
@@ -245,17 +250,22 @@ impl Connections {
         if !has_slot && open.guests.len() >= guests_max {
             open.evict_guest();
         }
+
         open.last_id += 1;
-        let (id, port) = (open.last_id, Arc::downgrade(self));
+        let id = open.last_id;
+        let port = Arc::downgrade(self);
         let connection = Arc::new(Connection { id, port, ..Connection::new(self.memory.clone(), address) });
         if self.is_trusted {
             connection.certified.get_or_init(|| Caller::Trusted);
         }
+
+        // Every connection begins as a guest.
         open.by_id.insert(id, connection.clone());
         open.guests.insert(id);
         if has_slot {
             open.give_slot(&connection);
         }
+
         let admitted = Admitted { connections: self.clone(), connection };
         admitted.record_use();
         Some(admitted)
@@ -325,7 +335,10 @@ impl Open {
         chosen.sort_by_cached_key(|it| {
             (it.is_busy(), Reverse(self.slots_of(it.address)), it.used_at_ms.load(Relaxed))
         });
-        chosen.iter().take(count).for_each(|connection| self.evict(connection));
+
+        for connection in chosen.iter().take(count) {
+            self.evict(connection);
+        }
         !chosen.is_empty()
     }
 
@@ -364,9 +377,11 @@ impl Admitted {
 impl Drop for Admitted {
     fn drop(&mut self) {
         let mut open = self.connections.open.lock();
-        match self.connection.close.is_cancelled() {
-            true => open.closing -= 1,
-            false => open.vacate(&self.connection),
+        if self.connection.close.is_cancelled() {
+            // The eviction has already freed the slot.
+            open.closing -= 1;
+        } else {
+            open.vacate(&self.connection);
         }
         open.by_id.remove(&self.connection.id);
     }

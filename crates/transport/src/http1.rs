@@ -46,14 +46,19 @@ where
     IO: AsyncRead + AsyncWrite + Unpin,
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
 {
-    let (connection, service) = (&admitted.connection, Mutex::new(service));
+    let connection = &admitted.connection;
+    let service = Mutex::new(service);
+
     // True from the end of the request until its answer is ready. During that time a silent client is waiting
     // for the member, and does not count as stalled.
     let is_working = &Arc::new(AtomicBool::new(false));
+
     let answer = service_fn(|request: Request<Incoming>| {
         let is_head = request.method() == http::Method::HEAD;
         admitted.record_use();
         let memory = CallMemory::new(connection.clone());
+
+        // The future for the trailers runs when the service has read the whole request.
         let working = is_working.clone();
         let at_end = async move {
             working.store(true, Relaxed);
@@ -61,10 +66,12 @@ where
         };
         let mut request = request.map(|body| Body::new(body.with_trailers(at_end)));
         request.extensions_mut().insert(memory.clone());
+
         let answer = service.lock().call(request);
         async move {
             let (mut head, body) = answer.await?.into_parts();
             is_working.store(false, Relaxed);
+
             // Set the length explicitly, because `charged` hides it from hyper. For HEAD, it would have to be that of a GET.
             if let Some(length) = body.size_hint().exact().filter(|_| !is_head) {
                 head.headers.insert(CONTENT_LENGTH, length.into());
@@ -72,10 +79,12 @@ where
             Ok::<_, Infallible>(Response::from_parts(head, charged(body, memory, is_working.clone())))
         }
     });
+
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIME_MAX).max_buf_size(HEADER_BYTES_MAX);
     // Without vectored writes, hyper copies each answer into a buffer outside the memory budget.
     http.writev(true);
+
     let mut serving = pin!(http.serve_connection(TokioIo::new(io), answer));
     tokio::select! {
         _ = &mut serving => return,
@@ -83,6 +92,7 @@ where
         () = hoards_memory(connection, is_working) => return,
         () = stop.cancelled() => serving.as_mut().graceful_shutdown(),
     }
+
     // Fails if the client closes the connection first.
     let _ = serving.await;
 }
@@ -90,13 +100,15 @@ where
 /// Charges each frame of a response to the memory budget. A frame that does not fit closes the connection.
 /// Sets `is_working` while the member reads the next page of a large answer.
 fn charged(body: Body, memory: Arc<CallMemory>, is_working: Arc<AtomicBool>) -> Body {
-    let (mut buffer, mut frames, is_paged) =
-        (SendBuffer::default(), BodyStream::new(body), memory.is_paged());
+    let is_paged = memory.is_paged();
+    let mut frames = BodyStream::new(body);
     let frames = stream::poll_fn(move |cx| {
         let frame = frames.poll_next_unpin(cx);
         is_working.store(is_paged && frame.is_pending(), Relaxed);
         frame
     });
+
+    let mut buffer = SendBuffer::default();
     Body::new(StreamBody::new(frames.map(move |frame| {
         let frame = frame?;
         let charge = buffer.charge(frame.data_ref().map_or(0, |data| data.len()), &memory)?;

@@ -121,6 +121,7 @@ pub async fn serve<IO, S>(
         // Each connection gets its own cancellation token, to avoid lock contention on a shared one.
         Some(connection::serve(io, service.clone(), admitted, settings.clone(), stop.child_token()))
     });
+
     match &settings.tls {
         Some(tls) => tokio::select! {
             () = accepting => {}
@@ -128,6 +129,8 @@ pub async fn serve<IO, S>(
         },
         None => accepting.await,
     }
+
+    // No connection is accepted any more. The open ones finish their calls.
     while serving.join_next().await.is_some() {}
 }
 
@@ -149,6 +152,7 @@ async fn accept<IO, F>(
             Some(_) = serving.join_next() => continue,
             () = stop.cancelled() => return,
         };
+
         let failure = match accepted {
             Some(Ok(io)) => match serve(io) {
                 Some(connection) => {
@@ -163,6 +167,7 @@ async fn accept<IO, F>(
             }
             None => return,
         };
+
         if log.allows() {
             quorate_telemetry::warn!(
                 failure,

@@ -356,10 +356,7 @@ impl CallMemory {
     /// # Errors
     /// `Overloaded`, with the name and the value of the limit.
     pub fn check(&self, bytes: usize) -> Result<(), Error> {
-        match self.connection.share.admits(bytes) {
-            true => Ok(()),
-            false => Err(self.exhausted()),
-        }
+        if self.connection.share.admits(bytes) { Ok(()) } else { Err(self.exhausted()) }
     }
 
     /// Checks that the port has room for the call's fixed charge. The limit of the connection does not apply, because
@@ -407,10 +404,12 @@ impl CallMemory {
         if bytes <= CALL_BYTES {
             return Ok(Charge { memory: self.clone(), bytes: 0 });
         }
+
         let share = &self.connection.share;
         if share.memory.held() >= share.memory.bytes_max && !share.fits_reserve(bytes) {
             return Err(self.aborted());
         }
+
         self.hold(bytes);
         Ok(Charge { memory: self.clone(), bytes })
     }
@@ -424,10 +423,10 @@ impl CallMemory {
     /// and repeat reads. Some would also repeat a write, which therefore gets `UNKNOWN`.
     pub fn aborted(&self) -> Status {
         let message = format!("the call was aborted: {}", self.exhausted());
-        match self.is_write.load(Relaxed) {
-            true => Status::unknown(message + "; the write may have been applied"),
-            false => Status::unavailable(message),
+        if self.is_write.load(Relaxed) {
+            return Status::unknown(message + "; the write may have been applied");
         }
+        Status::unavailable(message)
     }
 
     /// Charges `bytes` unconditionally, for data that is already in memory.

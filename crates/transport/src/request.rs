@@ -239,6 +239,7 @@ impl Messages {
                 data = &data[here..];
                 continue;
             }
+
             let here = (HEADER_BYTES - self.header_bytes).min(data.len());
             self.header[self.header_bytes..][..here].copy_from_slice(&data[..here]);
             self.header_bytes += here;
@@ -253,8 +254,10 @@ impl Messages {
     fn begin(&mut self, memory: &CallMemory) -> Result<(), Error> {
         let [_, length @ ..] = self.header;
         let length = u32::from_be_bytes(length) as usize;
-        (self.header_bytes, self.missing) = (0, length);
+        self.header_bytes = 0;
+        self.missing = length;
         self.count += 1;
+
         if length > self.bytes_max {
             return Ok(());
         }

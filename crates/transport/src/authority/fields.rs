@@ -63,15 +63,19 @@ impl Fields {
         let first = *block.first()?;
         let (representation, mask) = Representation::of(first);
         let number = read_integer(block, mask)?;
+
         let strings = *block;
         let kept = match representation {
             Representation::TableSize => Some(number),
             Representation::Indexed => self.translate(number)?,
             Representation::Added | Representation::Literal => self.read_literal(number, block)?,
         };
+
+        // Record an addition only now, because the field's own index refers to the table before it.
         if representation == Representation::Added {
             self.authorities = self.authorities << 1 | u128::from(kept.is_none());
         }
+
         if let Some(number) = kept {
             write_integer(first & !mask, mask, number, out);
             out.extend_from_slice(&strings[..strings.len() - block.len()]);

@@ -83,15 +83,18 @@ impl Frames {
         let mut progress = Progress::default();
         loop {
             self.pass(bytes, &mut progress);
+
             let Some(head) = Head::read(&bytes[progress.read..]) else { return Ok(progress) };
             if head.kind != HEADERS {
                 self.passing = HEAD_BYTES + head.length;
                 continue;
             }
+
             let Some(block) = Block::read(&bytes[progress.read..], head)? else { return Ok(progress) };
             self.fields.copy_without_authority(&block.fields, &mut self.scratch)?;
             progress.read += block.framed_bytes;
             progress.written += write_block(head, &self.scratch, &mut bytes[progress.written..progress.read]);
+
             self.scratch.clear();
             self.scratch.shrink_to(SCRATCH_BYTES);
         }
@@ -133,7 +136,8 @@ impl<'a> Block<'a> {
 
 /// Returns the size of the frames of a header block, once all of them have arrived.
 fn measure(bytes: &[u8], first: Head) -> io::Result<Option<usize>> {
-    let (mut head, mut end) = (first, 0);
+    let mut head = first;
+    let mut end = 0;
     for _ in 0..BLOCK_FRAMES_MAX {
         end += HEAD_BYTES + head.length;
         if head.length > PAYLOAD_BYTES_MAX || end > BLOCK_BYTES_MAX {
@@ -142,6 +146,7 @@ fn measure(bytes: &[u8], first: Head) -> io::Result<Option<usize>> {
         if head.has(END_HEADERS) {
             return Ok((end <= bytes.len()).then_some(end));
         }
+
         let Some(next) = bytes.get(end..).and_then(Head::read) else { return Ok(None) };
         if (next.kind, next.stream) != (CONTINUATION, first.stream) {
             return Err(malformed("another frame interrupts a header block"));
@@ -163,7 +168,8 @@ fn fragment(head: Head, mut payload: &[u8]) -> Option<&[u8]> {
 /// Writes `fields` in as few frames as possible, and returns their size. They fit where the original frames were,
 /// because those had no fewer bytes of fields and no larger payloads.
 fn write_block(first: Head, mut fields: &[u8], space: &mut [u8]) -> usize {
-    let (mut head, mut end) = (Head { flags: first.flags & END_STREAM, ..first }, 0);
+    let mut head = Head { flags: first.flags & END_STREAM, ..first };
+    let mut end = 0;
     loop {
         let (payload, rest) = fields.split_at(fields.len().min(PAYLOAD_BYTES_MAX));
         let flags = if rest.is_empty() { head.flags | END_HEADERS } else { head.flags };
@@ -174,6 +180,8 @@ fn write_block(first: Head, mut fields: &[u8], space: &mut [u8]) -> usize {
         if rest.is_empty() {
             return end;
         }
-        (head, fields) = (Head { kind: CONTINUATION, flags: 0, ..first }, rest);
+
+        head = Head { kind: CONTINUATION, flags: 0, ..first };
+        fields = rest;
     }
 }

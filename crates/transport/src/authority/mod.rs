@@ -45,6 +45,8 @@ impl<IO> WithoutAuthority<IO> {
             self.held.extend_from_slice(&received[progress.read..]);
             return Ok(progress.written);
         }
+
+        // Earlier bytes are incomplete, so the new ones must follow them through the buffer.
         self.held.extend_from_slice(received);
         let progress = self.frames.edit(&mut self.held)?;
         self.held.drain(progress.written..progress.read);
@@ -74,12 +76,15 @@ impl<IO: AsyncRead + Unpin> AsyncRead for WithoutAuthority<IO> {
         while self.edited == 0 {
             ready!(Pin::new(&mut self.io).poll_read(cx, buf))?;
             let is_end = buf.filled().len() == start;
+
+            // Even after an error, the reader must not get bytes that were not edited.
             let edited = self.edit(&mut buf.filled_mut()[start..]);
             buf.set_filled(start + edited.as_ref().map_or(0, |count| *count));
             if edited? > 0 || is_end {
                 return Poll::Ready(Ok(()));
             }
         }
+
         self.hand_over(buf);
         Poll::Ready(Ok(()))
     }

@@ -43,7 +43,9 @@ pub fn decompress(request: &mut Request<Body>, memory: &Arc<CallMemory>, bytes_m
         return;
     }
     request.headers_mut().remove(ENCODING);
-    let (body, memory) = (std::mem::take(request.body_mut()), memory.clone());
+
+    let body = std::mem::take(request.body_mut());
+    let memory = memory.clone();
     let messages =
         Messages { body, received: BytesMut::new(), buffer: ReceiveBuffer::default(), memory, bytes_max };
     let frames = stream::try_unfold(messages, async |mut messages| {
@@ -69,13 +71,17 @@ impl Messages {
         if !self.receive(HEADER_BYTES).await? {
             return Ok(None);
         }
+
+        // The transport does not charge an oversized message, so refuse it before it is buffered.
         let length = (&self.received[1..]).get_u32() as usize;
         self.check_size(length).map_err(refused)?;
+
         self.receive(HEADER_BYTES + length).await?;
         let message = self.received.split_to(HEADER_BYTES + length).freeze();
         if message[0] != COMPRESSED {
             return Ok(Some(message));
         }
+
         let _decoder = self.memory.charge(DECODER_BYTES)?;
         self.inflate(&message[HEADER_BYTES..]).await.map(Some).map_err(refused)
     }
@@ -93,21 +99,25 @@ impl Messages {
     }
 
     async fn inflate(&mut self, mut compressed: &[u8]) -> Result<Bytes, Error> {
+        // The output begins with room for the header, whose length is known only at the end.
         let mut decoder = MultiGzDecoder::new(vec![0; HEADER_BYTES]);
         let mut steps = 0;
         while !compressed.is_empty() {
             let read = decoder.write(&compressed[..compressed.len().min(STEP_BYTES)]).map_err(not_gzip)?;
             compressed = &compressed[read..];
             self.admit(decoder.get_ref().len() - HEADER_BYTES)?;
+
             steps += 1;
             if steps % STEPS_PER_TURN == 0 {
                 yield_now().await;
             }
         }
+
         let mut message = decoder.finish().map_err(not_gzip)?;
         let length = message.len() - HEADER_BYTES;
         self.admit(length)?;
         self.memory.buffers.record_transfer(length);
+
         message[1..HEADER_BYTES].copy_from_slice(&(length as u32).to_be_bytes());
         Ok(message.into())
     }
@@ -119,10 +129,10 @@ impl Messages {
     }
 
     fn check_size(&self, bytes: usize) -> Result<(), Error> {
-        match bytes <= self.bytes_max {
-            true => Ok(()),
-            false => Err(Error::too_large(Limit::RequestBytes, self.bytes_max, bytes)),
+        if bytes > self.bytes_max {
+            return Err(Error::too_large(Limit::RequestBytes, self.bytes_max, bytes));
         }
+        Ok(())
     }
 }
 

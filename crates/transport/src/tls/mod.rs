@@ -123,23 +123,26 @@ impl Acceptor {
             io.write_all(&answer).await?;
             return Err(self.refuse(io, io::Error::other(NO_TLS)).await);
         }
+
         let current = self.current.current();
         let accepting = TlsAcceptor::from(current.server.clone()).accept(io);
         let stream = match accepting.into_fallible().await {
             Ok(stream) => stream,
             Err((error, io)) => return Err(self.refuse(io, explain(error)).await),
         };
-        let session = stream.get_ref().1;
+
+        // The handshake accepts a client's certificate too, so a member's is told apart afterwards.
+        let (counted, session) = stream.get_ref();
         if self.members_only
-            && let Err(error) = check_member(session).and_then(|()| {
-                check_issuers(session, &current.trusted).map_err(|why| explain(io::Error::other(why)))
-            })
+            && let Err(error) = check_peer(session, &current.trusted)
         {
             return Err(self.refuse(stream.into_inner().0, error).await);
         }
+
         if let Some(user) = session.peer_certificates().and_then(|chain| user_name(chain.first()?)) {
-            stream.get_ref().0.connection.certified.get_or_init(|| Caller::user(user, None));
+            counted.connection.certified.get_or_init(|| Caller::user(user, None));
         }
+
         let is_http2 = session.alpn_protocol() == Some(HTTP2);
         Ok((BoxIo::new(stream), is_http2))
     }
@@ -155,6 +158,7 @@ impl Acceptor {
             let client = io.connection.address.map(quorate_telemetry::events::display);
             quorate_telemetry::warn!(client, %error, "refused a connection; similar failures are temporarily suppressed");
         }
+
         // The client may have already closed the connection.
         let _ = io.shutdown().await;
         let _ = copy(&mut io, &mut sink()).await;
@@ -163,13 +167,15 @@ impl Acceptor {
 }
 
 fn configure(certificates: &Certificates) -> Result<Current, Box<dyn Error + Send + Sync>> {
-    let (verifier, identity) = (certificates.client_verifier()?, certificates.server_identity()?);
+    let verifier = certificates.client_verifier()?;
+    let identity = Arc::new(SingleCertAndKey::from(certificates.server_identity()?));
+
     let server = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
-    let identity = Arc::new(SingleCertAndKey::from(identity));
     let mut server = server.with_client_cert_verifier(verifier).with_cert_resolver(identity);
     // Disable session resumption, because it does not check whether the client's certificate has expired.
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.alpn_protocols = vec![HTTP2.to_vec(), b"http/1.1".to_vec()];
+
     Ok(Current {
         server: Arc::new(server),
         client: Arc::new(client_config(certificates)?),
@@ -188,6 +194,12 @@ fn check_usages(certificates: &Certificates) -> Result<(), String> {
     Err("other members refuse this certificate, because its extended key usage does not list both serverAuth \
          and clientAuth, or it is a CA certificate: issue one that does, for example with `quorate cert member`"
         .to_owned())
+}
+
+/// Fails unless the other side of a connection has a member's certificate.
+fn check_peer(session: &ServerConnection, trusted: &RootCertStore) -> io::Result<()> {
+    check_member(session)?;
+    check_issuers(session, trusted).map_err(|why| explain(io::Error::other(why)))
 }
 
 /// Fails if an intermediate CA of the peer's certificate may not issue certificates for servers.
