@@ -282,12 +282,14 @@ impl Open {
     }
 
     fn give_slot(&mut self, guest: &Connection) {
-        self.guests.remove(&guest.id);
+        let was_guest = self.guests.remove(&guest.id);
+        debug_assert!(was_guest, "a connection gets a second slot");
         *self.by_address.entry(guest.address).or_default() += 1;
     }
 
     fn vacate(&mut self, connection: &Connection) {
         if !self.guests.remove(&connection.id) {
+            debug_assert!(self.slots_of(connection.address) > 0, "a slot is freed twice");
             match self.slots_of(connection.address) {
                 ..=1 => self.by_address.remove(&connection.address),
                 slots => self.by_address.insert(connection.address, slots - 1),
@@ -300,6 +302,7 @@ impl Open {
     }
 
     fn evict(&mut self, connection: &Connection) {
+        debug_assert!(!connection.close.is_cancelled(), "a connection is evicted twice");
         self.vacate(connection);
         connection.close.cancel();
         self.closing += 1;

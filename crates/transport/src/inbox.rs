@@ -114,6 +114,9 @@ impl Inbox {
 
     /// Updates the call's charge after `joined_bytes` has changed, and takes what was read out of the backlog.
     fn settle(&self, frames: &mut Frames) {
+        let is_empty = frames.joined.is_empty() && frames.small.is_empty();
+        debug_assert!(!is_empty || frames.joined_bytes == 0, "an empty inbox counts bytes");
+
         let charged_bytes = frames.joined_bytes.saturating_sub(CALL_BYTES);
         if charged_bytes > frames.charged_bytes {
             self.memory.hold(charged_bytes - frames.charged_bytes);

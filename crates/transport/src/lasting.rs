@@ -68,3 +68,11 @@ impl OpenCalls {
         self.all.load(Relaxed).saturating_sub(self.lasting())
     }
 }
+
+impl Drop for OpenCalls {
+    fn drop(&mut self) {
+        // Every call keeps its connection alive.
+        debug_assert_eq!(*self.all.get_mut(), 0, "a closed connection counts calls");
+        debug_assert_eq!(self.lasting(), 0, "a closed connection counts lasting calls");
+    }
+}

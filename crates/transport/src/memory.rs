@@ -129,6 +129,16 @@ impl Memory {
     }
 }
 
+impl Drop for Memory {
+    fn drop(&mut self) {
+        // Every call and connection keeps the budget alive, so all of them have returned what they took.
+        debug_assert_eq!(*self.blocks.get_mut(), 0, "memory stays charged to a closed port");
+        debug_assert_eq!(*self.watches.get_mut(), 0, "a closed port counts watches");
+        debug_assert_eq!(*self.waiting.get_mut(), 0, "a closed port counts waiting calls");
+        debug_assert!(self.overdraft.is_repaid(), "a closed port has an overdraft");
+    }
+}
+
 /// The memory that the calls of one connection hold.
 #[derive(Debug)]
 pub struct Share {
@@ -160,6 +170,7 @@ impl Share {
 
     fn release(&self, bytes: usize) {
         let before = self.held.fetch_sub(bytes, Relaxed);
+        debug_assert!(before >= bytes, "a connection releases {bytes} of {before} bytes");
         self.memory.record(before, before - bytes);
     }
 
@@ -217,6 +228,7 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
+        debug_assert_eq!(self.held(), 0, "memory stays charged to a connection without calls");
         self.memory.connections.fetch_sub(1, Relaxed);
     }
 }
@@ -448,7 +460,8 @@ impl CallMemory {
 
     /// Returns `bytes` to the budget.
     pub fn release(&self, bytes: usize) {
-        self.held.fetch_sub(bytes, Relaxed);
+        let before = self.held.fetch_sub(bytes, Relaxed);
+        debug_assert!(before >= bytes + CALL_BYTES, "a call releases {bytes} bytes that it has not charged");
         self.connection.share.release(bytes);
     }
 

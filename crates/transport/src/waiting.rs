@@ -59,6 +59,10 @@ impl Queues {
 pub struct Overdraft([AtomicUsize; 2]);
 
 impl Overdraft {
+    pub fn is_repaid(&self) -> bool {
+        self.0.iter().all(|bytes| bytes.load(Relaxed) == 0)
+    }
+
     /// Subtracts the overdraft of a call that has ended.
     pub fn repay(&self, call: &Overdraft) {
         for (total, own) in self.0.iter().zip(&call.0) {

@@ -61,6 +61,12 @@ impl Backlog {
     }
 }
 
+impl Drop for Backlog {
+    fn drop(&mut self) {
+        debug_assert_eq!(*self.bytes.get_mut(), 0, "a connection without requests has a backlog");
+    }
+}
+
 /// The windows that a connection has been given.
 pub struct Windows {
     stream_bytes: u32,
