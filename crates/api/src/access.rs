@@ -103,7 +103,7 @@ pub async fn confirm(
     check(node, path, call)
 }
 
-/// A token takes precedence over the certificate, even if it is invalid.
+/// Identifies the sender of a call. A token takes precedence over the certificate, even if it is invalid.
 fn identify(node: &Node, metadata: &HeaderMap, call: &mut RpcContext) {
     let (caller, in_use) = match token(metadata) {
         Some(token) => node.bearer_of(token),

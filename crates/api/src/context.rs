@@ -49,7 +49,7 @@ pub struct RpcContext {
     memory: Arc<CallMemory>,
     caller: Caller,
     token: Option<Arc<TokenInUse>>,
-    /// `None` if the member has no audit log.
+    /// The call's record for the audit log, or `None` if the member has no such log.
     audited: Option<Arc<AuditedCall>>,
 }
 
@@ -408,7 +408,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// Like [`call`], but on a port whose memory budget is `bytes_max`.
+    /// Returns a call on a port whose memory budget is `bytes_max`.
     pub fn limited_call(bytes_max: usize) -> RpcContext {
         RpcContext { memory: CallMemory::limited(bytes_max), ..call() }
     }

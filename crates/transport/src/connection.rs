@@ -255,7 +255,7 @@ fn begin<S>(
     tokio::spawn(pausable(answer(service.call(request), reply, memory)));
 }
 
-/// Counts the bytes that are received and sent.
+/// A stream that counts the bytes that it receives and sends.
 ///
 /// Like [`quorate_common::env::BoxIo`], it does not advertise support for vectored writes.
 pub struct Counted<IO> {

@@ -28,17 +28,17 @@ use super::{
     windows::Backlog,
 };
 
-/// An idle connection keeps its slot for this long after its last use. Otherwise clients would evict each other before
+/// How long an idle connection keeps its slot after its last use. Otherwise clients would evict each other before
 /// their first call.
 const RECENT_USE_MS: u64 = 5000;
 
-/// The same for a connection on which a lease has been renewed.
+/// How long an idle connection keeps its slot if a lease has been renewed on it.
 const RECENT_RENEWAL_MS: u64 = 60_000;
 
 /// The pause after a search for a slot has failed. A search visits all connections.
 const SEARCH_PAUSE_MS: u64 = 100;
 
-/// A port admits a sixteenth of its limit as guests, and at least this many.
+/// The fewest guests that a port admits. A large port admits a sixteenth of its limit.
 const GUESTS_MIN: usize = 8;
 
 /// Limits of one port.
@@ -81,7 +81,7 @@ struct Open {
 /// An open connection.
 #[derive(Debug)]
 pub struct Connection {
-    /// Unique among the connections on a port.
+    /// The connection's number, which is unique on its port.
     pub id: u64,
     /// The address of the client, if the transport knows it.
     pub address: Option<IpAddr>,
@@ -202,7 +202,7 @@ impl Connections {
         Connections::with_trust(limits, false)
     }
 
-    /// For a port that only the member's own user can reach. Its callers need no credentials.
+    /// Creates the connections of a port that only the member's own user can reach. Its callers need no credentials.
     pub fn trusted(limits: &Limits) -> Arc<Connections> {
         Connections::with_trust(limits, true)
     }
@@ -358,7 +358,7 @@ impl Open {
 }
 
 /// Compares the connection counts of two addresses. The margin keeps similar addresses from evicting each
-/// other in turn.
+/// other alternately.
 fn is_far_more(connections: usize, other: usize) -> bool {
     connections > 2 * (other + 1)
 }

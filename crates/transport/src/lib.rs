@@ -11,7 +11,7 @@
 //! ```
 //!
 //! - *Connections.* At the connection limit, idle connections are evicted (`connections`). A new
-//!   connection must complete its handshake within seconds. One that misses a ping gives way to others (`silence`).
+//!   connection must complete its handshake within seconds. One that misses a ping is closed when others need its resources (`silence`).
 //! - *Calls that last*, such as watches, leave room for short ones (`lasting`).
 //! - *Memory.* Requests are charged from their first byte until their call ends, and answers until they are
 //!   sent (`memory`). Beyond the limit, new calls are refused, and stalled calls are aborted on the
@@ -92,7 +92,7 @@ pub struct Settings {
     pub ping_interval: Duration,
     /// How long to wait for a ping response before the client counts as silent.
     pub ping_timeout: Duration,
-    /// Without this, the connection of a silent client is closed at once.
+    /// Lets a silent client keep its connection. With `None`, that connection is closed at once.
     pub pauses: Option<Pauses>,
     /// Whether HTTP/1.1 is accepted in addition to HTTP/2.
     pub http1: bool,

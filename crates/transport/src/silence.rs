@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Settings, connections::Connection, lasting::Lasting};
 
-/// A timer that fires later than this shows that this process was paused.
+/// The longest normal delay of a timer. A longer one shows that this process was paused.
 const LATENESS_MAX: Duration = Duration::from_millis(500);
 
 /// Lets a client that has missed a ping keep its connection.

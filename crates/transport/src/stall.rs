@@ -35,7 +35,7 @@ pub struct StallTimer {
     waited: Duration,
 }
 
-/// The result of a check.
+/// A waiting call's progress during one [`INTERVAL`].
 pub struct Check {
     /// Whether the client has transferred almost nothing since the last check.
     pub is_stalled: bool,

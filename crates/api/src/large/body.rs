@@ -55,9 +55,9 @@ fn trailers(status: &Status) -> Result<Frame<Bytes>, Status> {
 struct Pairs {
     field: u32,
     bytes: usize,
-    /// The first pages.
+    /// The first pages of the listing, which stay in memory after it was measured.
     kept: VecDeque<Bytes>,
-    /// The pairs after those.
+    /// The pairs after the kept pages, which must be read again.
     rest: Listing,
 }
 
@@ -111,7 +111,7 @@ impl Pairs {
     }
 }
 
-/// What has yet to be sent.
+/// The parts of a response that have yet to be sent.
 struct Message {
     answer: Answer,
     pieces: VecDeque<Piece>,

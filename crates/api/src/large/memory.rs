@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::PAGE_BYTES;
 use crate::context::RpcContext;
 
-/// Answers up to this size are sent even if the memory budget is exhausted, because an error in their place
+/// The largest answer that is sent even if the memory budget is exhausted, because an error in its place
 /// would take about as much memory.
 const SMALL_ANSWER_BYTES_MAX: usize = 512;
 

@@ -21,7 +21,7 @@ use crate::{
     },
 };
 
-/// Unary calls and pipelined calls share these methods.
+/// The operations on keys, which unary calls and pipelined calls share.
 impl Handlers {
     pub(crate) async fn range(
         &self,

@@ -53,7 +53,7 @@ const MESSAGE_BYTES_MAX: usize = 256 << 10;
 /// The maximum number of answers per message.
 const MESSAGE_ANSWERS_MAX: usize = 256;
 
-/// The member accepts messages of this size even if `limits.request_bytes_max` is smaller.
+/// The size of a message that the member accepts even if `limits.request_bytes_max` is smaller.
 pub(crate) const REQUEST_BYTES_MIN: usize = 64 << 10;
 
 /// The maximum number of calls per message. An empty call takes two bytes on the wire but far more
@@ -76,7 +76,7 @@ const REPORTED_BYTES_MIN: usize = 32 << 10;
 /// ends the stream, which leaves the client unsure of the outcome of every unanswered call.
 const OVERDRAFT_BYTES_MAX: usize = 512 << 10;
 
-/// During shutdown, a stream is closed after being idle for this long. Calls that arrive before
+/// How long a stream can be idle during shutdown before it is closed. Calls that arrive before
 /// then are refused with `ShuttingDown`.
 const IDLE_MAX: Duration = Duration::from_millis(100);
 

@@ -221,7 +221,7 @@ impl Drop for RunningCall {
 struct ResponseBody {
     body: Body,
     counts: Arc<Counts>,
-    /// The call, if it lasts as long as this body.
+    /// The streaming call that ends with this body. A unary call has already ended.
     stream: Option<RunningCall>,
 }
 

@@ -136,7 +136,7 @@ pub fn readyz(node: &Node) -> BoxFuture<'_, (bool, String)> {
     Box::pin(async move { summarize(&run_all(READINESS.to_vec(), node).await, false) })
 }
 
-/// Like [`readyz`], for `/livez`.
+/// Runs the checks of `/livez`. Returns whether all have passed, and the text of that page.
 pub fn livez(node: &Node) -> BoxFuture<'_, (bool, String)> {
     Box::pin(async move { summarize(&run_all(LIVENESS.to_vec(), node).await, false) })
 }

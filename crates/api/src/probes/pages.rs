@@ -28,7 +28,7 @@ use crate::{
     rest,
 };
 
-/// The pages, for the answer to a request for another.
+/// The list of pages that the answer to an unknown path suggests.
 const PAGES: &str = "/livez, /readyz, /metrics, /health, /version or /v1/openapi.yaml";
 
 /// Serves the pages, and forwards gRPC calls, which always use POST, to the gRPC services.

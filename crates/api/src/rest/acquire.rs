@@ -30,20 +30,21 @@ use super::{
 
 const DEFAULT_TTL_MS: u64 = 10_000;
 
-/// Two clients with the same id would both hold the lock. This length rules out counters and process ids.
+/// The shortest id of a request. Two clients with the same id would both hold the lock, so this length rules out
+/// counters and process ids.
 const ID_BYTES_MIN: usize = 16;
 
-/// The cluster generates the lease ids above this one.
+/// The highest lease id that a client can choose. The cluster generates those above it.
 const CHOSEN_LEASE_MAX: u64 = GENERATED_IDS.start - 1;
 
 /// How often the lease of a waiting request is renewed within its time to live.
 const RENEWALS_PER_TTL: u32 = 3;
 
-/// `Lock.Acquire` repeats the position every second. If it is silent for this much longer than a call may take, the
-/// member is cut off.
+/// How much longer than a call's timeout `Lock.Acquire` may be silent before the member counts as cut off. It
+/// normally repeats the position every second.
 const SILENCE_MARGIN: Duration = Duration::from_secs(2);
 
-/// The cluster gets at least this long to answer, so that a very short wait can take a free lock on distant members.
+/// The least time that the cluster gets to answer, so that a very short wait can take a free lock on distant members.
 const WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// The time after the wait in which a request can still finish its last call, or leave the queue.

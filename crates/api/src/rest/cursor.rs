@@ -9,7 +9,7 @@ use super::{reply::HttpError, rpc::Rpc};
 
 /// A position in a cluster's history, as a client has sent it.
 pub struct Cursor {
-    /// Without the id, a foreign cursor is recognized only while it is ahead of this cluster.
+    /// The cluster that issued the cursor. Without it, a foreign cursor is recognized only while it is ahead.
     pub cluster: Option<ClusterId>,
     pub revision: Revision,
 }

@@ -16,7 +16,7 @@ use tonic::body::Body;
 
 use crate::json_body::{BodyCharge, BodyLimits};
 
-/// A request is in memory as text, as arguments and as a message.
+/// How many times a request is in memory: as text, as arguments and as a message.
 const COPIES: usize = 3;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();

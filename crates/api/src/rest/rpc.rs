@@ -29,7 +29,7 @@ pub type Grpc = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 /// The headers that become metadata.
 const FORWARDED: [&str; 3] = [REQUEST_ID, "traceparent", "authorization"];
 
-/// The services limit their answers, so their clients need not.
+/// The limit on the size of an answer. There is none, because the services limit their own answers.
 const ANY_SIZE: usize = usize::MAX;
 
 pub struct Rpc {

@@ -28,13 +28,13 @@ use super::{
     rpc::Rpc,
 };
 
-/// Below the 60 s after which proxies commonly give up.
+/// How long a request waits for a change by default. Proxies commonly give up after 60 s.
 const DEFAULT_WAIT_MS: u64 = 30_000;
 
 /// How often a waiting request learns whether its member is cut off.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// An answer of this size takes no further revision.
+/// The size at which an answer takes no further revision.
 const FULL_BYTES: usize = 256 << 10;
 
 #[derive(Deserialize)]

@@ -13,8 +13,9 @@ use super::malformed;
 const AUTHORITY_INDEX: usize = 1;
 const NEWEST_INDEX: usize = 62;
 
-/// The name as a literal, plain and in the Huffman code.
+/// The header's name as a plain literal.
 pub const AUTHORITY: &[u8] = b":authority";
+/// The header's name in HPACK's Huffman code.
 pub const AUTHORITY_HUFFMAN: &[u8] = &[0xb8, 0x3b, 0x53, 0x39, 0xec, 0x32, 0x7d, 0x7f];
 
 /// The bytes that may follow the first one of an integer, as in `h2`.

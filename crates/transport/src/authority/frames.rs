@@ -114,7 +114,7 @@ impl Frames {
 /// The encoded fields of a HEADERS frame and of its CONTINUATION frames.
 pub struct Block<'a> {
     pub fields: Cow<'a, [u8]>,
-    /// The size of the frames that carry them.
+    /// The size of the frames that carry the fields.
     pub framed_bytes: usize,
 }
 

@@ -30,7 +30,7 @@ const COMPRESSED: u8 = 1;
 /// The input of one step of the decoder. A step also ends after 32 KiB of output.
 const STEP_BYTES: usize = 16 << 10;
 
-/// The number of steps after which other tasks get a turn. A small message needs fewer.
+/// The number of steps after which the decoder yields to other tasks. A small message needs fewer.
 const STEPS_PER_TURN: usize = 8;
 
 /// The memory for a decoder's window, tables and output buffer.

@@ -51,14 +51,14 @@ pub struct Acceptor {
     members_only: bool,
     /// Limits the log of TLS errors, such as refused certificates.
     log: LogLimit,
-    /// Limits the log of other refusals, so that a prober that only connects does not hide the former.
+    /// Limits the log of other refusals, so that a prober that only connects does not hide TLS errors.
     other_log: LogLimit,
 }
 
 /// The configuration built from the current certificate files.
 struct Current {
     server: Arc<ServerConfig>,
-    /// For connections to other members, which present the same certificate.
+    /// The configuration for connections to other members. It presents the same certificate as `server`.
     client: Arc<ClientConfig>,
     trusted: Arc<RootCertStore>,
     ca_expiry: Option<SystemTime>,

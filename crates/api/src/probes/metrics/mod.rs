@@ -29,7 +29,7 @@ pub struct ClientPort {
     pub connections: Arc<Connections>,
     /// The acceptor, if the port uses TLS.
     pub tls: Option<Arc<Acceptor>>,
-    /// The calls so far.
+    /// The counts of the port's calls.
     pub calls: Arc<Calls>,
     /// The commit of this build, which the status and the metrics report.
     pub commit: &'static str,

@@ -31,7 +31,8 @@ pub fn add(samples: &mut Samples, port: &ClientPort) {
     add_errors(samples);
 }
 
-/// Every reason has a series from the start, because a rate misses the first increment of a new series.
+/// Adds the counts of errors. Every reason has a series from the start, because a rate misses the first increment
+/// of a new series.
 fn add_errors(samples: &mut Samples) {
     let known = (1..).map_while(|number: i32| Reason::try_from(number).ok());
     let known =
@@ -54,7 +55,8 @@ fn add_connections(samples: &mut Samples, connections: &Connections) {
     samples.gauge("quorate_client_memory_max_bytes", "The memory limit for calls", memory.bytes_max() as f64);
 }
 
-/// Every method has its counters from the start. Its histogram, which is larger, appears with its first call.
+/// Adds the metrics of calls. Every method has its counters from the start. Its histogram, which is larger, appears
+/// with its first call.
 fn add_calls(samples: &mut Samples, calls: &Calls) {
     let is_used = |counts: &Counts| counts.started.load(Relaxed) > 0;
     let started = calls.all().map(|(method, counts)| (labels(method), counts.started.load(Relaxed)));

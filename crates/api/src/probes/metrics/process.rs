@@ -7,7 +7,7 @@ use rustix::process::{Resource, getrlimit};
 
 use super::samples::Samples;
 
-/// The start time is computed once, because queries take each change of it for a restart.
+/// The process's start time. It is computed once, because queries take each change of it for a restart.
 static START_TIME: OnceLock<Duration> = OnceLock::new();
 
 /// Adds the metrics, with 0 for one that is unavailable. Blocks while it lists the descriptors.
