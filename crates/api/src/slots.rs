@@ -1,15 +1,15 @@
-//! What a call needs from its connection: a slot on the client port, and room to last.
+//! What a call needs from its connection: a slot on the client port, and room to stay open.
 
 use std::sync::LazyLock;
 
 use quorate_common::log_limit::LogLimit;
-use quorate_transport::Lasting;
+use quorate_transport::LongLived;
 use quorate_types::Error;
 
 use crate::context::RpcContext;
 
 /// Fails if the call would make its client depend on a connection that has no slot. Protects the slot of a connection
-/// that renews a lease. Also fails if a lasting call would take the room of short ones.
+/// that renews a lease. Also fails if a long-lived call would take the room of short ones.
 pub fn claim(path: &str, call: &RpcContext) -> Result<(), Error> {
     let connection = call.memory().connection();
     match path.rsplit_once('/') {
@@ -18,10 +18,10 @@ pub fn claim(path: &str, call: &RpcContext) -> Result<(), Error> {
         | Some(("/quorate.v1.LeasedKv", _)) => connection.claim_slot()?,
         _ => {}
     }
-    lasting(path).map_or(Ok(()), |kind| claim_room(kind, call))
+    long_lived(path).map_or(Ok(()), |kind| claim_room(kind, call))
 }
 
-fn claim_room(kind: Lasting, call: &RpcContext) -> Result<(), Error> {
+fn claim_room(kind: LongLived, call: &RpcContext) -> Result<(), Error> {
     static LOG: LazyLock<LogLimit> = LazyLock::new(LogLimit::default);
     let claimed = call.memory().claim(kind);
     // etcd's error does not name the limit, and some libraries retry without reporting it.
@@ -33,11 +33,11 @@ fn claim_room(kind: Lasting, call: &RpcContext) -> Result<(), Error> {
     claimed
 }
 
-fn lasting(path: &str) -> Option<Lasting> {
+fn long_lived(path: &str) -> Option<LongLived> {
     match path.rsplit_once('/')?.1 {
-        "Watch" | "Observe" => Some(Lasting::Watch),
-        "Acquire" | "Lock" | "Campaign" => Some(Lasting::Waiter),
-        "KeepAlive" | "LeaseKeepAlive" | "Pipeline" => Some(Lasting::Requests),
+        "Watch" | "Observe" => Some(LongLived::Watch),
+        "Acquire" | "Lock" | "Campaign" => Some(LongLived::Waiter),
+        "KeepAlive" | "LeaseKeepAlive" | "Pipeline" => Some(LongLived::Requests),
         _ => None,
     }
 }

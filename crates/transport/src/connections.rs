@@ -1,7 +1,7 @@
 //! Tracks a port's open connections, and decides who gets one at the limit.
 //!
 //! A connection normally has a *slot*. If none is free or long idle, a newcomer is admitted as a *guest*. It can make short
-//! calls, such as an operator's or a renewal, and is told why it cannot make lasting ones. Newer guests evict older ones.
+//! calls, such as an operator's or a renewal, and is told why it cannot make long-lived ones. Newer guests evict older ones.
 
 use std::{
     cmp::Reverse,
@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     inbox::Inboxes,
-    lasting::OpenCalls,
+    long_lived::OpenCalls,
     memory::{Memory, Share},
     waiting::Queues,
     windows::Backlog,

@@ -12,7 +12,7 @@
 //!
 //! - *Connections.* At the connection limit, idle connections are evicted (`connections`). A new
 //!   connection must complete its handshake within seconds. One that misses a ping is closed when others need its resources (`silence`).
-//! - *Calls that last*, such as watches, leave room for short ones (`lasting`).
+//! - *Long-lived calls*, such as watches, leave room for short ones (`long_lived`).
 //! - *Memory.* Requests are charged from their first byte until their call ends, and answers until they are
 //!   sent (`memory`). Beyond the limit, new calls are refused, and stalled calls are aborted on the
 //!   connections that hold the most memory. Idle calls with large buffers are aborted too (`buffers`).
@@ -35,7 +35,7 @@ mod connections;
 mod gzip;
 mod http1;
 mod inbox;
-mod lasting;
+mod long_lived;
 mod memory;
 mod request;
 mod silence;
@@ -69,7 +69,7 @@ use tower::Service;
 pub use self::{
     connections::{Connections, Limits},
     gzip::decompress,
-    lasting::{BURST_CALLS_MAX, CallLimits, Lasting},
+    long_lived::{BURST_CALLS_MAX, CallLimits, LongLived},
     memory::{CallMemory, Memory},
     request::HEADER_BYTES,
     silence::Pauses,

@@ -24,7 +24,7 @@ use super::{
     buffers::Buffers,
     connections::Connection,
     inbox::Inbox,
-    lasting::{BURST_CALLS_MAX, CallLimits, Lasting},
+    long_lived::{BURST_CALLS_MAX, CallLimits, LongLived},
     stall,
     waiting::Overdraft,
 };
@@ -248,8 +248,8 @@ pub struct CallMemory {
     pub(super) overdraft: Overdraft,
     /// The unread frames of the request, unless it is read directly.
     pub(super) inbox: OnceLock<Weak<Inbox>>,
-    /// Whether the call counts as each kind of [`Lasting`]. An HTTP request can make several gRPC calls.
-    claimed: [AtomicBool; Lasting::ALL.len()],
+    /// Whether the call counts as each kind of [`LongLived`]. An HTTP request can make several gRPC calls.
+    claimed: [AtomicBool; LongLived::ALL.len()],
 }
 
 impl CallMemory {
@@ -284,11 +284,11 @@ impl CallMemory {
         CallMemory::new(Arc::new(Connection::new(memory, None)))
     }
 
-    /// Counts the call as a lasting one until it ends.
+    /// Counts the call as a long-lived one until it ends.
     ///
     /// # Errors
     /// `Overloaded` if that would leave too little room for short calls.
-    pub fn claim(&self, kind: Lasting) -> Result<(), Error> {
+    pub fn claim(&self, kind: LongLived) -> Result<(), Error> {
         let claimed = &self.claimed[kind as usize];
         if claimed.load(Relaxed) {
             return Ok(());
@@ -307,16 +307,16 @@ impl CallMemory {
 
     /// Whether this is a short call, on a connection that has more of them than [`BURST_CALLS_MAX`].
     pub fn is_in_burst(&self) -> bool {
-        self.connection.calls.short() > BURST_CALLS_MAX && !self.is_lasting()
+        self.connection.calls.short() > BURST_CALLS_MAX && !self.is_long_lived()
     }
 
-    fn is_lasting(&self) -> bool {
+    fn is_long_lived(&self) -> bool {
         self.claimed.iter().any(|kind| kind.load(Relaxed))
     }
 
     /// Returns until when the request may wait for memory, or `None` if it must be refused instead.
     pub(super) fn wait_deadline(&self) -> Option<Instant> {
-        self.wait_deadline.get().copied().filter(|_| !self.is_lasting())
+        self.wait_deadline.get().copied().filter(|_| !self.is_long_lived())
     }
 
     /// Records that the whole request has arrived.
@@ -328,22 +328,22 @@ impl CallMemory {
         self.is_received.load(Relaxed)
     }
 
-    fn has_room_for(&self, kind: Lasting) -> bool {
+    fn has_room_for(&self, kind: LongLived) -> bool {
         let Connection { calls, share, .. } = &*self.connection;
         let limits = CallLimits::within(share.memory.bytes_max);
-        if kind != Lasting::Watch {
-            return calls.lasting() < limits.lasting;
+        if kind != LongLived::Watch {
+            return calls.long_lived() < limits.long_lived;
         }
 
         // Whatever the others watch, a connection can use half of its own reserve.
         let fits_port =
             share.memory.watches.load(Relaxed) < limits.port_watches || share.fits_reserve(share.held());
-        fits_port && calls.lasting() < limits.watches
+        fits_port && calls.long_lived() < limits.watches
     }
 
     /// Returns the counters that include a call of this kind.
-    fn counts_of(&self, kind: Lasting) -> impl Iterator<Item = &AtomicUsize> {
-        let of_port = (kind == Lasting::Watch).then_some(&self.connection.share.memory.watches);
+    fn counts_of(&self, kind: LongLived) -> impl Iterator<Item = &AtomicUsize> {
+        let of_port = (kind == LongLived::Watch).then_some(&self.connection.share.memory.watches);
         of_port.into_iter().chain([self.connection.calls.of(kind)])
     }
 
@@ -484,7 +484,7 @@ impl Drop for CallMemory {
         self.connection.share.memory.overdraft.repay(&self.overdraft);
         self.connection.calls.all.fetch_sub(1, Relaxed);
 
-        let claimed = Lasting::ALL.into_iter().filter(|kind| self.claimed[*kind as usize].load(Relaxed));
+        let claimed = LongLived::ALL.into_iter().filter(|kind| self.claimed[*kind as usize].load(Relaxed));
         for count in claimed.flat_map(|kind| self.counts_of(kind)) {
             count.fetch_sub(1, Relaxed);
         }
@@ -533,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn lasting_calls_leave_room_for_short_ones_and_return_their_own() {
+    fn long_lived_calls_leave_room_for_short_ones_and_return_their_own() {
         let memory = Arc::new(Memory::new("limits.test", 128 * MIB));
         let connections = connections(&memory, 16);
         let fill = |connection: &Arc<Connection>, kind| -> Vec<_> {
@@ -541,8 +541,8 @@ mod tests {
             calls.take_while(|call| call.claim(kind).is_ok()).collect()
         };
         for _ in 0..2 {
-            let watches: Vec<_> = connections.iter().map(|one| fill(one, Lasting::Watch)).collect();
-            let waiters = fill(&connections[0], Lasting::Waiter);
+            let watches: Vec<_> = connections.iter().map(|one| fill(one, LongLived::Watch)).collect();
+            let waiters = fill(&connections[0], LongLived::Waiter);
             assert_eq!(
                 [&watches[0], &watches[1], &watches[15], &waiters].map(Vec::len),
                 [4096, 4096, 128, 512]

@@ -13,7 +13,7 @@ use std::{
 use h2::{Ping, PingPong};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Settings, connections::Connection, lasting::Lasting};
+use super::{Settings, connections::Connection, long_lived::LongLived};
 
 /// The longest normal delay of a timer. A longer one shows that this process was paused.
 const LATENESS_MAX: Duration = Duration::from_millis(500);
@@ -32,9 +32,10 @@ impl Pauses {
         let has = |kind| connection.calls.of(kind).load(Relaxed) > 0;
         let memory = connection.share.memory();
 
-        let blocks_lock = has(Lasting::Waiter);
+        let blocks_lock = has(LongLived::Waiter);
         let blocks_calls = connection.is_busy() && memory.is_short();
-        let blocks_watches = has(Lasting::Watch) && (memory.is_short_of_watches() || (self.needs_watches)());
+        let blocks_watches =
+            has(LongLived::Watch) && (memory.is_short_of_watches() || (self.needs_watches)());
         silent_for < self.time_max && !blocks_lock && !blocks_calls && !blocks_watches
     }
 }
@@ -93,7 +94,7 @@ mod tests {
     const BUDGET: usize = 16 << 20;
 
     /// Connects to a port with one slot, starts a call, and then ignores pings.
-    async fn paused(kind: Lasting, needs_watches: bool) -> (DuplexStream, Arc<Connections>) {
+    async fn paused(kind: LongLived, needs_watches: bool) -> (DuplexStream, Arc<Connections>) {
         let service = tower::service_fn(move |request: Request<Body>| {
             request.extensions().get::<Arc<CallMemory>>().expect("a budget").claim(kind).expect("room");
             pending()
@@ -121,10 +122,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_paused_client_stays_unless_it_waits_for_a_lock_or_its_watches_are_needed() {
         for (kind, needs_watches, seconds) in [
-            (Lasting::Watch, false, 609),
-            (Lasting::Watch, true, 14),
-            (Lasting::Requests, true, 609),
-            (Lasting::Waiter, false, 14),
+            (LongLived::Watch, false, 609),
+            (LongLived::Watch, true, 14),
+            (LongLived::Requests, true, 609),
+            (LongLived::Waiter, false, 14),
         ] {
             let (client, _) = paused(kind, needs_watches).await;
             assert_eq!(seconds_until_closed(client).await, seconds, "{kind:?}");
@@ -133,7 +134,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_pause_of_the_member_during_a_ping_is_not_the_silence_of_a_waiter() {
-        let (client, _) = paused(Lasting::Waiter, false).await;
+        let (client, _) = paused(LongLived::Waiter, false).await;
         sleep(SETTINGS.ping_interval).await;
 
         tokio::time::advance(Duration::from_secs(60)).await;
@@ -142,7 +143,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_paused_client_gives_up_its_memory() {
-        let (client, port) = paused(Lasting::Watch, false).await;
+        let (client, port) = paused(LongLived::Watch, false).await;
         let other = port.admit(None).expect("a guest");
         sleep(Duration::from_secs(60)).await;
 
@@ -153,7 +154,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_client_gives_up_its_slot_only_while_it_is_silent() {
-        let (mut client, port) = paused(Lasting::Watch, false).await;
+        let (mut client, port) = paused(LongLived::Watch, false).await;
         let gets_slot = || port.admit(None).expect("admitted").connection.claim_slot().is_ok();
         sleep(Duration::from_secs(60)).await;
         client.write_all(b"\0\0\0\x04\0\0\0\0\0").await.expect("a sign of life");

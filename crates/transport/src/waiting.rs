@@ -75,7 +75,7 @@ impl Overdraft {
 }
 
 impl CallMemory {
-    /// Lets the call's request wait for memory until `deadline`, unless the call turns out to be a lasting one.
+    /// Lets the call's request wait for memory until `deadline`, unless the call turns out to be a long-lived one.
     pub fn allow_waiting(&self, deadline: Instant) {
         self.wait_deadline.get_or_init(|| deadline);
     }

@@ -74,7 +74,7 @@ const REPORTED_BYTES_MIN: usize = 32 << 10;
 /// How much memory a connection may hold when the budget is exhausted. An incoming batch of calls is still
 /// accepted if the batch and the connection's other streams together stay within this limit. Refusing a batch
 /// ends the stream, which leaves the client unsure of the outcome of every unanswered call.
-const OVERDRAFT_BYTES_MAX: usize = 512 << 10;
+const EXHAUSTED_BYTES_MAX: usize = 512 << 10;
 
 /// How long a stream can be idle during shutdown before it is closed. Calls that arrive before
 /// then are refused with `ShuttingDown`.
@@ -345,7 +345,7 @@ impl<M> Calls<M> {
         let bytes = allocated_bytes(&message.calls) + message.calls.iter().map(parts_bytes).sum::<usize>();
         let others = self.stream.memory().connection().share.held().saturating_sub(self.reported_bytes);
         if bytes >= REPORTED_BYTES_MIN
-            && bytes + others > OVERDRAFT_BYTES_MAX
+            && bytes + others > EXHAUSTED_BYTES_MAX
             && let Err(error) = self.stream.memory().check(bytes)
         {
             return self.end_with(self.stream.status(&error));
@@ -627,7 +627,7 @@ mod tests {
 
     #[test]
     fn under_memory_pressure_an_ordinary_batch_is_refused_only_on_a_greedy_connection() {
-        for (others, is_refused) in [(0, false), (OVERDRAFT_BYTES_MAX, true)] {
+        for (others, is_refused) in [(0, false), (EXHAUSTED_BYTES_MAX, true)] {
             let mut calls = Calls::new((), limited_call(0));
             calls.stream.memory().hold(others);
             calls.accept(message(0..256).expect("a message"));

@@ -31,7 +31,7 @@ const COMPRESSED: u8 = 1;
 const STEP_BYTES: usize = 16 << 10;
 
 /// The number of steps after which the decoder yields to other tasks. A small message needs fewer.
-const STEPS_PER_TURN: usize = 8;
+const STEPS_PER_YIELD: usize = 8;
 
 /// The memory for a decoder's window, tables and output buffer.
 const DECODER_BYTES: usize = 96 << 10;
@@ -108,7 +108,7 @@ impl Messages {
             self.admit(decoder.get_ref().len() - HEADER_BYTES)?;
 
             steps += 1;
-            if steps % STEPS_PER_TURN == 0 {
+            if steps % STEPS_PER_YIELD == 0 {
                 yield_now().await;
             }
         }

@@ -1,7 +1,7 @@
-//! Counts open calls, so that those which last cannot use up the room for short ones.
+//! Counts open calls, so that long-lived ones cannot use up the room for short ones.
 //!
 //! At HTTP/2's limit on concurrent calls, a client waits for one to end, and gets no error. That suits a burst of
-//! short calls. Lasting calls might never end, so they are refused well below that limit.
+//! short calls. Long-lived calls might never end, so they are refused well below that limit.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -12,7 +12,7 @@ pub const BURST_CALLS_MAX: usize = 1024;
 
 /// A kind of call that can stay open indefinitely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lasting {
+pub enum LongLived {
     /// A stream of changes.
     Watch,
     /// A call that waits for a lock. Other clients may be queued behind it.
@@ -21,8 +21,8 @@ pub enum Lasting {
     Requests,
 }
 
-impl Lasting {
-    pub(super) const ALL: [Lasting; 3] = [Lasting::Watch, Lasting::Waiter, Lasting::Requests];
+impl LongLived {
+    pub(super) const ALL: [LongLived; 3] = [LongLived::Watch, LongLived::Waiter, LongLived::Requests];
 }
 
 /// The limits on calls that follow from a port's memory budget.
@@ -32,8 +32,8 @@ pub struct CallLimits {
     pub port_watches: usize,
     /// Watch streams on one connection. They take half of the memory that it may use.
     pub watches: usize,
-    /// Lasting calls on one connection. This leaves room for locks and renewals beside the watches.
-    pub lasting: usize,
+    /// Long-lived calls on one connection. This leaves room for locks and renewals beside the watches.
+    pub long_lived: usize,
     /// All calls on one connection. The rest of its memory is for large messages.
     pub calls: usize,
 }
@@ -43,7 +43,7 @@ impl CallLimits {
         let port_watches = bytes_max / 2 / CALL_BYTES;
         let watches = port_watches / 2;
         let calls = (watches + watches / 4).max(BURST_CALLS_MAX);
-        CallLimits { port_watches, watches, lasting: watches + watches / 8, calls }
+        CallLimits { port_watches, watches, long_lived: watches + watches / 8, calls }
     }
 }
 
@@ -51,21 +51,21 @@ impl CallLimits {
 #[derive(Debug, Default)]
 pub struct OpenCalls {
     pub(super) all: AtomicUsize,
-    by_kind: [AtomicUsize; Lasting::ALL.len()],
+    by_kind: [AtomicUsize; LongLived::ALL.len()],
 }
 
 impl OpenCalls {
-    pub(super) fn of(&self, kind: Lasting) -> &AtomicUsize {
+    pub(super) fn of(&self, kind: LongLived) -> &AtomicUsize {
         &self.by_kind[kind as usize]
     }
 
-    pub(super) fn lasting(&self) -> usize {
+    pub(super) fn long_lived(&self) -> usize {
         self.by_kind.iter().map(|count| count.load(Relaxed)).sum()
     }
 
-    /// Returns the number of calls that are not [`Lasting`].
+    /// Returns the number of calls that are not [`LongLived`].
     pub(super) fn short(&self) -> usize {
-        self.all.load(Relaxed).saturating_sub(self.lasting())
+        self.all.load(Relaxed).saturating_sub(self.long_lived())
     }
 }
 
@@ -73,6 +73,6 @@ impl Drop for OpenCalls {
     fn drop(&mut self) {
         // Every call keeps its connection alive.
         debug_assert_eq!(*self.all.get_mut(), 0, "a closed connection counts calls");
-        debug_assert_eq!(self.lasting(), 0, "a closed connection counts lasting calls");
+        debug_assert_eq!(self.long_lived(), 0, "a closed connection counts long-lived calls");
     }
 }
