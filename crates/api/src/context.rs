@@ -272,14 +272,14 @@ impl RpcContext {
         Instant::now() + self.part_timeout()
     }
 
-    /// Returns how long the call may wait for its turn if its API has no default timeout for that.
-    pub(super) fn patient_deadline(&self) -> Instant {
+    /// Returns until when the call may wait in a queue if its API has no default timeout for that.
+    pub(super) fn queueing_deadline(&self) -> Instant {
         self.own_deadline.unwrap_or_else(|| Instant::now() + self.timeouts.max)
     }
 
-    /// Returns the options for a step of a call that may have waited for its turn. Unless the client has set a
+    /// Returns the options for a step of a call that may have waited in a queue. Unless the client has set a
     /// deadline, the default timeout starts again.
-    pub(super) fn patient_options(&self) -> Result<CallOptions, Error> {
+    pub(super) fn options_after_queueing(&self) -> Result<CallOptions, Error> {
         if self.own_deadline.is_some() { self.options() } else { Ok(self.part_options()) }
     }
 

@@ -176,7 +176,7 @@ where
         let is_etcd = etcd::serves(request.uri().path());
         let end = match etcd::waits(request.uri().path()) {
             true => call.own_deadline().unwrap_or(call.deadline() + WAITING_MAX),
-            false if is_etcd => call.patient_deadline(),
+            false if is_etcd => call.queueing_deadline(),
             false => call.deadline(),
         };
         call.memory().allow_waiting(end);

@@ -69,7 +69,7 @@ impl EtcdCall {
     /// Returns the options for a read. They have no timeout unless the client has set one, so that the node
     /// starts the default timeout only once the call has had its turn.
     pub fn options(&self) -> Result<CallOptions, Error> {
-        let options = self.context.patient_options()?;
+        let options = self.context.options_after_queueing()?;
         Ok(CallOptions { timeout: self.context.own_deadline().and(options.timeout), ..options })
     }
 

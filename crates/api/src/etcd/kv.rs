@@ -26,7 +26,7 @@ use super::{
 };
 use crate::large::{
     self,
-    memory::{MemoryNeed, admit_written, bytes, check_written, read_in_turn},
+    memory::{MemoryNeed, admit_written, bytes, check_written, read_within_budget},
 };
 
 impl Etcd {
@@ -57,7 +57,7 @@ impl Etcd {
         let node = self.node(call);
         let read = || async { node.range_with(range.clone(), consistency, call.options()?).await };
         let need = |answer: &RangeAnswer| MemoryNeed::of_pairs(&answer.result.kvs);
-        let answer = read_in_turn(&call.context, call.context.patient_deadline(), read, need).await?;
+        let answer = read_within_budget(&call.context, call.context.queueing_deadline(), read, need).await?;
 
         Ok(with_evidence(range_response(&answer.header, answer.result), &answer.evidence))
     }
@@ -73,7 +73,7 @@ impl Etcd {
         let read = || async { node.transact(op.clone(), consistency, call.options()?).await };
         let need = |(answer, _): &(WriteAnswer<Fetched>, _)| MemoryNeed::of(&answer.result);
         let (answer, evidence) =
-            read_in_turn(&call.context, call.context.patient_deadline(), read, need).await?;
+            read_within_budget(&call.context, call.context.queueing_deadline(), read, need).await?;
 
         let mut response = respond(answer.result, call, |result| build(&answer.header, result))?;
         if let Some(evidence) = evidence {
@@ -91,7 +91,8 @@ impl Etcd {
         build: impl FnOnce(&Header, TxnResult) -> Result<M, Error>,
     ) -> Result<Response<M>, Error> {
         let (answer, _) = self.node(call).transact(op, Consistency::default(), options).await?;
-        admit_written(&call.context, call.context.patient_deadline(), MemoryNeed::of(&answer.result)).await?;
+        admit_written(&call.context, call.context.queueing_deadline(), MemoryNeed::of(&answer.result))
+            .await?;
 
         let mut response = respond(answer.result, call, |result| build(&answer.header, result))?;
         *response.metadata_mut() = with_deduplication((), &answer.write).into_parts().0;

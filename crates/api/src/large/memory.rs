@@ -1,4 +1,4 @@
-//! Makes answers wait their turn for the memory budget of the client port.
+//! Makes answers wait for the memory budget of the client port.
 
 use quorate_node::Fetched;
 use quorate_store::state::Listing;
@@ -69,7 +69,7 @@ impl MemoryNeed {
 ///
 /// # Errors
 /// `Overloaded` if there is no room before `until`.
-pub async fn read_in_turn<T, F: Future<Output = Result<T, Error>>>(
+pub async fn read_within_budget<T, F: Future<Output = Result<T, Error>>>(
     call: &RpcContext,
     until: Instant,
     read: impl Fn() -> F,
@@ -173,15 +173,17 @@ mod tests {
     async fn a_read_waits_for_memory_until_its_deadline() {
         let (call, reads) = (limited_call(16 << 20), Cell::new(0));
         let read = || async { Ok(reads.replace(reads.get() + 1)) };
-        let in_turn = || {
-            read_in_turn(&call, Instant::now() + Duration::from_secs(9), read, |_| MemoryNeed::Whole(3 << 20))
+        let within_budget = || {
+            read_within_budget(&call, Instant::now() + Duration::from_secs(9), read, |_| {
+                MemoryNeed::Whole(3 << 20)
+            })
         };
         call.memory().hold(7 << 20);
-        assert!(matches!(in_turn().await, Err(Error::Overloaded { .. })));
+        assert!(matches!(within_budget().await, Err(Error::Overloaded { .. })));
         let free = async {
             sleep(Duration::from_secs(8)).await;
             call.memory().release(7 << 20);
         };
-        assert_eq!(tokio::join!(in_turn(), free).0, Ok(2), "the answer that did not fit is read again");
+        assert_eq!(tokio::join!(within_budget(), free).0, Ok(2), "the answer that did not fit is read again");
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `memory` | makes answers wait their turn for memory |
+//! | `memory` | makes answers wait for memory |
 //! | `splice` | finds the placeholders in an encoded skeleton |
 //! | `body` | measures the pairs, and sends the gRPC message |
 

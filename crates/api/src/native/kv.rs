@@ -17,7 +17,7 @@ use crate::{
     context::RpcContext,
     large::{
         self,
-        memory::{MemoryNeed, admit_written, bytes, check_written, read_in_turn, txn_bytes},
+        memory::{MemoryNeed, admit_written, bytes, check_written, read_within_budget, txn_bytes},
     },
 };
 
@@ -33,7 +33,7 @@ impl Handlers {
 
         let read = || async { self.node(call).range_with(range.clone(), consistency, call.options()?).await };
         let need = |answer: &RangeAnswer| MemoryNeed::of_pairs(&answer.result.kvs);
-        Ok(read_in_turn(call, call.deadline(), read, need).await?.into())
+        Ok(read_within_budget(call, call.deadline(), read, need).await?.into())
     }
 
     pub(crate) async fn put(
@@ -106,7 +106,7 @@ impl Handlers {
             self.node(call).txn_with(txn.clone(), options).await
         };
         let need = |answer: &WriteAnswer<TxnResult>| MemoryNeed::Whole(txn_bytes(&answer.result));
-        Ok(read_in_turn(call, call.deadline(), read, need).await?.into())
+        Ok(read_within_budget(call, call.deadline(), read, need).await?.into())
     }
 
     /// Runs a write outside of a pipeline, where its answer can have any size.
