@@ -12,6 +12,7 @@ pub mod atomic_file;
 mod file_lock;
 pub mod log;
 mod newer_format;
+pub mod placeholders;
 mod sled_lock;
 pub mod state;
 pub mod storage;

@@ -7,10 +7,10 @@ use std::{
 };
 
 use quorate_identity::{IdentityRefusal, Refused};
-use quorate_store::atomic_file::ignore_not_found;
+use quorate_store::{atomic_file::ignore_not_found, placeholders::is_placeholder};
 use quorate_telemetry::warn;
 
-use super::{error::DataError, placeholders::is_placeholder};
+use super::error::DataError;
 
 /// The file that makes a directory a member's.
 pub const IDENTITY: &str = "identity.toml";

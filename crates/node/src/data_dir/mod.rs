@@ -21,7 +21,6 @@ pub mod identity;
 pub mod identity_file;
 pub mod lock;
 pub mod permissions;
-mod placeholders;
 pub mod presence;
 mod rejoining;
 pub mod restore_backup;

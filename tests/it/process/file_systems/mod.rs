@@ -82,7 +82,7 @@ async fn with_a_damaged_state_on_an_overlay() {
     assert!(cluster.log(1).contains("rebuilding it"), "{}", cluster.log(1));
 }
 
-/// Adds the files that macOS leaves in an archive or a shared folder.
+/// Adds the files that macOS, Windows and a file server leave in an archive or a shared folder.
 fn litter(dir: &Path) {
     for entry in fs::read_dir(dir).unwrap().map(Result::unwrap).collect::<Vec<_>>() {
         if entry.path().is_dir() {
@@ -91,10 +91,12 @@ fn litter(dir: &Path) {
         fs::write(dir.join(format!("._{}", entry.file_name().display())), "attributes").unwrap();
     }
     fs::write(dir.join(".DS_Store"), "icons").unwrap();
+    fs::write(dir.join("Thumbs.db"), "pictures").unwrap();
+    fs::create_dir(dir.join("@eaDir")).unwrap();
 }
 
 #[tokio::test]
-async fn with_hidden_files_of_macos_in_every_folder() {
+async fn with_files_of_other_programs_in_every_folder() {
     let mut cluster = stopped_member().await;
     litter(&cluster.data_dir(1));
     cluster.launch(1, &[]);

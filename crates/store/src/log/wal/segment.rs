@@ -17,6 +17,7 @@ use super::frame::SECTOR;
 use crate::{
     atomic_file::{ignore_not_found, sync_parent},
     log::damaged,
+    placeholders::is_placeholder,
 };
 
 /// The number of zero bytes synced at a time. Small steps avoid stalling other writes for long.
@@ -161,17 +162,18 @@ fn name(number: u64) -> String {
 /// Lists the numbers of the segments in `dir`, in order.
 ///
 /// # Errors
-/// `InvalidData`: a segment is missing. `Unsupported`: a file is not a segment, hidden or one of `others`.
+/// `InvalidData`: a segment is missing. `Unsupported`: a file is not a segment, harmless or one of `others`.
 pub fn numbers(dir: &Path, others: &[&str]) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
     for entry in fs::read_dir(dir)? {
-        let found = entry?.file_name();
+        let entry = entry?;
+        let found = entry.file_name();
         let number =
             found.to_str().and_then(|found| found.strip_suffix(EXTENSION)?.strip_suffix('.')?.parse().ok());
         match number {
             Some(number) => numbers.push(number),
-            // Other programs leave hidden files, such as `.DS_Store` on macOS and `.nfs0001` on NFS.
-            None if found.as_encoded_bytes().starts_with(b".") => {}
+            // Other programs leave files everywhere, such as `.DS_Store` on macOS and `Thumbs.db` on Windows.
+            None if found.as_encoded_bytes().starts_with(b".") || is_placeholder(&entry) => {}
             None if others.iter().any(|other| found == **other) => {}
             None => {
                 let text = format!(
