@@ -69,6 +69,20 @@ async fn after_an_overlay_has_refused_to_move_its_data() {
 }
 
 #[tokio::test]
+async fn after_an_earlier_release_has_moved_only_the_identity_on_an_overlay() {
+    needs::require!(tool("cc"));
+    let overlay = imitation("overlay");
+    let mut cluster = stopped_member().await;
+    let dir = cluster.data_dir(1);
+    fs::create_dir(dir.join("set-aside.partial")).unwrap();
+    fs::rename(dir.join("identity.toml"), dir.join("set-aside.partial/identity.toml")).unwrap();
+    litter(&dir);
+    launch_with(&mut cluster, &overlay);
+
+    assert_has_its_data(&cluster).await;
+}
+
+#[tokio::test]
 async fn with_a_damaged_state_on_an_overlay() {
     needs::require!(tool("cc"));
     let overlay = imitation("overlay");

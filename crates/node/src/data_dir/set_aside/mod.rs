@@ -11,7 +11,7 @@ use std::{
 };
 
 use quorate_config::Config;
-use quorate_store::atomic_file::sync_dir;
+use quorate_store::{atomic_file::sync_dir, placeholders::is_placeholder};
 use quorate_telemetry::warn;
 use quorate_types::Error;
 
@@ -62,8 +62,15 @@ impl DataDir {
                 continue;
             }
 
-            let path = complete(self.path(), reason).map_err(|error| self.cannot_move(reason, error))?;
-            warn!(path = %path.display(), "finished setting data aside after an interruption");
+            match complete(self.path(), reason) {
+                Ok(path) => {
+                    warn!(path = %path.display(), "finished setting data aside after an interruption")
+                }
+                Err(error) if !partial.exists() && self.join(IDENTITY).exists() => {
+                    warn!(%error, "cannot finish setting data aside, so the data was moved back");
+                }
+                Err(error) => return Err(self.cannot_move(reason, error)),
+            }
         }
         Ok(())
     }
@@ -116,7 +123,10 @@ fn complete(dir: &Path, reason: AsideReason) -> io::Result<PathBuf> {
 fn undo(dir: &Path, partial: &Path) -> io::Result<()> {
     let mut names = Vec::new();
     for entry in fs::read_dir(partial)? {
-        names.push(entry?.file_name().to_string_lossy().into_owned());
+        let entry = entry?;
+        if !is_placeholder(&entry) {
+            names.push(entry.file_name().to_string_lossy().into_owned());
+        }
     }
 
     // A name in both places means that the directory has other data by now. The two must not be mixed.
@@ -130,7 +140,8 @@ fn undo(dir: &Path, partial: &Path) -> io::Result<()> {
         move_entry(&name, partial, dir)?;
     }
 
-    fs::remove_dir(partial)?;
+    // Only harmless files of other programs are left.
+    fs::remove_dir_all(partial)?;
     sync_dir(dir)
 }
 
