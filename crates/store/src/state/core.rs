@@ -157,26 +157,34 @@ pub(crate) struct Core {
 impl Core {
     /// Loads the state from the engine, along with the lease journal that the writer appends to. Scans all
     /// records to build the index, and tells `on_progress` the percentage that is done.
-    pub fn open(engine: Arc<dyn Engine>, on_progress: &dyn Fn(usize)) -> Result<(Core, Journal), Corruption> {
+    pub fn open(engine: Arc<dyn Engine>, on_progress: &dyn Fn(u64)) -> Result<(Core, Journal), Corruption> {
         let (head, content) = Head::load(&*engine)?;
         let membership = head::load_membership(&*engine)?;
         let head = if Mutant::AppliedTwice.is_on() { one_entry_earlier(head) } else { head };
-        let (index, found) = build::from_engine(&*engine, head.revision, on_progress)?;
         let progress = Progress::load(&*engine)?;
+
+        // A state of the first release does not say how many records it has.
+        let written = content.map(|content| content.added.count.wrapping_sub(progress.removed.count));
+        let percent = |records: u64| (100 * records).checked_div(written.unwrap_or(0)).unwrap_or(0);
+        let (index, found) =
+            build::from_engine(&*engine, head.revision, &|records| on_progress(percent(records)))?;
+
         let added = found.plus(progress.removed);
         if let Some(content) = content
             && content.added != added
         {
-            let written = content.added.count.wrapping_sub(progress.removed.count);
             return Err(Corruption::Damaged(format!(
-                "found {} records instead of the {written} that were written",
-                found.count
+                "found {} records instead of the {} that were written",
+                found.count,
+                written.unwrap_or(0)
             )));
         }
+
         let (journal, leases) = Journal::load(&*engine)?;
         if content.is_some_and(|content| content.journal != journal.last_checksum) {
             return Err(Corruption::Damaged("the lease journal is truncated".to_owned()));
         }
+
         let (cache, holds, keys) = (RecordCache::default(), Holds::default(), index.live());
         let times = RevisionTimes::load(&*engine)?;
         let published = RwLock::new(Published {

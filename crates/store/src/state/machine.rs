@@ -88,7 +88,7 @@ impl StateMachine {
     /// Opens the state like [`StateMachine::open`], and tells `on_progress` what percentage of the index is built.
     pub fn open_with_progress(
         engine: Arc<dyn Engine>,
-        on_progress: &dyn Fn(usize),
+        on_progress: &dyn Fn(u64),
     ) -> Result<StateMachine, Corruption> {
         let (core, journal) = Core::open(engine, on_progress)?;
         let is_auth_enabled = core.published.read().leases.auth.is_enabled().into();

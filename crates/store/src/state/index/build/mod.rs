@@ -25,8 +25,12 @@ use crate::{
     storage::{Engine, EngineError, Key},
 };
 
-/// There is one slice for this many bytes of the engine. A smaller state needs no threads.
-const SLICE_BYTES: u64 = 16 << 20;
+/// A smaller engine is read as one slice, without threads.
+const SLICED_BYTES_MIN: u64 = 32 << 20;
+
+/// There is one slice for this many bytes of the engine. Slices must be small on average, because a few revisions can have
+/// most of the records.
+const SLICE_BYTES: u64 = 2 << 20;
 
 /// The most reader threads. With more, they would only wait for the thread that builds the index.
 const READERS_MAX: usize = 4;
@@ -37,14 +41,15 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// How many chunks a reader may be ahead. It then waits, which bounds its memory.
 const CHUNKS_AHEAD_MAX: usize = 8;
 
-/// Indexes all records, and returns their digest. `newest` is the revision of the head. `on_progress` gets the percentage
-/// that is done.
+/// Indexes all records, and returns their digest. `newest` is the revision of the head. `on_progress` gets the number of
+/// records that have been indexed.
 pub fn from_engine(
     engine: &dyn Engine,
     newest: Revision,
-    on_progress: &dyn Fn(usize),
+    on_progress: &dyn Fn(u64),
 ) -> Result<(Index, SetDigest), Corruption> {
-    let slices = slices(newest, engine.size() / SLICE_BYTES);
+    let bytes = engine.size();
+    let slices = slices(newest, if bytes < SLICED_BYTES_MIN { 1 } else { bytes / SLICE_BYTES });
     let cores = thread::available_parallelism().map_or(1, NonZero::get);
     from_slices(engine, newest, &slices, cores.min(READERS_MAX), on_progress)
 }
@@ -54,14 +59,13 @@ fn from_slices(
     newest: Revision,
     slices: &[Slice],
     readers: usize,
-    on_progress: &dyn Fn(usize),
+    on_progress: &dyn Fn(u64),
 ) -> Result<(Index, SetDigest), Corruption> {
     let mut builder = Builder { newest, ..Builder::default() };
-    let report = |done: usize| on_progress(100 * done / slices.len());
 
     if readers == 1 || slices.len() == 1 {
-        for (position, slice) in slices.iter().enumerate() {
-            report(position);
+        for slice in slices {
+            on_progress(builder.digest.count);
             slice.load(engine, &mut |chunk| builder.add(&chunk))?;
         }
         return Ok((builder.index, builder.digest));
@@ -80,7 +84,7 @@ fn from_slices(
         }
 
         for position in 0..slices.len() {
-            report(position);
+            on_progress(builder.digest.count);
             builder.add_slice(&receivers[position % readers])?;
         }
         Ok((builder.index, builder.digest))

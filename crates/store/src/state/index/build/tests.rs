@@ -81,8 +81,11 @@ fn a_record_beyond_the_head_is_damage() {
 fn the_progress_rises_with_each_slice() {
     for readers in [1, 2] {
         let reported = RefCell::new(Vec::new());
-        let report = |percent| reported.borrow_mut().push(percent);
+        let report = |records| reported.borrow_mut().push(records);
         from_slices(&engine(), NEWEST, &slices(NEWEST, 4), readers, &report).unwrap();
-        assert_eq!(reported.into_inner(), [0, 25, 50, 75]);
+
+        // A slice ends with a whole block, so it has about a quarter of the records.
+        let quarters = reported.into_inner().into_iter().map(|records: u64| (records + 10) / 250);
+        assert_eq!(Vec::from_iter(quarters), [0, 1, 2, 3]);
     }
 }
