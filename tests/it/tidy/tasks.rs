@@ -5,6 +5,7 @@
 const SUPERVISED: &[(&str, &str)] = &[
     ("crates/store/src/log/queue/mod.rs", "the log fails, and the node checks it every second"),
     ("crates/store/src/log/wal/mod.rs", "the writer joins the thread"),
+    ("crates/store/src/state/index/build/mod.rs", "the scope joins the threads"),
     ("crates/store/src/storage/write_buffer/mod.rs", "the next write or flush fails"),
     ("crates/api/src/etcd/queue.rs", "the task logs its failure, and the entry expires with its lease"),
     ("crates/api/src/native/lease.rs", "the call waits for the task"),
