@@ -12,7 +12,7 @@ from typing import Any
 from urllib.request import ProxyHandler, build_opener
 
 import pytest
-from support import in_loop, queued
+from support import in_loop, queued, until
 
 import quorate
 from quorate.testing import Cluster
@@ -105,8 +105,10 @@ def test_a_worker_of_uwsgi_cleans_up_at_exit(
         with build_opener(ProxyHandler({})).open("http://{}:{}".format(*listener.getsockname()), timeout=60) as page:
             assert page.read() == b"ok"
 
-    # uWSGI skips the exit handlers of a worker that has yet to finish its request.
+    # uWSGI skips the exit handlers of a busy worker. It logs the request first, and is idle only once it sleeps again.
     log = "".join(takewhile(lambda line: "GET /" not in line, server.stderr))
+    worker = log.partition("spawned uWSGI worker 1 (pid: ")[2].partition(",")[0]
+    until(lambda: Path(f"/proc/{worker}/stat").read_text().rpartition(") ")[2].startswith("S"))
     server.send_signal(signal.SIGINT)
     log += server.stderr.read()
     assert "panicked" not in log
