@@ -392,11 +392,18 @@ async fn a_survivor_serves_again_once_the_others_have_their_volumes_back() {
 async fn replicas_serve_again_that_release_0_1_4_has_stopped_for_an_outsider() {
     let (mut machines, peers) = cluster(&[]).await;
     let drill = Machine::new();
+    for machine in &machines {
+        eventually("the replica has stored its memory", SOON, async || {
+            let identity = fs::read_to_string(machine.data().join("identity.toml")).unwrap();
+            identity.contains("[memory]\n").then_some(()).ok_or(identity)
+        })
+        .await;
+    }
+
     machines.iter_mut().for_each(Machine::kill);
     for machine in &mut machines {
         let path = machine.data().join("identity.toml");
         let identity = fs::read_to_string(&path).unwrap();
-        assert!(identity.contains("[memory]\n"), "{identity}");
         let cluster_id = identity.lines().find_map(|line| line.strip_prefix("cluster_id = ")).unwrap();
         let marked = identity.replace("[memory]\n", "[memory]\nhas_lost_writes = true\n");
         let rival = format!(
