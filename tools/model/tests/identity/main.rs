@@ -27,6 +27,10 @@ use crate::{
     world::{Host, Machine, World},
 };
 
+/// With the system's allocator, a search spends most of its time allocating.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[derive(Clone, Debug, PartialEq)]
 enum Action {
     Start(Host),

@@ -18,6 +18,10 @@ use crate::{
     state::Budget,
 };
 
+/// With the system's allocator, a search spends most of its time allocating.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const NOTHING: Budget =
     Budget { writes: 0, campaigns: 0, restarts: 0, transfers: 0, drifts: 0, questions: 0, rounds: 0 };
 
