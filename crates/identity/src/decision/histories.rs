@@ -59,18 +59,34 @@ impl Record {
         Some(Conflict::reported_loss(*id, *revision))
     }
 
-    /// Returns the id and the address of another member that leads, although this member's data makes it the only voter.
+    /// Returns the id and the address of another voter, although this member's data makes it the only one.
     ///
     /// That data is then old, and this member must not campaign: it would win alone, and take writes that its cluster never
-    /// gets. A leader with another history is weighed as a fork instead.
-    pub fn leader_of_sole_voter(&self) -> Option<(NodeId, &String)> {
+    /// gets. It still votes, so the other can be elected. A voter that is known to have another history is weighed as a fork
+    /// instead.
+    pub fn voter_beside_sole_voter(&self) -> Option<(NodeId, &String)> {
         let data = self.data().filter(|data| data.is_sole_voter(self.settings.id) && !data.has_been_ready)?;
 
-        let leads = |(address, answer): &(&String, &Answer)| {
-            let is_leader = self.leader_at(data, address, answer).is_some();
-            is_leader && !data.has_removed(answer.member_id) && !self.has_other_history(address)
+        let is_forked = |address: &str, id: NodeId| {
+            self.has_other_history(address) || self.memory.survivors.iter().any(|(ahead, _)| *ahead == id)
         };
-        self.answers_of_others().find(leads).map(|(address, answer)| (answer.member_id, address))
+        let (address, answer) = self.answers_of_others().find(|(address, answer)| {
+            self.shows_later_membership(data, address, answer) && !is_forked(address, answer.member_id)
+        })?;
+        Some((answer.member_id, address))
+    }
+
+    /// Whether an answer shows that the cluster has gone on since it had one voter.
+    fn shows_later_membership(&self, data: &Data, address: &String, answer: &Answer) -> bool {
+        if !self.is_other_voter(data, address, answer) || data.has_removed(answer.member_id) {
+            return false;
+        }
+
+        // A demoted member can believe that it still votes, but this member knows its id. A staging clone can have a later
+        // id, but has no voter here.
+        let has_joined_since =
+            answer.member_id > data.highest_id && answer.voters.contains(&self.settings.own);
+        answer.leader.is_some() || has_joined_since
     }
 
     /// Whether the leader at `address` is known to lack entries that this member has committed.
@@ -83,7 +99,7 @@ impl Record {
     fn forks<'a>(&'a self, data: &'a Data) -> impl Iterator<Item = Fork<'a>> {
         let own = &self.settings.own;
         self.answers_of_others().filter_map(move |(address, answer)| {
-            let leader = self.leader_at(data, address, answer)?;
+            let leader = answer.leader.as_ref().filter(|_| self.is_other_voter(data, address, answer))?;
             let has_called = self.contradictions.get(address) == Some(&(answer.member_id, leader.term));
             let is_forked = has_called || leader.lacks_commits;
             let claims = has_called || answer.claims(own) || self.is_removed || answer.reports_removal;
@@ -95,11 +111,11 @@ impl Record {
         })
     }
 
-    /// Returns what an answer says about its leadership, if it comes from another member of this cluster.
-    fn leader_at<'a>(&self, data: &Data, address: &String, answer: &'a Answer) -> Option<&'a Leader> {
+    /// Whether an answer comes from another voter of this cluster, as that voter's own data has it.
+    fn is_other_voter(&self, data: &Data, address: &String, answer: &Answer) -> bool {
         // A name can lead to a process that has nothing to do with it. Copies of this member have their own rules.
         let belongs_there = answer.voters.contains(address) && answer.member_id != self.settings.id;
-        answer.leader.as_ref().filter(|_| answer.cluster_id == data.cluster_id && belongs_there)
+        answer.cluster_id == data.cluster_id && belongs_there
     }
 
     fn is_outvoted_by(&self, data: &Data, fork: &Fork<'_>) -> bool {

@@ -4,7 +4,7 @@
 //! long links, each election would then be cut short by the next. So after each vote, a member pauses for as long as the
 //! rest of that election should take. Among fast members, the pause ends long before openraft's timer.
 
-use std::{sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use quorate_common::env::random;
@@ -43,6 +43,8 @@ struct Reasons {
     /// The time until which this member does not campaign, and the term in which that was decided. The postponement
     /// ends early if the term changes.
     postponed: Option<(Instant, u64)>,
+    /// Whether its data makes this member the only voter, although its cluster has others.
+    holds_back: bool,
     /// A random number between 0 and 1 that keeps candidates apart, and the term for which it was drawn.
     jitter: (f64, u64),
 }
@@ -66,11 +68,21 @@ impl LeaderTracker {
         self.update_campaigning();
     }
 
+    /// Leaves all elections to others, or ends that. Returns whether this is a change.
+    pub fn hold_back(&self, holds_back: bool) -> bool {
+        let has_changed = mem::replace(&mut self.restraint.0.lock().holds_back, holds_back) != holds_back;
+        if has_changed {
+            self.update_campaigning();
+        }
+        has_changed
+    }
+
     /// Decides whether this member may campaign now, turns Raft's elections on or off to match, and returns the
     /// decision.
     ///
-    /// A member does not campaign during the vote guard after a restart, while its campaign is postponed, while it is
-    /// sick, while a lack of CPU time can explain the leader's silence, or while the last election may still succeed.
+    /// A member does not campaign during the vote guard after a restart, while its campaign is postponed, while it holds
+    /// back, while it is sick, while a lack of CPU time can explain the leader's silence, or while the last election may
+    /// still succeed.
     ///
     /// Sickness cannot leave the cluster without a leader. A member that hears of no healthy majority soon stops
     /// counting as sick, so it campaigns if no other member wins.
@@ -81,6 +93,7 @@ impl LeaderTracker {
         }
         let may_campaign = reasons.is_past_vote_guard
             && reasons.postponed.is_none_or(|(until, in_term)| in_term != term || Instant::now() >= until)
+            && !reasons.holds_back
             && !self.health.is_sick()
             && !self.may_be_starved()
             && !self.awaits_election(term, reasons.jitter.0);

@@ -129,6 +129,29 @@ async fn the_old_snapshot_of_a_sole_replica_takes_no_write_beside_a_leader() {
 }
 
 #[tokio::test]
+async fn the_old_snapshot_of_a_sole_replica_elects_the_only_other_voter_that_runs() {
+    let (mut machines, peers) = three();
+    run_alone(&mut machines[0]).await;
+    let snapshot = machines[0].unmount();
+    machines[0].mount(&snapshot);
+    machines.iter_mut().for_each(|machine| serve(machine, &peers, &[]));
+    voters(&machines, &[]).await;
+    machines[0].cli(&["put", "greeting", "hello"]).expect(0);
+    assert_has_greeting(&machines[1], &[]);
+
+    let [old, survivor, down] = &mut machines;
+    old.kill();
+    down.kill();
+    old.mount(&snapshot);
+    serve(old, &peers, &[]);
+
+    old.wait_until_ready().await;
+    assert_has_greeting(old, &[]);
+    old.cli(&["put", "k", "v"]).expect(0);
+    assert_eq!(survivor.cli(&["get", "k"]).expect(0).stdout, "v\n");
+}
+
+#[tokio::test]
 async fn the_writes_of_an_old_snapshot_raise_the_alert_until_its_replica_has_joined_again() {
     let (mut machines, peers) = three();
     let snapshot = outgrown_snapshot(&mut machines, &peers).await;

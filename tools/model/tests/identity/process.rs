@@ -55,7 +55,8 @@ impl World {
             let process = self.process_mut(host);
             (process.has_decided, process.stands_aside) = (true, stands_aside);
             process.is_serving = record.is_serving();
-            process.holds_back = rules.has(Rule::SoleVoterWaits) && record.leader_of_sole_voter().is_some();
+            process.holds_back =
+                rules.has(Rule::SoleVoterWaits) && record.voter_beside_sole_voter().is_some();
         }
         if must_hold_back && matches!(step, Step::Serve(_)) && self.quorum(host).is_some() {
             self.breaks(NO_NEEDLESS_FORK);
@@ -134,6 +135,12 @@ impl World {
     fn serve(&mut self, host: Host, rules: Rules) {
         self.announce(host, rules);
         let Some(leader) = self.leader_of(host) else { return };
+
+        // A member is ready only once it has caught up, and the leader's entries then show that it is not the only voter.
+        if self.process_mut(host).holds_back {
+            return;
+        }
+
         self.process_mut(host).has_been_ready = true;
         self.process_mut(host).is_serving = self.record(host, rules).is_serving();
         match (leader == host, self.written.contains(&host)) {

@@ -18,7 +18,8 @@ pub const MAJORITY_SERVES: &str = "no process outside a healthy quorum stops a m
 pub const REFUSAL_LASTS: &str = "a supervisor's retries never turn a refusal into a win";
 pub const INCUMBENT_SERVES: &str = "a cluster that has never served does not stop one that does";
 pub const RECOVERY_LASTS: &str = "a member that has met the successor of its cluster does not serve";
-pub const NO_NEEDLESS_FORK: &str = "a sole voter starts no second history beside a leader that it can ask";
+pub const NO_NEEDLESS_FORK: &str =
+    "a sole voter starts no second history beside a later member that it can ask";
 pub const FOUNDED_BY_INTENT: &str = "no cluster is founded beside one that the founder knows of";
 pub const JOINED_BY_INTENT: &str = "a replica joins only a cluster that lists it";
 
@@ -114,8 +115,8 @@ impl World {
         }
     }
 
-    /// Whether the member on `host` is a sole voter that has not led yet, while a later member on its list leads with all
-    /// its writes.
+    /// Whether the member on `host` is a sole voter that has not led yet, while a later member on its list has all its
+    /// writes, and leads or needs its vote.
     pub fn must_hold_back(&self, host: Host) -> bool {
         let Some(own) = self.store(host).filter(|own| own.members.len() == 1) else { return false };
         if self.machines[host].process.as_ref().is_none_or(|process| process.has_been_ready) {
@@ -126,7 +127,8 @@ impl World {
             let is_later_member = other.cluster == own.cluster && other.id > own.highest_id;
             let is_at_home =
                 other.members.get(&other.id) == Some(at) && self.machines[host].list.contains(at);
-            is_later_member && is_at_home && self.quorum(*at).is_some() && !self.lacks_writes_of(*at, host)
+            let can_lead = self.quorum(*at).is_some() || other.members.values().any(|voter| *voter == host);
+            is_later_member && is_at_home && can_lead && !self.lacks_writes_of(*at, host)
         })
     }
 

@@ -32,7 +32,7 @@ pub enum Rule {
     LogsAreCompared,
     /// A leader with another history stops a member only if enough voters follow it.
     ForksAreWeighed,
-    /// A sole voter does not campaign while another member of its cluster leads.
+    /// A sole voter does not campaign while another voter of its cluster answers.
     SoleVoterWaits,
     /// A process says nothing about the cluster's members if it was called by the name of another.
     AddressIsChecked,

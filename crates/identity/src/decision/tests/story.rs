@@ -321,7 +321,7 @@ fn found_at(address: String) -> Found {
 }
 
 fn describe_serving(record: &Record) -> String {
-    if let Some((id, _)) = record.leader_of_sole_voter() {
+    if let Some((id, _)) = record.voter_beside_sole_voter() {
         return format!("leave the leadership to member {id}");
     }
 

@@ -1,6 +1,6 @@
 //! Compares this member's log with those of the leaders that it meets.
 
-use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use quorate_identity::{Answer, Target};
@@ -11,10 +11,6 @@ use tokio::time::timeout;
 
 use super::IdentityGuard;
 use crate::identity::calls::{Via, answer, answers};
-
-/// How long a sole voter postpones its campaign for another leader. Each step renews or ends that, so this time only has to
-/// outlast a slow disk between two steps.
-const HOLD_BACK: Duration = Duration::from_secs(600);
 
 impl IdentityGuard {
     /// Asks a target. The answer of a leader of this cluster says whether it lacks entries that this member has committed.
@@ -48,28 +44,19 @@ impl IdentityGuard {
         })
     }
 
-    /// Keeps a sole voter from campaigning while another member leads its cluster.
-    ///
-    /// The postponement ends when that leader's first call raises the term. From then on, Raft waits for an election timeout
-    /// like any follower, and the next step postpones the campaign again.
-    pub(super) fn hold_back_beside_leader(&self) {
-        let leader = self.own_identity.record.lock().leader_of_sole_voter().map(|(id, at)| (id, at.clone()));
-        let has_held_back = self.holds_back.swap(leader.is_some(), Relaxed);
+    /// Keeps a sole voter from campaigning while its cluster answers with other voters.
+    pub(super) fn hold_back_beside_voters(&self) {
+        let voter =
+            self.own_identity.record.lock().voter_beside_sole_voter().map(|(id, at)| (id, at.clone()));
+        let is_news = self.leadership.hold_back(voter.is_some());
 
-        let Some((leader, addr)) = leader else {
-            if has_held_back {
-                self.leadership.postpone_campaign(Duration::ZERO);
-            }
-            return;
-        };
-        self.leadership.postpone_campaign(HOLD_BACK);
-
-        if !has_held_back {
+        if let Some((voter, addr)) = voter.filter(|_| is_news) {
             warn!(
-                leader,
+                voter,
                 addr,
-                "another member leads, although this member's data makes it the only voter, as after a disk snapshot has \
-                 booted. Unless this member becomes ready, run `quorate set-aside` here (docs/runbook.md#wiped-voter)"
+                "the cluster has other voters, although this member's data makes it the only voter, as after a disk \
+                 snapshot has booted. If they have a leader and this member does not become ready, run `quorate set-aside` \
+                 here (docs/runbook.md#wiped-voter)"
             );
         }
     }

@@ -6,11 +6,7 @@ mod histories;
 mod moves;
 mod survey;
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, atomic::AtomicBool},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
@@ -54,8 +50,6 @@ pub struct IdentityGuard {
     holders: Arc<Holders>,
     /// The conflict of the last step, and when it was last logged.
     conflict: Mutex<Option<(Conflict, Instant)>>,
-    /// Whether this member leaves the leadership to another, although its data makes it the only voter.
-    holds_back: AtomicBool,
     /// The memory that was last given to the disk.
     saved: Mutex<Memory>,
 }
@@ -85,7 +79,6 @@ impl IdentityGuard {
             calls,
             holders,
             conflict: None.into(),
-            holds_back: false.into(),
             saved: saved.into(),
         });
         tasks.add_finite("identity", guard.clone().keep_asking());
@@ -197,7 +190,7 @@ impl IdentityGuard {
             }
             Step::Stop(_) | Step::Bootstrap(_) | Step::Join(_) | Step::Resume | Step::Wait(_) => {}
         }
-        self.hold_back_beside_leader();
+        self.hold_back_beside_voters();
         self.save_memory().await;
 
         let Step::Stop(refusal) = step else { return Ok(()) };
