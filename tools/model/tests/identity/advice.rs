@@ -44,14 +44,7 @@ impl World {
             *machine = Default::default();
         }
         for _ in 0..ADVICE_MAX {
-            // Replicas with different lists judge by different answers, so they may never come to rest.
-            let Some(steps) = self.settle(rules) else {
-                if self.unify_lists() {
-                    continue;
-                }
-                return false;
-            };
-
+            let Some(steps) = self.settle(rules) else { return false };
             let is_served =
                 |host: &Host| matches!(steps[host], Step::Serve(None)) && self.leader_of(*host).is_some();
             if steps.keys().all(is_served) {
@@ -74,10 +67,14 @@ impl World {
             return true;
         }
 
-        if self.unify_lists() {
+        let everybody: BTreeSet<_> = steps.keys().copied().collect();
+        let has_other_list =
+            |host: &Host| self.machines[*host].list != everybody || self.machines[*host].shares_name;
+        // Several messages ask for one list, with a name of its own for each replica.
+        if everybody.iter().any(has_other_list) {
+            everybody.iter().for_each(|host| self.edit_list(*host, everybody.clone()));
             return true;
         }
-
         let refused = steps.iter().find(|(_, step)| {
             let is_outdated = matches!(
                 step,
@@ -109,7 +106,7 @@ impl World {
         // A member whose move is not followed is told to go back to its old address.
         let home = |host: Host| self.store(host).and_then(|own| own.members.get(&own.id).copied());
         let mut moves = steps.keys().filter_map(|host| Some((*host, home(*host)?)));
-        if let Some((host, home)) = moves.find(|(host, home)| host != home && steps.contains_key(home)) {
+        if let Some((host, home)) = moves.find(|(host, home)| host != home && everybody.contains(home)) {
             self.swap(host, home);
             return true;
         }
@@ -126,21 +123,6 @@ impl World {
         }
         self.recover(newest);
         self.move_aside(|host, _| host != newest);
-        true
-    }
-
-    /// Gives all replicas one list, with a name of its own for each, as several messages ask. Returns false if they have that.
-    fn unify_lists(&mut self) -> bool {
-        let everybody: BTreeSet<_> = self.replicas().into_iter().collect();
-        let has_other_list =
-            |host: &Host| self.machines[*host].list != everybody || self.machines[*host].shares_name;
-        if !everybody.iter().any(has_other_list) {
-            return false;
-        }
-
-        for host in &everybody {
-            self.edit_list(*host, everybody.clone());
-        }
         true
     }
 
