@@ -73,12 +73,10 @@ pub fn recover(dir: &Path, owner: Owner, watermark: &Watermark) -> io::Result<Re
     // Set aside the segments that were prepared but never written, and replay the rest, oldest first. If the first
     // write to the newest one was torn, that segment also counts as unused.
     let mut recovered = Recovered { owner, ..Recovered::default() };
-    let mut unused = take_unused(&mut segments)?;
     let mut buffer = BytesMut::new();
+    let mut unused = take_unused(&mut segments, &mut buffer)?;
     while let Some(mut segment) = segments.pop_front() {
-        // Reuse the buffer, because clearing a new one takes about as long as reading into it.
-        buffer.resize(segment.size, 0);
-        segment.file.read_exact_at(&mut buffer, 0)?;
+        segment.read_into(&mut buffer)?;
         let bytes = buffer.freeze();
 
         let is_newest = segments.is_empty();
@@ -111,10 +109,11 @@ pub fn recover(dir: &Path, owner: Owner, watermark: &Watermark) -> io::Result<Re
 }
 
 /// Pops trailing all-zero segments and returns them, newest first.
-fn take_unused(segments: &mut VecDeque<Segment>) -> io::Result<Vec<Segment>> {
+fn take_unused(segments: &mut VecDeque<Segment>, buffer: &mut BytesMut) -> io::Result<Vec<Segment>> {
     let mut unused = Vec::new();
     while let Some(newest) = segments.pop_back() {
-        if trimmed_len(&newest.read()?) > 0 {
+        newest.read_into(buffer)?;
+        if trimmed_len(buffer) > 0 {
             segments.push_back(newest);
             break;
         }

@@ -11,6 +11,7 @@ use std::{
     sync::Arc,
 };
 
+use bytes::BytesMut;
 use rustix::fs::{FallocateFlags, fallocate};
 
 use super::frame::SECTOR;
@@ -97,11 +98,11 @@ impl Segment {
         Ok(Segment { number, used: 0, size, file: Arc::new(file), path })
     }
 
-    /// Reads the whole file.
-    pub fn read(&self) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; self.size];
-        self.file.read_exact_at(&mut bytes, 0)?;
-        Ok(bytes)
+    /// Replaces the contents of `buffer` with the whole file. Reuse the buffer, because clearing a new one takes about as
+    /// long as reading into it.
+    pub fn read_into(&self, buffer: &mut BytesMut) -> io::Result<()> {
+        buffer.resize(self.size, 0);
+        self.file.read_exact_at(buffer, 0)
     }
 
     /// Reads the first sector, or as much of it as the file has.
