@@ -177,9 +177,10 @@ impl Job<'_> {
             termination = self.wait_or_terminate(monitor) => termination,
             never = terminal.lend(descendants) => match never {},
         };
+
         // From here on, Ctrl-C reaches this process, and ends the wait for the leftovers.
         let had_terminal = terminal.take_from(descendants.group);
-        let code = || descendants.exit_status().map_or(u8::MAX, shell_exit_code);
+        let code = || exit_code(descendants);
         if termination.is_none() && !SIGNAL_CODES.contains(&code()) && !self.args.no_daemons {
             tokio::select! {
                 () = descendants.settle() => {}
@@ -187,9 +188,11 @@ impl Job<'_> {
             }
             descendants.spare_daemons();
         }
+
         let is_ctrl_c = termination.is_none() && had_terminal && code() == CTRL_C_CODE;
         let interruption = self.end_leftovers(termination, is_ctrl_c).await;
         let is_lost = self.outlast_survivors().await;
+
         match interruption {
             _ if is_lost => Exit::LockLost,
             Some(Interruption::LockExpiring) => Exit::LockLost,
@@ -211,15 +214,19 @@ impl Job<'_> {
             cause = monitor => cause,
             _ = job.command_exit() => {
                 // While this process was paused, its supervisor may have ended the command to protect the lock.
-                let was_killed = job.exit_status().map(shell_exit_code).is_some_and(|code| SIGNAL_CODES.contains(&code));
-                if !was_killed || guard.remaining() > guard.ttl() / TERM_FRACTION {
-                    return None;
-                }
-                Interruption::LockExpiring
+                let was_killed = SIGNAL_CODES.contains(&exit_code(job));
+                (was_killed && is_remaining_below(guard, TERM_FRACTION)).then_some(Interruption::LockExpiring)?
             }
             cause = Interruption::next(guard, TERM_FRACTION, self.signals) => cause,
         };
+
         tracing::debug!("terminating the command: {}", cause.reason());
+        Some(self.terminate(cause).await)
+    }
+
+    /// Sends SIGTERM to the command's group, and SIGKILL if the command does not exit in time.
+    async fn terminate(&mut self, cause: Interruption) -> Termination {
+        let (job, guard) = (self.descendants, self.guard);
         let time = match cause {
             Interruption::LockExpiring => {
                 let left = guard.remaining().saturating_sub(guard.ttl() / KILL_FRACTION);
@@ -228,14 +235,16 @@ impl Job<'_> {
             Interruption::Unhealthy | Interruption::Signal => self.args.time_to_exit(),
         };
         let mut termination = Termination { cause, began: Instant::now(), time };
+
         job.signal_group(Signal::TERM);
         job.signal_group(Signal::CONT);
         let mut group = job.running();
         group.retain(|process| process.group == Some(job.group));
         report_refusals(&group);
+
         let why = tokio::select! {
             biased;
-            _ = job.command_exit() => return Some(termination),
+            _ = job.command_exit() => return termination,
             next = Interruption::next(guard, KILL_FRACTION, self.signals) => {
                 termination.time = Duration::ZERO;
                 next.reason().to_owned()
@@ -245,11 +254,12 @@ impl Job<'_> {
                 _ => format!("still running {} after SIGTERM (see --kill-after)", humantime::format_duration(time)),
             }
         };
+
         job.signal_group(Signal::KILL);
         if !group.iter().all(|process| process.refuses_signals()) {
             note(format_args!("sent SIGKILL to the command: {why}"));
         }
-        Some(termination)
+        termination
     }
 
     /// Lets the leftovers finish, unless the command was interrupted or an interruption arrives now. Returns
@@ -309,6 +319,11 @@ impl Job<'_> {
     }
 }
 
+/// Returns the command's exit code, or 255 while it runs.
+fn exit_code(job: &Descendants) -> u8 {
+    job.exit_status().map_or(u8::MAX, shell_exit_code)
+}
+
 /// Returns the exit code that a shell reports: 128 + N for a command killed by signal N.
 pub(super) fn shell_exit_code(status: ExitStatus) -> u8 {
     let code = status.code().or(status.signal().map(|signal| 128 + signal));
@@ -323,9 +338,13 @@ pub(super) async fn expiring(guard: &LockGuard<Client>) {
 /// Resolves when less than 1/`fraction` of the lock's time to live remains.
 async fn remaining_below(guard: &LockGuard<Client>, fraction: u32) {
     let lost = guard.lost();
-    while guard.remaining() > guard.ttl() / fraction {
+    while !is_remaining_below(guard, fraction) {
         lost.run_until_cancelled(sleep(CHECK_INTERVAL)).await;
     }
+}
+
+fn is_remaining_below(guard: &LockGuard<Client>, fraction: u32) -> bool {
+    guard.remaining() <= guard.ttl() / fraction
 }
 
 #[cfg(test)]
