@@ -67,26 +67,30 @@ impl Record {
     pub fn voter_beside_sole_voter(&self) -> Option<(NodeId, &String)> {
         let data = self.data().filter(|data| data.is_sole_voter(self.settings.id) && !data.has_been_ready)?;
 
-        let is_forked = |address: &str, id: NodeId| {
-            self.has_other_history(address) || self.memory.survivors.iter().any(|(ahead, _)| *ahead == id)
+        // A staging clone can have a leader too, but claims nobody in production.
+        let leads = |(address, answer): &(&String, &Answer)| {
+            let is_leader = answer.leader.is_some() && self.is_other_voter(data, address, answer);
+            is_leader && !data.has_removed(answer.member_id) && answer.claims(&self.settings.own)
         };
-        let (address, answer) = self.answers_of_others().find(|(address, answer)| {
-            self.shows_later_membership(data, address, answer) && !is_forked(address, answer.member_id)
-        })?;
-        Some((answer.member_id, address))
+        let leaders =
+            self.answers_of_others().filter(leads).map(|(address, answer)| (answer.member_id, address));
+        let later_voters = self.later_voters.iter().map(|(address, id)| (*id, address));
+
+        let is_forked = |(id, address): &(NodeId, &String)| {
+            self.has_other_history(address) || self.memory.survivors.iter().any(|(ahead, _)| ahead == id)
+        };
+        leaders.chain(later_voters).find(|voter| !is_forked(voter))
     }
 
-    /// Whether an answer shows that the cluster has gone on since it had one voter.
-    fn shows_later_membership(&self, data: &Data, address: &String, answer: &Answer) -> bool {
-        if !self.is_other_voter(data, address, answer) || data.has_removed(answer.member_id) {
-            return false;
-        }
-
-        // A demoted member can believe that it still votes, but this member knows its id. A staging clone can have a later
-        // id, but has no voter here.
-        let has_joined_since =
-            answer.member_id > data.highest_id && answer.voters.contains(&self.settings.own);
-        answer.leader.is_some() || has_joined_since
+    /// Whether an answer comes from a voter that has joined since this member's data was written.
+    ///
+    /// A demoted member can believe that it still votes, but this member knows its id. A member of a staging clone can have
+    /// a later id, but has no voter at this address.
+    pub(crate) fn is_later_voter(&self, data: &Data, address: &String, answer: &Answer) -> bool {
+        let has_joined_since = answer.member_id > data.highest_id;
+        has_joined_since
+            && self.is_other_voter(data, address, answer)
+            && answer.voters.contains(&self.settings.own)
     }
 
     /// Whether the leader at `address` is known to lack entries that this member has committed.

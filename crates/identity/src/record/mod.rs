@@ -35,6 +35,8 @@ pub struct Record {
     pub(crate) calls: Calls,
     /// The leaders whose entries have contradicted committed ones, by address, each with its id and its term.
     pub(crate) contradictions: BTreeMap<String, (NodeId, u64)>,
+    /// The voters whose answers have shown a starting sole voter that its data is old, by address.
+    pub(crate) later_voters: BTreeMap<String, NodeId>,
     /// Whether this member has applied its removal.
     pub(crate) is_removed: bool,
     /// Whether the last step was to stand aside.
@@ -66,6 +68,7 @@ impl Record {
             found: Vec::new(),
             calls: Calls::default(),
             contradictions: BTreeMap::new(),
+            later_voters: BTreeMap::new(),
             is_removed: false,
             stands_aside: false,
         }
@@ -119,6 +122,7 @@ impl Record {
         if own.is_some() {
             self.keep_answers_behind_balancer(address, &mut answers);
             self.update_rivals(address, &answers);
+            self.update_later_voter(address, &answers);
         }
 
         let members: Vec<_> =

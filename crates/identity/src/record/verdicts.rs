@@ -3,9 +3,9 @@
 //! A process remembers a verdict against itself if it would otherwise win as soon as the other side is silent. A member
 //! that serves remembers none.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_types::ClusterId;
+use quorate_types::{ClusterId, NodeId};
 
 use super::{
     Answers, Record,
@@ -37,6 +37,39 @@ impl Record {
     /// Returns the refusal that must outlast a restart.
     pub fn refused(&self) -> Option<&Refused> {
         self.refused.as_ref()
+    }
+
+    /// Returns the voters for which this process holds back even while they are silent. A restart forgets them.
+    pub fn later_voters(&self) -> &BTreeMap<String, NodeId> {
+        &self.later_voters
+    }
+
+    /// Notes what [`Record::later_voters`] has returned in this process.
+    pub fn recall_later_voters(&mut self, voters: BTreeMap<String, NodeId>) {
+        self.later_voters = voters;
+    }
+
+    /// Keeps a later voter until another member or an empty replica answers in its place. Neither its silence nor its
+    /// restart makes this member's data any newer.
+    pub(super) fn update_later_voter(&mut self, address: &str, answers: &Answers) {
+        let Directory::Member(data) = &self.directory else { return };
+        if !data.is_sole_voter(self.settings.id) || data.has_been_ready {
+            return self.later_voters.clear();
+        }
+
+        let address = address.to_owned();
+        for answer in answers.values().flatten() {
+            let is_known = answer.cluster() == Some(data.cluster_id)
+                && self.later_voters.get(&address) == Some(&answer.member_id);
+            if is_known || self.is_later_voter(data, &address, answer) {
+                self.later_voters.insert(address, answer.member_id);
+                return;
+            }
+        }
+
+        if answers.values().any(Result::is_ok) {
+            self.later_voters.remove(&address);
+        }
     }
 
     fn remember_refusal(&mut self, refusal: &IdentityRefusal) {

@@ -51,6 +51,7 @@ impl World {
         let mut record = Record::new(settings, directory.clone(), memory);
         record.set_directory(directory);
         record.observe_standing(process.stands_aside);
+        record.recall_later_voters(process.later_voters);
         if rules.has(Rule::RefusalLasts) {
             record.recall(store.and_then(|store| store.refused.clone()));
         }

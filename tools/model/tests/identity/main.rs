@@ -183,6 +183,7 @@ mod small {
         with_a_copy_behind_a_firewall: copy();
         with_a_copy_of_a_sole_replica: copy_of_a_sole_replica();
         with_a_staging_clone: staging();
+        with_a_staging_member_on_the_list: listed_staging();
         with_a_wrong_volume: wrong_volume();
         with_growth_onto_used_disks: growth();
         with_growth_onto_a_restore_drill: drill();

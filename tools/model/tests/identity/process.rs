@@ -6,7 +6,7 @@ use std::mem;
 use quorate_identity::{IdentityRefusal, MoveStep, Step};
 
 use crate::{
-    properties::{DATA_KEPT, NO_NEEDLESS_FORK},
+    properties::{DATA_KEPT, MAJORITY_SERVES, NO_NEEDLESS_FORK},
     rules::{Rule, Rules},
     world::{Disk, Host, Past, Process, Store, World},
 };
@@ -55,12 +55,17 @@ impl World {
             let process = self.process_mut(host);
             (process.has_decided, process.stands_aside) = (true, stands_aside);
             process.is_serving = record.is_serving();
+            process.later_voters.clone_from(record.later_voters());
             process.holds_back =
                 rules.has(Rule::SoleVoterWaits) && record.voter_beside_sole_voter().is_some();
         }
         if must_hold_back && matches!(step, Step::Serve(_)) && self.quorum(host).is_some() {
             self.breaks(NO_NEEDLESS_FORK);
         }
+        if self.process_mut(host).holds_back && self.must_go_on(host) {
+            self.breaks(MAJORITY_SERVES);
+        }
+
         match &step {
             Step::Bootstrap(_) => self.bootstrap(host),
             Step::Join(members) => self.join(host, members, rules),

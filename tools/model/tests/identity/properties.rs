@@ -116,7 +116,7 @@ impl World {
     }
 
     /// Whether the member on `host` is a sole voter that has not led yet, while a later member on its list has all its
-    /// writes, and leads or needs its vote.
+    /// writes, and expects a member on `host`.
     pub fn must_hold_back(&self, host: Host) -> bool {
         let Some(own) = self.store(host).filter(|own| own.members.len() == 1) else { return false };
         if self.machines[host].process.as_ref().is_none_or(|process| process.has_been_ready) {
@@ -127,8 +127,9 @@ impl World {
             let is_later_member = other.cluster == own.cluster && other.id > own.highest_id;
             let is_at_home =
                 other.members.get(&other.id) == Some(at) && self.machines[host].list.contains(at);
-            let can_lead = self.quorum(*at).is_some() || other.members.values().any(|voter| *voter == host);
-            is_later_member && is_at_home && can_lead && !self.lacks_writes_of(*at, host)
+            let leads_list = self.quorum(*at).is_some() && self.machines[*at].list.contains(&host);
+            let expects_host = leads_list || other.members.values().any(|voter| *voter == host);
+            is_later_member && is_at_home && expects_host && !self.lacks_writes_of(*at, host)
         })
     }
 

@@ -50,6 +50,17 @@ pub fn staging() -> Search {
     Search::running(3, 5, 2).after(copies).only(|it| matches!(it, Mistake::Crash(0..3)))
 }
 
+/// A staging clone of a sole replica has grown while production was down. Production then lists three more machines, and the
+/// clone's new member runs on one of them.
+pub fn listed_staging() -> Search {
+    let lists = [(0, [].into()), (1, [1, 2].into()), (2, [1, 2].into())];
+    let cloned = Search::running(1, 5, 1).after([Mistake::Stage { from: 0, to: 1 }]);
+    let mut search = cloned.after(lists.map(|(host, list)| Mistake::EditList(host, list)));
+    search.first.machines[2].is_staging = true;
+
+    search.settled().after([Mistake::EditList(0, [0, 2, 3, 4].into())]).only(is_crash)
+}
+
 /// One of three replicas gets the volume of another cluster.
 pub fn wrong_volume() -> Search {
     Search::running(3, 3, 1).after([Mistake::RunAlone(2)]).only(is_cut_or_crash)
