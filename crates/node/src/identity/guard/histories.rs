@@ -54,9 +54,9 @@ impl IdentityGuard {
             warn!(
                 voter,
                 addr,
-                "the cluster has other voters, although this member's data makes it the only voter, as after a disk \
-                 snapshot has booted. If they have a leader and this member does not become ready, run `quorate set-aside` \
-                 here (docs/runbook.md#wiped-voter)"
+                "this member does not campaign: its data makes it the only voter, but another voter of its cluster answers, \
+                 as after a disk snapshot has booted. Start the other voters. If this member still does not become ready, \
+                 find out which side has the right data (docs/runbook.md#old-snapshot-of-a-sole-voter)"
             );
         }
     }
