@@ -74,7 +74,10 @@ impl Record {
         };
         let leaders =
             self.answers_of_others().filter(leads).map(|(address, answer)| (answer.member_id, address));
-        let later_voters = self.later_voters.iter().map(|(address, id)| (*id, address));
+
+        // A member that has caught up knows them, and can be the only voter again.
+        let remembered = self.later_voters.iter().map(|(address, id)| (*id, address));
+        let later_voters = remembered.filter(|(id, _)| *id > data.highest_id);
 
         let is_forked = |(id, address): &(NodeId, &String)| {
             self.has_other_history(address) || self.memory.survivors.iter().any(|(ahead, _)| ahead == id)

@@ -195,6 +195,7 @@ mod small {
         with_a_restore_on_every_replica: restore_on_all();
         with_a_rolled_back_founder: rolled_back_founder();
         with_a_rolled_back_founder_and_a_spare: rolled_back_founder_with_spare();
+        with_a_rolled_back_founder_of_two: rolled_back_founder_of_two();
         with_a_fork_of_removed_members: fork_of_removed_members();
         with_two_of_five_rolled_back: rolled_back_minority();
         with_a_name_that_leads_to_staging: misdirected_name();

@@ -142,6 +142,12 @@ pub fn rolled_back_founder_with_spare() -> Search {
     grown.rolled_back([0]).relisted(4).only(is_cut)
 }
 
+/// The first of two replicas goes back to such a snapshot. It is the only voter again if the other is removed.
+pub fn rolled_back_founder_of_two() -> Search {
+    let grown = Search::running(1, 2, 2).after([Mistake::Snapshot(0)]).relisted(2).settled();
+    grown.rolled_back([0]).only(|it| matches!(it, Mistake::Remove(_)) || is_cut_or_crash(it))
+}
+
 /// A sole replica is replaced twice. Its snapshot then boots, and can grow to two ids that the cluster has removed.
 pub fn fork_of_removed_members() -> Search {
     let first = [Mistake::Snapshot(0), Mistake::Replace { old: 0, new: 1 }];
