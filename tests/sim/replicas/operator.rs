@@ -27,6 +27,16 @@ const IMPOSTOR: &str = "impostor";
 /// A removal whose caller has crashed or given up can still commit within this time.
 const REMOVAL_LINGERS: Duration = Duration::from_secs(2);
 
+/// The fields of `identity.toml` that the operator reads.
+#[derive(serde::Deserialize)]
+struct Identity {
+    cluster_id: u64,
+    node_id: NodeId,
+    initialized: bool,
+    #[serde(default)]
+    founders: BTreeSet<NodeId>,
+}
+
 pub struct Operator {
     pub(super) fleet: Arc<Fleet>,
     pub(super) rng: SmallRng,
@@ -38,6 +48,8 @@ pub struct Operator {
     /// Whether the run ends with the loss of most disks.
     ends_in_disaster: bool,
     stopped: BTreeSet<usize>,
+    /// The founding members that have lost their disks after the first replica had enrolled them, and before they ran Raft.
+    wiped_founders: BTreeSet<usize>,
     /// The replica whose address the impostor claims, or `HOSTS` for none.
     victim: Arc<AtomicUsize>,
     last_leaving: Duration,
@@ -68,6 +80,7 @@ impl Operator {
             healed,
             ends_in_disaster,
             stopped: (0..HOSTS).collect(),
+            wiped_founders: BTreeSet::new(),
             victim,
             last_leaving,
         }
@@ -168,7 +181,8 @@ impl Operator {
     /// Whether a majority would keep its disks, or there is no cluster yet.
     pub(super) fn may_wipe(&self, host: usize, now: Duration) -> bool {
         if (0..HOSTS).all(|host| self.member_on_disk(host).is_none()) {
-            return true;
+            let lost = self.wiped_founders.iter().filter(|other| **other != host).count() + 1;
+            return self.enrolled_among(host).is_none_or(|founders| lost * 2 < founders);
         }
         // The cluster would keep a member at an address that another has taken, until the operator removes it.
         if self.fleet.facts().replicas[host].is_swapped {
@@ -190,20 +204,29 @@ impl Operator {
 
     /// Returns the cluster and the id in a replica's data directory, if it has run Raft.
     pub(super) fn member_on_disk(&self, host: usize) -> Option<(u64, u64)> {
-        #[derive(serde::Deserialize)]
-        struct Identity {
-            cluster_id: u64,
-            node_id: u64,
-            initialized: bool,
-        }
-        let text = fs::read_to_string(self.fleet.dir.join(name(host)).join("identity.toml")).ok()?;
-        let own: Identity = toml::from_str(&text).unwrap();
+        let own = self.identity(host)?;
         own.initialized.then_some((own.cluster_id, own.node_id))
+    }
+
+    /// Returns the number of founding members, if the first replica has enrolled this one, and Raft has not run here yet.
+    fn enrolled_among(&self, host: usize) -> Option<usize> {
+        let own = self.identity(host).filter(|own| !own.initialized)?;
+        let is_enrolled = own.founders.iter().skip(1).any(|id| *id == own.node_id);
+        is_enrolled.then_some(own.founders.len())
+    }
+
+    fn identity(&self, host: usize) -> Option<Identity> {
+        let text = fs::read_to_string(self.fleet.dir.join(name(host)).join("identity.toml")).ok()?;
+        Some(toml::from_str(&text).unwrap())
     }
 
     pub(super) fn wipe(&mut self, sim: &mut Sim<'_>, host: usize) {
         self.stop(sim, host);
         self.note(sim, "wipes", name(host));
+        if self.enrolled_among(host).is_some() {
+            self.wiped_founders.insert(host);
+        }
+
         let member = self.member_on_disk(host);
         let has_copy = (0..HOSTS).any(|other| other != host && self.member_on_disk(other) == member);
         let mut facts = self.fleet.facts();
