@@ -75,7 +75,7 @@ impl Record {
         let leaders =
             self.answers_of_others().filter(leads).map(|(address, answer)| (answer.member_id, address));
 
-        // A member that has caught up knows them, and can be the only voter again.
+        // A remembered voter no longer counts once this member has caught up with its id. The cluster may have shrunk since.
         let remembered = self.later_voters.iter().map(|(address, id)| (*id, address));
         let later_voters = remembered.filter(|(id, _)| *id > data.highest_id);
 

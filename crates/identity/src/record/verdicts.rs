@@ -44,13 +44,13 @@ impl Record {
         &self.later_voters
     }
 
-    /// Notes what [`Record::later_voters`] has returned in this process.
+    /// Restores the later voters. The model needs this, because it builds a new record for each step of a process.
     pub fn recall_later_voters(&mut self, voters: BTreeMap<String, NodeId>) {
         self.later_voters = voters;
     }
 
-    /// Keeps a later voter until another member or an empty replica answers in its place. Neither its silence nor its
-    /// restart makes this member's data any newer.
+    /// Remembers a voter that has joined since this member's data was written, until another member or an empty replica
+    /// answers in its place. Neither its silence nor its restart makes this member's data any newer.
     pub(super) fn update_later_voter(&mut self, address: &str, answers: &Answers) {
         let Directory::Member(data) = &self.directory else { return };
         if !data.is_sole_voter(self.settings.id) || data.has_been_ready {

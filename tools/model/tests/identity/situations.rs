@@ -142,7 +142,7 @@ pub fn rolled_back_founder_with_spare() -> Search {
     grown.rolled_back([0]).relisted(4).only(is_cut)
 }
 
-/// The first of two replicas goes back to such a snapshot. It is the only voter again if the other is removed.
+/// The first of two replicas goes back to a snapshot from when it was alone. The other may then be removed.
 pub fn rolled_back_founder_of_two() -> Search {
     let grown = Search::running(1, 2, 2).after([Mistake::Snapshot(0)]).relisted(2).settled();
     grown.rolled_back([0]).only(|it| matches!(it, Mistake::Remove(_)) || is_cut_or_crash(it))

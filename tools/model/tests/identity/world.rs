@@ -110,6 +110,7 @@ pub struct Process {
     pub is_serving: bool,
     /// Whether it leaves the leadership to another member, although its data makes it the only voter.
     pub holds_back: bool,
+    /// The voters for which it holds back even while they are silent, by address.
     pub later_voters: BTreeMap<String, u64>,
     pub has_moved: bool,
     /// The moves that it has followed, and that its log does not have yet.
