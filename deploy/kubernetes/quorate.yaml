@@ -90,7 +90,7 @@ spec:
             matchLabels: { app: quorate }
       containers:
         - name: quorate
-          image: quorate:0.1.6
+          image: quorate:0.1.7
           args: [serve]
           env:
             - name: QUORATE_INDEX_BYTES_MAX
