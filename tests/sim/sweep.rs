@@ -185,8 +185,9 @@ impl Sweep {
         let coverage = coverage.into_inner().unwrap_or_else(PoisonError::into_inner);
         let plain = coverage.iter().filter(|(cell, _)| !cell.contains(DURING));
         plain.for_each(|(cell, count)| println!("  {cell:<28} {count}"));
-        // Replicas have other calls and faults, which cannot be disabled one by one.
-        let has_workload = !self.arguments.iter().any(|argument| argument == "--replicas");
+        // Replicas and lasting outages have other calls and faults, which cannot be disabled one by one.
+        let has_workload =
+            !self.arguments.iter().any(|argument| argument == "--replicas" || argument == "--lasting");
         if has_workload {
             show_gaps(&coverage);
         }

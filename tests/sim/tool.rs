@@ -87,6 +87,9 @@ struct One {
     /// Runs replicas that all have the setting `peers`, and wipes, adds and removes them.
     #[arg(long)]
     replicas: bool,
+    /// Holds one outage for over a minute, and requires that real clients keep their rates. Takes no other options.
+    #[arg(long)]
+    lasting: bool,
     /// Disables a kind of fault. May be repeated.
     #[arg(long)]
     without: Vec<String>,
@@ -126,6 +129,7 @@ pub fn main() -> ExitCode {
     });
     if is_tool {
         return match Cli::parse().command {
+            Command::Run(one) if one.lasting => hold_outage(one.seed),
             Command::Run(one) => replay(&one),
             Command::Scenario { name, seed, unprotected } => play(name.as_deref(), seed, !unprotected),
             Command::Mutants { names } => gallery::show(&names),
@@ -188,6 +192,19 @@ fn replay(one: &One) -> ExitCode {
     show(&setup, &report, one.cells, began);
     println!("trace {:016x}", report.hash);
     if report.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(1) }
+}
+
+fn hold_outage(seed: u64) -> ExitCode {
+    match failover::lasting::run(seed) {
+        Ok(()) => {
+            println!("held");
+            ExitCode::SUCCESS
+        }
+        Err(failed) => {
+            println!("VIOLATED {}", failed.message().unwrap_or_default());
+            ExitCode::from(1)
+        }
+    }
 }
 
 fn play(name: Option<&str>, seed: u64, protected: bool) -> ExitCode {
