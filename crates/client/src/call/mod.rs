@@ -73,6 +73,7 @@ impl Client {
             is_login: false,
             keeps_to_endpoints: false,
             ends_at_wrong_role: false,
+            seeks_leader: false,
             first_endpoint: None,
             request_id,
         })
@@ -86,11 +87,14 @@ impl Client {
         options: CallOptions,
     ) -> Result<Plan, Error> {
         let needs_role = consistency.route != Route::Any || consistency.level == Level::LeaderLocal;
+        let route = route_of_read(consistency);
+
         Ok(Plan {
+            seeks_leader: route == Route::Leader,
             ends_at_wrong_role: needs_role && self.inner.settings.is_confined,
             work: Work::of_read(consistency.level, is_large),
             may_hedge: consistency.route == Route::Any && self.inner.has_several_endpoints,
-            ..self.plan(Kind::Read, route_of_read(consistency), options)?
+            ..self.plan(Kind::Read, route, options)?
         })
     }
 
@@ -183,7 +187,7 @@ impl Client {
                 continue;
             }
 
-            let failure = self.learn_from_failure(endpoint, failure, began.elapsed(), time);
+            let failure = self.learn_from_failure(endpoint, failure, began.elapsed());
             if is_hedge && race.is_idle() {
                 return Err(failure.into());
             }
@@ -191,20 +195,12 @@ impl Client {
         }
     }
 
-    /// Records an attempt that has failed after it has `waited` for a part of its `time`. Returns the failure to report.
-    fn learn_from_failure(
-        &self,
-        endpoint: &str,
-        failure: AttemptError,
-        waited: Duration,
-        time: Duration,
-    ) -> AttemptError {
-        self.view().learn_failure(endpoint, &failure, Instant::now());
-
-        // A quick failure costs a call little time, so it is no reason to avoid the member.
-        let patience = self.view().endpoint(endpoint).state.patience_to_leave();
-        if waited >= patience.min(time / 2) && failure.retry(Kind::Read) != Retry::Never {
-            self.record(endpoint, Observation::WaitedInVain(waited));
+    /// Records an attempt that has failed after it has `waited` this long. Returns the failure to report.
+    fn learn_from_failure(&self, endpoint: &str, failure: AttemptError, waited: Duration) -> AttemptError {
+        let now = Instant::now();
+        self.view().learn_failure(endpoint, &failure, now);
+        if failure.counts_against_member() {
+            self.view().learn_refusal(endpoint, waited, now);
         }
 
         match failure {

@@ -25,6 +25,8 @@ pub(crate) struct Plan {
     pub keeps_to_endpoints: bool,
     /// Whether the call ends if its member has the wrong role, because the client can reach no other member.
     pub(super) ends_at_wrong_role: bool,
+    /// Whether the call is a read that the leader answers alone, and is worth a second connection for that.
+    pub(super) seeks_leader: bool,
     /// If set, the first attempt goes to this endpoint, whatever the route is.
     pub(super) first_endpoint: Option<String>,
     pub(super) request_id: AsciiMetadataValue,

@@ -173,8 +173,12 @@ impl Kv for Member {
     async fn range(&self, request: Request<v1::RangeRequest>) -> Result<Response<v1::RangeResponse>, Status> {
         let level = request.get_ref().consistency.as_ref().map_or(0, |consistency| consistency.level);
         let header = self.act(&request, level, None).await?;
-        let is_eventual = level == i32::from(v1::Level::Eventual);
-        let evidence = evidence(self.id, if is_eventual { Level::Eventual } else { Level::Linearizable });
+        let level = match v1::Level::try_from(level) {
+            Ok(v1::Level::Eventual) => Level::Eventual,
+            Ok(v1::Level::Lease) => Level::Lease,
+            _ => Level::Linearizable,
+        };
+        let evidence = evidence(self.id, level);
         Ok(Response::new(RangeAnswer { header, result: RangeResult::default(), evidence }.into()))
     }
 

@@ -8,7 +8,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
 use quorate_types::Error;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use self::decision::{Progress, Search, Step, TargetState, decide};
 use super::{attempts::Attempts, failure::AttemptError, pace::Work, plan::Plan, routing::Endpoint};
@@ -66,8 +66,36 @@ impl Client {
                 let opened = timeout_at(plan.deadline, self.dial(&only, token).unchecked()).await;
                 opened.unwrap_or_else(|_| Err(self.view().endpoint(&only).timeout_error()))
             }
+            (best, None) if plan.seeks_leader && self.view().of_leader().next().is_none() => {
+                Box::pin(self.search_for_leader(best, plan, attempts, token)).await
+            }
             (best, None) => Box::pin(self.search(best, plan, attempts, token)).await,
         }
+    }
+
+    /// Connects to any member, and then to the leader that it names. Keeps the first connection if the leader is out of
+    /// reach.
+    async fn search_for_leader(
+        &self,
+        best: String,
+        plan: &Plan,
+        attempts: &mut Attempts,
+        token: Option<&Token>,
+    ) -> Result<Arc<Connection>, Error> {
+        let is_retry = attempts.failure.is_some() || !attempts.busy.is_empty();
+        let first = self.search(best, plan, attempts, token).await?;
+
+        // A retry or a hedge takes any member, because the leader may be what has failed.
+        let leader = self.view().of_leader().find(|it| !it.state.last_failed()).map(|it| it.address.clone());
+        let Some(leader) = leader.filter(|_| !is_retry) else { return Ok(first) };
+
+        let patience = self.view().endpoint(&first.address).state.patience_to_leave();
+        let dialled = timeout(patience.min(plan.remaining() / 4), self.dial(&leader, token).outcome).await;
+        let Ok(Ok(connection)) = dialled else { return Ok(first) };
+
+        attempts.tried.remove(&first.address);
+        attempts.tried.insert(leader);
+        Ok(connection)
     }
 
     /// Whether a call is sent together with the identity check of its connection. That saves a round trip for the first

@@ -168,7 +168,11 @@ impl ClusterView {
 
     /// The endpoints of the leader. There are none if the leader or its address is unknown.
     pub fn of_leader(&self) -> impl Iterator<Item = &Endpoint> {
-        self.listed().filter(|endpoint| self.leader.is_some() && endpoint.member == self.leader)
+        self.listed().filter(|endpoint| self.is_leader(endpoint))
+    }
+
+    fn is_leader(&self, endpoint: &Endpoint) -> bool {
+        self.leader.is_some() && endpoint.member == self.leader
     }
 
     /// Whether the address of `member` is known.
@@ -225,7 +229,7 @@ impl ClusterView {
             return None;
         }
 
-        let is_leader = endpoint.member.is_some() && endpoint.member == self.leader;
+        let is_leader = self.is_leader(endpoint);
         match (route, endpoint.member) {
             (Route::Any | Route::Nearest, _) => Some(0),
             (Route::Leader, _) => Some(u8::from(!is_leader)),
@@ -249,10 +253,14 @@ impl ClusterView {
         // A detour gains nothing if the leader responds.
         let is_detour_useful = is_for_leader && (tier > 0 || doubt == Doubt::Missing);
 
+        // Even a follower that has failed is more promising than the leader, which is certain to refuse.
+        let has_wrong_role = route == Route::Follower && self.is_leader(endpoint);
+        let is_down = state.down_until().is_some_and(|until| now < until);
+
         Some(Rank {
             // Calls for the leader do not treat an avoided endpoint as down. During an election every follower makes
             // calls wait and is then avoided, but it must still rank ahead of a leader that really is down.
-            down: state.down_until().is_some_and(|until| now < until) || is_avoided && !is_for_leader,
+            down: is_down || has_wrong_role || is_avoided && !is_for_leader,
             doubt_for_leader: if is_detour_useful { doubt } else { Doubt::None },
             tier,
             round_trip: state.round_trip().filter(|_| route == Route::Nearest).unwrap_or(Duration::MAX),
@@ -392,6 +400,20 @@ impl ClusterView {
                 self.endpoint(address).record(Observation::Failed(error.clone()), now);
             }
             AttemptError::Other(error) => self.learn_error(address, error, now),
+        }
+    }
+
+    /// Avoids a member that has not served a call, whatever the reason. If no other member is left, the cause is the
+    /// cluster's, such as an election or an overload, and the members that respond take turns again.
+    pub fn learn_refusal(&mut self, address: &str, waited: Duration, now: Instant) {
+        self.endpoint(address).record(Observation::Refused(waited), now);
+
+        let responds = |it: &Endpoint| it.state.down_until().is_none() && it.state.missing_since().is_none();
+        if self.listed().any(|it| responds(it) && !it.state.is_avoided(now)) {
+            return;
+        }
+        for endpoint in self.endpoints.iter_mut().filter(|it| responds(it)) {
+            endpoint.record(Observation::Excused, now);
         }
     }
 

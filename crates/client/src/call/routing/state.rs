@@ -16,7 +16,7 @@ const USELESS_FOR: Duration = Duration::from_secs(30);
 /// How long calls avoid a member that has reported that it has no leader.
 const LEADERLESS_FOR: Duration = Duration::from_secs(4);
 
-/// The longest time for which calls avoid a member that has repeatedly made them wait in vain.
+/// The longest time for which calls avoid a member that keeps failing them.
 const AVOIDED_FOR_MAX: Duration = Duration::from_secs(32);
 
 /// Something that the client has observed at an endpoint.
@@ -35,8 +35,10 @@ pub(crate) enum Observation {
     Served,
     /// A call failed, and the next one would probably fail too.
     Failed(Error),
-    /// A call waited this long, and then had to try again.
-    WaitedInVain(Duration),
+    /// The member did not serve a call, which waited this long.
+    Refused(Duration),
+    /// No other member does better, so this one's refusals do not count against it.
+    Excused,
     /// The member was quick, slow or silent in one kind of work.
     Paced(Work, Sign),
     /// The client gave up its connection.
@@ -98,7 +100,7 @@ pub(crate) struct EndpointState {
     /// When the member last responded on the current connection. An accepted connection does not count, because the
     /// kernel accepts it even if the process is frozen.
     responded: Option<Instant>,
-    /// The penalty for failing a call after a long wait. A successful call does not end it, because a member that is cut
+    /// The penalty for not serving a call. A successful call does not end it, because a member that is cut
     /// off still serves the calls that need no leader.
     avoided: Penalty,
     /// The penalty for being overtaken. The member may only have been slow, so this moves no read that is kept at it.
@@ -154,7 +156,8 @@ impl EndpointState {
                     }
                 }
             }
-            Observation::WaitedInVain(waited) => self.avoided.impose(waited, now),
+            Observation::Refused(waited) => self.avoided.impose(waited, now),
+            Observation::Excused => self.avoided = Penalty::default(),
             Observation::Disconnected => {
                 self.leave_address();
                 if self.down_until().is_none() && !self.is_leaderless(now) {
@@ -236,7 +239,7 @@ impl EndpointState {
         matches!(self.availability, Availability::Leaderless { until } if now < until)
     }
 
-    /// Whether a call would probably wait here in vain.
+    /// Whether a call would probably fail here.
     pub fn is_avoided(&self, now: Instant) -> bool {
         self.is_leaderless(now) || self.avoided.lasts(now)
     }

@@ -261,7 +261,7 @@ fn reads_avoid_a_member_that_makes_them_wait_for_longer_and_longer() {
     for second in 0..100 {
         let at = start + Duration::from_secs(second);
         if (0..3).any(|_| next(&mut view, Route::Any, &BTreeSet::new(), at).as_deref() == Some("c:1")) {
-            view.endpoint("c:1").record(Observation::WaitedInVain(Duration::from_secs(1)), at);
+            view.endpoint("c:1").record(Observation::Refused(Duration::from_secs(1)), at);
             view.endpoint("c:1").record(Observation::Served, now());
             tries.push(second);
         }
@@ -275,8 +275,17 @@ fn followers_that_waited_for_an_election_rank_before_the_silent_leader() {
     view.learn_error("b:1", &unreachable(), now());
     ["a:1", "c:1"]
         .into_iter()
-        .for_each(|follower| view.endpoint(follower).record(Observation::WaitedInVain(DOWN_FOR), now()));
+        .for_each(|follower| view.endpoint(follower).record(Observation::Refused(DOWN_FOR), now()));
     assert_eq!(order(&mut view, Route::Leader), ["a:1", "c:1", "b:1"]);
+}
+
+#[test]
+fn a_follower_read_prefers_an_avoided_follower_to_the_leader() {
+    let mut view = cluster();
+    for follower in ["a:1", "c:1"] {
+        view.learn_refusal(follower, Duration::ZERO, now());
+    }
+    assert_eq!(order(&mut view, Route::Follower), ["a:1", "c:1", "b:1"]);
 }
 
 #[test]

@@ -10,11 +10,11 @@
 //! | `list_ms a=N …` | Sets how long a member takes to send the member list. The default is 0. |
 //! | `work_ms a=N …` | Sets how long a member takes for a put or get. The default is 0. |
 //! | `revision a=N …` | Sets the revision of a member's answers. |
-//! | `error a=REASON …` | Makes a member answer puts and gets with an error. |
+//! | `error a=REASON …` | Makes a member answer puts and gets with an error, or stop that with `none`. |
 //! | `leader a [in_ms=N]` | Elects a leader, now or later. Until then, the members have none. |
 //! | `client a b … [timeout_ms=N]` | Creates a client with these endpoints. The default timeout is 4 s. |
 //! | `put [timeout_ms=N]`, `get` | Makes a call that can be retried. Times count from its start. |
-//! | `put no_session`, `put large`, `get eventual`, `get prefix`, `get follower` | Makes another kind of call. |
+//! | `put no_session`, `put large`, `get eventual`, `get lease`, `get prefix`, `get follower` | Makes another kind of call. |
 //! | `put … times=N [callers=N]`, and the same with `get` | Makes many calls, and only counts the events. |
 //! | `warm_up` | Lets the client measure all members. |
 //! | `disconnect a` | Closes the connections to a member. |
@@ -280,6 +280,7 @@ impl Timeline {
                 .await
                 .map(drop),
             "get" if has("eventual") => client.get("k").at(Level::Eventual).await.map(drop),
+            "get" if has("lease") => client.get("k").at(Level::Lease).await.map(drop),
             "get" if has("prefix") => client.range(KeyRange::prefix("k")).await.map(drop),
             "get" if has("follower") => client.get("k").route(Route::Follower).await.map(drop),
             "put" => client.put_with(put(), CallOptions { timeout, ..numbered(0) }).await.map(drop),
@@ -314,6 +315,7 @@ impl Timeline {
                 ("list_ms", _) => world.host(name).list_time = millis(value)?,
                 ("work_ms", _) => world.host(name).work_time = millis(value)?,
                 ("revision", _) => world.host(name).revision = value.parse()?,
+                ("error", _) if value == "none" => world.host(name).error = None,
                 ("error", _) => world.host(name).error = Some(error(value)?),
                 ("disconnect", _) => std::mem::take(&mut world.host(name).disconnect).cancel(),
                 (other, _) => return Err(format!("unknown command {other}").into()),
@@ -342,8 +344,14 @@ fn millis(text: &str) -> ScriptResult<Duration> {
 }
 
 fn error(reason: &str) -> ScriptResult<Error> {
-    let errors =
-        [Error::SessionExpired(7), Error::LeaseNotFound(7), Error::UnknownOutcome("a new leader".into())];
+    let errors = [
+        Error::SessionExpired(7),
+        Error::LeaseNotFound(7),
+        Error::UnknownOutcome("a new leader".into()),
+        Error::NoLeader,
+        Error::TooStale { have: None, want: Duration::from_secs(1) },
+        Error::Overloaded { what: "reads".into(), limit: 1, retry_after: Duration::from_millis(100) },
+    ];
     Ok(errors.into_iter().find(|error| error.reason() == reason).ok_or("unknown error")?)
 }
 
@@ -405,6 +413,16 @@ fn cut_off_members() {
 #[test]
 fn two_deaf_members_of_five() {
     script("two_deaf_members_of_five");
+}
+
+#[test]
+fn refusals() {
+    script("refusals");
+}
+
+#[test]
+fn lease_reads() {
+    script("lease_reads");
 }
 
 #[test]

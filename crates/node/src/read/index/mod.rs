@@ -75,9 +75,7 @@ impl Reads {
 
             match answer {
                 Err(error @ (Error::NotLeader { .. } | Error::NoLeader)) => match search.retry(error).await {
-                    // The deadline has passed, so let the next attempt fail with `Deadline`. That error makes
-                    // clients avoid this member for a while, whereas after `NoLeader` they would keep sending
-                    // it reads.
+                    // The deadline has passed, so let the next attempt fail with `Deadline`.
                     Err(_) if call.left().is_zero() => {}
                     retried => retried?,
                 },
