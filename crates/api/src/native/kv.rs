@@ -33,7 +33,12 @@ impl Handlers {
 
         let read = || async { self.node(call).range_with(range.clone(), consistency, call.options()?).await };
         let need = |answer: &RangeAnswer| MemoryNeed::of_pairs(&answer.result.kvs);
-        Ok(read_within_budget(call, call.deadline(), read, need).await?.into())
+        let answer = read_within_budget(call, call.deadline(), read, need).await;
+
+        if let Err(error) = &answer {
+            self.hold_refusal(error, call).await;
+        }
+        Ok(answer?.into())
     }
 
     pub(crate) async fn put(
@@ -106,7 +111,12 @@ impl Handlers {
             self.node(call).txn_with(txn.clone(), options).await
         };
         let need = |answer: &WriteAnswer<TxnResult>| MemoryNeed::Whole(txn_bytes(&answer.result));
-        Ok(read_within_budget(call, call.deadline(), read, need).await?.into())
+        let answer = read_within_budget(call, call.deadline(), read, need).await;
+
+        if let Err(error) = &answer {
+            self.hold_refusal(error, call).await;
+        }
+        Ok(answer?.into())
     }
 
     /// Runs a write outside of a pipeline, where its answer can have any size.

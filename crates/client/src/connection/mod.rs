@@ -41,6 +41,9 @@ type Probe = BoxFuture<'static, Result<v1::MembersResponse, Status>>;
 /// A read from the socket of at least this size is a part of a large response. It is less than a full packet.
 const LARGE_READ_BYTES: usize = 1024;
 
+/// Members hold their refusals for older clients, which send only tonic's name.
+const USER_AGENT: &str = "quorate";
+
 /// A connection to one member.
 pub(super) struct Connection {
     pub address: String,
@@ -70,7 +73,8 @@ impl Connection {
             ended.store(io.is_none(), Relaxed);
             ready(io.take().ok_or("the connection was closed"))
         });
-        let channel = net.with_keepalive(endpoint(address)?).connect_with_connector(once).await;
+        let endpoint = endpoint(address)?.user_agent(USER_AGENT).expect("the name is a valid header value");
+        let channel = net.with_keepalive(endpoint).connect_with_connector(once).await;
         Ok(Connection {
             channel: channel.map_err(|error| not_connected(address, root_cause(&error)))?,
             pipeline: Arc::new(Pipeline::new(address.to_owned())),
