@@ -8,9 +8,6 @@ use tokio::{sync::watch, time::sleep};
 
 use crate::{Node, leader::Leader};
 
-/// A member is out of touch only once this many renewals of its staleness bound have failed.
-const MISSED_RENEWALS: u32 = 4;
-
 /// A member does not lack a leader sooner than this, however short its election timeout. etcd's clients expect no
 /// less patience than etcd has by default.
 const LEADERLESS_TIME_MIN: Duration = Duration::from_secs(1);
@@ -57,12 +54,12 @@ impl Node {
     /// Returns whether this member has gone several election timeouts without confirmation from a
     /// quorum.
     pub fn is_out_of_touch(&self) -> bool {
-        self.inner
-            .reads
-            .staleness(&self.inner.state.view())
-            .is_none_or(|age| age > self.unconfirmed_time_max())
-            || self.inner.leadership.sickness_to_avoid().is_some()
-            || self.inner.peers.stands_aside()
+        self.inner.reads.is_out_of_touch()
+    }
+
+    /// Subscribes to a signal that fires every second while this member is out of touch, and once afterwards.
+    pub fn touch_alerts(&self) -> watch::Receiver<()> {
+        self.inner.reads.touch_alerts()
     }
 
     /// Returns whether the leader's heartbeats, or on a leader the answers of a quorum, are overdue.
@@ -75,17 +72,27 @@ impl Node {
     pub fn lacks_leader(&self) -> bool {
         let node = &self.inner;
         let confirmed = node.reads.last_confirmed().unwrap_or(node.leadership.started());
-        let is_unconfirmed =
-            node.base.env.now().since(confirmed) > self.unconfirmed_time_max().max(LEADERLESS_TIME_MIN);
+        let is_unconfirmed = node.base.env.now().since(confirmed) > self.leaderless_time_max();
         // A member that is stuck can follow no leader.
         node.reads.is_recovered() && is_unconfirmed
             || node.leadership.sickness_to_avoid().is_some_and(|sickness| sickness.is_stuck)
             || node.peers.stands_aside()
     }
 
-    fn unconfirmed_time_max(&self) -> Duration {
-        let renewals = self.inner.base.config.staleness_interval * MISSED_RENEWALS;
-        self.inner.leadership.timeouts().out_of_touch().max(renewals)
+    /// The leader that this member reports, in its status and in its list of members. Raft remembers a leader until it
+    /// learns of the next one, even across a restart.
+    pub(crate) fn live_leader(&self) -> Option<NodeId> {
+        let node = &self.inner;
+        let is_heard =
+            || node.leadership.leader_contact_age().is_some_and(|age| age <= self.leaderless_time_max());
+
+        // A starting member may not have asked a quorum yet, so only the leader's messages tell.
+        let is_live = !self.lacks_leader() && (node.base.lifecycle.has_been_ready() || is_heard());
+        node.leadership.leader_id().filter(|_| is_live)
+    }
+
+    fn leaderless_time_max(&self) -> Duration {
+        self.inner.reads.unconfirmed_time_max().max(LEADERLESS_TIME_MIN)
     }
 
     /// Completes when this member is [out of touch](Node::is_out_of_touch).

@@ -33,9 +33,9 @@ use crate::{
 pub struct Status {
     /// The member's identity and position.
     pub header: Header,
-    /// The member's role in Raft.
+    /// The member's role in Raft. A leader that is cut off keeps its role, so use `leader_id` to learn who leads.
     pub role: MemberRole,
-    /// The leader, if the member knows one.
+    /// The leader. `None` if the member knows none, or if no quorum has confirmed one for several election timeouts.
     pub leader_id: Option<NodeId>,
     /// The highest log index that the member knows to be committed.
     pub commit_index: u64,
@@ -150,7 +150,7 @@ impl Node {
         Status {
             header: node.header(String::new(), &view),
             role: node.leadership.role(),
-            leader_id: node.leadership.leader_id(),
+            leader_id: self.live_leader(),
             commit_index: node
                 .base
                 .measures
@@ -215,7 +215,7 @@ impl Node {
 
         if !silent.is_empty() && !is_quorum(&voters, |id| self.reaches(*id)) {
             format!("waiting for a quorum: no answer from {}", silent.join(", "))
-        } else if self.inner.leadership.leader_id().is_none() || self.lacks_leader() {
+        } else if self.live_leader().is_none() {
             "waiting for a leader".to_owned()
         } else {
             "catching up with its cluster".to_owned()
@@ -261,7 +261,7 @@ impl Node {
     /// Like [`Node::members`], but a member that is cut off names no leader.
     pub fn members_with_live_leader(&self) -> Vec<Member> {
         let mut members = self.members();
-        if self.lacks_leader() {
+        if self.live_leader().is_none() {
             for member in &mut members {
                 member.is_leader = false;
             }

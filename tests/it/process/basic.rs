@@ -207,7 +207,7 @@ async fn a_leader_without_a_quorum_refuses_linearizable_reads_at_once() {
         if age > Some(two_leases) { Ok(status) } else { Err(format!("{age:?}")) }
     })
     .await;
-    assert!(!status.ready && status.leader_id == leader, "{status:?}");
+    assert!(!status.ready && status.role() == quorate_client::pb::v1::MemberRole::RoleLeader, "{status:?}");
     let patient = node.within(NEVER);
     assert_eq!(refused("a linearizable read", patient.get("k", Level::Linearizable)).await, Error::NoQuorum);
     node.get("k", Level::Eventual).await.expect("an eventual read needs no quorum");

@@ -22,6 +22,7 @@ use quorate_node::{Node, RevisionLimit};
 use quorate_store::state::Need;
 use quorate_types::{Error, Header, Limit, Revision, Watch};
 use quorate_watch::{Output, ProgressRequest};
+use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{Handlers, Messages, Reply, context::RpcContext};
@@ -58,6 +59,7 @@ struct Multiplexer {
     ready: VecDeque<v1::WatchResponse>,
     /// Completes when the member closes its watches.
     watches_closed: future::Fuse<BoxFuture<'static, ()>>,
+    touch_alerts: watch::Receiver<()>,
 }
 
 struct OpenWatch {
@@ -65,12 +67,15 @@ struct OpenWatch {
     abort: AbortHandle,
     /// Whether the `created` response has been queued.
     created: bool,
+    /// Whether the last progress report had `out_of_touch`.
+    is_warned: bool,
 }
 
 enum Event {
     Request(Result<v1::WatchRequest, Status>),
     RequestsEnded,
     Output(u64, Result<Output, Error>),
+    TouchAlert,
     Stopping,
 }
 
@@ -78,6 +83,7 @@ impl Multiplexer {
     fn new(node: Node, call: RpcContext, requests: Streaming<v1::WatchRequest>) -> Multiplexer {
         Multiplexer {
             watches_closed: node.watches_closed().boxed().fuse(),
+            touch_alerts: node.touch_alerts(),
             node,
             call,
             requests: requests.boxed().fuse(),
@@ -102,6 +108,7 @@ impl Multiplexer {
             match self.next_event().await {
                 Event::Request(request) => self.handle(request?).await,
                 Event::Output(id, output) => self.respond(id, output),
+                Event::TouchAlert => self.report_touch(),
                 Event::RequestsEnded | Event::Stopping => {}
             }
         }
@@ -113,6 +120,7 @@ impl Multiplexer {
                 request.map_or(Event::RequestsEnded, Event::Request)
             }
             Some((id, output)) = self.outputs.next() => Event::Output(id, output),
+            Ok(()) = self.touch_alerts.changed() => Event::TouchAlert,
             () = &mut self.watches_closed, if !self.watches_closed.is_terminated() => Event::Stopping,
         }
     }
@@ -149,7 +157,7 @@ impl Multiplexer {
         let (outputs, progress) = self.node.open_watch(watch, revision_limit)?;
         let (outputs, abort) = abortable(outputs);
         self.outputs.push(outputs.map(move |output| (id, output)).boxed());
-        self.watches.insert(id, OpenWatch { progress, abort, created: false });
+        self.watches.insert(id, OpenWatch { progress, abort, created: false, is_warned: false });
         Ok(())
     }
 
@@ -180,6 +188,14 @@ impl Multiplexer {
         }
     }
 
+    /// Tells each watch that this member has lost touch with its cluster, or is back, unless the watch knows.
+    fn report_touch(&self) {
+        let is_out_of_touch = self.node.is_out_of_touch();
+        for watch in self.watches.values().filter(|watch| watch.is_warned != is_out_of_touch) {
+            watch.progress.send();
+        }
+    }
+
     /// Queues the response for one output of a watch, unless the watch was cancelled.
     fn respond(&mut self, id: u64, output: Result<Output, Error>) {
         let Some(watch) = self.watches.get_mut(&id) else { return };
@@ -190,6 +206,7 @@ impl Multiplexer {
             }
             Ok(Output::Progress(revision)) => {
                 let out_of_touch = self.node.is_out_of_touch();
+                watch.is_warned = out_of_touch;
                 v1::WatchResponse { progress: true, out_of_touch, ..self.response_at(id, revision, "") }
             }
             Ok(Output::Events { revision, events, more }) => {

@@ -98,6 +98,10 @@ fn why_aside(status: &v1::StatusResponse) -> Option<&str> {
 }
 
 fn print_outage(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
+    for status in successes(answers).filter(|status| status.leader_id == 0 && why_aside(status).is_none()) {
+        writeln!(out, "member {} has no leader with a quorum", status.id)?;
+    }
+
     let mut statuses = successes(answers).peekable();
     if statuses.peek().is_some() && statuses.all(|status| !status.ready && status.conflict.is_none()) {
         writeln!(out, "none of these members is ready: the cluster may have no quorum")?;
@@ -228,7 +232,7 @@ fn milliseconds(micros: u64) -> String {
 fn lag_by_member(answers: &Answers<v1::StatusResponse>) -> BTreeMap<u64, u64> {
     let term = |status: &&v1::StatusResponse| status.header.as_ref().map_or(0, |header| header.term);
     let serving = successes(answers).filter(|status| why_aside(status).is_none());
-    let leader = serving.filter(|status| status.role() == v1::MemberRole::RoleLeader).max_by_key(term);
+    let leader = serving.filter(|status| status.leader_id == status.id).max_by_key(term);
     let Some(leader) = leader else { return BTreeMap::new() };
     let peers = leader.lag.iter().map(|lag| (lag.id, lag.entries));
     peers.chain([(leader.id, 0)]).collect()

@@ -2,8 +2,8 @@
 //!
 //! `level` decides what a read waits for. `index` obtains a read index from the leader, which relies on
 //! a quorum or on its `leader_lease`; `quorum` saves that round in a cluster of three. `local` keeps the
-//! lease that lets a member answer without any of that. `staleness` bounds the age of the local state. `data` then reads
-//! the pairs.
+//! lease that lets a member answer without any of that. `staleness` bounds the age of the local state, and `touch` says
+//! when that is too old for watches. `data` then reads the pairs.
 
 mod data;
 pub mod index;
@@ -14,6 +14,7 @@ mod quorum;
 mod recovery;
 mod renewal;
 mod staleness;
+mod touch;
 
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ use quorate_raft::{
     state_machine::Applier, types::Raft,
 };
 use quorate_store::state::StateReader;
+use tokio::sync::watch;
 
 use self::{
     index::{Batcher, Proof, ReadIndex, mutants},
@@ -47,6 +49,7 @@ pub struct Reads {
     read_leases: Arc<ReadLeases>,
     admission: Arc<Admission>,
     read_index: ReadIndex,
+    touch_alerts: watch::Sender<()>,
 }
 
 impl Reads {
@@ -76,11 +79,13 @@ impl Reads {
             read_leases: handles.read_leases.clone(),
             admission: handles.admission.clone(),
             read_index: ReadIndex { by_quorum, by_lease, lease, staleness: Default::default() },
+            touch_alerts: Default::default(),
         });
         let quorum_reads = mutants::inject(&reads, quorum_reads);
         tasks.add("quorum reads", reads.clone().confirm_batches(Proof::Quorum, quorum_reads));
         tasks.add("lease reads", reads.clone().confirm_batches(Proof::Lease, lease_reads));
         tasks.add("staleness bounds", renewal::renew_staleness_bound(reads.clone()));
+        tasks.add("alerts for watches", touch::alert_while_out_of_touch(reads.clone()));
         tasks.add_finite("readiness", recovery::become_ready(reads.clone(), handles.identity.clone()));
         if config.local_reads {
             tasks.add("local reads", local::keep_lease(reads.clone()));

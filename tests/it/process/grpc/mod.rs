@@ -1,5 +1,6 @@
 //! What a client with generated stubs and gRPC's stock features relies on.
 
 mod cut_off;
+mod no_leader;
 mod service_config;
 mod worker;

@@ -596,7 +596,7 @@ async fn observe(member: Arc<Member>, node: Node) {
             world.trace.event(&member.name(), what);
             let log = member.state().log.clone();
             if let (MemberRole::Leader, Some(log)) = (status.role, log)
-                && status.leader_id == Some(member.id)
+                && node.is_leader()
             {
                 world.ledger.record_leader(member.id, status.header.term, &*log);
             }

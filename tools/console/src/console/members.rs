@@ -14,9 +14,6 @@ use crate::server::Exact;
 /// A member that takes longer to answer counts as unreachable.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A follower stays ready when it loses its leader. One that has heard nothing for longer than this is cut off.
-const CONTACT_AGE_MAX_MS: u64 = 3000;
-
 struct Roster {
     client: Client,
     /// The last list of members that the cluster gave, so that the page can name them while all are down.
@@ -40,6 +37,7 @@ struct Row {
 struct Status {
     role: &'static str,
     is_ready: bool,
+    has_leader: bool,
     /// The time since the member heard from the leader, or the leader from a quorum.
     contact_age_ms: Option<u64>,
     term: u64,
@@ -99,7 +97,7 @@ fn rows(members: &[v1::Member], answers: &[Answer]) -> Vec<Row> {
 
 fn member_row(member: &v1::Member, answers: &[Answer]) -> Row {
     let statuses = || answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
-    let leaders = statuses().filter(|status| status.role() == v1::MemberRole::RoleLeader);
+    let leaders = statuses().filter(|status| status.leader_id == status.id);
     let leader = leaders.max_by_key(|status| status.header.as_ref().map(|header| header.term));
     let status = statuses().find(|status| status.id == member.id).map(|status| Status::new(status, leader));
     Row {
@@ -132,8 +130,8 @@ impl Status {
         let failed_backup = backups.map(|backups| format!("the last backup failed: {}", backups.error));
         Status {
             role: MemberRole::try_from(status.role()).map_or("unknown", MemberRole::name),
-            is_ready: status.ready
-                && status.leader_contact_age_ms.is_some_and(|age| age <= CONTACT_AGE_MAX_MS),
+            is_ready: status.ready,
+            has_leader: status.leader_id != 0,
             contact_age_ms: status.leader_contact_age_ms,
             term: header.term,
             revision: header.revision,

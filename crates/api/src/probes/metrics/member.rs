@@ -32,11 +32,15 @@ pub fn add(samples: &mut Samples, node: &Node, status: &Status, commit: &str) {
 pub fn add_readiness(samples: &mut Samples, status: Option<&Status>) {
     let holds = |test: fn(&Status) -> bool| status.is_some_and(test);
     samples.flag("quorate_ready", "1 if the member can serve linearizable reads", holds(|its| its.ready));
-    samples.flag("quorate_has_leader", "1 if there is a known leader", holds(|its| its.leader_id.is_some()));
+    samples.flag(
+        "quorate_has_leader",
+        "1 if the member has a leader with a quorum",
+        holds(|its| its.leader_id.is_some()),
+    );
     samples.flag(
         "quorate_is_leader",
         "1 if the member is the leader",
-        holds(|its| its.role == MemberRole::Leader),
+        holds(|its| its.leader_id == Some(its.header.member_id)),
     );
 }
 

@@ -3305,7 +3305,8 @@ pub struct StatusResponse {
     pub id: u64,
     #[prost(enumeration = "MemberRole", tag = "3")]
     pub role: i32,
-    /// 0 if the member knows of no leader.
+    /// 0 if the member knows of no leader, or if no quorum has confirmed one for several election
+    /// timeouts. A leader that is cut off also reports 0, but keeps its `role`.
     #[prost(uint64, tag = "4")]
     pub leader_id: u64,
     /// The last log index that this member knows to be committed.
@@ -7445,7 +7446,7 @@ pub struct WatchCreate {
     #[prost(bool, tag = "6")]
     pub prev_kv: bool,
     /// Sends a response with `progress` when the watch has been idle for this long, at least 100 ms. 0
-    /// sends it only on request.
+    /// sends it only on request, and when `out_of_touch` changes.
     #[prost(uint64, tag = "7")]
     pub progress_interval_ms: u64,
     /// Splits a revision of more than about 1 MiB into several responses, of which all but the last
@@ -7497,7 +7498,8 @@ pub struct WatchResponse {
     #[prost(message, repeated, tag = "9")]
     pub events: ::prost::alloc::vec::Vec<Event>,
     /// Only with `progress`: no quorum has confirmed this member's state for four election timeouts.
-    /// It is partitioned or far behind, so another member may have more events.
+    /// It is partitioned or far behind, so another member may have more events. Every watch gets a
+    /// response with `progress` when this changes.
     #[prost(bool, tag = "10")]
     pub out_of_touch: bool,
 }

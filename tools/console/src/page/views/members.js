@@ -10,6 +10,7 @@ import { badge, facts, heading, layOut, notice, refresh } from "./parts.js";
  * @typedef {object} Status
  * @property {string} role
  * @property {boolean} is_ready
+ * @property {boolean} has_leader
  * @property {U64 | null} contact_age_ms
  * @property {U64} term
  * @property {U64} revision
@@ -74,7 +75,8 @@ function whyNotReady({ role, contact_age_ms }) {
 
 /** @param {Member} member */
 function trouble({ id, status }) {
-  return `Member ${id} ${status ? "is not ready" : "cannot be reached"}.`;
+  if (!status) return `Member ${id} cannot be reached.`;
+  return `Member ${id} ${status.has_leader ? "is not ready" : "has no leader"}.`;
 }
 
 /** @param {number} spare The number of ready voters beyond a quorum. */
@@ -86,7 +88,8 @@ function margin(spare) {
 /** @param {Member} member */
 function card({ id, address, status, error }) {
   const name = id === null ? "Endpoint" : `Member ${id}`;
-  const state = !status ? badge("bad", "✕ unreachable") : status.is_ready ? badge("good", "✓ ready") : badge("loose", "! not ready");
+  const unready = status?.has_leader ? "! not ready" : "! no leader";
+  const state = !status ? badge("bad", "✕ unreachable") : status.is_ready ? badge("good", "✓ ready") : badge("loose", unready);
   const role = status && el("span", { class: `badge ${status.role === "leader" && status.is_ready ? "leader" : ""}` }, status.role);
   return el(
     "section",
