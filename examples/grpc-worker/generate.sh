@@ -1,5 +1,5 @@
 #!/bin/sh
-# Generates the stubs in quorate/v1, and copies the service config to where the worker embeds it. Needs Go and protoc.
+# Generates the stubs in quorate/v1, and copies the service configs to where the worker embeds them. Needs Go and protoc.
 set -eu
 cd "$(dirname "$0")"
 proto=../../proto
@@ -14,4 +14,4 @@ trap 'rm -rf "$plugins"' EXIT
 GOBIN=$plugins go install -trimpath tool
 
 PATH=$plugins:$PATH protoc --proto_path=$proto --go_out=. --go-grpc_out=. $proto/quorate/v1/*.proto
-cp $proto/service_config.json cluster/
+cp $proto/service_config*.json cluster/

@@ -1,5 +1,5 @@
-// A worker that leads an election, makes fenced writes, and reads them at each consistency level. Start two, and kill the
-// one that leads.
+// A worker that leads an election, makes fenced writes, watches them, and reads them at each consistency level. Start two,
+// and kill the one that leads.
 package main
 
 import (
@@ -48,6 +48,12 @@ func run(ctx context.Context, pages int) error {
 	}
 	defer session.Close()
 
+	current, err := members.Get(ctx, key, nil)
+	if err != nil {
+		return err
+	}
+	go watchPages(ctx, members, current.Header)
+
 	log.Printf("campaigning for %s", election)
 	leadership, err := session.Campaign(ctx, election, fmt.Sprint("process ", os.Getpid()))
 	if err != nil {
@@ -62,6 +68,13 @@ func run(ctx context.Context, pages int) error {
 		return err
 	}
 	return readAtEachLevel(work, members)
+}
+
+func watchPages(ctx context.Context, members *cluster.Cluster, after *pb.Header) {
+	err := members.Watch(ctx, key, after, func(event *pb.Event) { log.Printf("saw page %s", event.Kv.Value) })
+	if ctx.Err() == nil {
+		log.Printf("the watch has ended: %v", err)
+	}
 }
 
 func writePages(ctx context.Context, leadership *cluster.Leadership, pages int) error {

@@ -1,84 +1,92 @@
-// Package cluster has sessions and leader election on top of the generated stubs, as docs/api.md describes them.
+// Package cluster has reads, watches, sessions and leader election on top of the generated stubs, as docs/api.md describes them.
 package cluster
 
 import (
 	"cmp"
 	"context"
-	_ "embed"
 	"errors"
 	"os"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
-	_ "google.golang.org/grpc/health" // Without this, gRPC ignores the health check of the service config.
-	"google.golang.org/grpc/resolver"
-	"google.golang.org/grpc/resolver/manual"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
 	pb "example.com/worker/quorate/v1"
 )
 
-// A paused member neither answers nor fails its health check, so each attempt needs a deadline.
+// A paused member gets calls until a ping fails, so each attempt needs a deadline.
 const attemptTimeout = time.Second
 
 const retryPause = 50 * time.Millisecond
 
-// By default, gRPC waits up to two minutes before it reconnects to a member that has been down. The next failure may
-// come sooner.
-var reconnection = grpc.ConnectParams{
-	Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second},
-	MinConnectTimeout: 20 * time.Second,
-}
-
-//go:embed service_config.json
-var serviceConfig string
-
-// Cluster has two channels to all members.
+// Cluster has several channels to all members. Each connects when it is first used.
 type Cluster struct {
 	Calls *grpc.ClientConn
 	// Only renewals use this channel, so that each goes to the next member. Between other calls, they could all get the
 	// same one.
 	renewals *grpc.ClientConn
+	// Only the leader passes this channel's health check.
+	leader *grpc.ClientConn
+	// This channel also uses members that have no quorum.
+	noQuorum *grpc.ClientConn
 }
 
 // Connect dials the members that QUORATE_ENDPOINTS lists, or those of `quorate cluster start`.
 func Connect() (*Cluster, error) {
 	endpoints := cmp.Or(os.Getenv("QUORATE_ENDPOINTS"), "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403")
 
-	calls, err := dial(endpoints)
-	if err != nil {
-		return nil, err
+	var failure error
+	open := func(configFile string) *grpc.ClientConn {
+		channel, err := dial(endpoints, configFile)
+		failure = cmp.Or(failure, err)
+		return channel
 	}
-	renewals, err := dial(endpoints)
-	if err != nil {
-		return nil, err
-	}
-	return &Cluster{Calls: calls, renewals: renewals}, nil
-}
 
-func dial(endpoints string) (*grpc.ClientConn, error) {
-	var members resolver.State
-	for endpoint := range strings.SplitSeq(endpoints, ",") {
-		members.Addresses = append(members.Addresses, resolver.Address{Addr: strings.TrimSpace(endpoint)})
+	c := &Cluster{
+		Calls:    open("service_config.json"),
+		renewals: open("service_config.json"),
+		leader:   open("service_config_leader.json"),
+		noQuorum: open("service_config_no_quorum.json"),
 	}
-	list := manual.NewBuilderWithScheme("members")
-	list.InitialState(members)
-
-	return grpc.NewClient("members:///quorate",
-		grpc.WithResolvers(list),
-		grpc.WithDefaultServiceConfig(serviceConfig),
-		grpc.WithConnectParams(reconnection),
-		grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if failure != nil {
+		return nil, failure
+	}
+	return c, nil
 }
 
 // Get reads a key at a consistency level. The default is linearizable.
 func (c *Cluster) Get(ctx context.Context, key string, consistency *pb.Consistency) (*pb.RangeResponse, error) {
-	request := &pb.RangeRequest{Query: &pb.RangeQuery{Keys: Key(key)}, Consistency: consistency}
-	return repeat(ctx, pb.NewKvClient(c.Calls).Range, request)
+	read := func(ctx context.Context, request *pb.RangeRequest, options ...grpc.CallOption) (*pb.RangeResponse, error) {
+		return pb.NewKvClient(c.channelFor(consistency)).Range(ctx, request, options...)
+	}
+	return repeat(ctx, read, &pb.RangeRequest{Query: &pb.RangeQuery{Keys: Key(key)}, Consistency: consistency})
+}
+
+func (c *Cluster) channelFor(consistency *pb.Consistency) *grpc.ClientConn {
+	if consistency.GetRoute().GetRole() == pb.Route_LEADER {
+		return c.leader
+	}
+
+	switch consistency.GetLevel() {
+	case pb.Level_LEADER_LOCAL:
+		return c.leader
+	case pb.Level_LEASE, pb.Level_LEASE_OR_INDEX:
+		if consistency.GetRoute() == nil && hasMember(c.leader) {
+			return c.leader
+		}
+	case pb.Level_BOUNDED, pb.Level_SESSION, pb.Level_EVENTUAL:
+		if !hasMember(c.Calls) {
+			return c.noQuorum
+		}
+	}
+	return c.Calls
+}
+
+// hasMember is false once all members have failed the channel's health check, or could not be reached.
+func hasMember(channel *grpc.ClientConn) bool {
+	return channel.GetState() != connectivity.TransientFailure
 }
 
 // Key selects a single key.

@@ -164,9 +164,11 @@ Each command writes NAME.pem and the private key NAME-key.pem, which only you ca
 certificate, run the command again: members and clients use the new file within a second. Keep \
 ca-key.pem off the members: anyone who has it can issue certificates that the cluster accepts.
 
+Give all members one name in common, such as quorate. Generated gRPC stubs check every member against the same name.
+
 Example, for a member at 10.0.0.1 that clients also know as db1:
   quorate cert ca --dir certs
-  quorate cert member --dir certs db1,10.0.0.1
+  quorate cert member --dir certs db1,10.0.0.1,quorate
   quorate cert client --dir certs alice
   quorate serve --tls-cert certs/db1.pem --tls-key certs/db1-key.pem \\
       --peer-tls-cert certs/db1.pem --peer-tls-key certs/db1-key.pem \\

@@ -1,5 +1,5 @@
 //! `grpc.health.v1`. For the whole server (the empty name) and for each service, it reports `SERVING` while the member can
-//! answer any call at all. The name `readyz` has a stricter check, in [`readiness`].
+//! answer any call at all. The names `readyz` and `leader` have stricter checks, in [`Readiness`].
 
 use std::sync::Arc;
 
@@ -16,20 +16,20 @@ use tonic_health::{
     server::{HealthReporter, HealthService},
 };
 
-use super::readiness::{self, Readiness};
+use super::readiness::{Passing, Readiness};
 use crate::{Messages, Reply, SERVICES};
 
 /// Controls the health service of one port.
 pub struct HealthSwitch {
     services: ServiceStatus,
-    readiness: Arc<Readiness>,
+    readiness: Arc<[Readiness; 2]>,
 }
 
 impl HealthSwitch {
     /// Creates the health service with status `NOT_SERVING`.
     pub async fn new(node: &Node) -> (HealthSwitch, HealthServer<Checks>) {
         let services = ServiceStatus::new().await;
-        let readiness = Arc::new(Readiness::new(node.clone()));
+        let readiness = Arc::new([Passing::All, Passing::Leader].map(|it| Readiness::new(node.clone(), it)));
         let checks = Checks { services: services.service(), readiness: readiness.clone() };
         (HealthSwitch { services, readiness }, HealthServer::new(checks))
     }
@@ -40,15 +40,17 @@ impl HealthSwitch {
         ready: watch::Receiver<bool>,
         sickness: watch::Receiver<Option<quorate_node::Sickness>>,
     ) {
+        let [of_all, of_leader] = &*self.readiness;
         tokio::select! {
             () = self.services.follow(ready, sickness) => {}
-            never = self.readiness.probe_for_watchers() => match never {},
+            never = of_all.probe_for_watchers() => match never {},
+            never = of_leader.probe_for_watchers() => match never {},
         }
     }
 
     /// Reports `NOT_SERVING` for all names.
     pub async fn stop_serving(&self) {
-        self.readiness.close();
+        self.readiness.iter().for_each(Readiness::close);
         self.services.set(false).await;
     }
 
@@ -114,7 +116,13 @@ impl ServiceStatus {
 /// Answers the calls of the health service. An unknown name gets etcd's error.
 pub struct Checks {
     services: HealthService,
-    readiness: Arc<Readiness>,
+    readiness: Arc<[Readiness; 2]>,
+}
+
+impl Checks {
+    fn readiness_for(&self, request: &Request<HealthCheckRequest>) -> Option<&Readiness> {
+        self.readiness.iter().find(|check| check.name() == request.get_ref().service)
+    }
 }
 
 #[tonic::async_trait]
@@ -122,8 +130,8 @@ impl health_server::Health for Checks {
     type WatchStream = Messages<HealthCheckResponse>;
 
     async fn check(&self, request: Request<HealthCheckRequest>) -> Reply<HealthCheckResponse> {
-        if request.get_ref().service == readiness::NAME {
-            return Ok(Response::new(response(self.readiness.probe().await)));
+        if let Some(readiness) = self.readiness_for(&request) {
+            return Ok(Response::new(response(readiness.probe().await)));
         }
 
         self.services.check(request).await.map_err(|status| match status.code() {
@@ -133,8 +141,8 @@ impl health_server::Health for Checks {
     }
 
     async fn watch(&self, request: Request<HealthCheckRequest>) -> Reply<Self::WatchStream> {
-        if request.get_ref().service == readiness::NAME {
-            return Ok(Response::new(self.readiness.watch().map(response).map(Ok).boxed()));
+        if let Some(readiness) = self.readiness_for(&request) {
+            return Ok(Response::new(readiness.watch().map(response).map(Ok).boxed()));
         }
 
         Ok(self.services.watch(request).await?.map(StreamExt::boxed))

@@ -1,5 +1,5 @@
-//! The gRPC health check `readyz`, which reports the verdict of `/readyz`. gRPC's balancers watch it to avoid a member
-//! that is cut off.
+//! The gRPC health checks that report the verdict of `/readyz`. gRPC's balancers watch them to avoid a member that is cut
+//! off, or to find the leader.
 //!
 //! One loop probes for all watchers, and only while there are any, so an idle member stays idle.
 
@@ -15,14 +15,19 @@ use tokio_util::sync::CancellationToken;
 
 use super::checks::{self, READINESS};
 
-/// The name of the check in `grpc.health.v1`.
-pub const NAME: &str = "readyz";
-
 /// The time between two probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
+/// Which of the ready members pass a check.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Passing {
+    All,
+    Leader,
+}
+
 pub struct Readiness {
     node: Node,
+    passing: Passing,
     /// The last verdict, or `None` while no client watches.
     verdict: watch::Sender<Option<bool>>,
     watcher_arrived: Notify,
@@ -30,18 +35,28 @@ pub struct Readiness {
 }
 
 impl Readiness {
-    pub fn new(node: Node) -> Readiness {
+    pub fn new(node: Node, passing: Passing) -> Readiness {
         Readiness {
             node,
+            passing,
             verdict: watch::Sender::new(None),
             watcher_arrived: Notify::new(),
             closed: CancellationToken::new(),
         }
     }
 
-    /// Returns whether the member is ready now.
+    /// The name of the check in `grpc.health.v1`.
+    pub fn name(&self) -> &'static str {
+        match self.passing {
+            Passing::All => "readyz",
+            Passing::Leader => "leader",
+        }
+    }
+
+    /// Returns whether the member passes now.
     pub async fn probe(&self) -> bool {
-        if self.closed.is_cancelled() {
+        let has_wrong_role = self.passing == Passing::Leader && !self.node.is_leader();
+        if has_wrong_role || self.closed.is_cancelled() {
             return false;
         }
 

@@ -31,7 +31,9 @@ impl Certificates {
         let certificates = Certificates(dir);
         // The clients' certificate is generated last.
         if !certificates.for_clients().cert.exists() {
-            for arguments in [&["ca"][..], &["member", HOST], &["client", CLIENT]] {
+            // Generated stubs check all members against one name (docs/api.md).
+            let names = format!("{HOST},quorate");
+            for arguments in [&["ca"][..], &["member", &names], &["client", CLIENT]] {
                 certificates.generate(program, arguments)?;
             }
         }

@@ -110,3 +110,29 @@ async fn the_health_check_of_the_service_config_fails_while_the_released_names_p
     assert!(!cluster.log(follower).contains("shutdown timed out"), "the watch has held up the shutdown");
     await_status(&mut updates, ServingStatus::NotServing).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_leader_with_a_quorum_passes_the_check_of_the_leaders_config() {
+    let cluster = Cluster::start(Spec { proxied: true, ..Spec::stable_leader() }).await;
+    let config: serde_json::Value =
+        serde_json::from_str(include_str!("../../../../proto/service_config_leader.json")).unwrap();
+    let watch = async |id| {
+        let service = config["healthCheckConfig"]["serviceName"].as_str().unwrap().to_owned();
+        let mut health = HealthClient::new(cluster.node(id).channel());
+        health.watch(HealthCheckRequest { service }).await.unwrap().into_inner()
+    };
+    let leader = cluster.leader().await;
+    let successor = leader % 3 + 1;
+
+    let mut of_leader = watch(leader).await;
+    let mut of_successor = watch(successor).await;
+    await_status(&mut of_leader, ServingStatus::Serving).await;
+    await_status(&mut of_successor, ServingStatus::NotServing).await;
+
+    cluster.cli(&["transfer-leader", &successor.to_string()]).expect(0);
+    await_status(&mut of_leader, ServingStatus::NotServing).await;
+    await_status(&mut of_successor, ServingStatus::Serving).await;
+
+    cluster.network().isolate(successor);
+    await_status(&mut of_successor, ServingStatus::NotServing).await;
+}

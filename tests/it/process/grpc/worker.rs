@@ -26,6 +26,11 @@ fn one_command_runs_the_worker_and_it_passes_torture() {
     assert_eq!(log.lines().filter(|line| line.contains(", via ")).count(), 8, "a read at each level: {log}");
     assert!(log.contains("LINEARIZABLE   page 1, via READ_INDEX"), "{log}");
 
+    let mut encrypted = cli::command();
+    encrypted.args(["cluster", "run", "--tls", "--"]).arg(example().join("worker"));
+    let log = run(encrypted.args(["-pages", "2"]).env("no_proxy", "*"));
+    assert!(log.contains("saw page 1"), "{log}");
+
     let program = concat!(env!("CARGO_TARGET_TMPDIR"), "/grpc-worker-torture");
     let mut build = Command::new("go");
     run(build.current_dir(example()).args([
