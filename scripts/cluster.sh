@@ -12,15 +12,15 @@ usage: scripts/cluster.sh COMMAND [arguments]
 
 Runs `quorate cluster COMMAND`. `scripts/cluster.sh COMMAND --help` lists the command's options.
 
-  start [--nodes 3|5]    start all nodes, or restart a stopped cluster, and wait until it is ready
+  start [--nodes 3|5]    start the members that are not running, and wait until they are ready
   run -- PROGRAM         run a program with a temporary cluster
-  status                 show every node
-  kill ID, restart ID    kill a node, or start it again. ID may be `leader`
-  pause ID, resume ID    pause a node, or resume it
-  isolate ID, heal       cut the links between a node and the others, or restore all links
-  stop, clean            stop all nodes, or delete the data of a stopped cluster
+  status                 show every member
+  kill ID, restart ID    kill a member, or start it again. ID may be `leader`
+  pause ID, resume ID    pause a member, or resume it
+  isolate ID, heal       cut the links between a member and the others, or restore all links
+  stop, clean            stop all members, or delete the data of a stopped cluster
 
-The nodes run QUORATE_BIN, or else a binary that is built in this checkout, or else the installed one.
+The members run QUORATE_BIN, or else a binary that is built in this checkout, or else the installed one.
 If there is none, this script builds one.
 USAGE
 }

@@ -150,7 +150,7 @@ pub(super) fn shut_down(node: &Node) -> BoxFuture<'_, Result<(), ServerError>> {
         if node.inner.stopping().is_cancelled() {
             return Ok(()); // The program has shut it down itself.
         }
-        let late = |_| Err(Error::deadline("the node to shut down"));
+        let late = |_| Err(Error::deadline("the member to shut down"));
         tokio::time::timeout(node.config().shutdown_timeout + BACKSTOP, node.shutdown())
             .await
             .unwrap_or_else(late)

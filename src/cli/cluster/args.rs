@@ -61,7 +61,7 @@ impl Args for DirSource {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Start all members, and wait until the cluster is ready.
+    /// Start all members that are not running, and wait until the cluster is ready.
     Start {
         #[command(flatten)]
         settings: SettingsArgs,
@@ -109,6 +109,11 @@ pub(super) enum ClusterCommand {
 }
 
 impl ClusterCommand {
+    /// Whether the command is meant for a cluster that exists.
+    pub fn expects_cluster(&self) -> bool {
+        !matches!(self, Self::Start { .. } | Self::Run(_) | Self::Relay | Self::Sweep { .. })
+    }
+
     /// Whether the command may call members that have authentication on.
     pub fn logs_in(&self) -> bool {
         !matches!(self, Self::Run(_) | Self::Stop | Self::Clean | Self::Relay | Self::Sweep { .. })
@@ -186,6 +191,6 @@ pub(super) enum Target {
 fn parse_target(text: &str) -> Result<Target, &'static str> {
     match text {
         "leader" => Ok(Target::Leader),
-        _ => text.parse().map(Target::Node).map_err(|_| "it must be the id of a node, or `leader`"),
+        _ => text.parse().map(Target::Node).map_err(|_| "it must be the id of a member, or `leader`"),
     }
 }

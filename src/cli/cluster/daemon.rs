@@ -1,6 +1,7 @@
 //! A process that outlives the command that started it: a node, or the relay.
 
 use std::{
+    collections::BTreeSet,
     fs,
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
@@ -24,7 +25,7 @@ pub(super) const SYSTEM_TIMEOUT: Duration = Duration::from_secs(30);
 const MARKER: &str = "QUORATE_TEST_DAEMON";
 
 pub(super) struct Daemon {
-    /// What messages call the daemon, such as `node 1`.
+    /// What messages call the daemon, such as `member 1`.
     pub name: String,
     /// The directory with the daemon's `log` and its `pid` file.
     pub dir: PathBuf,
@@ -50,6 +51,16 @@ impl Signature {
 /// Returns the same path for all spellings of an absolute one. The file need not exist.
 fn resolve(path: &Path) -> Option<PathBuf> {
     path.ancestors().find_map(|start| Some(start.canonicalize().ok()?.join(path.strip_prefix(start).ok()?)))
+}
+
+/// Returns the directories of the clusters that run on this machine, as far as this user can see them.
+pub(super) fn running_clusters() -> BTreeSet<PathBuf> {
+    let cluster_of = |process: Process| {
+        let data_dir =
+            process.arguments().into_iter().skip_while(|argument| argument != "--data-dir").nth(1)?;
+        Some(Path::new(&data_dir).parent()?.parent()?.to_owned())
+    };
+    Process::all().into_iter().filter(|process| process.has_variable(MARKER)).filter_map(cluster_of).collect()
 }
 
 impl Daemon {

@@ -11,15 +11,15 @@ use super::{report::quoted, settings::Settings};
 pub(super) enum ClusterError {
     #[error("there is no cluster in {}: create one with `quorate cluster start --dir {}`", .0.display(), quoted(.0))]
     NoCluster(PathBuf),
-    #[error("{0} is not running")]
+    #[error("{0} is not running: `quorate cluster start` starts the stopped members")]
     NotRunning(String),
     #[error(
-        "no relay connects the nodes, so no link can be cut: `stop` the cluster, and run `quorate cluster start` without --direct"
+        "no relay connects the members, so no link can be cut: `stop` the cluster, and run `quorate cluster start` without --direct"
     )]
     NoRelay,
     #[error("only the relay can delay the links: leave out --direct, or pass --round-trip 0ms")]
     DelayWithoutRelay,
-    #[error("the relay between the nodes does not respond: see {}", .0.display())]
+    #[error("the relay between the members does not respond: see {}", .0.display())]
     RelayFailed(PathBuf),
     #[error("{} already has a cluster: `stop` and `clean` it first, or leave out --dir", .0.display())]
     Taken(PathBuf),
@@ -27,9 +27,9 @@ pub(super) enum ClusterError {
     NoFreePorts,
     #[error("cannot run {}: {source}", program.display())]
     Command { program: PathBuf, source: io::Error },
-    #[error("no running node is the leader: `status` shows which nodes run")]
+    #[error("no running member is the leader: `status` shows which members run")]
     NoLeader,
-    #[error("there is no node {id}: the id must be between 1 and {nodes}")]
+    #[error("there is no member {id}: the id must be between 1 and {nodes}")]
     NoSuchNode { id: NodeId, nodes: u16 },
     #[error("{} does not describe a cluster ({why}): correct it, or choose another --dir", file.display())]
     ForeignSettings { file: PathBuf, why: String },
@@ -47,9 +47,9 @@ pub(super) enum ClusterError {
          cluster with another --base-port"
     )]
     PortInUse(String),
-    #[error("node {id} stopped during startup: {cause}")]
+    #[error("member {id} stopped during startup: {cause}")]
     Exited { id: NodeId, cause: String },
-    #[error("node {id} is not ready after {seconds} s: {why}")]
+    #[error("member {id} is not ready after {seconds} s: {why}")]
     NotReady { id: NodeId, seconds: u64, why: String },
     #[error("{name} (pid {pid}) does not react to signals: it may belong to another user")]
     Unresponsive { name: String, pid: u32 },

@@ -92,6 +92,17 @@ impl LocalCluster {
         self.read(node).await.or_else(|error| if error.refusal().is_some() { Ok(()) } else { Err(error) })
     }
 
+    /// Like [`LocalCluster::probe`], but a node that cannot reach a quorum only has to answer.
+    pub async fn check_started(&self, node: &LocalNode) -> Result<(), Error> {
+        if self.reaches_quorum(node) {
+            return self.probe(node).await;
+        }
+        match self.status(node).await {
+            Err(error) if error.refusal().is_none() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     async fn read(&self, node: &LocalNode) -> Result<(), Error> {
         if !self.status(node).await?.ready {
             return Err(Error::NotReady("it is running, but has not caught up with a leader".into()));
@@ -133,6 +144,14 @@ impl LocalCluster {
         let isolated = self.dir.relay().isolated();
         let connected = self.awake_nodes().into_iter().filter(|node| !isolated.contains(&node.id));
         connected.count() > usize::from(self.settings.nodes / 2)
+    }
+
+    pub fn reaches_quorum(&self, node: &LocalNode) -> bool {
+        self.has_quorum() && !self.dir.relay().isolated().contains(&node.id)
+    }
+
+    pub fn stopped_nodes(&self) -> Vec<LocalNode> {
+        self.nodes().into_iter().filter(|node| node.daemon.process().is_none()).collect()
     }
 
     /// Returns the nodes that are running and not paused.

@@ -48,6 +48,15 @@ pub(super) async fn run(
     if args.command.logs_in() {
         dir.credentials = global.credentials()?;
     }
+    if args.command.expects_cluster() && !args.dir_source.is_command_line && !dir.path().exists() {
+        for other in daemon::running_clusters().iter().filter(|other| *other != dir.path()) {
+            report::warn(format!(
+                "a cluster is running elsewhere: to use it, add --dir {}",
+                report::quoted(other)
+            ));
+        }
+    }
+
     let mut report = Report { out, form: global.output, dir };
     match args.command {
         ClusterCommand::Start { settings, program } => {

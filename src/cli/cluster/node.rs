@@ -25,7 +25,7 @@ impl LocalNode {
     pub fn new(cluster_dir: &Path, id: NodeId, addrs: Addrs) -> LocalNode {
         let dir = MemberDir::new(cluster_dir, id);
         let signature = Signature { command: "serve", option: "--data-dir", path: dir.data() };
-        let daemon = Daemon { name: format!("node {id}"), dir: dir.path().to_owned(), signature };
+        let daemon = Daemon { name: format!("member {id}"), dir: dir.path().to_owned(), signature };
         LocalNode { id, addrs, dir, daemon }
     }
 

@@ -31,7 +31,7 @@ async fn check_replaced(cluster: &LocalCluster, node: &LocalNode) -> Result<(), 
         // Without a login, nothing more can be learned.
         Err(error) if error.refusal().is_some() => Ok(()),
         Ok(status) if status.ready && status.leader_id == status.id => {
-            Err(format!("node {} still leads", node.id))
+            Err(format!("member {} still leads", node.id))
         }
         _ if cluster.has_quorum() && cluster.leader().await.is_none() => Err("there is no leader".into()),
         _ => Ok(()),
@@ -45,9 +45,13 @@ pub(super) async fn heal(dir: &ClusterDir) -> Result<(), ClusterError> {
     if !isolated.is_empty() {
         dir.relay().isolate(&BTreeSet::new()).await?;
     }
+    for node in cluster.stopped_nodes() {
+        report::warn(ClusterError::NotRunning(node.daemon.name));
+    }
+
     if cluster.has_quorum() {
         for node in cluster.awake_nodes().iter().filter(|node| isolated.contains(&node.id)) {
-            settle(|| cluster.probe(node).map_err(|error| format!("node {}: {error}", node.id))).await;
+            settle(|| cluster.probe(node).map_err(|error| format!("member {}: {error}", node.id))).await;
         }
     }
     Ok(())

@@ -36,11 +36,13 @@ impl Report<'_> {
             return self.status(cluster).await;
         }
         let (settings, dir, program) = (cluster.settings, cluster.dir.path().display(), quoted(program));
-        writeln!(self.out, "A cluster of {} nodes is ready. Data and logs are in {dir}.\n", settings.nodes)?;
+        let state =
+            if cluster.has_quorum() { "is ready" } else { "has no quorum until you `resume` or `heal` it" };
+        writeln!(self.out, "A cluster of {} members {state}. Data and logs are in {dir}.\n", settings.nodes)?;
         writeln!(self.out, "  endpoints  {}", settings.endpoints().join(","))?;
         if !settings.round_trip.is_zero() {
             let round_trip = humantime::format_duration(settings.round_trip);
-            writeln!(self.out, "  distance   a round trip between two nodes takes {round_trip}")?;
+            writeln!(self.out, "  distance   a round trip between two members takes {round_trip}")?;
         }
         writeln!(self.out, "\nTry these commands:\n")?;
         if !settings.tls && TLS_VARIABLES.iter().any(|name| env::var_os(name).is_some()) {
@@ -66,14 +68,17 @@ impl Report<'_> {
                 NodeObject::new(&node, self.dir);
             let isolated = if isolated { "  isolated" } else { "" };
             let state = pid.map_or(state.to_owned(), |pid| format!("{state} (pid {pid})"));
-            writeln!(self.out, "node {id}  {state:<22} clients {client_addr}  peers {peer_addr}{isolated}")?;
+            writeln!(
+                self.out,
+                "member {id}  {state:<22} clients {client_addr}  peers {peer_addr}{isolated}"
+            )?;
         }
         Ok(())
     }
 
     /// Says what has happened to a node, such as "was killed".
     pub fn node(&mut self, node: &LocalNode, event: &str) -> io::Result<()> {
-        self.either(&NodeObject::new(node, self.dir), format!("node {} {event}", node.id))
+        self.either(&NodeObject::new(node, self.dir), format!("member {} {event}", node.id))
     }
 
     /// Says what has happened to the whole cluster.
@@ -81,7 +86,7 @@ impl Report<'_> {
         let dir = self.dir.path().display().to_string();
         let text = match outcome {
             Outcome::NoCluster => format!("there is no cluster in {dir}; use --dir if it is elsewhere"),
-            Outcome::Healed => "no node is isolated any more".to_owned(),
+            Outcome::Healed => "no member is isolated any more".to_owned(),
             Outcome::Stopped if !self.dir.path().exists() => format!("stopped; {dir} is gone"),
             Outcome::Stopped => format!("stopped; the data is still in {dir} (`clean` deletes it)"),
             Outcome::Deleted => format!("deleted {dir}"),

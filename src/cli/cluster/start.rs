@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::{FutureExt, TryFutureExt};
+use futures::TryFutureExt;
 use quorate_commands::{
     launcher::{self, Certificates, LaunchError, Process},
     signals::Signals,
@@ -23,7 +23,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How many lines of its log are shown if a node does not become ready.
 const LOG_LINES: usize = 15;
 
-/// Starts all nodes of a new or stopped cluster. After a failure or a signal, none is left running.
+/// Starts the nodes that are not running. After a failure or a signal, none of those is left running.
 pub(super) async fn start(
     dir: &ClusterDir,
     given: &SettingsArgs,
@@ -43,13 +43,20 @@ pub(super) async fn start(
             .map_err(ClusterError::io("cannot generate certificates"))?;
     }
     let mut signals = Signals::all().map_err(ClusterError::io("cannot receive signals"))?;
-    let nodes = cluster.nodes();
+
+    let was_running = cluster.is_running();
+    let nodes = cluster.stopped_nodes();
     let started = async { wait_ready(&cluster, &launch(&cluster, &nodes, program).await?).await };
     let started = tokio::select! {
         started = started => started,
         signal = signals.next() => Err(ClusterError::Interrupted(signal)),
     };
-    if started.is_err() {
+
+    if started.is_err() && was_running {
+        for node in &nodes {
+            node.daemon.stop().await.unwrap_or_else(report::warn);
+        }
+    } else if started.is_err() {
         cluster.stop().await.unwrap_or_else(report::warn);
     }
     started.map(|()| cluster)
@@ -62,11 +69,14 @@ async fn plan(
     program: &ProgramArgs,
 ) -> Result<LocalCluster, ClusterError> {
     let existing = LocalCluster::find(dir)?;
-    if dir.any_cluster().is_running() {
+    let found = existing.as_ref().map(|cluster| cluster.settings);
+    let wanted = found.unwrap_or_default().with(given);
+
+    // A running cluster can only get its stopped nodes back, with the settings that it has.
+    let has_stopped_nodes = existing.is_some_and(|cluster| !cluster.stopped_nodes().is_empty());
+    if dir.any_cluster().is_running() && !(has_stopped_nodes && found == Some(wanted)) {
         return Err(ClusterError::AlreadyRunning(dir.path().to_owned()));
     }
-    let found = existing.map(|cluster| cluster.settings);
-    let wanted = found.unwrap_or_default().with(given);
     if let Some(found) = found.filter(|found| Settings { round_trip: wanted.round_trip, ..*found } != wanted)
     {
         return Err(ClusterError::OtherCluster { dir: dir.path().to_owned(), found, wanted });
@@ -75,13 +85,13 @@ async fn plan(
         return Err(ClusterError::DelayWithoutRelay);
     }
     let cluster = LocalCluster { dir: dir.clone(), settings: wanted };
-    for node in cluster.nodes() {
+    for node in cluster.stopped_nodes() {
         node.check_ports().await?;
     }
     Ok(cluster)
 }
 
-/// Restarts a node, and returns whether it is ready. While a majority is down, it only has to answer.
+/// Restarts a node, and returns whether it is ready.
 pub(super) async fn restart(
     dir: &ClusterDir,
     target: Target,
@@ -95,20 +105,10 @@ pub(super) async fn restart(
     let starting = launch(&cluster, [&node], program).await?;
     // The node may need a quorum that only another `restart` can bring back.
     drop(lock);
-    let has_majority = 2 * cluster.awake_nodes().len() > cluster.nodes().len();
-    if has_majority {
-        wait_ready(&cluster, &starting).await?;
-    } else {
-        let probe = || {
-            cluster.status(&node).map(|status| match status {
-                Err(error) if error.refusal().is_none() => Err(error.to_string()),
-                _ => Ok(()),
-            })
-        };
-        let answered = launcher::wait_ready(&[(node.id, &starting[0].process)], READY_TIMEOUT, probe).await;
-        answered.map_err(|error| starting[0].explain(error))?;
-    }
-    Ok((node, has_majority))
+    wait_ready(&cluster, &starting).await?;
+
+    let is_ready = cluster.reaches_quorum(&node);
+    Ok((node, is_ready))
 }
 
 /// A node that this command has launched.
@@ -125,7 +125,7 @@ async fn launch<'a>(
     program: &ProgramArgs,
 ) -> Result<Vec<Starting<'a>>, ClusterError> {
     for name in launcher::ignored_variables() {
-        report::warn(format!("{name} is ignored: it does not apply to the nodes of a local cluster"));
+        report::warn(format!("{name} is ignored: it does not apply to the members of a local cluster"));
     }
     // A node learns the relay's ports only when it starts, so the first node decides for all.
     if !cluster.is_running() {
@@ -144,10 +144,11 @@ async fn launch<'a>(
     Ok(starting)
 }
 
+/// Waits until the nodes are ready. One that cannot reach a quorum only has to answer.
 async fn wait_ready(cluster: &LocalCluster, all: &[Starting<'_>]) -> Result<(), ClusterError> {
     let watched: Vec<_> = all.iter().map(|starting| (starting.node.id, &starting.process)).collect();
     for awaited in all {
-        let probe = || cluster.probe(awaited.node).map_err(|error| error.to_string());
+        let probe = || cluster.check_started(awaited.node).map_err(|error| error.to_string());
         if let Err(error) = launcher::wait_ready(&watched, READY_TIMEOUT, probe).await {
             let exited = |starting: &&Starting| error.exited() == Some(starting.node.id);
             return Err(all.iter().find(exited).unwrap_or(awaited).explain(error));

@@ -21,18 +21,35 @@ fn a_cluster_keeps_its_data_through_every_command() {
     as_told(&started, &["put", "greeting", "hello"]).expect(0);
 
     let pid = Pid::from_raw(place.pid(1).unwrap().try_into().unwrap());
-    assert_eq!(getpgid(pid).ok(), pid, "a hangup of the terminal would reach the node");
+    assert_eq!(getpgid(pid).ok(), pid, "a hangup of the terminal would reach the member");
     assert_fails(place.start(&[]), 3, "a cluster is running");
     assert_fails(place.run(&["clean"]), 3, "`stop` it first");
 
     let killed = place.run(&["kill", "leader", "-o", "json"]).expect(0).json();
     let id = killed["id"].to_string();
     assert_eq!(killed["state"], "stopped");
-    assert_fails(place.run(&["pause", &id]), 1, &format!("node {id} is not running"));
+    assert_fails(place.run(&["pause", &id]), 1, &format!("member {id} is not running"));
     assert_eq!(as_told(&started, &["get", "greeting"]).expect(0).stdout.trim(), "hello");
     place.run(&["restart", &id]).expect(0);
 
-    assert_eq!(place.run(&["pause", "2"]).expect(0).stdout, "node 2 is paused\n");
+    // `start` brings back a killed member, and leaves the others running.
+    let survivor = place.pid(1);
+    place.run(&["kill", "2"]).expect(0);
+    assert!(
+        place.run(&["heal"]).expect(0).stderr.contains("member 2 is not running: `quorate cluster start`")
+    );
+    assert_fails(place.start(&["--round-trip", "5ms"]), 3, "a cluster is running");
+    place.start(&[]).expect(0);
+    assert_eq!(place.states(), ["running"; 3]);
+    assert_eq!(place.pid(1), survivor);
+
+    let elsewhere = tempfile::tempdir().unwrap();
+    let mut stop = cli::command();
+    stop.args(["cluster", "stop"]).current_dir(&elsewhere);
+    let hint = cli::finish(stop).expect(0).stderr;
+    assert!(hint.contains(place.parent.path().to_str().unwrap()), "{hint}");
+
+    assert_eq!(place.run(&["pause", "2"]).expect(0).stdout, "member 2 is paused\n");
     assert_eq!(place.states(), ["running", "paused", "running"]);
     place.run(&["resume", "2"]).expect(0);
     place.run(&["pause", "3"]).expect(0);

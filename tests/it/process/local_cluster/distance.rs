@@ -23,7 +23,7 @@ fn time_of_a_put(place: &Place) -> Duration {
 fn the_distance_outlasts_a_partition_and_a_stop_and_can_be_changed() {
     let place = Place::new();
     let shown = place.start(&["--round-trip", "100ms"]).expect(0).stdout;
-    assert!(shown.contains("a round trip between two nodes takes 100ms"), "{shown}");
+    assert!(shown.contains("a round trip between two members takes 100ms"), "{shown}");
     place.run(&["isolate", "1"]).expect(0);
     place.run(&["heal"]).expect(0);
     assert!(time_of_a_put(&place) >= ROUND_TRIP);

@@ -26,7 +26,7 @@ fn a_node_that_exits_at_its_start_stops_the_others() {
     let failed = place.start(&[]).expect(3);
     let last = failed.stderr.lines().last().unwrap();
     assert!(
-        last.starts_with("quorate: node 3 stopped during startup") && last.contains("node-3/data"),
+        last.starts_with("quorate: member 3 stopped during startup") && last.contains("node-3/data"),
         "{last}"
     );
     for id in 1..=3 {
@@ -49,8 +49,10 @@ async fn an_interrupted_start_stops_its_nodes() {
     // `sh serve …` runs this file, so the nodes never become ready.
     fs::write(place.parent.path().join("serve"), "while sleep 0.1; do :; done").unwrap();
     let start = place.start_command(&["--program", "sh"]).stderr(Stdio::piped()).spawn().unwrap();
-    let pids = eventually("all nodes run", SOON, async || {
-        (1..=3).map(|id| place.pid(id).ok_or(format!("node {id} has no pid"))).collect::<Result<Vec<_>, _>>()
+    let pids = eventually("all members run", SOON, async || {
+        (1..=3)
+            .map(|id| place.pid(id).ok_or(format!("member {id} has no pid")))
+            .collect::<Result<Vec<_>, _>>()
     });
     let pids = pids.await;
     signal(start.id(), Signal::INT);
@@ -72,5 +74,5 @@ fn bad_arguments_are_refused() {
     place.create();
     assert_fails(place.run(&["kill", "4"]), 2, "between 1 and 3");
     assert_fails(place.run(&["kill", "boss"]), 2, "or `leader`");
-    assert_fails(place.run(&["kill", "leader"]), 1, "no running node is the leader");
+    assert_fails(place.run(&["kill", "leader"]), 1, "no running member is the leader");
 }

@@ -39,13 +39,13 @@ fn the_script_runs_a_cluster_with_tls() {
     assert!(script(&place, &["isolate", "2"]).expect(0).stdout.contains("isolated"));
     script(&place, &["heal"]).expect(0);
 
-    assert_eq!(script(&place, &["kill", "3"]).expect(0).stdout, "node 3 was killed\n");
+    assert_eq!(script(&place, &["kill", "3"]).expect(0).stdout, "member 3 was killed\n");
     assert_eq!(place.pid(3), None);
     let status = script(&place, &["status"]).expect(0).stdout;
-    let line = format!("node 3  stopped                clients {}  peers", place.endpoint(3));
+    let line = format!("member 3  stopped                clients {}  peers", place.endpoint(3));
     assert!(status.contains(&line) && status.contains("ENDPOINT"), "{status}");
     let restarted = script(&place, &["restart", "3"]).expect(0).stdout;
-    assert_eq!(restarted, format!("node 3 is ready at {}\n", place.endpoint(3)));
+    assert_eq!(restarted, format!("member 3 is ready at {}\n", place.endpoint(3)));
 
     // Every command accepts the options of `start`.
     script(&place, &["stop", "--tls", "--base-port", &base_port, "--direct"]).expect(0);

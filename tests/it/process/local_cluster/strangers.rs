@@ -30,7 +30,7 @@ async fn a_stale_pid_file_leads_to_no_signal() {
     for data_dir in [format!("{}/node-1/data", other.dir.display()), format!("{dir}/node-1/data-2")] {
         let stranger = pretend(&place, &data_dir).await;
         assert_eq!(place.states(), ["stopped"; 3]);
-        assert_fails(place.run(&["kill", "1"]), 1, "node 1 is not running");
+        assert_fails(place.run(&["kill", "1"]), 1, "member 1 is not running");
         place.run(&["stop"]).expect(0);
         assert!(stranger.is_alive());
     }
