@@ -16,7 +16,7 @@ test("three regions add a round trip to every read that needs another member", a
 
   // A busy machine adds to the latencies, so only their lower bounds are certain.
   const near = await step(page, "Move to three regions");
-  await expect(page.getByRole("button", { name: "Link n1–n2, delayed 64 ms" })).toBeVisible();
+  await expect(page.getByRole("button", { name: "Link 1–2, delayed 64 ms" })).toBeVisible();
   expect(ms(near.facts.linearizable)).toBeGreaterThanOrEqual(64);
   expect(ms(near.facts.lease)).toBeLessThan(ms(near.facts.linearizable));
 
@@ -31,14 +31,14 @@ test("a leader that is cut off returns stale leader-local reads, and no stale li
 
   const { text, facts } = await step(page, "Cut it off");
   expect(facts).toEqual({ linearizable: ERROR, lease: ERROR, eventual: STALE, "leader-local": STALE });
-  const old = Number(text.match(/n(\d) still believes/)?.[1]);
-  await expect(page.getByRole("button", { name: `n${old}, old leader, cut off` })).toBeVisible();
+  const old = Number(text.match(/Member (\d) still believes/)?.[1]);
+  await expect(page.getByRole("button", { name: `Member ${old}, old leader, cut off` })).toBeVisible();
   await expect(cell("leader-local", old)).toContainText("stale");
   await expect(cell("linearizable", old)).toContainText("error");
 
   // The stale run grows from the right end of its track.
   const track = page.locator(`.timeline [data-level="leader-local"] [data-member="${old}"]`);
-  const missed = new RegExp(`acknowledged the write of \\d+.*n${old} returned ${parseInt(facts["leader-local"])}revision`);
+  const missed = new RegExp(`acknowledged the write of \\d+.*member ${old} returned ${parseInt(facts["leader-local"])}revision`);
   await expect(async () => {
     await track.click({ position: { x: Number((await track.boundingBox())?.width) - 15, y: 5 } });
     await expect(page.getByRole("dialog")).toContainText(missed, { timeout: 3000 });
@@ -61,7 +61,7 @@ test("a slow clock makes lease reads stale, and the page's verdict is that of qu
   await expect(page.getByRole("status")).toContainText("Caught stale lease reads");
 
   await page.getByRole("button", { name: "Leave" }).click();
-  await expect(page.getByRole("button", { name: /^n\d, .*(old leader|cut off)/ })).toHaveCount(0);
+  await expect(page.getByRole("button", { name: /^Member \d, .*(old leader|cut off)/ })).toHaveCount(0);
   await expect(async () => {
     const { verdict, guarantees } = await checkSavedHistory(page);
     const { violations, excused } = guarantees.lease.linearizable;

@@ -12,20 +12,20 @@ test("faults by click and by keyboard show in the grid, and healing ends them", 
   const press = (/** @type {RegExp} */ name) => page.getByRole("button", { name }).press("Enter");
   const click = (/** @type {RegExp} */ name) => page.getByRole("button", { name }).click();
 
-  await press(/^n2, /);
+  await press(/^Member 2, /);
   await page.keyboard.press("ArrowUp");
   await page.keyboard.press("Enter");
-  await expect(page.getByRole("button", { name: "n2, killed" })).toBeFocused();
+  await expect(page.getByRole("button", { name: "Member 2, killed" })).toBeFocused();
   await expect(cell("eventual", 2)).toContainText("no connection");
 
-  await click(/^n3, /);
+  await click(/^Member 3, /);
   await click(/^Pause/);
   await expect(cell("eventual", 3)).toContainText("timed out");
   await expect(page.getByText(/writes fail/)).toBeVisible();
 
-  await click(/^Link n1–n2/);
-  await click(/^Cut n2 → n1/);
-  await expect(page.getByRole("button", { name: "Link n1–n2, cut one way n2→n1" })).toBeVisible();
+  await click(/^Link 1–2/);
+  await click(/^Cut 2 → 1/);
+  await expect(page.getByRole("button", { name: "Link 1–2, cut one way 2→1" })).toBeVisible();
 
   await click(/^Heal all/);
   for (const member of [1, 2, 3]) await expect(cell("linearizable", member)).toContainText("current");

@@ -90,14 +90,14 @@ impl Fault {
     /// Describes the fault for a history. The journal fills in the times.
     pub fn describe(self) -> history::Fault {
         let (kind, what) = match self {
-            Fault::Kill { member } => (FaultKind::Kill, format!("n{member} killed")),
-            Fault::Pause { member } => (FaultKind::Pause, format!("n{member} paused")),
-            Fault::Isolate { member } => (FaultKind::Partition, format!("n{member} cut off")),
-            Fault::SlowClock { member } => (FaultKind::Clock, format!("n{member}'s clock slow")),
-            Fault::DiskHang { member } => (FaultKind::Slow, format!("n{member}'s disk hangs")),
-            Fault::Cut { a, b } => (FaultKind::Partition, format!("n{a}–n{b} cut")),
-            Fault::OneWay { from, to } => (FaultKind::OneWay, format!("n{from}→n{to} cut")),
-            Fault::Delay { a, b } => (FaultKind::Slow, format!("n{a}–n{b} delayed")),
+            Fault::Kill { member } => (FaultKind::Kill, format!("member {member} killed")),
+            Fault::Pause { member } => (FaultKind::Pause, format!("member {member} paused")),
+            Fault::Isolate { member } => (FaultKind::Partition, format!("member {member} cut off")),
+            Fault::SlowClock { member } => (FaultKind::Clock, format!("member {member}'s clock slow")),
+            Fault::DiskHang { member } => (FaultKind::Slow, format!("member {member}'s disk hangs")),
+            Fault::Cut { a, b } => (FaultKind::Partition, format!("link {a}–{b} cut")),
+            Fault::OneWay { from, to } => (FaultKind::OneWay, format!("link {from}→{to} cut")),
+            Fault::Delay { a, b } => (FaultKind::Slow, format!("link {a}–{b} delayed")),
             Fault::Regions => (FaultKind::Slow, "three regions".to_owned()),
         };
         let breaks = (kind == FaultKind::Clock).then(|| "clocks run at about the same rate".to_owned());

@@ -247,7 +247,7 @@ impl Cluster {
     async fn note_exits(&self) {
         let mut lab = self.lab.lock().await;
         for (member, how) in lab.take_crashed() {
-            let (fault, what) = (Fault::Kill { member }, format!("n{member} exited ({how})"));
+            let (fault, what) = (Fault::Kill { member }, format!("member {member} exited ({how})"));
             note(&what);
             let _ = self.lift(&mut lab, Fault::Pause { member });
             self.record(fault, Vec::new(), quorate_check::history::Fault { what, ..fault.describe() });

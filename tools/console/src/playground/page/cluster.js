@@ -69,7 +69,7 @@ export function roleOf(frame, { id, role }) {
 function memberView(id, place, leaseMs, current) {
   const ring = svg("circle", { cx: 50, cy: 50, r: 47, pathLength: 100 });
   const role = el("small");
-  const button = el("button", { "aria-haspopup": "dialog" }, svg("svg", { viewBox: "0 0 100 100" }, ring), el("b", {}, `n${id}`), role);
+  const button = el("button", { "aria-haspopup": "dialog" }, svg("svg", { viewBox: "0 0 100 100" }, ring), el("b", {}, `${id}`), role);
   button.addEventListener("click", () => openMemberMenu(button, current(), id));
   const [caption, tags] = [el("div", { class: "caption" }), el("div", { class: "tags" })];
   const element = el("div", { class: `member ${place.y < 50 ? "upper" : "lower"}`, "data-member": id, style: at(place) }, button, caption, tags);
@@ -88,7 +88,7 @@ function memberView(id, place, leaseMs, current) {
       const names = faults.filter(([kind]) => has(frame, { kind, member: id })).map(([, words]) => words);
       const lease = member.lease_left_ms > 0 ? `lease ${(member.lease_left_ms / 1000).toFixed(1)} s` : "lease expired";
       role.textContent = name;
-      configure(button, { "data-role": name, "aria-label": [`n${id}`, name, ...names].join(", ") });
+      configure(button, { "data-role": name, "aria-label": [`Member ${id}`, name, ...names].join(", ") });
       ring.style.strokeDashoffset = String(100 - (100 * member.lease_left_ms) / leaseMs);
       drawCaption({ region: member.region, lines: [`term ${member.term} · rev ${member.revision}`, name.endsWith("leader") ? lease : ""] });
       drawTags(names);
@@ -117,7 +117,7 @@ function linkView(link, from, to, current) {
     update(now) {
       const { state, label } = describe(now);
       configure(line, { "data-state": state });
-      configure(element, { "data-state": state, "aria-label": `Link n${link.a}–n${link.b}, ${state} ${label}`.trim() });
+      configure(element, { "data-state": state, "aria-label": `Link ${link.a}–${link.b}, ${state} ${label}`.trim() });
       draw({ state, label });
     },
   };
@@ -126,7 +126,7 @@ function linkView(link, from, to, current) {
 /** @param {Link} link */
 function describe({ a, b, is_cut_from_a, is_cut_from_b, round_trip_ms }) {
   if (is_cut_from_a && is_cut_from_b) return { state: "cut", label: "" };
-  if (is_cut_from_a || is_cut_from_b) return { state: "cut one way", label: is_cut_from_a ? `n${a}→n${b}` : `n${b}→n${a}` };
+  if (is_cut_from_a || is_cut_from_b) return { state: "cut one way", label: is_cut_from_a ? `${a}→${b}` : `${b}→${a}` };
   return round_trip_ms > 0 ? { state: "delayed", label: `${round_trip_ms} ms` } : { state: "open", label: "" };
 }
 

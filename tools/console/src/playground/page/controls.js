@@ -27,7 +27,7 @@ export function openMemberMenu(button, frame, member) {
     toggle(frame, { kind: "pause", member }, "Pause", "Resume", "Freeze the process (SIGSTOP)"),
     item("Restart", "Kill it, and start it again at once", restart),
   ];
-  openMenu(button, `Member n${member}`, [
+  openMenu(button, `Member ${member}`, [
     toggle(frame, { kind: "disk-hang", member }, "Hang its disk", "Repair its disk", "Its syncs do not return; a leader then gives way"),
     toggle(frame, { kind: "isolate", member }, "Cut off", "Reconnect", "Clients still reach it, but no member does"),
     toggle(frame, { kind: "slow-clock", member }, "Slow its clock", "Repair its clock", "Ten times too slow"),
@@ -43,8 +43,8 @@ export function openMemberMenu(button, frame, member) {
  */
 export function openLinkMenu(button, frame, { a, b }) {
   const oneWay = (/** @type {number} */ from, /** @type {number} */ to) =>
-    toggle(frame, { kind: "one-way", from, to }, `Cut n${from} → n${to}`, `Restore n${from} → n${to}`, "The other direction stays open");
-  openMenu(button, `Link between n${a} and n${b}`, [
+    toggle(frame, { kind: "one-way", from, to }, `Cut ${from} → ${to}`, `Restore ${from} → ${to}`, "The other direction stays open");
+  openMenu(button, `Link between members ${a} and ${b}`, [
     toggle(frame, { kind: "cut", a, b }, "Cut both ways", "Restore both ways", "Nothing gets through"),
     oneWay(a, b),
     oneWay(b, a),

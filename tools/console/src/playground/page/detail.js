@@ -15,7 +15,7 @@ import { counted, errorWords, staleTone, time } from "./words.js";
  * @param {HTMLElement} [footer]
  */
 export function showRead(place, level, member, read, footer) {
-  const title = `\`${level}\` read at n${member}`;
+  const title = `\`${level}\` read at member ${member}`;
   openPopup(place, title, el("div", { class: "detail" }, explain(level, member, read)), footer);
 }
 
@@ -56,9 +56,9 @@ function sequence(member, read, missed) {
   return el(
     "ol",
     {},
-    el("li", {}, `n${missed.by} acknowledged the write of `, value(missed.value), el("small", {}, `revision ${missed.revision}`)),
+    el("li", {}, `Member ${missed.by} acknowledged the write of `, value(missed.value), el("small", {}, `revision ${missed.revision}`)),
     el("li", { class: "gap" }, `${time(missed.stale_ms)} passed${others}`),
-    el("li", {}, `The read began, and n${member} returned `, value(read.value), el("small", {}, `revision ${read.revision}`)),
+    el("li", {}, `The read began, and member ${member} returned `, value(read.value), el("small", {}, `revision ${read.revision}`)),
   );
 }
 

@@ -24,7 +24,7 @@ export function gridPanel(setup, unfold) {
   const written = el("p", { class: "written" });
   const drawWritten = drawer(written, lastWrite);
   const roles = setup.members.map(() => el("small"));
-  const heads = setup.members.map((id, i) => el("th", { scope: "col" }, `n${id} `, roles[i]));
+  const heads = setup.members.map((id, i) => el("th", { scope: "col" }, `Member ${id} `, roles[i]));
   const rows = Object.keys(LEVELS).map((level) => rowView(level, setup.members));
   const head = el("thead", {}, el("tr", {}, el("th", { scope: "col" }, el("small", {}, "Consistency level")), heads));
   const table = el("table", { class: `of-${heads.length}`, style: { "--members": String(heads.length) } }, head, el("tbody", {}, rows.map((row) => row.element)));
@@ -142,7 +142,7 @@ function summarize(level, cell, written) {
   const age = isBoundWrong(read) ? "claims" : "age";
   const proof = read.bound_ms === null ? "age not proved" : `${age} ≤ ${time(read.bound_ms).replace(/\.0(?=\sms)/, "")}`;
   const answer = { value: read.value ?? "none", notes: [`took ${time(typical_ms ?? read.latency_ms)}`, proof] };
-  if (isOvertaken(read, written)) return { tone: "good", state: `read before ${written}`, ...answer };
+  if (isOvertaken(read, written)) return { tone: "good", state: "earlier", ...answer };
   if (!read.missed) return { tone: "good", state: read.is_local ? "current, local" : "current", ...answer };
   return { tone: staleTone(level, read.missed.stale_ms), state: `${time(read.missed.stale_ms)} stale`, ...answer };
 }

@@ -39,7 +39,7 @@ export function timelinePanel(setup) {
       const track = el("div", { class: "track runs", "data-member": member, onclick });
       return track;
     });
-    const rows = tracks.flatMap((track, i) => [el("small", {}, `n${setup.members[i]}`), track]);
+    const rows = tracks.flatMap((track, i) => [el("small", {}, `${setup.members[i]}`), track]);
     return { level, tracks, element: el("div", { class: "lane level", "data-level": level }, el("code", {}, level), rows) };
   });
 

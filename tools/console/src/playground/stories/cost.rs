@@ -46,7 +46,10 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
     let latencies = measure(stage, leader).await?;
     let slowest = time(latencies.into_iter().max().unwrap_or_default());
     stage
-        .tell(format!("At the leader, n{leader}, even the slowest level took {slowest}."), facts(latencies))
+        .tell(
+            format!("At the leader, member {leader}, even the slowest level took {slowest}."),
+            facts(latencies),
+        )
         .await;
 
     stage.inject(Fault::Regions).await?;
@@ -93,7 +96,7 @@ async fn measure(stage: Stage<'_>, member: NodeId) -> Result<[Nanos; 3], Surpris
         let [linearizable, lease, eventual] = LEVELS.map(|level| median(journal, level));
         Some([linearizable?, lease?, eventual?])
     };
-    stage.until(&format!("answers from n{member}"), all).await
+    stage.until(&format!("answers from member {member}"), all).await
 }
 
 fn facts(latencies: [Nanos; 3]) -> Vec<Fact> {

@@ -37,7 +37,7 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
     for level in LEVELS {
         facts.push(fact(&stage.read(level, leader, began, is_current).await?));
     }
-    stage.tell(format!("n{leader} leads, and no level missed a write."), facts).await;
+    stage.tell(format!("Member {leader} leads, and no level missed a write."), facts).await;
 
     let Deposed { member, since, stale_read } = stage.cut_off_leader(Level::LeaderLocal, |_| None).await?;
     let (successor, outage) = stale_read
@@ -52,7 +52,7 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
         stage.read(Level::LeaderLocal, member, deposed, is_stale).await?,
     ];
     let text = format!(
-        "The majority went on: after {}, its new leader n{successor} acknowledged writes. n{member} still believes \
+        "The majority went on: after {}, member {successor} led and acknowledged writes. Member {member} still believes \
          that it leads, and answered:",
         time(outage)
     );
@@ -61,8 +61,10 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
     stage.heal().await?;
     let healed = stage.now();
     let current = stage.read(Level::Linearizable, member, healed, is_current).await?;
-    let text =
-        format!("n{member} was current again after {}. Since the cut:", time(current.operation.ret - healed));
+    let text = format!(
+        "Member {member} was current again after {}. Since the cut:",
+        time(current.operation.ret - healed)
+    );
     stage.tell(text, LEVELS.map(|level| stage.tally(level, since).fact(level)).to_vec()).await;
     Ok(())
 }

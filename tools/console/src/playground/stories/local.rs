@@ -57,7 +57,7 @@ struct Measured {
 async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
     let before = measure(stage).await?;
     let text = format!(
-        "n{} in {} must ask the leader in {} for every read. A write needs only the nearest majority.",
+        "Member {} in {} must ask the leader in {} for every read. A write needs only the nearest majority.",
         before.reader,
         region(before.reader),
         region(before.leader),
@@ -67,10 +67,13 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
     stage.playground.cluster.set_local_reads(true).await?;
     let after = measure(stage).await?;
     if after.local_reads == 0 {
-        return Err(Surprise(format!("n{} answered none of {} reads alone.", after.reader, after.reads)));
+        return Err(Surprise(format!(
+            "Member {} answered none of {} reads alone.",
+            after.reader, after.reads
+        )));
     }
     let text = format!(
-        "n{} in {} answered {} of {} reads from its own lease. The others came while a write was on its way. Each \
+        "Member {} in {} answered {} of {} reads from its own lease. The others came while a write was on its way. Each \
          write now waits for the farthest member.",
         after.reader,
         region(after.reader),
@@ -89,7 +92,7 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
     };
     let stall = time(stage.until("writes to resume", longest).await?);
     let text = format!(
-        "The leader could not know whether n{reader} still answers reads, so writes waited for its lease to end."
+        "The leader could not know whether member {reader} still answers reads, so writes waited for its lease to end."
     );
     let stale = stage.tally(Level::Lease, since).fact(Level::Lease);
     stage.tell(text, vec![Fact::new("longest write", stall, Tone::Stale), stale]).await;

@@ -46,7 +46,7 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
     let facts = LEVELS.map(|level| stage.tally(level, slowed).fact(level));
     stage
         .tell(
-            format!("n{member} still returned the newest value. Reads since its clock slowed:"),
+            format!("Member {member} still returned the newest value. Reads since its clock slowed:"),
             facts.to_vec(),
         )
         .await;
@@ -56,7 +56,7 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
     let refused = stage.read(Level::Linearizable, member, stale_read.operation.call, has_failed).await?;
     let latest = stage.read(Level::Lease, member, since, is_stale).await?;
     let text = format!(
-        "The others elected a new leader and wrote on. {} after the cut, n{member} still trusted its lease:",
+        "The others elected a new leader and wrote on. {} after the cut, member {member} still trusted its lease:",
         time(latest.operation.call - since)
     );
     stage.tell(text, vec![fact(&refused), fact(&latest)]).await;

@@ -122,7 +122,7 @@ impl<'a> Stage<'a> {
         since: Nanos,
         wanted: fn(&Read) -> bool,
     ) -> Result<Read, Surprise> {
-        let what = format!("the expected `{}` read at n{member}", level.name());
+        let what = format!("the expected `{}` read at member {member}", level.name());
         self.until(&what, |journal| find(journal, level, member, since, wanted)).await
     }
 

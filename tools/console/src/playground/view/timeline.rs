@@ -79,7 +79,7 @@ fn leaders(journal: &Journal, since: Nanos) -> Vec<Band> {
     let ends = all.iter().skip(1).map(|next| Some(next.at)).chain([None]);
     let terms =
         all.iter().zip(ends).filter(|(seen, end)| seen.leader != 0 && end.is_none_or(|end| end >= since));
-    let label = |leader, term| format!("n{leader}, term {term}");
+    let label = |leader, term| format!("member {leader}, term {term}");
     terms
         .map(|(seen, end)| Band { label: label(seen.leader, seen.term), from: ms(seen.at), to: end.map(ms) })
         .collect()
