@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Reports the slowest call of a program while one member fails, on Quorate and on etcd. Needs root, Go and `make deps`.
+# Reports a program's slowest call and its rate while one member fails, on Quorate and on etcd. Needs root, Go and `make deps`.
 
 need_quorate
 need_yardsticks

@@ -1,5 +1,5 @@
-// Command callers makes each kind of call through etcd's Go client, and reports the slowest call and the number of
-// failed ones. Its input and output are those of tools/yardsticks/src/callers.rs. It is built in the module
+// Command callers makes each kind of call through etcd's Go client, and reports the slowest call and the numbers of
+// calls. Its input and output are those of tools/yardsticks/src/callers.rs. It is built in the module
 // tests/etcd-failover, which has that client.
 //
 //	callers ENDPOINT,…
@@ -27,7 +27,15 @@ const (
 	ttlSeconds = 600
 )
 
-var isCounting, hasEnded atomic.Bool
+var (
+	period   atomic.Int64
+	hasEnded atomic.Bool
+)
+
+type tally struct {
+	slowest         time.Duration
+	failures, calls int
+}
 
 type call func(context.Context) error
 
@@ -52,7 +60,7 @@ func main() {
 	fmt.Println("ready")
 
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
-		isCounting.Store(true)
+		period.Add(1)
 	}
 	hasEnded.Store(true)
 	running.Wait()
@@ -60,22 +68,27 @@ func main() {
 }
 
 func measure(kind string, timed call) {
-	var slowest time.Duration
-	failures := 0
+	tallies := map[int64]tally{}
 	for !hasEnded.Load() {
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		err := timed(ctx)
 		cancel()
-		if isCounting.Load() {
-			slowest = max(slowest, time.Since(began))
-			if err != nil {
-				failures++
-			}
+
+		now := period.Load()
+		sum := tallies[now]
+		sum.slowest = max(sum.slowest, time.Since(began))
+		sum.calls++
+		if err != nil {
+			sum.failures++
 		}
+		tallies[now] = sum
 		time.Sleep(pause)
 	}
-	fmt.Println(kind, slowest.Milliseconds(), failures)
+
+	for number, sum := range tallies {
+		fmt.Println(kind, number, sum.slowest.Milliseconds(), sum.failures, sum.calls)
+	}
 }
 
 func put(client *clientv3.Client, key string) call {

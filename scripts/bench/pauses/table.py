@@ -1,7 +1,8 @@
 """Prints what programs feel when one member of three fails: `make failover`.
 
 Each member has its own test host, default settings, and its data in memory. Each kind of call has three callers, which
-call every 50 ms. A cell has the slowest call in milliseconds, and then the number of failed calls if there are any.
+call every 50 ms. A cell has the slowest call, and then the part of its healthy rate that the call keeps from 20 s into
+the fault. Each figure is followed by the number of failed calls in its time, if there are any.
 """
 
 import argparse
@@ -9,11 +10,13 @@ import os
 from pathlib import Path
 
 from apart import run_apart
-from trial import FAULTS, SIDES, Trial
+from trial import FAULTS, SIDES, Figures, Trial
 
 KINDS = {
     "Put": "put",
     "Get": "linearizable get",
+    "Lease": "`lease` get",
+    "Bounded": "`bounded` get",
     "Eventual": "`eventual` get",
     "Renewal": "renewal",
     "Lock": "lock and release",
@@ -21,8 +24,15 @@ KINDS = {
 }
 
 
-def cell(slowest_ms: int, failures: int) -> str:
-    return f"{slowest_ms:,}; **{failures} failed**" if failures else f"{slowest_ms:,}"
+def failed(count: int) -> str:
+    return f" (**{count} failed**)" if count else ""
+
+
+def cell(figures: Figures) -> str:
+    slowest = f"{figures.slowest_ms:,} ms{failed(figures.failures)}"
+    if figures.late_share is None:
+        return slowest
+    return f"{slowest}; {figures.late_share:.2f}{failed(figures.late_failures)}"
 
 
 def print_table(side: str, options: argparse.Namespace) -> None:
@@ -37,7 +47,8 @@ def print_table(side: str, options: argparse.Namespace) -> None:
             continue
         trial = Trial(side, fault, options.seconds, server, callers)
         figures = run_apart(Path(__file__).with_name("trial.py"), trial, options.dir, f"{SIDES[side]} ({fault})")
-        print(f"| {FAULTS[fault]} | {' | '.join(cell(*figures[kind]) for kind in KINDS)} |", flush=True)
+        cells = [cell(Figures(*figures[kind])) if kind in figures else "not offered" for kind in KINDS]
+        print(f"| {FAULTS[fault]} | {' | '.join(cells)} |", flush=True)
 
 
 def main() -> None:
@@ -46,7 +57,7 @@ def main() -> None:
         parser.add_argument(path, type=os.path.abspath, help=argparse.SUPPRESS)
     parser.add_argument("--through", nargs="+", choices=SIDES, default=list(SIDES), help="the kinds of program")
     parser.add_argument("--faults", nargs="+", choices=FAULTS, default=list(FAULTS))
-    parser.add_argument("--seconds", type=float, default=6, help="how long each fault lasts (default: 6)")
+    parser.add_argument("--seconds", type=float, default=40, help="how long each fault lasts (default: 40)")
     options = parser.parse_args()
     if options.seconds <= 0:
         parser.error("--seconds must be positive")

@@ -25,6 +25,7 @@ FAULTS = {
     "leader-paused": "the leader is paused",
     "leader-cut-off": "the leader is cut off from its peers",
     "follower-killed": "a follower's process is killed",
+    "follower-paused": "a follower is paused",
     "follower-vanishes": "a follower's host vanishes",
     "follower-cut-off": "a follower is cut off from its peers",
     "follower-link": "the link between the leader and a follower breaks",
@@ -39,9 +40,30 @@ SIDES = {
 }
 # The callers first learn how long their calls usually take.
 WARM_UP_SECONDS = 2
+HEALTHY_SECONDS = 5
+# From this time on, a fault counts as lasting.
+SETTLED_SECONDS = 20
+# The periods in which the callers count.
+HEALTHY, EARLY, LATE = 1, 2, 3
 
-# For each kind of call: the slowest one in milliseconds, and the number of failed ones.
-Figures = dict[str, tuple[int, int]]
+
+class Figures(NamedTuple):
+    """What one kind of call has felt of a fault."""
+
+    slowest_ms: int
+    failures: int
+    late_share: float | None
+    """The rate of successful calls once the fault has lasted, as a part of the healthy rate."""
+    late_failures: int
+
+
+class Tally(NamedTuple):
+    """What one caller has counted in one period."""
+
+    period: int
+    slowest_ms: int
+    failures: int
+    calls: int
 
 
 class Trial(NamedTuple):
@@ -67,7 +89,7 @@ class Callers:
             lines.append(line)
         return lines
 
-    def begin_counting(self) -> None:
+    def begin_period(self) -> None:
         self.input.write(b"\n")
         self.input.flush()
 
@@ -127,7 +149,22 @@ class HostedCluster(Cluster):
             self.restart(member)
 
 
-def measure(trial: Trial) -> Figures:
+def summarize(tallies: list[Tally], late_seconds: float) -> Figures:
+    def successes(period: int) -> int:
+        return sum(tally.calls - tally.failures for tally in tallies if tally.period == period)
+
+    faulty = [tally for tally in tallies if tally.period >= EARLY]
+    expected = successes(HEALTHY) / HEALTHY_SECONDS * late_seconds
+    return Figures(
+        slowest_ms=max(tally.slowest_ms for tally in faulty),
+        failures=sum(tally.failures for tally in faulty),
+        late_share=successes(LATE) / expected if expected else None,
+        late_failures=sum(tally.failures for tally in tallies if tally.period == LATE),
+    )
+
+
+def measure(trial: Trial) -> dict[str, Figures]:
+    late_seconds = max(trial.seconds - SETTLED_SECONDS, 0)
     cluster = HostedCluster(trial)
     with cluster:
         if trial.side == "node":
@@ -139,20 +176,27 @@ def measure(trial: Trial) -> Figures:
         time.sleep(WARM_UP_SECONDS)
 
         for program in programs.values():
-            program.begin_counting()
+            program.begin_period()
+        time.sleep(HEALTHY_SECONDS)
+
+        for program in programs.values():
+            program.begin_period()
         victim = cluster.inject(trial.fault)
-        time.sleep(trial.seconds)
+        time.sleep(trial.seconds - late_seconds)
 
         survivors = [program for host, program in programs.items() if host != victim]
+        for program in survivors:
+            program.begin_period()
+        time.sleep(late_seconds)
+
         for program in survivors:
             program.input.close()
         lines = [line for program in survivors for line in program.lines_before("done")]
 
-    figures: Figures = {}
-    for kind, milliseconds, failures in map(str.split, lines):
-        slowest, failed = figures.get(kind, (0, 0))
-        figures[kind] = max(slowest, int(milliseconds)), failed + int(failures)
-    return figures
+    tallies: dict[str, list[Tally]] = {}
+    for kind, *numbers in map(str.split, lines):
+        tallies.setdefault(kind, []).append(Tally(*map(int, numbers)))
+    return {kind: summarize(of_kind, late_seconds) for kind, of_kind in tallies.items()}
 
 
 if __name__ == "__main__":

@@ -1,14 +1,16 @@
-//! Makes each kind of call every 50 ms, and reports the slowest call and the number of failed ones.
+//! Makes each kind of call every 50 ms, and reports the slowest call and the numbers of calls.
 //!
 //! `callers client TIMEOUT_SECONDS ENDPOINT,…` gives each kind of call one client for each endpoint, which is first in its
 //! list. `callers member DIR PEER_ADDRESS CLIENT_ADDRESS PEER,…` embeds a member, and calls that.
 //!
-//! The program prints `ready` once all callers work. It counts the calls from the first line of its input until the input
-//! ends, and then prints `KIND MILLISECONDS FAILURES` for each caller, and `done`.
+//! The program prints `ready` once all callers work. Each line of its input begins a new period, and period 0 comes
+//! before the first. When the input ends, it prints `KIND PERIOD MILLISECONDS FAILURES CALLS` for each caller and period,
+//! and then `done`.
 
 use std::{
+    collections::BTreeMap,
     io::{Write, stdin, stdout},
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     time::Duration,
 };
 
@@ -29,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// A lock and an event have no timeout of their own.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-static IS_COUNTING: AtomicBool = AtomicBool::new(false);
+static PERIOD: AtomicUsize = AtomicUsize::new(0);
 static HAS_ENDED: AtomicBool = AtomicBool::new(false);
 
 type Failure = Box<dyn std::error::Error>;
@@ -38,6 +40,8 @@ type Failure = Box<dyn std::error::Error>;
 enum Kind {
     Put,
     Get,
+    Lease,
+    Bounded,
     Eventual,
     Renewal,
     /// A lock and its release.
@@ -46,7 +50,23 @@ enum Kind {
     Event,
 }
 
-const KINDS: [Kind; 6] = [Kind::Put, Kind::Get, Kind::Eventual, Kind::Renewal, Kind::Lock, Kind::Event];
+const KINDS: [Kind; 8] = [
+    Kind::Put,
+    Kind::Get,
+    Kind::Lease,
+    Kind::Bounded,
+    Kind::Eventual,
+    Kind::Renewal,
+    Kind::Lock,
+    Kind::Event,
+];
+
+#[derive(Default)]
+struct Tally {
+    slowest: Duration,
+    failures: u32,
+    calls: u32,
+}
 
 struct Caller<S> {
     store: S,
@@ -72,6 +92,10 @@ impl<S: Store> Caller<S> {
         match self.kind {
             Kind::Put => self.store.put(key, "value").await.map(drop),
             Kind::Get => self.store.get(key).await.map(drop),
+            Kind::Lease => self.store.get(key).at(Level::Lease).await.map(drop),
+            Kind::Bounded => {
+                self.store.get(key).at(Level::Bounded { max_age: Duration::from_secs(1) }).await.map(drop)
+            }
             Kind::Eventual => self.store.get(key).at(Level::Eventual).await.map(drop),
             Kind::Renewal => self.store.keep_alive(self.lease, CallOptions::default()).await.map(drop),
             Kind::Lock => self.store.lock(key).await?.release().await.map(drop),
@@ -92,32 +116,38 @@ impl<S: Store> Caller<S> {
         Err(Error::ShuttingDown)
     }
 
-    /// Calls until the input has ended, and returns the line to print.
+    /// Calls until the input has ended, and returns the lines to print.
     async fn run(mut self) -> String {
-        let mut slowest = Duration::ZERO;
-        let mut failures = 0;
+        let mut tallies = BTreeMap::<usize, Tally>::new();
         while !HAS_ENDED.load(Relaxed) {
             let began = Instant::now();
             let outcome = timeout(WAIT_MAX, self.call()).await;
-            if IS_COUNTING.load(Relaxed) {
-                slowest = slowest.max(began.elapsed());
-                failures += u32::from(!matches!(outcome, Ok(Ok(()))));
-            }
+
+            let tally = tallies.entry(PERIOD.load(Relaxed)).or_default();
+            tally.slowest = tally.slowest.max(began.elapsed());
+            tally.failures += u32::from(!matches!(outcome, Ok(Ok(()))));
+            tally.calls += 1;
             sleep(PAUSE).await;
         }
-        format!("{:?} {} {failures}", self.kind, slowest.as_millis())
+
+        let line = |(period, Tally { slowest, failures, calls })| {
+            format!("{:?} {period} {} {failures} {calls}\n", self.kind, slowest.as_millis())
+        };
+        tallies.into_iter().map(line).collect()
     }
 }
 
 async fn measure<S: Store>(callers: Vec<Caller<S>>) -> Result<(), Failure> {
     writeln!(stdout(), "ready")?;
     spawn_blocking(|| {
-        stdin().lines().map_while(Result::ok).for_each(|_| IS_COUNTING.store(true, Relaxed));
+        for _ in stdin().lines().map_while(Result::ok) {
+            PERIOD.fetch_add(1, Relaxed);
+        }
         HAS_ENDED.store(true, Relaxed);
     });
 
-    for line in join_all(callers.into_iter().map(Caller::run)).await {
-        writeln!(stdout(), "{line}")?;
+    for lines in join_all(callers.into_iter().map(Caller::run)).await {
+        write!(stdout(), "{lines}")?;
     }
     Ok(writeln!(stdout(), "done")?)
 }
