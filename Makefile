@@ -28,29 +28,30 @@ help:
 ##@ Try Quorate
 .PHONY: demo playground cluster clean-cluster contrast examples grpc-worker
 
-demo: ## Start three members, read at each level, kill the leader
+demo: ## Start three members, compare the reads in a partition, fence a lock holder, kill the leader
 	@scripts/deps.sh --demo
 	@scripts/demo.sh
 
 playground: compiler ## Break a cluster in a browser, and see which reads go stale: make playground [NODES=5]
 	@program=$$(scripts/build.sh dev) && exec "$$program" playground --nodes $(NODES) $(ARGS)
 
-cluster: build ## Start a local cluster: make cluster NODES=3 DIR=.cluster
+cluster: ## Start a local cluster: make cluster NODES=3 DIR=.cluster
 	@scripts/cluster.sh start --nodes $(NODES) --dir $(DIR)
 
 clean-cluster: ## Stop the local cluster and delete its data
 	@scripts/cluster.sh stop --dir $(DIR)
 	@scripts/cluster.sh clean --dir $(DIR)
 
-contrast: build ## Compare the read levels under faults, in an HTML report
+contrast: compiler ## Compare the read levels under faults, in an HTML report
 	rm -rf target/contrast
-	"$(TARGET)/release/quorate" torture --script contrast --workload register --duration 60s --seed 1 --out target/contrast
+	program=$${QUORATE_BIN:-$$(scripts/build.sh dev)} && \
+		"$$program" torture --script contrast --workload register --duration 60s --seed 1 --out target/contrast
 	@echo "open target/contrast/report.html"
 
 examples: compiler ## Run the examples of locks and elections
-	$(CARGO) run --release --locked --example paused_holder
-	$(CARGO) run --release --locked --example cron
-	$(CARGO) run --release --locked --example leader
+	$(CARGO) run --locked --example paused_holder
+	$(CARGO) run --locked --example cron
+	$(CARGO) run --locked --example leader
 
 grpc-worker: ## Generate gRPC stubs for Go, and run a leader-elected worker: make grpc-worker [ARGS='-pages 60']
 	@scripts/deps.sh --grpc

@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# A guided tour: three real nodes, every consistency level with its evidence and its cost,
-# a killed leader, a lost quorum, recovery. The exit code is 0 if every expectation held. Deletes
-# everything it created.
+# A guided tour on three real members: what each kind of read costs and answers in a partition, a fenced lock holder, and
+# a killed leader. The exit code is 0 if every expectation held. Deletes everything it created.
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -10,7 +9,7 @@ CLUSTER=$WORK/cluster
 KEYS=30
 ROUND_TRIP=40ms
 BASE_PORT=0
-LAST_REVISION=0
+HOLDER=
 BOLD='' DIM='' GREEN='' RED='' PLAIN=''
 if [ -t 1 ]; then BOLD=$'\e[1m' DIM=$'\e[2m' GREEN=$'\e[32m' RED=$'\e[31m' PLAIN=$'\e[0m'; fi
 
@@ -31,10 +30,16 @@ fail() {
 
 cluster() { QUORATE_CLUSTER_DIRECT=false "$BIN" cluster "$@" --dir "$CLUSTER"; }
 
+kill_holder() {
+    if [ -n "$HOLDER" ]; then { kill -KILL "$HOLDER" && wait "$HOLDER"; } 2>/dev/null || true; fi
+    HOLDER=
+}
+
 # shellcheck disable=SC2317 # called by the trap
 cleanup() {
     local code=$?
     trap - EXIT
+    kill_holder
     cluster stop >/dev/null 2>&1 || true
     rm -rf "$WORK"
     exit "$code"
@@ -44,8 +49,9 @@ trap 'exit 130' INT
 trap 'exit 143' TERM
 
 endpoint() { echo "127.0.0.1:$((BASE_PORT + $1))"; }
-q() { "$BIN" --endpoints "$(endpoint 1),$(endpoint 2),$(endpoint 3)" "$@"; }
-# Runs a command against one node only.
+endpoints() { echo "$(endpoint 1),$(endpoint 2),$(endpoint 3)"; }
+q() { "$BIN" --endpoints "$(endpoints)" "$@"; }
+# Runs a command against one member only.
 q_at() { local id=$1; shift; "$BIN" --endpoints "$(endpoint "$id")" "$@"; }
 # Prints the first value of a field in JSON output.
 field() { grep -o "\"$1\": *\"\{0,1\}[^,\"}]*" | head -n 1 | sed 's/^[^:]*: *"\{0,1\}//'; }
@@ -83,63 +89,129 @@ choose_ports() {
     fail "found no free ports in $try attempts"
 }
 
-put() {
-    local answer revision
-    answer=$(q --timeout 2s -o json put "$1" "$2" 2>&1) || return 1
-    revision=$(field revision <<<"$answer")
-    [ -n "$revision" ] || return 1
-    LAST_REVISION=$revision
-}
-
-# read_at_level GUARANTEE LEVEL [OPTION…]: reads at the leader, and adds a row to the table of costs.
-read_at_level() {
-    local guarantee=$1 level=$2 answer waited
-    shift 2
-    printf '\n      %s$ quorate get greeting --route leader --consistency %s --evidence%s\n' "$DIM" "$level${*:+ $*}" "$PLAIN"
-    answer=$(q get greeting --route leader --consistency "$level" "$@" --evidence 2>&1) ||
-        fail "a healthy cluster refused a read with consistency $level: $answer"
-    quote <<<"$answer"
-    waited=$(sed -n 's/.*waited quorum \([0-9.]* [^ ]*\).*/\1/p' <<<"$answer")
-    printf '%-16s %-18s %s\n' "$level" "${waited:-none}" "$guarantee" >>"$WORK/costs"
-}
+put() { q put "$@" >/dev/null 2>&1; }
 
 start_cluster() {
-    step "1. Start three nodes, each a process with its own data, $ROUND_TRIP apart (round trip)"
+    step "1. Start three members, each a process with its own data, $ROUND_TRIP apart (round trip)"
     choose_ports
     cluster start --base-port "$BASE_PORT" --round-trip "$ROUND_TRIP" >"$WORK/start.txt" 2>&1 || { cat "$WORK/start.txt" >&2; fail "the cluster did not start"; }
     good "ready at $(endpoint 1), $(endpoint 2), $(endpoint 3)"
-    q status 2>&1 | quote
 }
 
-every_level() {
-    step "2. Read one key at every consistency level, with the evidence"
-    put greeting hello || fail "a healthy cluster refused a write"
-    good "put greeting = hello: revision $LAST_REVISION"
-    printf '%-16s %-18s %s\n' level "time waited" guarantee >"$WORK/costs"
-    read_at_level "sees every acknowledged write" linearizable
-    read_at_level "the same, and is an entry in the log" log
-    # The lease starts with the first round of heartbeats.
-    within 5 "a lease read" q get greeting --consistency lease
-    read_at_level "the same, if clocks run at nearly the same rate" lease
-    read_at_level "like lease, but asks a quorum if it must" lease-or-index
-    read_at_level "stale if the leader has been replaced" leader-local
-    within 5 "a bounded read" q get greeting --route leader --consistency bounded --max-age 500ms
-    read_at_level "at most 500 ms old" bounded --max-age 500ms
-    read_at_level "includes revision $LAST_REVISION" session --min-revision "$LAST_REVISION"
-    read_at_level "may be of any age" eventual
+leader() { q -o json get greeting 2>/dev/null | field leader_id; }
+
+# cost MEMBER LEVEL: prints how long a read waits for other members, according to its evidence. It takes the
+# fastest of three, because the machine may be busy.
+cost() {
+    local waited
+    for _ in 1 2 3; do
+        within 10 "a read at the level $2" save_read "$1" "$2"
+        waited=$(sed -n 's/.*waited quorum \([0-9.]* ms\).*/\1/p' "$WORK/read")
+        echo "${waited:-none}"
+    done | sort -n | sed -n 1p
+}
+
+save_read() { q get greeting --route "$1" --consistency "$2" --evidence >"$WORK/read" 2>&1; }
+
+# answer MEMBER LEVEL: prints the value that a member returns, or that it refuses.
+answer() {
+    local code=0
+    q_at "$1" get greeting --route "$1" --consistency "$2" --timeout 1s 2>/dev/null || code=$?
+    if [ "$code" -eq 3 ]; then echo refused; fi
+}
+
+answers() { [ "$(answer "$1" "$2")" = "$3" ]; }
+row() { printf '      %-22s %-18s %-16s %s\n' "$@"; }
+
+# Cuts a member off that has `hello`, and lets the others write `goodbye`.
+cut_off() {
+    within 10 "member $1 to have the greeting" answers "$1" eventual hello
+    cluster isolate "$1" >/dev/null || fail "member $1 could not be cut off"
+    within 20 "the majority to accept a write" put greeting goodbye
+}
+
+heal() {
+    cluster heal >/dev/null || fail "the partition could not be healed"
+    within 20 "a write after the partition" put greeting hello
+}
+
+# compare NAME COST LEVEL CUT_OFF_MEMBER EXPECTED HEALTHY_MEMBER: reads on both sides of a partition, and prints a row.
+compare() {
+    local name=$1 cost=$2 level=$3 found
+    found=$(answer "$4" "$level")
+    [ "$found" = "$5" ] || fail "the answer to a $name read at member $4 is '$found', and not '$5'"
+    within 10 "a current $name read" answers "$6" "$level" goodbye
+    row "$name" "$cost" "$found" goodbye
+}
+
+compare_at_leader() {
+    local old of_linearizable of_lease
+    old=$(leader) || fail "no member reports a leader"
+    of_linearizable=$(cost "$old" linearizable)
+    of_lease=$(cost "$old" leader-lease)
+
+    cut_off "$old"
+    compare linearizable "$of_linearizable" linearizable "$old" refused "$(leader)"
+    compare "leader lease" "$of_lease" leader-lease "$old" refused "$(leader)"
+    heal
+}
+
+compare_at_follower() {
+    local follower other of_current of_eventual
+    follower=$(($(leader) % 3 + 1))
+    other=$((follower % 3 + 1))
+    of_current=$(cost "$follower" linearizable)
+    of_eventual=$(cost "$follower" eventual)
+
+    cut_off "$follower"
+    compare follower "$of_current" linearizable "$follower" refused "$other"
+    compare "follower, eventual" "$of_eventual" eventual "$follower" hello "$other"
+
     echo
-    good "what each level has cost"
-    quote <"$WORK/costs"
+    good "the stale answer says how old it may be"
+    save_read "$follower" eventual || fail "an eventual read was refused"
+    quote <"$WORK/read"
+    heal
 }
 
-leader() { q -o json get greeting --consistency linearizable 2>/dev/null | field leader_id; }
+compare_reads() {
+    step "2. Cut a member off, change the greeting from hello to goodbye, and compare the reads"
+    put greeting hello || fail "a healthy cluster refused a write"
+    echo
+    row READ "WAIT WHEN HEALTHY" "CUT-OFF MEMBER" "THE OTHERS"
+    compare_at_leader
+    compare_at_follower
+}
+
+fence_holder() {
+    local key token refusal
+    step "3. Pause a lock's holder: its late write is fenced off"
+    "$BIN" --endpoints "$(endpoints)" lock ledger --ttl 3s >"$WORK/holder" 2>/dev/null &
+    HOLDER=$!
+    within 10 "the lock" test -s "$WORK/holder"
+    read -r key token <"$WORK/holder"
+    put balance 100 --guard "$key:$token" || fail "the holder could not write"
+    kill -STOP "$HOLDER"
+    good "the holder of token $token wrote balance = 100, and was paused"
+
+    # shellcheck disable=SC2016 # the command's shell expands these
+    q lock ledger --wait 30s -- sh -c '"$@" put balance 150 --guard "$QUORATE_LOCK_KEY:$QUORATE_FENCING_TOKEN"' \
+        sh "$BIN" --endpoints "$(endpoints)" >/dev/null 2>&1 || fail "the next holder could not write"
+    good "its lock expired, and the next holder wrote balance = 150"
+
+    if refusal=$(q put balance 110 --guard "$key:$token" 2>&1); then fail "a write with the old token was accepted"; fi
+    [[ $refusal == *"lock lost"* && $(q get balance) == 150 ]] || fail "the write was not fenced off: $refusal"
+    good "a write with token $token is rejected, and the balance stays 150"
+    quote <<<"$refusal"
+    kill_holder
+}
 
 # Sends puts until one is acknowledged. Each attempt has its own key, so a write with an unknown
 # outcome is never repeated.
 first_acknowledged_put() {
     local try deadline=$((SECONDS + 20))
     for try in $(seq 1 1000); do
-        if put "after/$try" "$try"; then
+        if put "after/$try" "$try" --timeout 2s; then
             echo "after/$try" >>"$WORK/acknowledged"
             return
         fi
@@ -152,19 +224,19 @@ fail_over() { cluster kill "$FIRST" >/dev/null && first_acknowledged_put; }
 
 kill_leader() {
     local i
-    step "3. Write $KEYS keys, then kill the leader"
+    step "4. Write $KEYS keys, then kill the leader"
     for i in $(seq 1 "$KEYS"); do
         put "demo/$i" "value $i" || fail "a healthy cluster refused write $i"
         echo "demo/$i" >>"$WORK/acknowledged"
     done
     FIRST=$(leader)
-    [ -n "$FIRST" ] || fail "no node reports a leader"
-    good "all $KEYS writes were acknowledged; node $FIRST is the leader"
+    [ -n "$FIRST" ] || fail "no member reports a leader"
+    good "all $KEYS writes were acknowledged; member $FIRST is the leader"
     timed fail_over || fail "the leader could not be killed"
-    good "node $FIRST was killed; the next write was acknowledged $TOOK later"
+    good "member $FIRST was killed; the next write was acknowledged $TOOK later"
 }
 
-# Succeeds if the node's own state contains every acknowledged key.
+# Succeeds if the member's own state contains every acknowledged key.
 has_all_keys() {
     local id=$1 prefix
     for prefix in demo/ after/; do
@@ -175,38 +247,8 @@ has_all_keys() {
 
 check_keys() {
     local id
-    for id in "$@"; do within 10 "node $id to have every acknowledged key" has_all_keys "$id"; done
-    good "every acknowledged key ($(grep -c . "$WORK/acknowledged")) is on node${2:+s} $*"
-}
-
-# Runs a command that must be refused (exit code 3), and shows the reason.
-refused() {
-    local id=$1 code=0 text
-    shift
-    timed q_at "$id" --timeout 2s "$@" >"$WORK/refusal" 2>&1 || code=$?
-    text=$(cat "$WORK/refusal")
-    [ "$code" -eq 3 ] || fail "\`quorate $*\` without a quorum: exit code $code, expected a refusal (3): $text"
-    good "quorate $*: refused after $TOOK"
-    quote <<<"$text"
-}
-
-bounded_refuses() { ! q_at "$SURVIVOR" --timeout 2s get greeting --consistency bounded --max-age 300ms; }
-
-lose_quorum() {
-    local id second=
-    step "4. Kill a second node: the last one answers only what it can prove"
-    for id in 1 2 3; do if [ "$id" -ne "$FIRST" ]; then SURVIVOR=$second second=$id; fi; done
-    cluster kill "$second" >/dev/null
-    say "nodes $FIRST and $second are down, node $SURVIVOR is alone"
-    refused "$SURVIVOR" get greeting --consistency linearizable
-    refused "$SURVIVOR" get greeting --consistency lease
-    refused "$SURVIVOR" put lost cause
-    within 5 "bounded reads to be refused" bounded_refuses
-    refused "$SURVIVOR" get greeting --consistency bounded --max-age 300ms
-    q_at "$SURVIVOR" get greeting --consistency eventual --evidence >"$WORK/eventual.txt" 2>&1 ||
-        fail "an eventual read was refused: $(cat "$WORK/eventual.txt")"
-    good "quorate get greeting --consistency eventual: answered, with the maximum age of the answer"
-    quote <"$WORK/eventual.txt"
+    for id in "$@"; do within 10 "member $id to have every acknowledged key" has_all_keys "$id"; done
+    good "every acknowledged key ($(grep -c . "$WORK/acknowledged")) is on member${2:+s} $*"
 }
 
 equal_hashes() {
@@ -220,16 +262,8 @@ equal_hashes() {
 }
 
 recover() {
-    local id
-    step "5. Restart both nodes"
-    for id in 1 2 3; do
-        if [ "$id" -eq "$SURVIVOR" ]; then continue; fi
-        # The nodes start at the same time, as after a power failure.
-        cluster restart "$id" >"$WORK/restart-$id.txt" 2>&1 &
-    done
-    wait
-    for id in 1 2 3; do within 30 "node $id to answer" q_at "$id" --timeout 1s get greeting; done
-    good "all three nodes answer linearizable reads"
+    step "5. Start the killed member again"
+    cluster start >/dev/null || fail "member $FIRST did not start"
     check_keys 1 2 3
     within 10 "equal state hashes" equal_hashes
     equal_hashes
@@ -243,11 +277,14 @@ fi
 export QUORATE_BIN
 BIN=$QUORATE_BIN
 start_cluster
-every_level
+compare_reads
+fence_holder
 kill_leader
 for survivor in 1 2 3; do if [ "$survivor" -ne "$FIRST" ]; then check_keys "$survivor"; fi; done
-lose_quorum
 recover
 cluster stop >/dev/null || fail "the cluster did not stop"
-step "Every expectation held. \`make cluster\` starts a local cluster; \`quorate help\` lists the commands."
-step "Next, break a cluster yourself and watch each level in your browser: make playground"
+
+step "Every expectation held. Next:"
+say "export PATH=$(printf %q "$(cd "$(dirname "$(command -v "$BIN")")" && pwd)"):\"\$PATH\""
+say "quorate help        # lists the commands. The README's section \"See it\" uses them"
+say "make playground     # lets you break a cluster in your browser"
