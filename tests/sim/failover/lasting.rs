@@ -120,7 +120,7 @@ impl Outage {
     }
 
     fn simulate(self, seed: u64) -> Result<(), Failed> {
-        let shape = Shape { members: self.members, between_members: ms(2), tick: ms(2) };
+        let shape = Shape { members: self.members, between_members: ms(2), tick: ms(4) };
         simulate_with(seed, shape, |world| self.check(world))
     }
 

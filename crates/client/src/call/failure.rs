@@ -51,12 +51,6 @@ impl AttemptError {
         }
     }
 
-    /// Whether a healthy member in the same role might have served the attempt.
-    pub fn counts_against_member(&self) -> bool {
-        let has_wrong_role = matches!(self.error(), Error::NotLeader { .. } | Error::WrongRoute { .. });
-        !has_wrong_role && self.retry(Kind::Read) != Retry::Never
-    }
-
     /// Returns this failure, unless `earlier` is more informative.
     pub fn or_more_informative(self, earlier: Option<AttemptError>) -> AttemptError {
         earlier.filter(|earlier| earlier.rank() > self.rank()).unwrap_or(self)

@@ -199,7 +199,7 @@ impl Client {
     fn learn_from_failure(&self, endpoint: &str, failure: AttemptError, waited: Duration) -> AttemptError {
         let now = Instant::now();
         self.view().learn_failure(endpoint, &failure, now);
-        if failure.counts_against_member() {
+        if failure.retry(Kind::Read) != Retry::Never {
             self.view().learn_refusal(endpoint, waited, now);
         }
 
