@@ -2,6 +2,7 @@
 
 use std::{fs, path::Path};
 
+use quorate_client::{ClientBuilder, Credentials, Level};
 use serde_json::json;
 use tokio::task::JoinSet;
 
@@ -76,4 +77,24 @@ fn is_in_files(dir: &Path, text: &str) -> bool {
         Ok(bytes) => String::from_utf8_lossy(&bytes).contains(text),
         Err(_) => entry.path().is_dir() && is_in_files(&entry.path(), text),
     })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_first_lease_read_finds_the_leader_after_a_login_at_a_follower() {
+    let cluster = Cluster::start(Spec::stable_leader()).await;
+    let leader = cluster.leader().await;
+    enable(&Caller::anonymous(cluster.client_addr(leader))).await;
+
+    // Each attempt has a new client, which settles for the follower if a busy machine delays the leader.
+    eventually("the leader serves a first read", SOON, async || {
+        let client = ClientBuilder::new([cluster.client_addr(leader % 3 + 1)])
+            .credentials(Credentials::password("ann", password_of("ann")))
+            .build()
+            .unwrap();
+        match client.get("ann/a").at(Level::Lease).await {
+            Ok(answer) if answer.evidence.served_by == leader => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
 }

@@ -61,16 +61,24 @@ impl Client {
         token: Option<&Token>,
     ) -> Result<Arc<Connection>, Error> {
         match self.next_endpoint(plan, attempts)? {
+            (best, _) if plan.seeks_leader && self.may_name_leader(&best) => {
+                Box::pin(self.search_for_leader(best, plan, attempts, token)).await
+            }
             (_, Some(connection)) => Ok(connection),
             (only, None) if self.reads_during_check(plan) => {
                 let opened = timeout_at(plan.deadline, self.dial(&only, token).unchecked()).await;
                 opened.unwrap_or_else(|_| Err(self.view().endpoint(&only).timeout_error()))
             }
-            (best, None) if plan.seeks_leader && self.view().of_leader().next().is_none() => {
-                Box::pin(self.search_for_leader(best, plan, attempts, token)).await
-            }
             (best, None) => Box::pin(self.search(best, plan, attempts, token)).await,
         }
+    }
+
+    /// Whether the leader is unknown, and the connection to `address` has yet to bring the member list.
+    fn may_name_leader(&self, address: &str) -> bool {
+        let mut view = self.view();
+        let is_unknown = view.of_leader().next().is_none();
+        let endpoint = view.endpoint(address);
+        is_unknown && (endpoint.connection().is_none() || !endpoint.state.is_proven())
     }
 
     /// Connects to any member, and then to the leader that it names. Keeps the first connection if the leader is out of
@@ -82,15 +90,24 @@ impl Client {
         attempts: &mut Attempts,
         token: Option<&Token>,
     ) -> Result<Arc<Connection>, Error> {
-        let is_retry = attempts.failure.is_some() || !attempts.busy.is_empty();
         let first = self.search(best, plan, attempts, token).await?;
+        let patience =
+            self.view().endpoint(&first.address).state.patience_to_leave().min(plan.remaining() / 4);
 
-        // A retry or a hedge takes any member, because the leader may be what has failed.
-        let leader = self.view().of_leader().find(|it| !it.state.last_failed()).map(|it| it.address.clone());
-        let Some(leader) = leader.filter(|_| !is_retry) else { return Ok(first) };
+        // A connection that was opened for a login has skipped its check.
+        if self.may_name_leader(&first.address) {
+            let _ = timeout(patience, self.identify(&first, token)).await;
+        }
 
-        let patience = self.view().endpoint(&first.address).state.patience_to_leave();
-        let dialled = timeout(patience.min(plan.remaining() / 4), self.dial(&leader, token).outcome).await;
+        let is_promising = |it: &&Endpoint| {
+            !it.state.last_failed()
+                && !it.state.is_avoided(Instant::now())
+                && !attempts.busy.contains(&it.address)
+        };
+        let leader = self.view().of_leader().find(is_promising).map(|it| it.address.clone());
+        let Some(leader) = leader else { return Ok(first) };
+
+        let dialled = timeout(patience, self.dial(&leader, token).outcome).await;
         let Ok(Ok(connection)) = dialled else { return Ok(first) };
 
         attempts.tried.remove(&first.address);
