@@ -36,7 +36,7 @@ pub(super) enum ClusterError {
     #[error("the cluster in {} was created with {}, not {}: start it without that, choose another --dir, or delete its data with `clean`",
         dir.display(), found.options_unlike(*wanted), wanted.options_unlike(*found))]
     OtherCluster { dir: PathBuf, found: Settings, wanted: Settings },
-    #[error("a cluster is running in {}: `stop` it first, or choose another --dir", .0.display())]
+    #[error("a cluster is running in {}: `stop` it first to change its options, or choose another --dir", .0.display())]
     AlreadyRunning(PathBuf),
     #[error("the cluster in {} is running: `stop` it first", .0.display())]
     StillRunning(PathBuf),

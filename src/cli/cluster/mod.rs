@@ -60,8 +60,11 @@ pub(super) async fn run(
     let mut report = Report { out, form: global.output, dir };
     match args.command {
         ClusterCommand::Start { settings, program } => {
-            let cluster = start::start(dir, &settings, &program).await?;
-            report.started(&cluster, &program.name()).await?;
+            let started = start::start(dir, &settings, &program).await;
+            if let Ok(Some(cluster)) = LocalCluster::find(dir) {
+                report::warn_of_faults(&cluster);
+            }
+            report.started(&started?, &program.name()).await?;
         }
         ClusterCommand::Run(command) => {
             return Ok(run::run(command, args.dir_source.is_command_line.then_some(dir)).await?);

@@ -36,8 +36,7 @@ impl Report<'_> {
             return self.status(cluster).await;
         }
         let (settings, dir, program) = (cluster.settings, cluster.dir.path().display(), quoted(program));
-        let state =
-            if cluster.has_quorum() { "is ready" } else { "has no quorum until you `resume` or `heal` it" };
+        let state = if cluster.has_quorum() { "is ready" } else { "has no quorum" };
         writeln!(self.out, "A cluster of {} members {state}. Data and logs are in {dir}.\n", settings.nodes)?;
         writeln!(self.out, "  endpoints  {}", settings.endpoints().join(","))?;
         if !settings.round_trip.is_zero() {
@@ -180,6 +179,21 @@ pub(super) fn quoted(word: impl AsRef<Path>) -> String {
     match word.chars().all(|c| c.is_alphanumeric() || "/._-+:,@".contains(c)) {
         true => word.into_owned(),
         false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}
+
+/// Names the faults that `start` leaves in place.
+pub(super) fn warn_of_faults(cluster: &LocalCluster) {
+    for node in cluster.nodes() {
+        let Some(process) = node.daemon.process() else { continue };
+        let id = node.id;
+
+        if process.is_stopped {
+            warn(format!("member {id} is paused until you run `quorate cluster resume {id}`"));
+        }
+        if cluster.dir.relay().isolated().contains(&id) {
+            warn(format!("member {id} is isolated until you run `quorate cluster heal`"));
+        }
     }
 }
 

@@ -32,7 +32,7 @@ impl Certificates {
         // The clients' certificate is generated last.
         if !certificates.for_clients().cert.exists() {
             // Generated stubs check all members against one name (docs/api.md).
-            let names = format!("{HOST},quorate");
+            let names = format!("{HOST},localhost,quorate");
             for arguments in [&["ca"][..], &["member", &names], &["client", CLIENT]] {
                 certificates.generate(program, arguments)?;
             }

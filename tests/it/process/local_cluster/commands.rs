@@ -51,6 +51,7 @@ fn a_cluster_keeps_its_data_through_every_command() {
 
     assert_eq!(place.run(&["pause", "2"]).expect(0).stdout, "member 2 is paused\n");
     assert_eq!(place.states(), ["running", "paused", "running"]);
+    assert!(place.start(&[]).stderr.contains("`quorate cluster resume 2`"));
     place.run(&["resume", "2"]).expect(0);
     place.run(&["pause", "3"]).expect(0);
     assert_eq!(place.states(), ["running", "running", "paused"]);
