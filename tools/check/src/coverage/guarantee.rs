@@ -157,7 +157,7 @@ impl Guarantee {
             ),
             Guarantee::WatchProgress => ("watch-progress", "Progress reports are true.", "progress reports"),
             Guarantee::LeaseLifetime => {
-                ("lease-lifetime", "Leases do not end early.", "leases that were observed until they ran out")
+                ("lease-lifetime", "Leases do not end early.", "leases that were observed for a whole TTL")
             }
             Guarantee::LeaseExpiry => ("lease-expiry", "Leases expire.", "leases that had to expire"),
             Guarantee::LeaseRevocation => (
@@ -177,9 +177,11 @@ impl Guarantee {
                 "holds during which another client asked for the lock",
             ),
             Guarantee::Tokens => ("tokens", "Fencing tokens increase.", "grants after an earlier holder"),
-            Guarantee::WaiterOrder => {
-                ("waiter-order", "Waiters are served in order.", "waiters that had to keep their order")
-            }
+            Guarantee::WaiterOrder => (
+                "waiter-order",
+                "Waiters are served in order.",
+                "waiters seen in the queue before the next one asked",
+            ),
             Guarantee::Fencing => {
                 ("fencing", "A former holder cannot write.", "guarded writes after the lock had moved")
             }

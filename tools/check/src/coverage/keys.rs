@@ -26,7 +26,7 @@ pub fn count(history: &History, findings: &mut Findings) {
 
     let (writes, coverage) = (Writes::new(history), &mut findings.coverage);
     let losses: Vec<&Fault> =
-        history.faults.iter().filter(|fault| fault.landed && has_name(fault, "lost-answer")).collect();
+        history.faults.iter().filter(|fault| fault.landed && fault.name() == "lost-answer").collect();
     for operation in &history.operations {
         count_read(operation, &writes, coverage);
         count_write(operation, &writes, coverage);
@@ -193,16 +193,11 @@ fn count_repeated_reads(history: &History, writes: &Writes<'_>, coverage: &mut C
 /// A torture run records the death of the user's client as a kill too.
 fn is_crash(fault: &Fault) -> bool {
     let is_kill = matches!(fault.kind, FaultKind::Kill | FaultKind::KillAll);
-    (is_kill && !fault.what.starts_with("client ")) || is_power_cut(fault)
+    (is_kill && !fault.what.starts_with("client")) || is_power_cut(fault)
 }
 
 fn is_power_cut(fault: &Fault) -> bool {
-    has_name(fault, "power-cut")
-}
-
-/// A fault that is a special case of its kind has a description that begins with its own name.
-fn has_name(fault: &Fault, name: &str) -> bool {
-    fault.what.split(':').next() == Some(name)
+    fault.name() == "power-cut"
 }
 
 /// Returns when the last linearizable read of each key began.

@@ -18,6 +18,8 @@ pub use self::guarantee::Guarantee;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     chances: BTreeMap<Guarantee, u64>,
+    /// Why a guarantee has no chance, and what to do about that.
+    explanations: BTreeMap<Guarantee, String>,
     omissions: Vec<String>,
 }
 
@@ -34,6 +36,25 @@ impl Coverage {
         }
     }
 
+    /// Removes a guarantee and its chances, because it does not concern what was tested.
+    pub fn remove(&mut self, guarantee: Guarantee) {
+        self.chances.remove(&guarantee);
+    }
+
+    /// Lists a guarantee as not checked, whatever was counted, because the test could not have seen it fail.
+    pub fn rule_out(&mut self, guarantee: Guarantee, why: &str) {
+        self.chances.insert(guarantee, 0);
+        self.explanations.insert(guarantee, why.to_owned());
+    }
+
+    /// Adds to each guarantee without a chance what the user can do about that.
+    pub fn advise(&mut self, remedy: impl Fn(Guarantee) -> String) {
+        for guarantee in self.unchecked().collect::<Vec<_>>() {
+            let explain = || format!("no {}; {}", guarantee.chance(), remedy(guarantee));
+            self.explanations.entry(guarantee).or_insert_with(explain);
+        }
+    }
+
     /// Names something else that the verdict does not cover.
     pub fn omit(&mut self, what: String) {
         self.omissions.push(what);
@@ -44,10 +65,21 @@ impl Coverage {
         self.chances.iter().map(|(guarantee, count)| (*guarantee, *count)).filter(|(_, count)| *count > 0)
     }
 
+    fn unchecked(&self) -> impl Iterator<Item = Guarantee> {
+        self.chances.iter().filter(|(_, count)| **count == 0).map(|(guarantee, _)| *guarantee)
+    }
+
+    /// Says how many of the guarantees were checked.
+    pub fn in_words(&self) -> String {
+        format!("{} of {} guarantees were checked", self.checked().count(), self.chances.len())
+    }
+
     /// Returns one phrase for each thing that the verdict does not cover.
     pub fn not_checked(&self) -> Vec<String> {
-        let idle = self.chances.iter().filter(|(_, count)| **count == 0);
-        let idle = idle.map(|(guarantee, _)| format!("{}: no {}", guarantee.name(), guarantee.chance()));
+        let idle = self.unchecked().map(|guarantee| match self.explanations.get(&guarantee) {
+            Some(why) => format!("{}: {why}", guarantee.name()),
+            None => format!("{}: no {}", guarantee.name(), guarantee.chance()),
+        });
         self.omissions.iter().cloned().chain(idle).collect()
     }
 }
@@ -71,3 +103,5 @@ impl Serialize for Coverage {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod violations;

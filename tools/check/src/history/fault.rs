@@ -11,7 +11,7 @@ use super::Nanos;
 pub struct Fault {
     /// The kind of fault.
     pub kind: FaultKind,
-    /// Details for the report, such as `n1 | n2 n3`.
+    /// Details for the report, such as `member 1 | members 2, 3`.
     #[serde(default)]
     pub what: String,
     /// Affected members.
@@ -31,6 +31,31 @@ pub struct Fault {
     /// violations of guarantees that rely on the assumption are counted but do not affect the verdict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub breaks: Option<String>,
+}
+
+/// The faults that are special cases of their kinds. The description of such a fault begins with its name.
+const SPECIAL_CASES: [&str; 13] = [
+    "bandwidth",
+    "catch-up",
+    "client-kill",
+    "client-pause",
+    "compact-kill",
+    "cut-off",
+    "defrag-kill",
+    "disk-hang",
+    "disk-slow",
+    "lost-answer",
+    "power-cut",
+    "starve",
+    "wipe",
+];
+
+impl Fault {
+    /// Returns the name that verdicts and reports use: that of a special case such as `power-cut`, or else of the kind.
+    pub fn name(&self) -> &'static str {
+        let label = self.what.split(':').next();
+        SPECIAL_CASES.into_iter().find(|name| label == Some(name)).unwrap_or(self.kind.name())
+    }
 }
 
 /// Kinds of faults.

@@ -73,6 +73,10 @@ fn lease_of(action: &Action) -> Option<u64> {
     }
 }
 
+fn seconds(time: Nanos) -> String {
+    format!("{:.3} s", time as f64 / 1e9)
+}
+
 /// The operations on one lease, in call order.
 #[derive(Default)]
 struct Lease<'a> {
@@ -130,11 +134,12 @@ impl Check<'_, '_, '_> {
     fn not_early(&mut self) {
         let mut gone: Vec<(Nanos, Vec<u64>, String)> = vec![];
         for operation in &self.lease.ended {
-            let evidence = format!("a keep-alive reported it gone by {} ns", operation.ret);
+            let evidence = format!("a keep-alive reported it gone by {}", seconds(operation.ret));
             gone.push((operation.ret, vec![operation.index], evidence));
         }
         for missing in &self.observations.missing {
-            let evidence = format!("{} was gone by {} ns ({})", missing.key, missing.at, missing.source());
+            let evidence =
+                format!("{} was gone by {} ({})", missing.key, seconds(missing.at), missing.source());
             gone.push((missing.at, missing.operation.into_iter().collect(), evidence));
         }
         self.promises.checked("not-early", self.lease.extended.len() as u64);
@@ -144,9 +149,17 @@ impl Check<'_, '_, '_> {
         let revoked = self.lease.revoked;
         let first = gone.into_iter().filter(|(at, ..)| revoked.is_none_or(|revoked| revoked > *at));
         let first = first.min_by_key(|(at, ..)| *at);
-        self.promises.chances(Guarantee::LeaseLifetime, u64::from(first.is_some()));
+        let has_outlived_ttl =
+            self.lease.extended.first().is_some_and(|(grant, ttl)| by.call > grant.ret.saturating_add(*ttl));
+        self.promises.chances(Guarantee::LeaseLifetime, u64::from(first.is_some() || has_outlived_ttl));
+
         let Some((at, operations, evidence)) = first.filter(|(at, ..)| *at < end) else { return };
-        let why = format!("operation {} extended lease {} until {end} ns, but {evidence}", by.index, self.id);
+        let why = format!(
+            "operation {} extended lease {} until {}, but {evidence}",
+            by.index,
+            self.id,
+            seconds(end)
+        );
         let operations = [by.index].into_iter().chain(operations).collect();
         let broken = Broken { anomaly: "lease-early", why, operations, clock: Some((by.call.min(at), end)) };
         self.promises.broken("not-early", broken);
@@ -194,13 +207,12 @@ impl Check<'_, '_, '_> {
 
         let Some(read) = late else { return };
         let why = format!(
-            "operation {} found a key of lease {} at {:.3} s, but operation {} had extended the lease only until \
-             {:.3} s",
+            "operation {} found a key of lease {} at {}, but operation {} had extended the lease only until {}",
             read.index,
             self.id,
-            read.call as f64 / 1e9,
+            seconds(read.call),
             last.index,
-            last.ret.saturating_add(ttl) as f64 / 1e9
+            seconds(last.ret.saturating_add(ttl))
         );
         // A wrong clock excuses only the time that was counted, and no fault falls into that.
         let operations = vec![last.index, read.index];

@@ -306,7 +306,8 @@ fn check_guards(name: &str, lock: &Lock, holds: &[Hold], promises: &mut Promises
         promises.checked("held-while-sure", 1);
         if !done {
             let why = format!(
-                "operation {index} was refused, although token {token} for {name} was valid until {end} ns"
+                "operation {index} was refused, although token {token} for {name} was valid until {:.3} s",
+                end as f64 / 1e9
             );
             let (operations, clock) =
                 (vec![acquired.index, hold.by.index, index], Some((acquired.call, end)));

@@ -1,7 +1,10 @@
 //! The order in which waiters get a lock.
 //!
-//! In a store with revisions, a token is the revision at which its client joined the queue. So waiters are served in
-//! order of arrival if the tokens of successive holders increase, even though their requests overlap.
+//! In a store with revisions, a token is the revision at which its client joined the queue. So the tokens of
+//! successive holders must increase, even though their requests overlap.
+//!
+//! That does not prove a fair queue: a store may make the token at the grant, and a history does not say when a request
+//! arrived. Only a recorder that looks at the queue can give the guarantee a chance.
 
 use super::Hold;
 use crate::{
@@ -16,10 +19,7 @@ pub fn check_order(name: &str, holds: &[Hold], promises: &mut Promises) {
     let is_certain = |hold: &&Hold| hold.token.is_some() && hold.end > Some(hold.acquired.ret);
     let holds: Vec<&Hold> = holds.iter().filter(is_certain).collect();
 
-    let have_waited =
-        |three: &&[&Hold]| three[1..].iter().all(|next| Some(next.acquired.call) < three[0].end);
-    let chances = holds.windows(3).filter(have_waited).count() as u64;
-    promises.chances(Guarantee::WaiterOrder, chances);
+    promises.chances(Guarantee::WaiterOrder, 0);
     promises.checked("waiter-order", holds.len().saturating_sub(1) as u64);
 
     for pair in holds.windows(2) {

@@ -70,6 +70,18 @@ pub(crate) enum Accumulator {
     String,
 }
 
+impl From<History> for Recording {
+    fn from(history: History) -> Recording {
+        Recording {
+            history,
+            accumulator: None,
+            model: None,
+            timing: Timing::Clock,
+            caveats: Caveats::default(),
+        }
+    }
+}
+
 impl Recording {
     /// Returns the history, to display it. Use [`Recording::check`] to check it.
     pub fn history(&self) -> &History {

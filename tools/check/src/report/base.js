@@ -2,6 +2,10 @@
 // The embedded data, and helpers for all scripts.
 
 const DATA = JSON.parse(document.getElementById('data').textContent);
+// A store without consistency levels has only one kind of read.
+if (DATA.guarantees.length === 0 && !DATA.levels.some((level) => level.class > 0 && level.class < 8)) {
+  for (const row of [DATA.classes[0], ...DATA.levels.filter((level) => level.class === 0)]) row.name = 'read';
+}
 const $ = (id) => document.getElementById(id);
 
 // Unpacks a column: base-64 digits, differences, or plain numbers (see column.rs).

@@ -1,10 +1,10 @@
 //! The table of the chances that each guarantee had to fail, and the list of what was not checked.
 
 use super::data::grouped;
-use crate::coverage::Coverage;
+use crate::{Verdict, coverage::Coverage};
 
 /// Returns the content of the section, as HTML.
-pub fn section(coverage: &Coverage) -> String {
+pub fn section(coverage: &Coverage, verdict: Verdict) -> String {
     let mut html = String::new();
     let not_checked = coverage.not_checked();
     if !not_checked.is_empty() {
@@ -16,7 +16,13 @@ pub fn section(coverage: &Coverage) -> String {
     }
 
     if coverage.checked().next().is_some() {
-        html += "<h3>Checked</h3><div class=\"scroll\"><table class=\"cards plain\"><thead><tr>\
+        html += match verdict {
+            Verdict::Ok => "<h3>Checked</h3>",
+            _ => {
+                "<h3>Tried</h3><p class=\"note\">This history did not pass, so a row does not mean that its guarantee held.</p>"
+            }
+        };
+        html += "<div class=\"scroll\"><table class=\"cards plain\"><thead><tr>\
             <th scope=\"col\">guarantee</th><th scope=\"col\">chances to fail</th>\
             <th scope=\"col\" class=\"right\">count</th></tr></thead><tbody>";
         for (guarantee, count) in coverage.checked() {

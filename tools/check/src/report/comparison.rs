@@ -124,17 +124,17 @@ fn has_compared_part(history: &History) -> bool {
 /// Returns `no fault`, and a phase for each kind of fault that occurred. A fault without an end
 /// lasts until the end of the history.
 fn phases(faults: &[Fault]) -> Vec<Phase> {
-    let mut kinds: BTreeMap<FaultKind, Vec<(Nanos, Nanos)>> = BTreeMap::new();
+    let mut kinds: BTreeMap<(FaultKind, &str), Vec<(Nanos, Nanos)>> = BTreeMap::new();
     for fault in faults {
         let min = fault.from.saturating_add(PHASE_MIN);
         let to = fault.to.unwrap_or(Nanos::MAX).max(min);
-        kinds.entry(fault.kind).or_default().push((fault.from, to));
+        kinds.entry((fault.kind, fault.name())).or_default().push((fault.from, to));
     }
     let all = kinds.values().flatten().copied().collect();
     let no_fault = Phase { name: "no fault", meaning: "No fault was active.", faults: 0, spans: merged(all) };
     let mut phases = vec![no_fault];
-    for (kind, spans) in kinds {
-        let (name, meaning) = (kind.name(), glossary::fault(kind));
+    for ((kind, name), spans) in kinds {
+        let meaning = glossary::fault(kind);
         phases.push(Phase { name, meaning, faults: spans.len() as u64, spans: merged(spans) });
     }
     phases

@@ -19,7 +19,7 @@ use crate::{
 #[derive(Debug, Serialize)]
 pub struct Page<'a> {
     about: &'a About,
-    verdict: Verdict,
+    pub verdict: Verdict,
     /// The result in one sentence.
     headline: String,
     /// Notes on the result.
@@ -192,8 +192,7 @@ fn promises(findings: &Findings) -> Vec<PromiseRow<'_>> {
 fn headline(findings: &Findings) -> String {
     let violations: u64 = findings.tiers.values().map(|tier| tier.violations).sum();
     match findings.verdict() {
-        Verdict::Ok if findings.coverage().not_checked().is_empty() => "No violations were found.".to_owned(),
-        Verdict::Ok => "No violations were found, but not everything was checked.".to_owned(),
+        Verdict::Ok => format!("No violations were found. {}.", findings.coverage().in_words()),
         Verdict::Unknown => "Undecided: some checks were inconclusive. No violations were found.".to_owned(),
         Verdict::Void => "Void: this history proves nothing.".to_owned(),
         Verdict::Violated if violations == 1 => "One violation was found.".to_owned(),
@@ -335,11 +334,11 @@ fn faults(history: &History) -> Vec<FaultRow<'_>> {
         .faults
         .iter()
         .map(|fault| {
-            let (kind, meaning) = (fault.kind.name(), glossary::fault(fault.kind));
+            let (kind, meaning) = (fault.name(), glossary::fault(fault.kind));
             FaultRow {
                 kind,
                 meaning,
-                what: &fault.what,
+                what: fault.what.strip_prefix(&format!("{kind}: ")).unwrap_or(&fault.what),
                 nodes: &fault.nodes,
                 from: micros(fault.from),
                 to: fault.to.map(micros),

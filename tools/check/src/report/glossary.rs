@@ -15,7 +15,7 @@ pub const CLASSES: [(&str, &str); 10] = [
     ("session", "A client sees its own writes and never goes back in time. Other writes may appear late."),
     ("leader-local", "The state of a member that believes it is the leader, but may have been deposed."),
     ("eventual", "The state of any member, however old. Available without a quorum."),
-    ("write", "Writes, and transactions that write. Acknowledged once a quorum has them on disk."),
+    ("write", "Writes, and transactions that write."),
     ("locks, leases", "Locks, elections and leases."),
 ];
 
@@ -88,7 +88,7 @@ const PROMISES: [(&str, &str, &str); 22] = [
     ("leases", "at-once", "All keys of a lease are deleted in one revision."),
     ("locks", "mutual-exclusion", "No two clients hold the same lock at the same time."),
     ("locks", "token-order", "Later holders have higher tokens."),
-    ("locks", "waiter-order", "Waiters get the lock in order of arrival."),
+    ("locks", "waiter-order", "Waiters get the lock in the order of their tokens."),
     ("locks", "fencing", "Guarded writes from a client that has lost the lock are refused."),
     ("locks", "held-while-sure", "A client does not lose a lock while its lease is still valid."),
 ];
@@ -164,7 +164,7 @@ const ANOMALIES: [(&str, &str); 69] = [
     ("watch-progress-behind", "A watch reported progress up to a revision that it had passed already."),
     ("watch-duplicate", "A watch delivered an event twice."),
     ("watch-order", "A watch delivered events in the wrong order."),
-    ("watch-atomic", "A watch delivered only some of the events of a revision."),
+    ("watch-atomic", "A watch delivered only some of the events of a revision in one message."),
     ("watch-filter", "A watch delivered an event that was not requested."),
     ("watch-bookmark", "A watch delivered an event after reporting progress beyond it."),
     ("watch-mismatch", "A watch delivered an event that contradicts a write or another watch."),
@@ -191,8 +191,10 @@ const ANOMALIES: [(&str, &str); 69] = [
 /// Returns the question that a tier answers.
 pub fn tier(name: &str) -> &'static str {
     match name {
-        "client" => "Did the client under test answer, write at most once, and guard its writes?",
-        "run" => "Did the members stay up, converge, pass the drills, and keep their old revisions?",
+        "client" => {
+            "Did the client under test answer and recover, with no sign of a repeated or unguarded write?"
+        }
+        "run" => "Did the members stay up, converge, pass the drills, and answer random requests correctly?",
         "t0" => "Is the history well-formed, and was every value read also written?",
         "t1" => "Does revision order explain every answer and respect real time?",
         "t2" => {

@@ -112,7 +112,7 @@ function details(at) {
   const served = OPS.served[at] ? DATA.classes[OPS.served[at] - 1].name : '';
   const stale = STALE_AT.get(at);
   const reason = OPS.reasons[OPS.reason[at]];
-  const node = OPS.node[at] ? `n${OPS.node[at]}` : '', term = OPS.term[at] ? `term ${OPS.term[at]}` : '';
+  const node = OPS.node[at] ? `member ${OPS.node[at]}` : '', term = OPS.term[at] ? `term ${OPS.term[at]}` : '';
   return [
     ['operation', `#${OPS.index[at]} ${OPS.verbs[OPS.verb[at]]} ${OPS.subjects[OPS.subject[at]]} ${OPS.detail[at]}`],
     ['outcome', OUTCOMES[OPS.outcome[at]] + (reason ? `: ${reason}` : '')],
@@ -197,7 +197,7 @@ function describe({ kind, at }) {
   if (kind === 'watch') {
     const node = DELIVERIES.node[at];
     return [['at', seconds(DELIVERIES.at[at], 1)], ['message', DELIVERIES.detail[at]],
-      ['from', node ? `n${node}` : 'unknown']];
+      ['from', node ? `member ${node}` : 'unknown']];
   }
   if (kind === 'lock') {
     const hold = TIME.holds[at];
@@ -206,7 +206,7 @@ function describe({ kind, at }) {
   }
   if (kind === 'leader') {
     const span = LEADERS[at];
-    return [['leader', span.leader ? `n${span.leader} in term ${span.term}` : 'none'],
+    return [['leader', span.leader ? `member ${span.leader} in term ${span.term}` : 'none'],
       ['observed', `${seconds(span.from)} to ${seconds(span.to)}`]];
   }
   const fault = DATA.faults[at];
@@ -385,8 +385,9 @@ function drawAll() {
 
 // Hides the sections about what was not measured. An empty one would suggest that no read was stale.
 function hideUnmeasured() {
+  $('final-states').hidden = DATA.finals.length === 0;
   if (DATA.guarantees.length > 0) return;
-  for (const id of ['latency', 'staleness', DATA.promises.length > 0 ? 'matrix' : 'levels']) {
+  for (const id of ['latency', 'readers', 'staleness', DATA.promises.length > 0 ? 'matrix' : 'levels']) {
     for (const part of document.querySelectorAll(`#${id}, a[href="#${id}"]`)) part.hidden = true;
   }
 }

@@ -8,8 +8,9 @@ function showVerdict() {
     [counts.operations, 'operations'], [counts.ok, 'answered'], [counts.failed, 'not applied'],
     [counts.unknown, 'outcome unknown'], [counts.sessions, 'client sessions'],
     [`${counts.landed} / ${counts.faults}`, 'faults seen to take effect'],
-    [counts.elections, 'leader changes'], [counts.deliveries, 'watch messages'],
   ];
+  if (TIME.leaders.length > 0) facts.push([counts.elections, 'leader changes']);
+  if (counts.deliveries > 0) facts.push([counts.deliveries, 'watch messages']);
   $('verdict').append(
     el('h1', {}, about.title || 'A recorded history'),
     el('div', { class: `verdict ${verdict}` },
@@ -169,7 +170,7 @@ function showCosts() {
 
 function showAvailability() {
   const phases = DATA.comparison.phases;
-  const columns = [['Level'], ...phases.map((phase) =>
+  const columns = [[DATA.guarantees.length > 0 ? 'Level' : 'Operations'], ...phases.map((phase) =>
     [phase.faults > 0 ? `${phase.name} ×${phase.faults}` : phase.name, phase.meaning])];
   const rows = measured().map((level) => [
     el('th', { scope: 'row' }, swatch(level.class), level.name),
@@ -201,12 +202,12 @@ function showFindings() {
     DATA.faults.map((fault) => [
       el('th', { scope: 'row' }, link(fault.kind, () => showWindow(fault.from, fault.to ?? END)),
         el('span', { class: 'meaning' }, fault.meaning)),
-      fault.what || fault.nodes.map((node) => `n${node}`).join(' '), seconds(fault.from),
+      fault.what || fault.nodes.map((node) => `member ${node}`).join(', '), seconds(fault.from),
       fault.to === null ? 'the end' : seconds(fault.to), fault.landed ? 'yes' : 'not observed',
       fault.breaks || '–'])));
-  $('finals').append(DATA.finals.length === 0 ? el('p', { class: 'note' }, 'Not recorded.') : table(
+  $('finals').append(table(
     [['member'], ['revision', '', true], ['state hash'], ['']],
-    DATA.finals.map((state) => [`n${state.node}`, grouped(state.revision), el('code', {}, state.hash), same(state)])));
+    DATA.finals.map((state) => [String(state.node), grouped(state.revision), el('code', {}, state.hash), same(state)])));
 }
 
 function tierVerdict({ verdict, note, checked }) {

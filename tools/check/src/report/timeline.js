@@ -428,8 +428,8 @@ function drawLeaders(context, y) {
     context.fillRect(from, y + 2, 1, SIZE.leader - 4);
     context.fillStyle = colour('ink');
     context.textAlign = 'left';
-    const text = span.leader === 0 ? 'no leader' : `n${span.leader}, term ${span.term}`;
-    const short = span.leader === 0 ? '' : `n${span.leader}`;
+    const text = span.leader === 0 ? 'no leader' : `member ${span.leader}, term ${span.term}`;
+    const short = span.leader === 0 ? '' : String(span.leader);
     const space = to - from - 6;
     const fits = context.measureText(text).width <= space ? text : cut(context, short, space);
     context.fillText(fits, from + 4, y + SIZE.leader / 2);

@@ -68,7 +68,7 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
             self.prefix = &delivery.prefix;
             match &delivery.kind {
                 DeliveryKind::Opened { from } => self.opened(*from, delivery.at),
-                DeliveryKind::Events(events) => events.iter().for_each(|event| self.event(event)),
+                DeliveryKind::Events(events) => self.message(events),
                 DeliveryKind::Progress { revision } => self.progress(*revision),
                 DeliveryKind::Cancelled { why, .. } if **why == *DeliveryKind::CLOSED => self.closed(),
                 DeliveryKind::Cancelled { why, .. } if **why == *DeliveryKind::DRAINED => {
@@ -106,6 +106,21 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
         (self.from, self.opened_at) = (from, Some(at));
         if from > 0 && self.start.is_none() && self.last == 0 {
             self.start = Some(from);
+        }
+    }
+
+    fn message(&mut self, events: &'a [Event]) {
+        // An event that was delivered before is reported as a duplicate.
+        if let Some(Event { key, revision, .. }) = events.first()
+            && *revision == self.last
+            && !self.delivered.contains(&(*revision, &**key))
+        {
+            let why =
+                format!("delivered {key} in a later message than the other events of revision {revision}");
+            self.broken("atomic", "watch-atomic", why);
+        }
+        for event in events {
+            self.event(event);
         }
     }
 
@@ -270,10 +285,9 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
         self.closed();
     }
 
-    /// Returns the last revision that the watch must have delivered in full. More events of the last delivered
-    /// revision may still arrive.
+    /// Returns the last revision that the watch must have delivered in full.
     fn complete_until(&self) -> Revision {
-        self.progress.max(self.last.saturating_sub(1))
+        self.progress.max(self.last)
     }
 
     /// Checks what the watch has delivered so far, and treats what follows as a new watch.

@@ -9,8 +9,8 @@ use crate::{
 };
 
 /// Creates messages on a watch of `w/` from a short notation: `open 5`, `a3` (put of w/a at
-/// revision 3), `-a3` (its deletion), `progress 5`, `cancel`, `compacted 9`, `closed`, `drained`. The messages after
-/// `other` belong to a second watch.
+/// revision 3), `-a3` (its deletion), `progress 5`, `cancel`, `compacted 9`, `closed`, `drained`. `a3+b3` is one message.
+/// The messages after `other` belong to a second watch.
 fn watch(messages: &str) -> String {
     let mut rows = String::new();
     let mut words = messages.split_whitespace().enumerate();
@@ -27,7 +27,9 @@ fn watch(messages: &str) -> String {
             "cancel" => "\"cancelled\":{}".to_owned(),
             "closed" | "drained" => format!("\"cancelled\":{{\"why\":\"{word}\"}}"),
             "compacted" => format!("\"cancelled\":{{\"compacted\":{}}}", number()),
-            put => event(put),
+            changes => {
+                format!("\"events\":[{}]", changes.split('+').map(event).collect::<Vec<_>>().join(","))
+            }
         };
         rows += &format!("{{\"watch\":{watch},\"prefix\":\"w/\",\"at\":{at},{kind}}}\n");
     }
@@ -38,7 +40,7 @@ fn event(change: &str) -> String {
     let (value, change) = change.strip_prefix('-').map_or(("\"v\"", change), |rest| ("null", rest));
     let (key, revision) = change.split_at(1);
     let prefix = if key == "X" { "x/" } else { "w/" };
-    format!("\"events\":[{{\"key\":\"{prefix}{key}\",\"value\":{value},\"revision\":{revision}}}]")
+    format!("{{\"key\":\"{prefix}{key}\",\"value\":{value},\"revision\":{revision}}}")
 }
 
 fn write(index: u64, key: &str, revision: u64) -> String {
@@ -59,7 +61,8 @@ fn names(rows: &str) -> Vec<&'static str> {
 #[test]
 fn every_guarantee_is_checked() {
     for (messages, expected) in [
-        ("open 2 a3 b3 -a4 progress 6 a7", vec![]),
+        ("open 2 a3+b3 -a4 progress 6 a7", vec![]),
+        ("open 2 a3 b3", vec!["watch-atomic"]),
         ("open 2 a3 a3", vec!["watch-duplicate"]),
         ("open 2 a3 open 3 a3", vec!["watch-duplicate"]),
         ("open 2 a4 a3", vec!["watch-order"]),
@@ -84,7 +87,7 @@ fn every_guarantee_is_checked() {
         ("open 6 a6 other open 2 a3 b5", vec![]),
         ("open 0 a6 other open 2 a3 b5", vec![]),
         ("open 2 a3 compacted 9 open 9 a9 other open 2 a3 b5 a9", vec![]),
-        ("open 2 a3 a6 other open 2 a3 b3 a6", vec!["watch-atomic"]),
+        ("open 2 a3 a6 other open 2 a3+b3 a6", vec!["watch-atomic"]),
         ("open 2 a3 other open 2 -a3", vec!["watch-mismatch"]),
     ] {
         assert_eq!(names(&watch(messages)), expected, "{messages}");
@@ -172,8 +175,11 @@ fn whole(rng: &mut StdRng) -> History {
         let from = rng.random_range(0..5);
         deliver(DeliveryKind::Opened { from });
         let mut last = 0;
-        for event in past.iter().filter(|event| event.revision >= from && event.key.starts_with(&*prefix)) {
-            if last > 0 && event.revision > last {
+        let is_watched = |event: &&Event| event.revision >= from && event.key.starts_with(&*prefix);
+        let watched: Vec<Event> = past.iter().filter(is_watched).cloned().collect();
+        for events in watched.chunk_by(|one, other| one.revision == other.revision) {
+            let event = &events[0];
+            if last > 0 {
                 match rng.random_range(0..6) {
                     0 => deliver(DeliveryKind::Opened { from: last + 1 }),
                     1 => deliver(DeliveryKind::Progress { revision: event.revision - 1 }),
@@ -181,7 +187,7 @@ fn whole(rng: &mut StdRng) -> History {
                 }
             }
             last = event.revision;
-            deliver(DeliveryKind::Events(vec![event.clone()]));
+            deliver(DeliveryKind::Events(events.to_vec()));
         }
         deliver(DeliveryKind::Progress { revision: 50 });
     }

@@ -16,6 +16,7 @@ mod real_time;
 mod replay;
 mod revision_order;
 mod state;
+mod versions;
 
 use quorate_types::Revision;
 
@@ -58,6 +59,10 @@ pub fn check(index: &Index<'_>, findings: &mut Findings) -> Option<Replay> {
     let replay = replay::run(index, &order, findings);
     real_time::check(index, &order, findings);
     gaps::check(index, &order, findings);
+    if findings.tier(TIER).violations == 0 {
+        versions::check(index, findings);
+    }
+
     let without_revision =
         operations.iter().filter(|operation| operation.is_ok() && operation.revision() == 0).count();
     let tier = findings.tier(TIER);
