@@ -88,6 +88,13 @@ python_tools() {
     $tools/bin/python3 -c 'import aetcd' 2>/dev/null || pip_install aetcd==1.0.0 || missing aetcd
 }
 
+# Debian's redis-server would start a server. Its program is only a link to one in redis-tools.
+redis() {
+    has redis-server || { system_package redis-tools && ln -sf /usr/bin/redis-check-rdb $tools/bin/redis-server; } ||
+        missing redis-server
+    /usr/bin/python3 -c 'import redis' 2>/dev/null || system_package python3-redis || missing python3-redis
+}
+
 other_tools() {
     for name in bash curl jq openssl; do system_tool $name $name; done
     system_tool "${CHROMIUM:-chromium}" chromium
@@ -95,6 +102,7 @@ other_tools() {
     has shellcheck || unpack shellcheck shellcheck || missing shellcheck
     has etcd || unpack etcd etcd-server || missing etcd
     has etcdctl || unpack etcdctl etcd-client || missing etcdctl
+    redis
     system_tool mkfs.ext4 e2fsprogs
     system_tool ip iproute2
     system_tool nft nftables

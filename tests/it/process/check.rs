@@ -34,18 +34,21 @@ fn exit_codes_and_json_match_the_documentation() {
 #[test]
 fn the_text_output_shows_the_violation_and_its_operations() {
     let output = check("write-skew.edn", &[]).expect(1).stdout;
-    for part in
-        ["VIOLATED", "write-skew", "did not observe 1's append to 1", "TIER", "process 0", "assumed: "]
-    {
+    for part in ["VIOLATED", "write-skew", "did not observe 1's append to 1", "process 0", "assumed: "] {
         assert!(output.contains(part), "{part}: {output}");
     }
     let output = check("stale-read-good.jsonl", &[]).expect(0).stdout;
-    assert!(output.starts_with("ok: ") && output.contains("eventual"), "{output}");
+    assert!(output.starts_with("ok: ") && output.lines().count() < 10, "{output}");
 }
 
 #[test]
 fn a_pass_names_its_standard_its_chances_and_what_was_not_checked() {
-    let output = check("stale-register-good.edn", &[]).expect(0).stdout;
+    // A tiny history gets no tables.
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let rows = "{:process 0 :type :invoke :f :write :value 1}\n{:process 0 :type :ok :f :write :value 1}\n\
+                {:process 1 :type :invoke :f :read :value nil}\n{:process 1 :type :ok :f :read :value 1}\n";
+    fs::write(&file, rows.repeat(11)).expect("written");
+    let output = cli::run(&["check", file.path().to_str().expect("UTF-8")]).expect(0).stdout;
     for part in [
         "The history is linearizable.",
         "reads after another client's write",

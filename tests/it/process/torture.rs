@@ -56,7 +56,11 @@ fn a_run_opens_with_a_partition_finds_no_violation_and_writes_its_history_and_re
     let mut opening: Vec<_> = opening.collect();
     // A busy machine may need several isolations.
     opening.dedup();
-    assert!(opening.starts_with(&[FaultKind::Partition, FaultKind::Kill]), "{:?}", history.faults);
+    assert!(
+        opening.starts_with(&[FaultKind::Partition, FaultKind::Pause, FaultKind::Kill]),
+        "{:?}",
+        history.faults
+    );
     assert!(answer["levels"]["eventual"]["stale"].as_u64() > Some(0), "{answer:#}");
     assert_eq!(history.operations.len() as u64, answer["operations"].as_u64().expect("a number"));
     assert_eq!(
@@ -71,6 +75,7 @@ fn a_run_opens_with_a_partition_finds_no_violation_and_writes_its_history_and_re
     for guarantee in ["linearizability", "crashes", "watch-liveness", "watch-catch-up"] {
         assert!(answer["chances"][guarantee]["count"].as_u64() > Some(0), "{guarantee}: {answer:#}");
     }
+    assert!(answer["replayed"].as_u64() > Some(0), "{answer:#}");
     assert!(answer["not_checked"].to_string().contains("durability"), "{answer:#}");
     assert!(!history.leaders.is_empty() && history.finals.len() == 3);
     let report = fs::read_to_string(dir.path().join("run/report.html")).expect("a report");
@@ -140,6 +145,26 @@ fn a_sole_member_survives_kills_during_maintenance() {
     done.expect(0);
     assert!(answer["faults_landed"].as_u64() >= Some(1), "{answer:#}");
     assert_eq!(history(dir.path()).finals.len(), 1);
+}
+
+#[test]
+fn a_fault_that_was_due_during_the_opening_runs_later_or_is_named() {
+    let arguments = "--nodes 1 --log-store sled --nemesis lost-answer,cut-off,reset,drop,client,compact,clock \
+                     --workload cas --rate 50 --duration 8s --seed 1";
+    let (_, answer, dir) = torture(&arguments.split(' ').collect::<Vec<_>>());
+    assert!(answer["faults"].as_u64() >= Some(2) && answer["violations"] == 0, "{answer:#}");
+
+    let mut gaps = answer["not_checked"].as_array().unwrap().iter().filter_map(Value::as_str);
+    let left_out =
+        gaps.find(|gap| gap.starts_with("the faults that did not run")).expect("too many faults for 8 s");
+    for fault in ["lost-answer", "cut-off", "reset", "drop", "client", "compact", "clock"] {
+        assert_eq!(
+            left_out.contains(fault),
+            answer["faults_by_kind"][fault].is_null(),
+            "{fault}: {answer:#}"
+        );
+    }
+    assert!(dir.path().join("run/node-1/data/log/sled").is_dir());
 }
 
 #[test]

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use crate::support::{
     SOON, cli,
     cluster::{Cluster, signal},
-    eventually,
+    eventually, needs,
 };
 
 fn torture(cluster: &Cluster, dir: &Path, start: &str, end: &str) -> Command {
@@ -31,7 +31,7 @@ async fn a_run_shows_its_faults_names_a_missing_member_and_deletes_only_its_keys
     command.args(["--duration", "5s", "--fault-time", "2s"]);
     let done = cli::finish(command).expect(0);
     assert!(done.stdout.contains("not checked: the state of member 3"), "{done:?}");
-    assert!(!done.stdout.contains("every guarantee held"), "{done:?}");
+    assert!(done.stdout.contains("after a power cut; run as root"), "{done:?}");
     assert!(done.stdout.contains("1 of 1 faults landed"), "{done:?}");
     let report = fs::read_to_string(dir.path().join("out/report.html")).unwrap();
     assert!(report.contains(&format!("ended by `{end}`: member ")));
@@ -49,6 +49,22 @@ async fn a_fault_that_touches_no_member_does_not_land_and_voids_the_run() {
     command.args(["--duration", "5s", "--fault-time", "500ms", "--workload", "register"]);
     let done = cli::finish(command).expect(2);
     assert!(done.stdout.contains("the fault `true`, whose effect was observed in"), "{done:?}");
+}
+
+#[tokio::test]
+async fn a_store_that_refuses_every_write_does_not_pass() {
+    needs::require!(tool("curl"));
+    let cluster = Cluster::three().await;
+    let mut alarm = Command::new("curl");
+    alarm.args(["-fs", "--noproxy", "*", "-d", r#"{"action":"ACTIVATE","memberID":"1","alarm":"NOSPACE"}"#]);
+    alarm.arg(format!("{}/v3/maintenance/alarm", cluster.endpoints()[0]));
+    cli::finish(alarm).expect(0);
+
+    let endpoints = cluster.endpoints().join(",");
+    let arguments = ["--endpoints", &endpoints, "--duration=5s", "--rate=100", "--workload=register"];
+    let (done, summary, _) = super::torture::torture(&arguments);
+    done.expect(2);
+    assert!(summary["reasons"].to_string().contains("no write succeeded"), "{summary:#}");
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! `quorate torture --client`, with the clients in `examples/torture`.
 
 mod libraries;
+mod other_store;
 mod protocol;
 mod verdicts;
 

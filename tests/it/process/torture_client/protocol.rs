@@ -55,6 +55,12 @@ fn a_client_that_does_nothing_proves_nothing() {
 }
 
 #[test]
+fn a_client_that_never_reaches_another_store_proves_nothing() {
+    let options = "--store other --workload register --duration 5s --client-timeout 3s";
+    Run::new(&format!("{STARTS}; {REFUSES_ALL}"), options, 2).says(&["no `read` succeeded"]);
+}
+
+#[test]
 fn the_variables_let_a_client_connect_and_log_in() {
     let client = format!("'{}' put register/a 1 --timeout 15s >&2", cli::binary().display());
     Run::new(&client, "--tls --auth --nemesis none", 1).says(&["Its log ends with `ok, revision"]);
@@ -66,6 +72,10 @@ fn options_that_do_not_fit_are_refused() {
         ("--client=true --workload=watch", "watch does not apply to --client"),
         ("--client=true --lock-ttl=2500ms", "whole number of seconds"),
         ("--nemesis=client-kill", "needs --client"),
+        ("--store=other", "needs --client"),
+        ("--store=other --client=true --nemesis=kill", "use --fault"),
+        ("--store=other --client=true --clean-up", "--clean-up does not apply"),
+        ("--store=other --client=true --log-store=sled", "only to members of Quorate"),
         ("--holders=3", "--client"),
     ] {
         let arguments: Vec<_> = ["torture", "--out", "x"].into_iter().chain(options.split(' ')).collect();

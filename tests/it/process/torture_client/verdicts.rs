@@ -28,6 +28,7 @@ fn a_correct_client_is_not_blamed_for_being_paused_or_killed() {
         assert!(summary["faults_by_kind"][fault][1].as_u64() > Some(0), "{summary:#}");
     }
     assert!(summary["locks"]["lost_by_paused_holders"].as_u64() > Some(0), "{summary:#}");
+    assert!(summary["chances"]["lease-lifetime"]["count"].as_u64() > Some(0), "{summary:#}");
     cli::run(&["check", dir.path().join("history.jsonl").to_str().unwrap()]).expect(0);
 }
 
@@ -37,7 +38,9 @@ fn a_correct_client_passes_on_etcd() {
     let etcd = env::var("ETCD_BIN").unwrap_or("etcd".to_owned());
     needs::require!(tool(&etcd));
     let dir = tempfile::tempdir().unwrap();
-    let mut torture = command(CORRECT, "--store etcd --holders 2 --duration 9s", &dir);
+    // No fault deposes the leader, after which etcd itself may end leases early.
+    let options = "--store etcd --holders 2 --duration 9s --nemesis lost-answer,client-pause,client-kill";
+    let mut torture = command(CORRECT, options, &dir);
     torture.args(["--program", &etcd]);
     cli::finish(torture).expect(0);
 }

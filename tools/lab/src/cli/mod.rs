@@ -76,7 +76,7 @@ fn duration_from(min: Duration) -> impl Fn(&str) -> Result<Duration, String> + C
 
 const TORTURE: &str = "\
 Starts a cluster of real processes on loopback, with a proxy on each link. Clients run the \
-workloads while faults are injected: the leader is isolated, a member is killed, and random faults \
+workloads while faults are injected: the leader is isolated, paused and killed, and random faults \
 follow. Then the cluster heals, and the recorded history is checked. \
 With --endpoints the workloads run against an existing cluster, and --fault gives the commands that break it. Writes to --out: \
 history.jsonl (for `quorate check`), report.html, summary.json, and the log of each member.
@@ -86,7 +86,7 @@ not finish, there was too little traffic, or the faults showed no effect), 3 the
 
 Nemeses (--nemesis, comma-separated; `all` selects everything except clock-beyond):
   kill kill-all restart rolling-restart pause partition one-way slow drop reset client clock
-  disk-full corrupt compact hostile members lost-answer power-cut compact-kill defrag-kill
+  disk-full corrupt compact hostile members lost-answer power-cut compact-kill defrag-kill cut-off
   bandwidth and wipe run alone: a large write must succeed, and a wiped member must refuse to start
   clock-beyond exceeds the clock drift that leases assume; its violations are excused
 Workloads (--workload, comma-separated, or `all`):
@@ -98,6 +98,9 @@ cas, set and lock. The nemeses client-pause and client-kill pause and kill the c
 With --store etcd, the members are etcd's and the clients use its API. `all` then skips counter, \
 clock, disk-full, corrupt, hostile, members, bandwidth and wipe, and says so.
 
+With --store other, you start any store, --client reaches it, and --fault breaks it. --endpoints is \
+optional, and is only passed on to the client.
+
 Examples:
   quorate torture --duration 60s --seed 7 --out run7
   quorate torture --nemesis all --tls --out encrypted
@@ -107,6 +110,8 @@ Examples:
   quorate torture --script clock --workload register --out clocks
   quorate torture --store etcd --program /usr/bin/etcd --out etcd
   quorate torture --client 'python3 client.py' --out mine
+  quorate torture --store other --client ./my-client \\
+      --workload register,cas,set --fault kill ./stop ./start --out other
   quorate torture --endpoints 10.0.0.1:7401,10.0.0.2:7401 \\
       --fault kill ./stop-db1 ./start-db1 --clean-up --out theirs";
 

@@ -76,6 +76,8 @@ pub(crate) enum Store {
     #[default]
     Quorate,
     Etcd,
+    // Only the user's client can reach it, and only the user's commands can break it.
+    Other,
 }
 
 impl Store {
@@ -85,6 +87,7 @@ impl Store {
         match self {
             Store::Quorate => &Level::ALL,
             Store::Etcd => &[Level::Linearizable, Level::Eventual],
+            Store::Other => &[Level::Linearizable],
         }
     }
 }
@@ -113,7 +116,7 @@ pub struct Options {
     pub duration: Duration,
     /// The seed for all random choices.
     pub seed: u64,
-    /// The kinds of faults to draw from. The run opens with a partition and a kill, if they are among them.
+    /// The kinds of faults to draw from. The run opens with a partition, a pause and a kill, if they are among them.
     pub nemeses: Vec<Nemesis>,
     /// A fixed sequence of faults that replaces the random one.
     pub script: Option<Script>,
@@ -128,6 +131,11 @@ pub struct Options {
 }
 
 impl Options {
+    /// Whether the run has a cluster of its own.
+    pub(crate) fn starts_members(&self, store: Store) -> bool {
+        self.endpoints.is_empty() && store != Store::Other
+    }
+
     /// Whether the run chooses faults at random, and `nemesis` is among the choices.
     fn may_draw(&self, nemesis: Nemesis) -> bool {
         self.script.is_none() && self.nemeses.contains(&nemesis)

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     io,
-    path::Path,
+    path::{Path, PathBuf},
     sync::atomic::{AtomicU64, Ordering},
     time::{Duration, Instant},
 };
@@ -22,6 +22,8 @@ type HistoryFile = jsonl::Writer<io::BufWriter<std::fs::File>>;
 
 /// Records events in memory and in a file.
 pub struct Recorder {
+    /// The history file.
+    path: PathBuf,
     start: Instant,
     next_index: AtomicU64,
     next_process: AtomicU64,
@@ -52,6 +54,8 @@ pub struct Tally {
     pub findings: Vec<Violation>,
     /// The chances that those guarantees had to fail.
     pub chances: BTreeMap<Guarantee, u64>,
+    /// The answers to random requests that were compared with a model.
+    pub replayed: u64,
     /// Why the run proves nothing.
     pub void: Vec<String>,
     /// What the verdict does not cover.
@@ -101,6 +105,7 @@ impl Recorder {
         let inner =
             Inner { history, file, file_error: None, live: LiveStats::default(), tally: Tally::default() };
         Ok(Recorder {
+            path: path.to_owned(),
             start: Instant::now(),
             next_index: AtomicU64::new(0),
             next_process: AtomicU64::new(0),
@@ -168,8 +173,13 @@ impl Recorder {
         inner.history.deliveries.push(delivery);
     }
 
-    /// Records a fault that has ended. The summary counts it under `name`.
-    pub fn fault(&self, name: &'static str, fault: Fault) {
+    /// Records a fault that has ended. `name` is that of its kind, or of a special case.
+    pub fn fault(&self, name: &'static str, mut fault: Fault) {
+        if name != fault.kind.name() {
+            fault.what = format!("{name}: {}", fault.what);
+        }
+        debug_assert_eq!(fault.name(), name, "the checker knows every special case");
+
         let mut inner = self.inner.lock();
         let (injected, landed) = inner.tally.faults.entry(name).or_default();
         *injected += 1;
@@ -219,6 +229,18 @@ impl Recorder {
     /// Reports a violation that the checker cannot see in the history.
     pub fn finding(&self, violation: Violation) {
         self.inner.lock().tally.findings.push(violation);
+    }
+
+    /// Saves the evidence for such a violation beside the history, and returns the file.
+    pub fn save_evidence(&self, name: &str, text: &str) -> io::Result<PathBuf> {
+        let path = self.path.with_file_name(name);
+        std::fs::write(&path, text)?;
+        Ok(path)
+    }
+
+    /// Counts answers that were compared with a model.
+    pub fn replayed(&self, count: u64) {
+        self.inner.lock().tally.replayed += count;
     }
 
     /// Counts the chances that such a guarantee had to fail.

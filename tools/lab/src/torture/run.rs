@@ -11,7 +11,7 @@ use futures::{
     FutureExt,
     future::{BoxFuture, LocalBoxFuture},
 };
-use quorate_check::{self as check, History, history::About, report};
+use quorate_check::{self as check, History, Recording, history::About, report};
 use quorate_client::{ClientBuilder, Credentials, TlsFiles, env::random};
 use quorate_commands::launcher::Group;
 use quorate_types::{Error, KeyRange, ROOT};
@@ -59,6 +59,8 @@ pub(crate) struct Subject {
     pub specials: Vec<Special>,
     /// Whether the run enables authentication on the members that it starts.
     pub with_auth: bool,
+    /// The `--log-store` of the members that the run starts.
+    pub log_store: Option<String>,
     /// The user for an existing cluster.
     pub credentials: Option<Credentials>,
     /// Says which faults and workloads were left out because they do not apply to the store, or need root.
@@ -71,6 +73,20 @@ pub(crate) struct Subject {
     pub cleans_up: bool,
     /// Ends the run early. Its faults are still ended, and its keys deleted.
     pub interrupted: CancellationToken,
+}
+
+impl Subject {
+    /// Returns the extra flags of the members that the run starts.
+    fn member_flags(&self) -> Vec<String> {
+        let mut flags = if self.store == Store::Etcd { ETCD_FLAGS.to_vec() } else { SERVE_FLAGS.to_vec() };
+        if self.with_auth {
+            flags.extend(AUTH_FLAGS);
+        }
+        if let Some(log_store) = &self.log_store {
+            flags.extend(["--log-store", log_store]);
+        }
+        flags.into_iter().map(str::to_owned).collect()
+    }
 }
 
 /// How often the leader is recorded and progress is reported.
@@ -150,6 +166,7 @@ async fn run_phases(
     let title = title(options, subject.store)?;
     create_out_dir(&options.out)?;
     on_progress(Phase::Starting, &LiveStats::default());
+
     let _ = quorate_platform::raise_descriptor_limit();
     let group = Group::create().map_err(TortureError::io("cannot create a process group"))?;
     let testbed = Testbed::prepare(options, subject, drills, &group).await?;
@@ -157,28 +174,34 @@ async fn run_phases(
         Some(program) => Some(Fleet::start(program, testbed.workload(options), &options.out).await?),
         None => None,
     };
-    let about = about(options, &title, testbed.monitor.listed().len());
+
+    let about = about(options, &title, &testbed);
     let recorder = Recorder::create(&options.out.join("history.jsonl"), about);
     let recorder = recorder.map_err(TortureError::io("cannot create the history file"))?;
     let recorder = Arc::new(if fleet.is_some() { recorder.without_headers() } else { recorder });
     subject.skipped.iter().for_each(|skipped| recorder.warn(skipped.clone()));
+
     let mut followers =
         testbed.inject_faults(options, subject, drills, fleet.as_ref(), &recorder, on_progress).await?;
+
     on_progress(Phase::Converging, &recorder.live());
-    let convergence = subject.interrupted.run_until_cancelled(testbed.converge(options, &recorder)).await;
+    let convergence =
+        subject.interrupted.run_until_cancelled(testbed.converge(options, fleet.as_ref(), &recorder)).await;
     if convergence == Some(Convergence::Converged) {
         subject.interrupted.run_until_cancelled(followers.drain()).await.transpose().map_err(panicked)?;
     }
     followers.tasks.shutdown().await;
+
     if subject.cleans_up
         && let Err(error) = testbed.workload(options).delete_keys().await
     {
-        recorder.warn(format!("cannot delete the keys that contain /{}/: {error}", testbed.tag));
+        recorder.warn(format!("cannot delete the keys that contain /{}: {error}", testbed.tag));
     }
     let Some(convergence) = convergence else {
         let problems = [vec!["interrupted".to_owned()], recorder.tally().void, recorder.live().warnings];
         return Err(TortureError::Broken(problems.concat().join("; ")));
     };
+
     on_progress(Phase::Checking, &recorder.live());
     drop(testbed);
     let recorder = Arc::into_inner(recorder).ok_or_else(|| {
@@ -187,17 +210,26 @@ async fn run_phases(
     let is_aborted = fleet.as_ref().is_some_and(|fleet| fleet.aborted.is_cancelled());
     let (live, tally) = (recorder.live(), Tally { is_aborted, ..recorder.tally() });
     let history = recorder.finish().map_err(TortureError::io("cannot write the history"))?;
-    let (history, mut findings) = check_history(history).await?;
-    coverage::complete(&mut findings, &history, &tally, options, subject);
-    if let Some(fleet) = &fleet {
-        fleet.check(&history, &mut findings);
+
+    let (recording, mut findings) = check_history(history).await?;
+    let history = recording.history();
+    for violation in &tally.findings {
+        findings.violated(violation.clone());
     }
-    let summary = Summary::new(options, &history, &findings, &live, tally, convergence);
+    if let Some(fleet) = &fleet {
+        fleet.check(history, &mut findings);
+    }
+    coverage::complete(&mut findings, history, &tally, options, subject);
+
+    let replayed = tally.replayed;
+    let summary = Summary::new(options, history, &findings, &live, tally, convergence);
     summary.explain_in(&mut findings);
-    report::save(&history, &findings, &options.out.join("report.html"))
+    report::save(history, &findings, &options.out.join("report.html"))
         .map_err(TortureError::io("cannot write the report"))?;
+
     let mut conclusion = Conclusion::new(summary, fleet.as_deref(), findings.coverage().clone());
-    conclusion.disturbed = disturbed_requests(&history);
+    conclusion.disturbed = disturbed_requests(history);
+    conclusion.replayed = replayed;
     conclusion
         .write(&options.out.join("summary.json"))
         .map_err(TortureError::io("cannot write the summary"))?;
@@ -209,7 +241,8 @@ struct Testbed {
     store: Store,
     /// `None` for an existing cluster.
     cluster: Option<SharedCluster>,
-    monitor: Monitor,
+    /// `None` for another store.
+    monitor: Option<Monitor>,
     /// The client addresses.
     endpoints: Vec<String>,
     /// The clients' TLS files, or `None` for plaintext connections.
@@ -230,11 +263,14 @@ impl Testbed {
     ) -> Result<Testbed, TortureError> {
         let (store, credentials) = (subject.store, subject.credentials.clone());
         let tag = format!("{:08x}", random() as u32);
-        if !options.endpoints.is_empty() {
+        if !options.starts_members(store) {
             let (endpoints, tls) = (options.endpoints.clone(), options.client_tls.clone());
             let monitor = match store {
-                Store::Quorate => Monitor::discover_as(&endpoints, tls.clone(), credentials.clone()).await?,
-                Store::Etcd => Monitor::discover_etcd(&endpoints, tls.clone()).await?,
+                Store::Quorate => {
+                    Some(Monitor::discover_as(&endpoints, tls.clone(), credentials.clone()).await?)
+                }
+                Store::Etcd => Some(Monitor::discover_etcd(&endpoints, tls.clone()).await?),
+                Store::Other => None,
             };
             return Ok(Testbed { store, cluster: None, monitor, endpoints, tls, credentials, tag });
         }
@@ -248,13 +284,7 @@ impl Testbed {
             nodes: options.nodes,
             replicas: if options.may_draw(Nemesis::Members) { REPLICAS } else { 0 },
             dir: options.out.clone(),
-            flags: match store {
-                Store::Quorate if subject.with_auth => {
-                    SERVE_FLAGS.iter().chain(&AUTH_FLAGS).map(|flag| (*flag).to_owned()).collect()
-                }
-                Store::Quorate => SERVE_FLAGS.map(str::to_owned).to_vec(),
-                Store::Etcd => ETCD_FLAGS.map(str::to_owned).to_vec(),
-            },
+            flags: subject.member_flags(),
             certificates,
             small_disks: options.may_draw(Nemesis::DiskFull),
         };
@@ -268,7 +298,7 @@ impl Testbed {
             access::enable(cluster.monitor().client(), &keys).await?;
         }
         let credentials = subject.with_auth.then(|| access::credentials(WORKER));
-        let (monitor, endpoints) = (cluster.monitor().clone(), cluster.endpoints());
+        let (monitor, endpoints) = (Some(cluster.monitor().clone()), cluster.endpoints());
         Ok(Testbed {
             store,
             cluster: Some(Arc::new(Mutex::new(cluster))),
@@ -299,7 +329,6 @@ impl Testbed {
             endpoints: self.endpoints.clone(),
             tls: self.tls.clone(),
             credentials: self.credentials.clone(),
-            monitor: self.monitor.clone(),
             tag: self.tag.clone(),
         }
     }
@@ -317,22 +346,27 @@ impl Testbed {
         let (stop, heal) = (CancellationToken::new(), CancellationToken::new());
         let mut followers = Followers::default();
         followers.end.distrusts_streams = self.cluster.is_none();
-        let (mut tasks, aborted) = match fleet {
-            Some(fleet) => (fleet.work(recorder, &stop), fleet.aborted.clone()),
-            None => {
-                (self.workload(options).start(recorder, &stop, &mut followers)?, CancellationToken::new())
+        let aborted = fleet.map(|fleet| fleet.aborted.clone()).unwrap_or_default();
+        let mut tasks = fleet.map(|fleet| fleet.work(recorder, &stop)).unwrap_or_default();
+        if let Some(monitor) = &self.monitor {
+            if fleet.is_none() {
+                tasks = self.workload(options).start(monitor, recorder, &stop, &mut followers)?;
+            } else if options.parts.contains(&Part::Lock) {
+                self.workload(options).start_leases(&mut tasks, recorder, &stop)?;
             }
-        };
-        let leaders = record_leaders(self.monitor.clone(), recorder.clone());
-        tasks.spawn(stop.clone().run_until_cancelled_owned(leaders).map(drop));
-        if options.parts.contains(&Part::Watch)
-            && options.may_draw(Nemesis::Compact)
-            && self.cluster.is_some()
-        {
-            // Compactions end with the faults, because the final hashes must cover the same revisions.
-            let compactions = compact_regularly(self.monitor.clone(), recorder.clone(), options.seed);
-            tasks.spawn(heal.clone().run_until_cancelled_owned(compactions).map(drop));
+
+            let leaders = record_leaders(monitor.clone(), recorder.clone());
+            tasks.spawn(stop.clone().run_until_cancelled_owned(leaders).map(drop));
+            if options.parts.contains(&Part::Watch)
+                && options.may_draw(Nemesis::Compact)
+                && self.cluster.is_some()
+            {
+                // Compactions end with the faults, because the final hashes must cover the same revisions.
+                let compactions = compact_regularly(monitor.clone(), recorder.clone(), options.seed);
+                tasks.spawn(heal.clone().run_until_cancelled_owned(compactions).map(drop));
+            }
         }
+
         // The user's clients could not learn a new password.
         if let Some((revocations, rotations)) = self.access_checks()?.filter(|_| fleet.is_none()) {
             let (recorder, stop) = (|| recorder.clone(), || stop.clone());
@@ -345,6 +379,7 @@ impl Testbed {
                 stop(),
             ));
         }
+
         let injector = self
             .cluster
             .clone()
@@ -368,15 +403,16 @@ impl Testbed {
                 (None, Some(fleet)) => Plan::for_clients(&menu, fleet.ttl(), options.duration, options.seed),
                 (None, None) => Plan::random(&menu, options.duration, options.seed),
             };
-            let (drills, seed) = (drills.to_vec(), options.seed);
+            let (drills, end, seed) = (drills.to_vec(), options.duration, options.seed);
             let is_random = options.script.is_none() && fleet.is_none();
             let opening = if is_random { menu } else { Menu::default() };
             let weak_levels = options.weak_levels(self.store);
             faults.spawn(async move {
-                let opened = injector.open(&opening, &weak_levels).await;
-                injector.run(plan, opened, &drills, seed).await;
+                injector.open(&opening, &weak_levels).await;
+                injector.run(plan, &drills, end, seed).await;
             });
         }
+
         let phase = report_until(options.duration, recorder, |live| on_progress(Phase::Faults, live));
         aborted.run_until_cancelled(subject.interrupted.run_until_cancelled(phase)).await;
         heal.cancel();
@@ -385,6 +421,7 @@ impl Testbed {
             injector.check_undone()?;
             injector.heal_all().await;
         }
+
         let end = recorder.elapsed() + HEALING_TIME;
         let phase = report_until(end, recorder, |live| on_progress(Phase::Healing, live));
         aborted.run_until_cancelled(subject.interrupted.run_until_cancelled(phase)).await;
@@ -394,12 +431,31 @@ impl Testbed {
     }
 
     /// Runs the [`Phase::Converging`] phase.
-    async fn converge(&self, options: &Options, recorder: &Arc<Recorder>) -> Convergence {
+    async fn converge(
+        &self,
+        options: &Options,
+        fleet: Option<&Arc<Fleet>>,
+        recorder: &Arc<Recorder>,
+    ) -> Convergence {
+        match (&self.monitor, fleet) {
+            (Some(monitor), _) => self.compare_and_read(monitor, options, recorder).await,
+            (None, Some(fleet)) => fleet.final_reads(recorder).await,
+            (None, None) => Convergence::Unverified("no client can reach the store".to_owned()),
+        }
+    }
+
+    /// Compares the members' states, and reads every key once more.
+    async fn compare_and_read(
+        &self,
+        monitor: &Monitor,
+        options: &Options,
+        recorder: &Arc<Recorder>,
+    ) -> Convergence {
         let compared = match &self.cluster {
-            None => compare_members(&self.monitor, recorder, CONVERGENCE_TIMEOUT).await,
-            Some(_) => match self.monitor.wait_converged(CONVERGENCE_TIMEOUT).await {
+            None => compare_members(monitor, recorder, CONVERGENCE_TIMEOUT).await,
+            Some(_) => match monitor.wait_converged(CONVERGENCE_TIMEOUT).await {
                 Ok(revision) => {
-                    let recorded = record_hashes(&self.monitor, recorder, revision).await;
+                    let recorded = record_hashes(monitor, recorder, revision).await;
                     recorded.map_or_else(Convergence::Unverified, |_| Convergence::Converged)
                 }
                 Err(why) => return Convergence::Diverged(why),
@@ -472,18 +528,24 @@ fn title(options: &Options, store: Store) -> Result<String, TortureError> {
             format!("torture of etcd {}", etcd::version(&options.program)?)
         }
         Store::Etcd => "torture of etcd's API".to_owned(),
+        Store::Other => "torture of your store".to_owned(),
     })
 }
 
-fn about(options: &Options, title: &str, nodes: usize) -> About {
+fn about(options: &Options, title: &str, testbed: &Testbed) -> About {
+    // The spare members of the run's own cluster do not count.
+    let listed = testbed.monitor.as_ref().map(|monitor| monitor.listed().len() as u64);
+    let nodes = if testbed.cluster.is_some() { Some(options.nodes) } else { listed };
+    let members = nodes.map(|count| format!(", {count} members")).unwrap_or_default();
+
     About {
         quorate_history: 1,
-        title: format!("{title}, {nodes} members, {:?}", options.duration),
+        title: format!("{title}{members}, {:?}", options.duration),
         command: options.command.clone(),
         started: humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
         seed: Some(options.seed),
-        nodes: Some(nodes as u64),
-        clock_bound: options.endpoints.is_empty().then_some(CLOCK_BOUND),
+        nodes,
+        clock_bound: testbed.cluster.is_some().then_some(CLOCK_BOUND),
         complete: false,
     }
 }
@@ -496,10 +558,12 @@ async fn report_until(end: Duration, recorder: &Recorder, on_progress: impl Fn(&
     }
 }
 
-async fn check_history(history: History) -> Result<(History, check::Findings), TortureError> {
+/// Checks the history with the same function as `quorate check`.
+async fn check_history(history: History) -> Result<(Recording, check::Findings), TortureError> {
     let checked = tokio::task::spawn_blocking(move || {
-        let findings = check::check(&history, &check::Options::default());
-        (history, findings)
+        let recording = Recording::from(history);
+        let findings = recording.check(&check::Options::default());
+        (recording, findings)
     });
     checked.await.map_err(panicked)
 }

@@ -20,6 +20,9 @@ use serde_json::Value;
 
 use crate::cli::chances;
 
+/// A history with at most this many rows is easier to read than tables about it.
+const TINY_ROWS_MAX: usize = 20;
+
 /// Output of `check`.
 #[derive(Debug, Serialize)]
 pub(super) struct VerdictObject<'a> {
@@ -79,7 +82,7 @@ fn operations<'a>(history: &'a History, violation: &Violation) -> Vec<&'a Operat
     violation.operations.iter().filter_map(|index| found.get(index).copied()).collect()
 }
 
-/// Prints the verdict with a witness and its assumptions, the result of each check, and the guarantees of each level.
+/// Prints the verdict with a witness and its assumptions. Tables of the checks follow, unless the history is tiny.
 pub(super) fn print(
     history: &History,
     findings: &Findings,
@@ -103,8 +106,35 @@ pub(super) fn print(
     }
     writeln!(out)?;
     assumed.iter().try_for_each(|assumption| writeln!(out, "assumed: {}", escape_line(assumption)))?;
+    if count + history.deliveries.len() > TINY_ROWS_MAX {
+        print_tables(findings, out)?;
+    } else {
+        print_notes(findings, out)?;
+    }
+
+    let shown = witness(findings).map_or("", |violation| violation.anomaly);
+    let others = findings.violations.iter().map(|violation| violation.anomaly);
+    let others: BTreeSet<&str> = others.filter(|name| *name != shown).collect();
+    if !others.is_empty() {
+        let names = others.into_iter().collect::<Vec<_>>().join(", ");
+        writeln!(out, "\nAlso found: {names}. For details use -o json or --report FILE.")?;
+    }
+    Ok(())
+}
+
+/// Prints what the tiers that had work remark, such as a field that was skipped.
+fn print_notes(findings: &Findings, out: &mut dyn Write) -> io::Result<()> {
+    let notes =
+        findings.tiers.values().filter(|tier| tier.checked > 0).filter_map(|tier| tier.note.as_deref());
+    for note in notes.filter(|note| Some(*note) != findings.inconclusive()) {
+        writeln!(out, "note: {}", escape_line(note))?;
+    }
+    Ok(())
+}
+
+fn print_tables(findings: &Findings, out: &mut dyn Write) -> io::Result<()> {
     findings.coverage().not_checked().iter().try_for_each(|what| writeln!(out, "not checked: {what}"))?;
-    if findings.coverage().checked().next().is_some() {
+    if findings.verdict() == Verdict::Ok && findings.coverage().checked().next().is_some() {
         writeln!(out)?;
         chances::print(findings.coverage(), out)?;
     }
@@ -121,13 +151,6 @@ pub(super) fn print(
         writeln!(out, "\nFor the counts of each guarantee, add `| less -S` or --report FILE.")?;
     } else {
         print_guarantees(findings, out)?;
-    }
-    let shown = witness(findings).map_or("", |violation| violation.anomaly);
-    let others = findings.violations.iter().map(|violation| violation.anomaly);
-    let others: BTreeSet<&str> = others.filter(|name| *name != shown).collect();
-    if !others.is_empty() {
-        let names = others.into_iter().collect::<Vec<_>>().join(", ");
-        writeln!(out, "\nAlso found: {names}. For details use -o json or --report FILE.")?;
     }
     Ok(())
 }

@@ -15,8 +15,9 @@ use crate::{
 };
 
 /// The default of `--nemesis` with `--client`: the faults that a client notices.
-const FAULTS: [&str; 11] = [
+const FAULTS: [&str; 12] = [
     "lost-answer",
+    "cut-off",
     "pause",
     "client",
     "partition",
@@ -54,6 +55,10 @@ fn parse_ttl(text: &str) -> Result<Duration, String> {
 }
 
 impl ClientArgs {
+    pub fn is_given(&self) -> bool {
+        self.client.is_some()
+    }
+
     /// The default of `--nemesis`.
     pub fn default_faults(&self) -> &'static [&'static str] {
         if self.client.is_some() { &FAULTS } else { &["all"] }

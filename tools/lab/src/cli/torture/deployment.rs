@@ -12,8 +12,8 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct DeploymentArgs {
-    /// With --endpoints: shell commands that start and end a fault. KIND is a label such as partition, kill, pause or
-    /// slow. Several faults take turns.
+    /// With --endpoints or --store other: shell commands that start and end a fault. KIND is a label such as
+    /// partition, kill, pause or slow. Several faults take turns.
     #[arg(long, num_args = 3, value_names = ["KIND", "START", "END"])]
     fault: Vec<String>,
     /// How long each --fault lasts, and the pause after it.
@@ -26,10 +26,10 @@ pub struct DeploymentArgs {
 }
 
 impl DeploymentArgs {
-    pub fn faults(&self, has_endpoints: bool, out: &Path) -> Result<UserFaults, Failure> {
-        if !has_endpoints && !self.fault.is_empty() {
+    pub fn faults(&self, starts_members: bool, out: &Path) -> Result<UserFaults, Failure> {
+        if starts_members && !self.fault.is_empty() {
             return Err(Failure::usage(
-                "--fault needs --endpoints: use --nemesis for a cluster that this command starts",
+                "--fault needs --endpoints or --store other: use --nemesis for a cluster that this command starts",
             ));
         }
         let mut faults = Vec::new();

@@ -3,10 +3,11 @@
 mod client;
 mod deployment;
 mod possible;
+mod verdict;
 
 use std::{
     cell::Cell,
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     env,
     io::{self, Write},
     path::PathBuf,
@@ -18,18 +19,17 @@ use std::{
 use clap::Args;
 use quorate_client::env::random;
 use quorate_commands::{Failure, GlobalArgs, OutputForm, note, output, progress::Progress, signals::Signals};
-use quorate_types::Level;
 
 use self::{client::ClientArgs, deployment::DeploymentArgs};
-use super::{chances, duration_from, wrap};
+use super::{duration_from, wrap};
 use crate::torture::{
-    self, Conclusion, Drill, LiveStats, Nemesis, Options, Phase, Script, Special, Store, Subject, Summary,
-    TortureError, etcd, external::LockCounts,
+    self, Drill, LiveStats, Nemesis, Options, Part, Phase, Script, Special, Store, Subject, TortureError,
+    etcd, external::ClientFault,
 };
 
 #[derive(Debug, Args)]
 pub struct TortureArgs {
-    /// The store to test.
+    /// The store to test. `other` is any store that you run, and that --client reaches.
     #[arg(long, value_enum, default_value = "quorate", value_name = "STORE")]
     store: Store,
     /// The program that runs a member [default: this one, or etcd from the PATH]
@@ -38,6 +38,9 @@ pub struct TortureArgs {
     /// Number of members to start: 1, 3 or 5 [default: 3]
     #[arg(long, value_parser = parse_nodes, value_name = "N")]
     pub nodes: Option<u64>,
+    /// Implementation of the Raft log [default: wal]
+    #[arg(long, value_name = "wal|sled", value_parser = ["wal", "sled"], hide_possible_values = true)]
+    log_store: Option<String>,
     /// How long to inject faults.
     #[arg(long, default_value = "60s", value_name = "TIME")]
     #[arg(value_parser = duration_from(Duration::from_secs(5)))]
@@ -128,7 +131,7 @@ impl TortureArgs {
                 ));
             }
             (Some(program), _) => program.clone(),
-            (None, Store::Quorate) => env::current_exe().map_err(Failure::usage)?,
+            (None, Store::Quorate | Store::Other) => env::current_exe().map_err(Failure::usage)?,
             (None, Store::Etcd) => "etcd".into(),
         };
         let endpoints = if global.endpoints_explicit { global.endpoints.clone() } else { Vec::new() };
@@ -136,8 +139,11 @@ impl TortureArgs {
         if parts.is_empty() {
             return Err(Failure::usage("--workload selects nothing"));
         }
-        let mut faults = self.fault_names(&endpoints);
+        let mut faults = self.fault_names(&endpoints, &parts);
         let client = self.client.program(&mut faults)?;
+        if self.store == Store::Other {
+            self.check_other_store(&faults)?;
+        }
         let (nemeses, specials, drills) = self.faults(&faults, &endpoints)?;
         let target = self.duration.as_secs() * (u64::from(self.rate) + self.client.extra_rate());
         if target > OPERATIONS_MAX {
@@ -171,14 +177,20 @@ impl TortureArgs {
         if client.is_some() && credentials.as_ref().is_some_and(|given| given.as_password().is_none()) {
             return Err(Failure::usage("--client cannot pass on a token: use --user"));
         }
+        if self.log_store.is_some() && (self.store != Store::Quorate || global.endpoints_explicit) {
+            return Err(Failure::usage(
+                "--log-store applies only to members of Quorate that this command starts",
+            ));
+        }
         let mut subject = Subject {
             store: self.store,
             drills,
             specials,
             with_auth: self.auth,
+            log_store: self.log_store.clone(),
             credentials,
             client,
-            user_faults: self.deployment.faults(global.endpoints_explicit, &self.out)?,
+            user_faults: self.deployment.faults(options.starts_members(self.store), &self.out)?,
             cleans_up: self.deployment.clean_up,
             ..Subject::default()
         };
@@ -190,8 +202,43 @@ impl TortureArgs {
         Ok((options, subject))
     }
 
+    /// Refuses what needs to start the store, or to know its API. `faults` are the chosen faults of members.
+    fn check_other_store(&self, faults: &[String]) -> Result<(), Failure> {
+        if !self.client.is_given() {
+            return Err(Failure::usage("--store other needs --client: see docs/tutorials/jepsen-check.md"));
+        }
+        if let Some(fault) = faults.iter().find(|name| *name != "none") {
+            return Err(Failure::usage(format!(
+                "--nemesis {fault} does not apply to --store other: use --fault, client-pause or client-kill"
+            )));
+        }
+
+        let flags = [
+            ("--program", self.program.is_some()),
+            ("--nodes", self.nodes.is_some()),
+            ("--script", self.script.is_some()),
+            ("--tls", self.tls),
+            ("--auth", self.auth),
+            ("--clean-up", self.deployment.clean_up),
+        ];
+        match flags.into_iter().find(|(_, is_given)| *is_given) {
+            Some((flag, _)) => {
+                Err(Failure::usage(format!("{flag} does not apply to --store other, which you run yourself")))
+            }
+            None => Ok(()),
+        }
+    }
+
     /// Returns the names in `--nemesis`, or its default.
-    fn fault_names(&self, endpoints: &[String]) -> Vec<String> {
+    fn fault_names(&self, endpoints: &[String], parts: &[Part]) -> Vec<String> {
+        if self.nemesis.is_empty() && self.store == Store::Other {
+            let has_holders = self.client.is_given() && parts.contains(&Part::Lock);
+            return ClientFault::ALL
+                .iter()
+                .filter(|_| has_holders)
+                .map(|fault| fault.name().to_owned())
+                .collect();
+        }
         if self.nemesis.is_empty() && endpoints.is_empty() && self.script.is_none() {
             return self.client.default_faults().iter().map(|name| (*name).to_owned()).collect();
         }
@@ -228,7 +275,7 @@ pub(super) async fn torture(
     let progress = &Progress::new(PROGRESS_INTERVAL);
     let (started, last_phase) = (Instant::now(), Cell::new(None));
     let mut signals = Signals::all()?;
-    let starts_members = options.endpoints.is_empty();
+    let starts_members = options.starts_members(subject.store);
     let has_revisions = subject.client.is_none();
     let on_progress = move |phase, live: &LiveStats| {
         if phase == Phase::Starting && !starts_members {
@@ -256,7 +303,7 @@ pub(super) async fn torture(
     let conclusion = conclusion?;
     output::unless_closed(match global.output {
         OutputForm::Json => output::json(out, &conclusion),
-        _ => wrap::print(out, |out| print(&conclusion, subject.store, starts_members, out)),
+        _ => wrap::print(out, |out| verdict::print(&conclusion, subject.store, starts_members, out)),
     })?;
     Ok(match conclusion.summary.verdict {
         torture::Outcome::Ok => ExitCode::SUCCESS,
@@ -283,95 +330,14 @@ fn progress_line(phase: Phase, elapsed: &str, live: &LiveStats, has_revisions: b
         Phase::Checking => "checking",
     };
     let leader = match live.leader {
-        Some((leader @ 1.., term)) => format!("n{leader} is the leader in term {term}"),
-        _ => "no leader".to_owned(),
+        Some((leader @ 1.., term)) => format!(" · member {leader} leads in term {term}"),
+        Some(_) => " · no leader".to_owned(),
+        None => String::new(),
     };
     let LiveStats { ok, failed, unknown, stale, faults, landed, .. } = live;
     let violations = if has_revisions { format!(" · {stale} violations so far") } else { String::new() };
     format!(
         "{doing}{violations} · {ok} done, {failed} failed, {unknown} unknown · \
-         {landed} of {faults} faults landed · {leader}"
+         {landed} of {faults} faults landed{leader}"
     )
-}
-
-fn describe_disturbed(counts: &BTreeMap<&str, u64>) -> String {
-    let kinds: Vec<_> = counts.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
-    match counts.values().sum::<u64>() {
-        0 => "no fault disturbed a request on keys".to_owned(),
-        sum => format!("faults disturbed {sum} requests on keys: {}", kinds.join(", ")),
-    }
-}
-
-fn print(conclusion: &Conclusion, store: Store, has_logs: bool, out: &mut dyn Write) -> io::Result<()> {
-    let Conclusion { summary, locks, not_checked, chances, disturbed } = conclusion;
-    let verdict = match summary.verdict {
-        torture::Outcome::Ok if not_checked.is_empty() => "every guarantee held",
-        torture::Outcome::Ok => "no violation, but not everything was checked",
-        torture::Outcome::Violated => "VIOLATED",
-        torture::Outcome::Unknown => "unknown: the checks could not be completed",
-        torture::Outcome::Void => "void: too little traffic or too few faults to judge",
-    };
-    writeln!(out, "{verdict} (seed {})", summary.seed)?;
-    for reason in &summary.reasons {
-        writeln!(out, "  {reason}")?;
-    }
-    if matches!(summary.verdict, torture::Outcome::Void) {
-        writeln!(out, "  if this machine is busy or slow, stop other work, or pass a longer --duration")?;
-    }
-    for what in not_checked {
-        writeln!(out, "  not checked: {what}")?;
-    }
-    let Summary { operations, unknown, faults, faults_landed, violations, .. } = summary;
-    writeln!(out, "{operations} operations, {unknown} of unknown outcome, {violations} violations")?;
-    let kinds = summary.faults_by_kind.iter();
-    let kinds = kinds.map(|(kind, (injected, landed))| match landed == injected {
-        true => format!("{kind} {landed}"),
-        false => format!("{kind} {landed} of {injected}"),
-    });
-    let kinds = kinds.collect::<Vec<_>>().join(", ");
-    match faults {
-        0 => writeln!(out, "no faults were injected")?,
-        _ => writeln!(out, "{faults_landed} of {faults} faults landed: {kinds}")?,
-    }
-    if *faults > 0 {
-        writeln!(out, "{}", describe_disturbed(disturbed))?;
-    }
-    chances::print(chances, out)?;
-    let rows = summary.levels.iter().map(|(level, counts)| {
-        let torture::LevelCounts { ok, failed, stale, violations, excused } = counts;
-        let counts = [ok, failed, stale, violations, excused].map(|count| count.to_string());
-        [vec![(*level).to_owned()], counts.to_vec()].concat()
-    });
-    let head = ["LEVEL", "OK", "FAILED", "STALE", "VIOLATIONS", "EXCUSED"];
-    if !summary.levels.is_empty() {
-        writeln!(out, "\n{}", output::table(&head, rows))?;
-    }
-    if let Some(LockCounts { holders, acquired, lost_by_healthy_holders, lost_by_paused_holders }) = locks {
-        writeln!(
-            out,
-            "locks: {holders} holders at a time, {acquired} acquired, {lost_by_healthy_holders} lost by healthy \
-             holders, {lost_by_paused_holders} lost by paused holders"
-        )?;
-    }
-    if let Some(reads) = summary.levels.get(Level::Eventual.name()).filter(|_| store == Store::Etcd) {
-        let torture::LevelCounts { ok, stale, .. } = reads;
-        writeln!(out, "{stale} of {ok} serializable reads (`eventual`) were stale, which etcd allows")?;
-    }
-    for assumption in &summary.assumptions {
-        writeln!(out, "violations excused while this assumption did not hold: {assumption}")?;
-    }
-    if let (Some(without), Some(with)) = (summary.lost_without_fencing, summary.lost_with_fencing) {
-        writeln!(out, "updates lost under a lock: {without} without fencing, {with} with fencing")?;
-    }
-    if let Some(impact) = &summary.hostile {
-        let torture::HostileImpact { quiet_p99_ms, hostile_p99_ms, peak_mib } = impact;
-        writeln!(
-            out,
-            "p99 of reads and writes: {quiet_p99_ms:.1} ms, with hostile clients {hostile_p99_ms:.1} ms; \
-             a member used at most {peak_mib} MiB"
-        )?;
-    }
-    let dir = summary.out.display();
-    let logs = if has_logs { format!(" · logs: {dir}/node-*/log") } else { String::new() };
-    writeln!(out, "report: {dir}/report.html · history: {dir}/history.jsonl{logs}")
 }

@@ -141,6 +141,9 @@ impl Cluster {
         let tls = spec.certificates.as_ref().map(Certificates::for_clients);
         let (monitor, etcd_routers) = match store {
             Store::Quorate => (Monitor::new(client_addrs, tls)?, None),
+            Store::Other => {
+                return Err(TortureError::Invalid("only Quorate and etcd can be started".to_owned()));
+            }
             Store::Etcd => {
                 let routers = Routers::start(&network, &peer_addrs).await;
                 let routers = routers.map_err(TortureError::io("cannot start the proxies"))?;

@@ -2,7 +2,7 @@
 //! port does.
 //!
 //! An effect is a difference from the time just before the fault, in the members' status or in the clients' requests. A
-//! member that was down already therefore proves nothing.
+//! member that was down already therefore proves nothing. Of another store, only the requests are known.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,7 +12,7 @@ use quorate_client::pb::v1::StatusResponse;
 use quorate_types::{CallOptions, Level, NodeId};
 use tokio::time::{Instant, sleep};
 
-use crate::torture::{monitor::Monitor, recorder::Recorder};
+use crate::torture::{monitor::Monitor, nemesis::SLOW, recorder::Recorder};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -32,7 +32,7 @@ const ANSWERS_MIN: usize = 8;
 
 /// Observes a cluster during one fault.
 pub struct Observer<'a> {
-    monitor: &'a Monitor,
+    monitor: Option<&'a Monitor>,
     recorder: &'a Recorder,
     kind: FaultKind,
     from: Nanos,
@@ -44,9 +44,14 @@ pub struct Observer<'a> {
 
 impl<'a> Observer<'a> {
     /// Looks at the cluster before a fault. No fault has been active for the time `quiet`.
-    pub async fn new(monitor: &'a Monitor, recorder: &'a Recorder, kind: FaultKind, quiet: Duration) -> Self {
+    pub async fn new(
+        monitor: Option<&'a Monitor>,
+        recorder: &'a Recorder,
+        kind: FaultKind,
+        quiet: Duration,
+    ) -> Self {
         let (before, from) = (Sample::take(monitor, kind).await, recorder.now());
-        let load_before = recorder.since(from.saturating_sub(nanos(quiet)), Load::of);
+        let load_before = Load::since(recorder, from.saturating_sub(nanos(quiet)), monitor.is_some());
         Observer { monitor, recorder, kind, from, before, load_before, effect: None }
     }
 
@@ -57,10 +62,14 @@ impl<'a> Observer<'a> {
             output = &mut fault => output,
             () = self.poll() => fault.await,
         };
-        if self.effect.is_none() {
+        if self.monitor.is_none() {
+            // The requests that the fault has held up are recorded only when they end.
+            sleep(SLOW).await;
+        } else if self.effect.is_none() {
             self.effect = Sample::take(self.monitor, self.kind).await.change_from(&self.before);
         }
-        let in_load = || self.recorder.since(self.from, Load::of).change_from(&self.load_before);
+        let in_load =
+            || Load::since(self.recorder, self.from, self.monitor.is_some()).change_from(&self.load_before);
         (output, self.effect.clone().or_else(in_load))
     }
 
@@ -91,8 +100,12 @@ struct Sample {
 }
 
 impl Sample {
-    async fn take(monitor: &Monitor, kind: FaultKind) -> Sample {
+    async fn take(monitor: Option<&Monitor>, kind: FaultKind) -> Sample {
         let at = Instant::now();
+        let Some(monitor) = monitor else {
+            return Sample { at, members: BTreeMap::new(), membership: None, compacted: None };
+        };
+
         let answers =
             monitor.ids().into_iter().map(|id| async move { Some((id, monitor.status(id).await.ok()?)) });
         let members: BTreeMap<_, _> = join_all(answers).await.into_iter().flatten().collect();
@@ -174,11 +187,36 @@ fn symptom(before: &StatusResponse, now: Option<&StatusResponse>, elapsed: Durat
 struct Load {
     requests: usize,
     failures: usize,
+    /// Whether a request on keys was slow, if the members are not known. A fault may hold up a single client.
+    has_stall: bool,
     /// The sorted latencies of the answers, by member. Answers that name no member are under 0.
     latencies: BTreeMap<NodeId, Vec<Nanos>>,
 }
 
 impl Load {
+    fn since(recorder: &Recorder, from: Nanos, sees_members: bool) -> Load {
+        recorder.since(from, if sees_members { Load::of } else { Load::of_other_store })
+    }
+
+    /// Also counts requests on locks, and counts a slow request as failed, because the client may have no timeout.
+    fn of_other_store(operations: &[Operation]) -> Load {
+        let has_suffered = |operation: &&Operation| {
+            let is_slow = operation.ret - operation.call >= nanos(SLOW);
+            match operation.action {
+                Action::Acquire { .. } => operation.is_unknown(),
+                Action::Renew { .. } | Action::Guarded { .. } | Action::Release { .. } => {
+                    operation.is_unknown() || is_slow
+                }
+                _ => !operation.is_ok() || is_slow,
+            }
+        };
+        let failures = operations.iter().filter(has_suffered).count();
+
+        let on_keys = Load::of(operations);
+        let has_stall = on_keys.latencies.values().flatten().any(|latency| *latency >= nanos(SLOW));
+        Load { requests: operations.len(), failures, has_stall, ..on_keys }
+    }
+
     fn of(operations: &[Operation]) -> Load {
         // Other operations wait or fail in a healthy cluster too.
         let is_plain = |operation: &&Operation| {
@@ -209,7 +247,10 @@ impl Load {
         if self.failures >= FAILURES_MIN
             && self.failures * before.requests > 2 * (before.failures + 1) * self.requests
         {
-            return Some(format!("{} of {} requests failed", self.failures, self.requests));
+            return Some(format!("{} of {} requests failed or stalled", self.failures, self.requests));
+        }
+        if self.has_stall && !before.has_stall {
+            return Some("a request stalled".to_owned());
         }
         self.latencies.keys().find_map(|member| {
             let (earlier, now) = (before.upper_quartile(*member)?, self.upper_quartile(*member)?);
@@ -273,10 +314,14 @@ mod tests {
         let load = |failures, latency_ms: u64| Load {
             requests: 100,
             failures,
+            has_stall: false,
             latencies: [(1, vec![latency_ms * 1_000_000; 50])].into(),
         };
         assert_eq!(load(40, 20).change_from(&load(30, 2)), None);
-        assert_eq!(load(10, 2).change_from(&load(0, 2)).as_deref(), Some("10 of 100 requests failed"));
+        assert_eq!(
+            load(10, 2).change_from(&load(0, 2)).as_deref(),
+            Some("10 of 100 requests failed or stalled")
+        );
         assert_eq!(load(0, 50).change_from(&load(0, 2)).as_deref(), Some("latency rose from 2 to 50 ms"));
     }
 }

@@ -54,7 +54,7 @@ impl UserFaults {
     /// Injects faults until `heal` is cancelled or a command fails. Returns when the last fault has ended.
     pub(in crate::torture) async fn inject(
         self,
-        monitor: Monitor,
+        monitor: Option<Monitor>,
         recorder: Arc<Recorder>,
         heal: CancellationToken,
     ) {
@@ -64,8 +64,11 @@ impl UserFaults {
             if heal.run_until_cancelled(sleep(pause)).await.is_none() {
                 break;
             }
-            let leader = monitor.reported_leader().await.map_or(0, |(leader, _)| leader);
-            let observer = Observer::new(&monitor, &recorder, fault.kind, pause).await;
+            let leader = match &monitor {
+                Some(monitor) => monitor.reported_leader().await.map_or(0, |(leader, _)| leader),
+                None => 0,
+            };
+            let observer = Observer::new(monitor.as_ref(), &recorder, fault.kind, pause).await;
             match self.inject_one(fault, leader, observer, &recorder, &heal).await {
                 // The end of the run may have cut a later turn short before it showed an effect.
                 Ok(false) if heal.is_cancelled() && !turns[at].is_empty() => {}
@@ -74,11 +77,13 @@ impl UserFaults {
             }
             pause = self.time;
         }
-        self.faults.iter().zip(turns).for_each(|(fault, turns)| self.judge(fault, &turns, &recorder));
+        for (fault, turns) in self.faults.iter().zip(turns) {
+            self.judge(fault, &turns, monitor.is_some(), &recorder);
+        }
     }
 
     /// Reports a fault that had no turn, or that landed in fewer than half of its turns.
-    fn judge(&self, fault: &UserFault, turns: &[bool], recorder: &Recorder) {
+    fn judge(&self, fault: &UserFault, turns: &[bool], sees_members: bool, recorder: &Recorder) {
         let (start, landed) = (&fault.start, turns.iter().filter(|landed| **landed).count());
         let seen =
             format!("the fault `{start}`, whose effect was observed in {landed} of {} turns", turns.len());
@@ -89,6 +94,10 @@ impl UserFaults {
             _ if landed * 2 >= turns.len() => {}
             // A correct member shows no sign of a change to its wall clock.
             FaultKind::Clock => recorder.not_checked(seen),
+            // A store may hide a fault from its clients.
+            _ if !sees_members => {
+                recorder.not_checked(format!("{seen}; make sure that it reaches the store"))
+            }
             _ => recorder.void(format!("{seen}, may not reach the members; see {}", self.log.display())),
         }
     }

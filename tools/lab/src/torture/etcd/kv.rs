@@ -6,12 +6,13 @@ use bytes::Bytes;
 use quorate_etcd_proto::etcdserverpb::{
     self as pb,
     compare::{self, CompareResult, TargetUnion},
+    range_request::{SortOrder, SortTarget},
     request_op::Request,
     response_op::Response,
 };
 use quorate_types::{
     Compare, CompareTarget, Consistency, Delete, DeleteResult, Error, Header, KeyRange, KeyValue, Level, Op,
-    OpResult, Operator, Put, RangeResult, Revision, Route, Txn, TxnResult, WriteAnswer,
+    OpResult, Operator, Put, Range, RangeResult, Revision, Route, SortBy, Txn, TxnResult, WriteAnswer,
 };
 
 use super::EtcdClient;
@@ -28,14 +29,13 @@ impl EtcdClient {
         keys: &KeyRange,
         consistency: Consistency,
     ) -> Result<(Header, RangeResult), Error> {
-        self.range_at(keys, 0, consistency).await
+        self.range_with(&Range::new(keys.clone()), consistency).await
     }
 
-    /// Like [`EtcdClient::range`], at an earlier revision unless that is 0.
-    pub async fn range_at(
+    /// Like [`EtcdClient::range`], with all options.
+    pub async fn range_with(
         &self,
-        keys: &KeyRange,
-        revision: Revision,
+        range: &Range,
         consistency: Consistency,
     ) -> Result<(Header, RangeResult), Error> {
         let call = match consistency.route {
@@ -43,14 +43,14 @@ impl EtcdClient {
             _ => self.read(),
         };
         let serializable = consistency.level == Level::Eventual;
-        let request = pb::RangeRequest { serializable, revision: revision as i64, ..range_request(keys) };
+        let request = pb::RangeRequest { serializable, ..range_request(range) };
         let answer: pb::RangeResponse = call.unary(RANGE, request).await?;
         Ok((call.header(answer.header), range_result(answer)))
     }
 
     /// Reads a range without its values.
     pub async fn list(&self, keys: &KeyRange) -> Result<Vec<KeyValue>, Error> {
-        let request = pb::RangeRequest { keys_only: true, ..range_request(keys) };
+        let request = range_request(&Range { keys_only: true, ..Range::new(keys.clone()) });
         Ok(range_result(self.read().within(LIST_TIMEOUT).unary(RANGE, request).await?).kvs)
     }
 
@@ -87,9 +87,36 @@ pub(super) fn bounds(keys: &KeyRange) -> (Bytes, Bytes) {
     }
 }
 
-fn range_request(keys: &KeyRange) -> pb::RangeRequest {
-    let (key, range_end) = bounds(keys);
-    pb::RangeRequest { key, range_end, ..Default::default() }
+fn range_request(range: &Range) -> pb::RangeRequest {
+    let (key, range_end) = bounds(&range.keys);
+    let target = match range.sort_by {
+        SortBy::Key => SortTarget::Key,
+        SortBy::Version => SortTarget::Version,
+        SortBy::CreateRevision => SortTarget::Create,
+        SortBy::ModRevision => SortTarget::Mod,
+        SortBy::Value => SortTarget::Value,
+    };
+    let order = match range.sort_by {
+        _ if range.descending => SortOrder::Descend,
+        SortBy::Key => SortOrder::None,
+        _ => SortOrder::Ascend,
+    };
+
+    pb::RangeRequest {
+        key,
+        range_end,
+        limit: range.limit as i64,
+        revision: range.revision as i64,
+        sort_order: order.into(),
+        sort_target: target.into(),
+        serializable: false,
+        keys_only: range.keys_only,
+        count_only: range.count_only,
+        min_mod_revision: range.min_mod_revision as i64,
+        max_mod_revision: range.max_mod_revision as i64,
+        min_create_revision: range.min_create_revision as i64,
+        max_create_revision: range.max_create_revision as i64,
+    }
 }
 
 fn put_request(put: Put) -> pb::PutRequest {
@@ -112,7 +139,7 @@ fn request_op(op: Op) -> pb::RequestOp {
     let request = match op {
         Op::Put(put) => Request::RequestPut(put_request(put)),
         Op::Delete(delete) => Request::RequestDeleteRange(delete_request(&delete)),
-        Op::Range(range) => Request::RequestRange(range_request(&range.keys)),
+        Op::Range(range) => Request::RequestRange(range_request(&range)),
         Op::Txn(txn) => Request::RequestTxn(txn_request(txn)),
     };
     pb::RequestOp { request: Some(request) }

@@ -8,6 +8,9 @@ use quorate_types::{Error, Granted, Header, KeptAlive, LeaseId, WriteAnswer};
 
 use super::EtcdClient;
 
+/// A holder must reach another member before the shortest lease, of 2 s, runs out.
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(700);
+
 impl EtcdClient {
     /// Grants a lease for at least `ttl`.
     pub async fn grant(&self, ttl: Duration) -> Result<WriteAnswer<Granted>, Error> {
@@ -26,7 +29,8 @@ impl EtcdClient {
 
     /// Renews a lease once. Fails with `LeaseNotFound` if it has ended.
     pub async fn keep_alive(&self, lease: LeaseId) -> Result<KeptAlive, Error> {
-        let (call, requests) = (self.write(), stream::iter([pb::LeaseKeepAliveRequest { id: lease as i64 }]));
+        let call = self.write().within(KEEP_ALIVE_TIMEOUT);
+        let requests = stream::iter([pb::LeaseKeepAliveRequest { id: lease as i64 }]);
         let (answer, _): (pb::LeaseKeepAliveResponse, _) =
             call.stream("/etcdserverpb.Lease/LeaseKeepAlive", requests).await?;
         if answer.ttl <= 0 {

@@ -87,12 +87,16 @@ impl Driver {
 
     /// Waits until `time`, and restarts the client if it was killed. Returns false at the end of the run.
     pub async fn next_turn(&mut self, time: Instant) -> bool {
-        let continues = self.sleep_until(time).await;
-        if continues && self.is_killed() {
+        self.sleep_until(time).await && self.revive().await
+    }
+
+    /// Restarts the client if it was killed. Returns false if the run is aborted instead.
+    pub async fn revive(&mut self) -> bool {
+        if self.is_killed() {
             let Some(instance) = self.fleet.launch(self.control().number).await else { return false };
             (self.instance, self.session) = (instance, self.recorder.next_process());
         }
-        continues
+        true
     }
 
     pub fn is_killed(&self) -> bool {

@@ -79,7 +79,8 @@ async fn write_once(driver: &mut Driver, lock: &str, token: u64, key: &str) -> b
 /// Reports a write to `key` after the revision at which the holder's key was `deleted`.
 async fn check_last_write(driver: &mut Driver, lock: &str, token: u64, key: &str, deleted: Revision) {
     let range = Range::new(KeyRange::key(key.to_owned()));
-    let Ok(read) = driver.fleet.store.range(range, Level::Linearizable.into()).await else { return };
+    let Some(store) = &driver.fleet.store else { return };
+    let Ok(read) = store.range(range, Level::Linearizable.into()).await else { return };
     let Some(written) = read.result.kvs.first().map(|kv| kv.mod_revision) else { return };
     driver.recorder.chances(Guarantee::AtomicGuards, 1);
 
@@ -104,7 +105,7 @@ async fn move_lock(fleet: &Fleet, lock: &str, token: u64) -> Option<()> {
 
 /// Returns the lock's key that was created at revision `token`.
 async fn find_holders_key(fleet: &Fleet, lock: &str, token: u64) -> Option<Bytes> {
-    let keys = fleet.store.list(KeyRange::prefix(lock.to_owned())).await.ok()?;
+    let keys = fleet.store.as_ref()?.list(KeyRange::prefix(lock.to_owned())).await.ok()?;
     let is_own = |rest: &[u8]| !rest.first().is_some_and(u8::is_ascii_digit);
     Some(keys.into_iter().find(|kv| kv.create_revision == token && is_own(&kv.key[lock.len()..]))?.key)
 }
@@ -117,6 +118,6 @@ async fn delete_holders_key(fleet: &Fleet, key: Bytes, token: u64) -> Option<Rev
         target: CompareTarget::CreateRevision(token),
     };
     let txn = Txn { compares: vec![is_same], then_ops: vec![Op::delete(key)], else_ops: Vec::new() };
-    let answer = fleet.store.txn(txn).await.ok()?;
+    let answer = fleet.store.as_ref()?.txn(txn).await.ok()?;
     answer.result.succeeded.then_some(answer.header.revision)
 }

@@ -7,11 +7,13 @@
 //! - `nemesis`: pauses and kills clients.
 //! - `fencing`: moves a lock between a holder's last look at it and its write.
 //! - `recovery`: requires each client to work after the faults.
+//! - `final_reads`: reads every key once more, if only the client can reach the store.
 //! - `checks`: what is checked in addition to the usual tiers.
 
 mod checks;
 mod driver;
 mod fencing;
+mod final_reads;
 mod instance;
 mod nemesis;
 mod protocol;
@@ -46,6 +48,7 @@ pub use self::{
     workload::{PARTS, POLLS_PER_SECOND},
 };
 use super::{
+    Store,
     recorder::Recorder,
     workload::{Workload, client::StoreClient},
 };
@@ -92,8 +95,8 @@ pub struct Fleet {
     /// The latest process of each client.
     running: Mutex<BTreeMap<usize, Weak<Control>>>,
     locks: Mutex<LockCounts>,
-    /// The run's own connection to the store.
-    store: StoreClient,
+    /// The run's own connection to the store, if it knows the API.
+    store: Option<StoreClient>,
     /// The client of each session in the history.
     sessions: Mutex<BTreeMap<u64, usize>>,
     /// The token of the latest grant of each lock.
@@ -110,7 +113,7 @@ impl Fleet {
         let fleet = Fleet {
             program: program.clone(),
             roles: Role::all(&workload.parts, program.holders),
-            store: workload.client(false, 0)?,
+            store: (workload.store != Store::Other).then(|| workload.client(false, 0)).transpose()?,
             workload,
             sessions: Mutex::default(),
             tokens: Mutex::default(),
@@ -184,7 +187,7 @@ impl Fleet {
     /// Returns a client's endpoints. They begin with different members, for clients that use only the first.
     fn endpoints(&self, number: usize) -> Vec<String> {
         let mut endpoints = self.workload.endpoints.clone();
-        endpoints.rotate_left((number - 1) % self.workload.endpoints.len());
+        endpoints.rotate_left((number - 1) % self.workload.endpoints.len().max(1));
         // A holder and its rival each lack another member. Otherwise the fault that costs the holder its lock would
         // also block the rival, and so hide that the lock is free.
         if matches!(self.roles[number - 1], Role::Lock(_)) && endpoints.len() > 2 {

@@ -18,27 +18,35 @@ const EXPIRY_TTLS_MAX: u32 = 2;
 
 /// Repeats a request for a key or a lock until it succeeds. A client that has never worked is not blamed.
 pub async fn require(driver: &mut Driver, part: Part, key: &str) {
+    if !driver.revive().await {
+        return;
+    }
+
     let (fleet, number) = (driver.fleet.clone(), driver.control().number);
     let expiry = if part == Part::Lock { fleet.ttl() * EXPIRY_TTLS_MAX } else { Duration::ZERO };
     let (patience, began) = (fleet.program.timeout + expiry, Instant::now());
-    if driver.is_killed() {
-        return driver.recorder.not_checked(format!("whether client {number} recovers"));
-    }
     while began.elapsed() < patience {
         if fleet.aborted.is_cancelled() || works(driver, part, key).await {
             return;
         }
         sleep(FAILURE_PAUSE).await;
     }
-    let is_store_up = fleet.store.list(KeyRange::key(key.to_owned())).await.is_ok();
-    match driver.last_operations.back() {
+
+    let last = driver.last_operations.back().cloned();
+    let is_store_up = match &fleet.store {
+        Some(store) => store.list(KeyRange::key(key.to_owned())).await.is_ok(),
+        None => works(driver, part, &format!("{key}-unused-{number}")).await,
+    };
+    match &last {
         Some(Operation { index, outcome: Outcome::Fail(error) | Outcome::Unknown(error), .. })
             if is_store_up && driver.has_worked =>
         {
             let why = format!("requests still failed {patience:?} after the cluster had healed: {error}");
             driver.recorder.finding(violation("no-recovery", why, vec![*index]));
         }
-        _ => driver.recorder.not_checked(format!("whether client {number} recovers")),
+        _ => {
+            driver.recorder.not_checked(format!("whether client {number} recovers; see client-{number}/log"))
+        }
     }
 }
 

@@ -112,12 +112,13 @@ async fn use_lock(driver: &mut Driver, number: u16) {
     let write = Request::Guarded { lock, token, key, value };
     let is_undisturbed =
         !is_lost && !driver.is_killed() && driver.control().state.lock().paused_until.is_none();
+    let can_move_lock = is_undisturbed && driver.fleet.store.is_some();
     let written = match driver.rng.random_range(0..5) {
-        0 | 1 if is_undisturbed => {
+        0 | 1 if can_move_lock => {
             fencing::write_late(driver, lock, token, write).await;
             None
         }
-        2 | 3 if is_undisturbed => {
+        2 | 3 if can_move_lock => {
             let key = format!("{key}-{token}");
             fencing::write_while_moving(driver, lock, token, &key).await;
             None

@@ -45,7 +45,7 @@ impl FaultInjector {
         drop(cluster);
 
         let landed = self.wait_for_snapshot(id, log_offset).await;
-        Injected::new(format!("n{id} is isolated until it needs a snapshot"), &[id], landed)
+        Injected::new(format!("member {id} is isolated until it needs a snapshot"), &[id], landed)
     }
 
     async fn wait_for_snapshot(&self, id: NodeId, log_offset: u64) -> bool {

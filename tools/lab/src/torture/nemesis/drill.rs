@@ -1,7 +1,7 @@
 //! Drills: faults with a required outcome. All other faults end before a drill, because they could excuse
 //! another outcome. The clients keep working.
 
-use std::{fmt, iter, time::Duration};
+use std::{fmt, time::Duration};
 
 use quorate_check::history::{Fault, FaultKind};
 use rand::{SeedableRng, rngs::SmallRng};
@@ -11,7 +11,10 @@ use super::{FaultInjector, Injected, Plan, plan::QUIET_TIME};
 /// The time between two drills, during which the other faults happen.
 const ROUND: Duration = Duration::from_secs(18);
 
-/// A fault that would start less than this long before a drill is skipped, because it might have no effect.
+/// How long most drills take. If less is left of the run, the other faults continue instead.
+const DRILL_TIME: Duration = Duration::from_secs(9);
+
+/// No fault begins less than this long before all faults are healed, because it might have no effect.
 const FAULT_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// How long the members may take to recover from the faults before a drill.
@@ -66,31 +69,35 @@ impl fmt::Display for Drill {
 }
 
 impl FaultInjector {
-    /// Alternates between the faults of `plan` and each of `drills` in turn, until `heal` is cancelled. Faults
-    /// that are due before `opened` or during a drill are skipped. A drill that has begun is completed.
-    pub async fn run(&self, mut plan: Plan, opened: Duration, drills: &[Drill], seed: u64) {
-        let length = if plan.faults.is_empty() { QUIET_TIME } else { ROUND };
-        plan.faults.retain(|fault| fault.start >= opened);
-        if drills.is_empty() {
-            return self.inject_all(plan.faults).await;
-        }
-        let mut start = Duration::ZERO;
-        let (mut faults, mut rng) = (plan.faults.into_iter().peekable(), SmallRng::seed_from_u64(seed));
-        for drill in drills.iter().cycle().skip(seed as usize % drills.len()) {
-            let due = iter::from_fn(|| faults.next_if(|fault| fault.start + FAULT_TIME_MIN < start + length));
-            let due = due.filter(|fault| fault.start >= start).collect();
-            let round = FaultInjector { heal: self.heal.child_token(), ..self.clone() };
-            let end = async {
-                self.wait((start + length).saturating_sub(self.recorder.elapsed())).await;
-                round.heal.cancel();
-            };
-            tokio::join!(round.inject_all(due), end);
+    /// Alternates between the faults of `plan` and each of `drills` in turn, until `heal` is cancelled at the time `end`.
+    /// A drill that has begun is completed.
+    pub async fn run(&self, mut plan: Plan, drills: &[Drill], end: Duration, seed: u64) {
+        let has_faults = !plan.faults.is_empty();
+        let mut rng = SmallRng::seed_from_u64(seed);
+        for drill in drills.iter().cycle().skip(seed as usize % drills.len().max(1)) {
+            let round_end = self.recorder.elapsed() + if has_faults { ROUND } else { QUIET_TIME };
+            if has_faults && round_end + DRILL_TIME > end {
+                break;
+            }
+            self.round(&mut plan, round_end).await;
             if self.heal.is_cancelled() {
                 return;
             }
             self.drill(*drill, &mut rng).await;
-            start = self.recorder.elapsed();
         }
+        self.round(&mut plan, end).await;
+    }
+
+    /// Continues the plan, and ends its faults at the time `end`.
+    async fn round(&self, plan: &mut Plan, end: Duration) {
+        plan.postpone(self.recorder.elapsed());
+
+        let round = FaultInjector { heal: self.heal.child_token(), ..self.clone() };
+        let healing = async {
+            self.wait(end.saturating_sub(self.recorder.elapsed())).await;
+            round.heal.cancel();
+        };
+        tokio::join!(round.inject_until(plan, end.saturating_sub(FAULT_TIME_MIN)), healing);
     }
 
     /// Runs and records a drill, once all members are ready.

@@ -48,6 +48,6 @@ impl FaultInjector {
         for id in cluster.ids() {
             self.recorder.memory(cluster.peak_mib(id));
         }
-        Injected::new(format!("hostile clients attack n{id}"), nodes, landed)
+        Injected::new(format!("hostile clients attack member {id}"), nodes, landed)
     }
 }

@@ -8,20 +8,20 @@ use quorate_check::{
 };
 use quorate_types::Level;
 
-use super::Special;
-
 /// A request that takes this long has met a fault, even if the client's retries hide that.
-const SLOW: Duration = Duration::from_millis(500);
+pub const SLOW: Duration = Duration::from_millis(500);
 
 /// Returns, for each kind of fault, how many requests on keys failed or were slow while such a fault was active. A
-/// request that met several faults counts for the one that began last.
+/// request that met several faults counts for the one that began last, and for a fault of the store before one of a
+/// client.
 pub fn disturbed_requests(history: &History) -> BTreeMap<&'static str, u64> {
     let mut counts = BTreeMap::new();
     for operation in history.operations.iter().filter(|operation| is_disturbed(operation)) {
         let overlaps =
             |fault: &&Fault| fault.from <= operation.ret && fault.to.is_none_or(|to| to >= operation.call);
-        if let Some(fault) = history.faults.iter().filter(overlaps).max_by_key(|fault| fault.from) {
-            *counts.entry(Special::of(fault).map_or(fault.kind.name(), Special::name)).or_default() += 1;
+        let rank = |fault: &&Fault| (!fault.name().starts_with("client-"), fault.from);
+        if let Some(fault) = history.faults.iter().filter(overlaps).max_by_key(rank) {
+            *counts.entry(fault.name()).or_default() += 1;
         }
     }
     counts

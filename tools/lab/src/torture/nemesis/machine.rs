@@ -52,8 +52,8 @@ impl FaultInjector {
             self.recorder.warn(error.to_string());
         }
         let what = match jump_s {
-            0 => format!("the clock of n{id} runs at {rate:.3} times the real rate"),
-            jump_s => format!("the clock of n{id} jumps ahead by {jump_s} s"),
+            0 => format!("the clock of member {id} runs at {rate:.3} times the real rate"),
+            jump_s => format!("the clock of member {id} jumps ahead by {jump_s} s"),
         };
         let breaks = is_beyond.then(|| format!("clock rates differ by less than the bound: {what}"));
         Injected { breaks, ..Injected::new(what, nodes, landed) }
@@ -68,7 +68,7 @@ impl FaultInjector {
             cluster.disk(id).is_some_and(|disk| disk.fill(left_bytes).is_ok())
         };
         if !is_filled {
-            return Injected::new(format!("cannot fill n{id}'s disk"), nodes, false);
+            return Injected::new(format!("cannot fill member {id}'s disk"), nodes, false);
         }
         self.wait(planned.duration).await;
         let monitor = self.cluster.lock().await.monitor().clone();
@@ -77,11 +77,11 @@ impl FaultInjector {
         let cluster = self.cluster.lock().await;
         let landed = is_noticed || !cluster.is_alive(id);
         if let Some(Err(error)) = cluster.disk(id).map(|disk| disk.empty()) {
-            self.recorder.warn(format!("cannot free space on n{id}'s disk: {error}"));
+            self.recorder.warn(format!("cannot free space on member {id}'s disk: {error}"));
         }
         drop(cluster);
         self.start(nodes).await;
-        Injected::new(format!("n{id}'s disk has only {} MiB free", left_bytes >> 20), nodes, landed)
+        Injected::new(format!("member {id}'s disk has only {} MiB free", left_bytes >> 20), nodes, landed)
     }
 
     /// Kills a member, damages one of its files, and restarts it. If the member refuses to start, restores
@@ -113,10 +113,10 @@ impl FaultInjector {
         back_up(&cluster, id)?;
         let data = cluster.data_dir(id);
         let files = files_to_damage(&data).map_err(TortureError::io("cannot list files"))?;
-        let no_files = || TortureError::Invalid(format!("n{id} has no files to damage"));
+        let no_files = || TortureError::Invalid(format!("member {id} has no files to damage"));
         let file = files.choose(&mut rng).ok_or_else(no_files)?;
         let damage = damage(file, &mut rng).map_err(TortureError::io("cannot damage a file"))?;
-        Ok(format!("n{id}: {damage} in {}", file.strip_prefix(&data).unwrap_or(file).display()))
+        Ok(format!("member {id}: {damage} in {}", file.strip_prefix(&data).unwrap_or(file).display()))
     }
 }
 

@@ -55,7 +55,7 @@ impl FaultInjector {
     ) -> Injected {
         let began = Instant::now();
         if !trial.await {
-            return Injected::new(format!("n{id} was not killed, because {name} failed"), &[id], false);
+            return Injected::new(format!("member {id} was not killed, because {name} failed"), &[id], false);
         }
         let delay = began.elapsed().mul_f64(SmallRng::seed_from_u64(seed).random_range(0.0..1.2));
         sleep(WRITING_TIME).await;
@@ -65,7 +65,7 @@ impl FaultInjector {
             self.kill(DOWN_TIME, &[id]).await
         };
         let (_, killed) = tokio::join!(work, kill);
-        Injected { what: format!("n{id} killed {delay:.1?} after {name} began"), ..killed }
+        Injected { what: format!("member {id} killed {delay:.1?} after {name} began"), ..killed }
     }
 
     /// Compacts far behind the latest revision, at that revision, or at a delete, which leaves no key to carry its

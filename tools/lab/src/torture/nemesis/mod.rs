@@ -1,5 +1,6 @@
 //! Injects faults into a cluster of real processes. A plan, random or scripted, decides which
-//! faults happen when. Faults may overlap, except for drills.
+//! faults happen when. Faults may overlap, except for drills. A fault that cannot begin on time waits, and so do those
+//! after it.
 //!
 //! Each fault records whether it *landed*, which means that it had a visible effect: the process
 //! died or stopped, traffic was blocked, or the disk was full. A run whose faults have no effect
@@ -8,6 +9,7 @@
 mod answers;
 mod bandwidth;
 mod catch_up;
+mod cut_off;
 mod drill;
 mod hostile;
 mod impact;
@@ -35,10 +37,10 @@ use parking_lot::Mutex;
 use tokio::{task::JoinSet, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use self::plan::Target;
+use self::plan::{RECOVERY_TIME, Target};
 pub use self::{
     drill::Drill,
-    impact::disturbed_requests,
+    impact::{SLOW, disturbed_requests},
     plan::{Menu, Plan, PlannedFault, Script, outlasting},
     special::Special,
 };
@@ -52,6 +54,9 @@ use quorate_types::NodeId;
 
 /// How long the clients' traffic is measured, to find the member that they use most.
 const TRAFFIC_SAMPLE: Duration = Duration::from_millis(100);
+
+/// A fault that has to wait tries again after this time.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A kind of fault, as chosen with `--nemesis`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -126,7 +131,7 @@ impl Nemesis {
     }
 
     /// The kind under which this fault is recorded in the history.
-    fn fault_kind(self) -> FaultKind {
+    pub(super) fn fault_kind(self) -> FaultKind {
         match self {
             Nemesis::Kill => FaultKind::Kill,
             Nemesis::KillAll => FaultKind::KillAll,
@@ -251,23 +256,20 @@ impl FaultInjector {
         FaultInjector { cluster, recorder, heal, affected: Arc::default(), nodes }
     }
 
-    /// Injects faults, each at its time, until `heal` is cancelled. Returns when all injected faults
-    /// have ended.
-    async fn inject_all(&self, plan: Vec<PlannedFault>) {
+    /// Takes faults from the plan and injects them, each at its time. Those that cannot begin by `last_start` stay in
+    /// the plan. Returns when all injected faults have ended.
+    async fn inject_until(&self, plan: &mut Plan, last_start: Duration) {
         let mut faults = JoinSet::new();
-        for planned in plan {
-            let wait = planned.start.saturating_sub(self.recorder.elapsed());
-            if self.heal.run_until_cancelled(sleep(wait)).await.is_none() {
-                break;
-            }
+        while let Some((planned, nodes)) = self.next_fault(plan, last_start).await {
             if let Some(recovery) = planned.recovery {
-                self.inject(planned).await;
-                self.wait(recovery).await;
-                continue;
+                self.inject(planned, nodes).await;
+                plan.postpone(self.recorder.elapsed() + recovery);
+            } else {
+                let injector = self.clone();
+                faults.spawn(async move { injector.inject(planned, nodes).await });
             }
-            let injector = self.clone();
-            faults.spawn(async move { injector.inject(planned).await });
         }
+
         while let Some(ended) = faults.join_next().await {
             if let Err(error) = ended {
                 self.recorder.warn(format!("fault injection failed: {error}"));
@@ -275,10 +277,34 @@ impl FaultInjector {
         }
     }
 
-    /// Injects a fault, waits for it to end, and records it. Skips the fault if it has no suitable
-    /// target.
-    async fn inject(&self, planned: PlannedFault) {
-        let Some(nodes) = self.reserve(&planned).await else { return };
+    /// Waits until the plan's first fault is due and has a target. Returns it with the members that it has reserved.
+    async fn next_fault(&self, plan: &mut Plan, last_start: Duration) -> Option<(PlannedFault, Vec<NodeId>)> {
+        let mut has_waited = false;
+        loop {
+            let planned = plan.faults.front().filter(|planned| planned.start <= last_start)?;
+            self.heal
+                .run_until_cancelled(sleep(planned.start.saturating_sub(self.recorder.elapsed())))
+                .await?;
+
+            let delay = match self.reserve(planned).await {
+                Some(nodes) if !has_waited => return Some((plan.faults.pop_front()?, nodes)),
+                // The obstacle has only just ended. Its aftermath needs time to show, and may change the leader.
+                Some(nodes) => {
+                    self.release(planned.nemesis, &nodes);
+                    has_waited = false;
+                    RECOVERY_TIME
+                }
+                None => {
+                    has_waited = true;
+                    RETRY_INTERVAL
+                }
+            };
+            plan.postpone(self.recorder.elapsed() + delay);
+        }
+    }
+
+    /// Injects a fault into these members, waits for it to end, and records it.
+    async fn inject(&self, planned: PlannedFault, nodes: Vec<NodeId>) {
         let from = self.recorder.now();
         let injected = match planned.special {
             None => self.inject_plain(&planned, &nodes).await,
@@ -287,6 +313,7 @@ impl FaultInjector {
             Some(Special::CompactKill) => self.kill_in_compaction(&planned, nodes[0]).await,
             Some(Special::DefragKill) => self.kill_in_defragmentation(&planned, nodes[0]).await,
             Some(Special::CatchUp) => self.force_snapshot(nodes[0]).await,
+            Some(Special::CutOff) => self.cut_off_clients(planned.duration, nodes[0]).await,
         };
         self.release(planned.nemesis, &nodes);
         self.record(planned.nemesis, planned.special, from, injected);
@@ -311,10 +338,7 @@ impl FaultInjector {
     fn record(&self, nemesis: Nemesis, special: Option<Special>, from: Nanos, injected: Injected) {
         let Injected { what, nodes, landed, breaks } = injected;
         let (kind, to) = (nemesis.fault_kind(), Some(self.recorder.now()));
-        let (name, what) = match special {
-            Some(special) => (special.name(), special.describe(&what)),
-            None => (kind.name(), what),
-        };
+        let name = special.map_or(kind.name(), Special::name);
         self.recorder.fault(name, Fault { kind, what, nodes, from, to, landed, breaks });
     }
 

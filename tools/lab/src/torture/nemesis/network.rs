@@ -57,7 +57,7 @@ impl Disturbance {
         let others: Vec<NodeId> = (1..=nodes).filter(|id| *id != target).collect();
         let peer_links = Network::between(&[target], &others);
         let client_links = Network::between(&[target], &[CLIENTS]);
-        let name = format!("n{target}");
+        let name = format!("member {target}");
         match planned.nemesis {
             Nemesis::OneWay => {
                 let (is_outgoing, is_single) = (rng.random_bool(0.5), rng.random_bool(0.5));

@@ -1,4 +1,4 @@
-//! The faults with which a random plan opens: the leader is isolated, a member is killed, all members lose power, and
+//! The faults with which a random plan opens: the leader is isolated, paused and killed, all members lose power, and
 //! answers are lost.
 //!
 //! A short run draws only a few of the many kinds of faults. Without a partition, it would show no difference
@@ -10,13 +10,22 @@ use std::{collections::HashMap, time::Duration};
 use quorate_check::history::{Action, Nanos, Operation};
 use quorate_types::{Level, NodeId};
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     FaultInjector, Injected, Menu, Nemesis, PlannedFault, Special,
-    plan::{QUIET_TIME, RECOVERY_TIME},
+    plan::{Kind, QUIET_TIME, RECOVERY_TIME},
     processes::names,
 };
 use crate::torture::cluster::proxy::{LinkFault, Network};
+
+pub(super) const OPENING: [Kind; 5] = [
+    (Nemesis::Partition, None),
+    (Nemesis::Pause, None),
+    (Nemesis::Kill, None),
+    (Nemesis::Kill, Some(Special::PowerCut)),
+    (Nemesis::Drop, Some(Special::LostAnswer)),
+];
 
 /// The leader is isolated for at least this long, and then until the stale reads are seen.
 const ISOLATION_MIN: Duration = Duration::from_secs(3);
@@ -24,6 +33,8 @@ const ISOLATION_MIN: Duration = Duration::from_secs(3);
 const WAIT_MAX: Duration = Duration::from_secs(8);
 /// An isolation can miss, for example if the leader changes just before it. It is then repeated while the run lasts.
 const ISOLATIONS_MAX: usize = 3;
+/// A pause of this length outlasts an election, and the shorter leases of services.
+pub(super) const PAUSE_TIME: Duration = Duration::from_millis(3500);
 const KILL_TIME: Duration = Duration::from_millis(1500);
 const LOSS_TIME: Duration = Duration::from_millis(1500);
 const POWER_CUT_TIME: Duration = Duration::from_millis(200);
@@ -31,36 +42,39 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl FaultInjector {
     /// Injects the faults of the opening that are on the `menu`, even if the run's time is over. `weak_levels` are
-    /// the levels at which the isolated leader should be seen to serve stale reads. Returns the time from the start of
-    /// the run to the end of the opening, or zero if the opening has no faults.
-    pub async fn open(&self, menu: &Menu, weak_levels: &[Level]) -> Duration {
-        let [isolates, kills] =
-            [Nemesis::Partition, Nemesis::Kill].map(|nemesis| menu.nemeses.contains(&nemesis));
-        let [loses_answers, cuts_power] =
-            [Special::LostAnswer, Special::PowerCut].map(|special| menu.specials.contains(&special));
-        if !(isolates || kills || loses_answers || cuts_power) {
-            return Duration::ZERO;
+    /// the levels at which the isolated leader should be seen to serve stale reads.
+    pub async fn open(&self, menu: &Menu, weak_levels: &[Level]) {
+        let kinds = menu.kinds();
+        let chosen = OPENING.map(|kind| kinds.contains(&kind));
+        if !chosen.contains(&true) {
+            return;
         }
+        let [isolates, pauses, kills, cuts_power, loses_answers] = chosen;
+        let all = self.cluster.lock().await.ids();
+
         sleep(QUIET_TIME.saturating_sub(self.recorder.elapsed())).await;
         if isolates {
             self.show_stale_reads(weak_levels).await;
         }
+        if pauses {
+            // A pause that the end of the run cuts short would show nothing.
+            let unhurried = FaultInjector { heal: CancellationToken::new(), ..self.clone() };
+            let leader = self.wait_for_leader().await;
+            unhurried.inject(PlannedFault::new(Nemesis::Pause, None, PAUSE_TIME), vec![leader]).await;
+            self.wait(RECOVERY_TIME).await;
+        }
         if kills {
-            let (member, from) = (self.wait_for_leader().await, self.recorder.now());
-            self.record(Nemesis::Kill, None, from, self.kill(KILL_TIME, &[member]).await);
+            let leader = self.wait_for_leader().await;
+            self.inject(PlannedFault::new(Nemesis::Kill, None, KILL_TIME), vec![leader]).await;
         }
         if cuts_power {
-            self.inject(PlannedFault::new(Nemesis::KillAll, Some(Special::PowerCut), POWER_CUT_TIME)).await;
+            let cut = PlannedFault::new(Nemesis::KillAll, Some(Special::PowerCut), POWER_CUT_TIME);
+            self.inject(cut, all.clone()).await;
         }
         if loses_answers && !self.heal.is_cancelled() {
-            self.inject(PlannedFault::new(
-                Special::LostAnswer.nemesis(),
-                Some(Special::LostAnswer),
-                LOSS_TIME,
-            ))
-            .await;
+            self.inject(PlannedFault::new(Nemesis::Drop, Some(Special::LostAnswer), LOSS_TIME), all).await;
         }
-        self.recorder.elapsed()
+        self.wait(RECOVERY_TIME).await;
     }
 
     async fn show_stale_reads(&self, levels: &[Level]) {

@@ -1,11 +1,14 @@
 //! Plans: which faults happen when.
 
-use std::time::Duration;
+use std::{collections::VecDeque, time::Duration};
 
 use quorate_types::NodeId;
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::SliceRandom};
 
-use super::{Nemesis, Special};
+use super::{
+    Nemesis, Special,
+    opening::{OPENING, PAUSE_TIME},
+};
 
 /// The faults that a run may inject, apart from drills.
 #[derive(Clone, Debug, Default)]
@@ -15,10 +18,10 @@ pub struct Menu {
 }
 
 /// A nemesis, or a special case of it.
-type Kind = (Nemesis, Option<Special>);
+pub(super) type Kind = (Nemesis, Option<Special>);
 
 impl Menu {
-    fn kinds(&self) -> Vec<Kind> {
+    pub(super) fn kinds(&self) -> Vec<Kind> {
         let specials = self.specials.iter().map(|special| (special.nemesis(), Some(*special)));
         self.nemeses.iter().map(|nemesis| (*nemesis, None)).chain(specials).collect()
     }
@@ -29,7 +32,7 @@ impl Menu {
 pub enum Target {
     /// The leader at that moment.
     Leader,
-    /// The follower with this index, modulo the number of followers.
+    /// The follower with this index, modulo the number of followers. A sole member takes its place.
     Follower(u64),
     /// The member to which the clients send the most at that moment.
     Busiest,
@@ -43,7 +46,7 @@ impl Target {
             Target::Busiest => None,
             Target::Follower(number) => {
                 let followers: Vec<NodeId> = (1..=nodes).filter(|id| Some(*id) != leader).collect();
-                followers.get(number as usize % followers.len().max(1)).copied()
+                followers.get(number as usize % followers.len().max(1)).copied().or(leader)
             }
         }
     }
@@ -71,8 +74,8 @@ pub struct PlannedFault {
 /// The faults of a run, ordered by start time.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The faults.
-    pub faults: Vec<PlannedFault>,
+    /// The faults that have not begun.
+    pub faults: VecDeque<PlannedFault>,
 }
 
 /// A fixed plan for a demonstration.
@@ -109,7 +112,13 @@ const CLOCK: [ScriptedFault; 6] = [
 pub(super) const QUIET_TIME: Duration = Duration::from_secs(3);
 
 /// The faults that leave a member's clients without answers, in the order in which [`Plan::for_clients`] uses them.
-const OUTAGES: [Nemesis; 4] = [Nemesis::Pause, Nemesis::Client, Nemesis::Kill, Nemesis::Partition];
+const OUTAGES: [Kind; 5] = [
+    (Nemesis::Client, Some(Special::CutOff)),
+    (Nemesis::Pause, None),
+    (Nemesis::Kill, None),
+    (Nemesis::Client, None),
+    (Nemesis::Partition, None),
+];
 
 /// In [`Plan::for_clients`], the duration of the other faults.
 const DISTURBANCE_TIME: Duration = Duration::from_millis(1500);
@@ -145,6 +154,8 @@ impl PlannedFault {
         let target = match rng.random_range(0..5) {
             _ if special == Some(Special::CatchUp) => Target::Follower(rng.random()),
             0 | 1 => Target::Leader,
+            // A follower that wakes up has no outdated decisions to carry out.
+            2 | 3 if nemesis == Nemesis::Pause => Target::Leader,
             2 | 3 => Target::Busiest,
             _ => Target::Follower(rng.random()),
         };
@@ -155,6 +166,14 @@ impl PlannedFault {
 }
 
 impl Plan {
+    /// Delays all faults alike, so that none starts before `time`.
+    pub(super) fn postpone(&mut self, time: Duration) {
+        let delay = self.faults.front().map_or(Duration::ZERO, |first| time.saturating_sub(first.start));
+        for fault in &mut self.faults {
+            fault.start += delay;
+        }
+    }
+
     /// Generates a random plan of overlapping faults that spans `run_duration`. Each kind is planned once before any
     /// is planned again.
     pub fn random(menu: &Menu, run_duration: Duration, seed: u64) -> Plan {
@@ -162,11 +181,18 @@ impl Plan {
         let mut kinds = menu.kinds();
         while start < run_duration && !kinds.is_empty() {
             kinds.shuffle(&mut rng);
+            if faults.is_empty() {
+                // These kinds have had a turn already.
+                kinds.sort_by_key(|kind| OPENING.contains(kind));
+            }
             for kind in &kinds {
                 let mut duration = Duration::from_millis(rng.random_range(800..6000));
                 if kind.0 == Nemesis::Hostile {
                     // Long enough to overlap with several other faults.
                     duration *= 5;
+                }
+                if kind.0 == Nemesis::Pause && rng.random_ratio(3, 4) {
+                    duration = duration.max(PAUSE_TIME);
                 }
                 let mut fault = PlannedFault::draw(*kind, start, duration, &mut rng);
                 if fault.special == Some(Special::CatchUp) {
@@ -179,18 +205,17 @@ impl Plan {
             }
         }
         faults.retain(|fault| fault.start < run_duration);
-        Plan { faults }
+        Plan { faults: faults.into() }
     }
 
     /// Generates a plan for testing clients. After the opening, outages that outlast a lock's `ttl` alternate with the
     /// other faults. These do not overlap, so a client that fails over can keep its lock.
     pub fn for_clients(menu: &Menu, ttl: Duration, run_duration: Duration, seed: u64) -> Plan {
         let (mut rng, kinds) = (SmallRng::seed_from_u64(seed), menu.kinds());
-        let is_outage = |(nemesis, special): &Kind| special.is_none() && OUTAGES.contains(nemesis);
-        let mut others: Vec<Kind> = kinds.iter().copied().filter(|kind| !is_outage(kind)).collect();
+        let mut others: Vec<Kind> = kinds.iter().copied().filter(|kind| !OUTAGES.contains(kind)).collect();
         others.shuffle(&mut rng);
-        let outages = OUTAGES.iter().filter(|outage| menu.nemeses.contains(outage));
-        let mut outages = outages.map(|outage| ((*outage, None), outlasting(ttl))).cycle();
+        let outages = OUTAGES.iter().filter(|outage| kinds.contains(outage));
+        let mut outages = outages.map(|outage| (*outage, outlasting(ttl))).cycle();
         let mut others = others.into_iter().map(|other| (other, DISTURBANCE_TIME)).cycle();
 
         let mut faults = opening_for_clients(menu);
@@ -202,7 +227,7 @@ impl Plan {
                 start += duration + RECOVERY_TIME;
             }
         }
-        Plan { faults }
+        Plan { faults: faults.into() }
     }
 
     /// Returns the faults of a script, scaled to the duration of the run.
@@ -249,12 +274,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_postponed_plan_keeps_its_faults_and_their_distances() {
+        let mut plan = Plan::scripted(Script::Contrast, Duration::from_secs(100));
+        for time in [50, 20] {
+            plan.postpone(Duration::from_secs(time));
+            let starts: Vec<_> = plan.faults.iter().map(|fault| fault.start.as_secs()).collect();
+            assert_eq!(starts, [50, 73, 96, 119]);
+        }
+    }
+
+    #[test]
     fn no_kind_is_repeated_before_each_was_planned() {
         let menu = Menu { nemeses: Nemesis::ALL.to_vec(), specials: Special::ALL.to_vec() };
         for seed in 0..20 {
             let plan = Plan::random(&menu, Duration::from_secs(120), seed);
             let name = |fault: &PlannedFault| fault.special.map_or(fault.nemesis.name(), Special::name);
-            let names: BTreeSet<_> = plan.faults[..menu.kinds().len()].iter().map(name).collect();
+            let names: BTreeSet<_> = plan.faults.range(..menu.kinds().len()).map(name).collect();
             assert_eq!(names.len(), menu.kinds().len(), "seed {seed}");
         }
     }

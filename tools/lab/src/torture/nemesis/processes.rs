@@ -92,7 +92,11 @@ async fn stop(process: &mut Process) -> bool {
         || process.ended().is_some_and(|status| status.signal() == Some(Signal::TERM.as_raw()))
 }
 
-/// Formats ids for the report: `n1 n2`.
+/// Formats ids for the report: `member 1` or `members 1, 2`.
 pub(super) fn names(nodes: &[NodeId]) -> String {
-    nodes.iter().map(|id| format!("n{id}")).collect::<Vec<_>>().join(" ")
+    match nodes {
+        [] => "no member".to_owned(),
+        [id] => format!("member {id}"),
+        _ => format!("members {}", nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")),
+    }
 }

@@ -63,10 +63,14 @@ impl FaultInjector {
             still_leads.then(|| format!("it is still the leader after {LENGTH:?}")),
         ];
         for failure in failures.into_iter().flatten() {
-            self.recorder.violation(format!("during {drill} of n{id}, {failure}"));
+            self.recorder.violation(format!("during {drill} of member {id}, {failure}"));
         }
         let landed = still_leads || status.is_some_and(|status| status.sickness.is_some());
-        Ok(Injected::new(format!("{drill} of n{id}; writes paused for at most {pause:.1?}"), &[id], landed))
+        Ok(Injected::new(
+            format!("member {id} is sick; writes paused for at most {pause:.1?}"),
+            &[id],
+            landed,
+        ))
     }
 
     async fn afflict(&self, drill: Drill, id: NodeId) -> Infallible {

@@ -1,9 +1,5 @@
 //! The faults that [`Nemesis`] cannot name, because a released enum gets no new variants.
 
-use std::fmt;
-
-use quorate_check::history::Fault;
-
 use super::Nemesis;
 
 /// A special case of a [`Nemesis`], with a name of its own. The history records it under the kind of that nemesis,
@@ -20,11 +16,19 @@ pub enum Special {
     DefragKill,
     /// Isolates a follower until it needs a snapshot to catch up.
     CatchUp,
+    /// Cuts the clients off from all members.
+    CutOff,
 }
 
 impl Special {
-    pub const ALL: [Special; 5] =
-        [Special::LostAnswer, Special::PowerCut, Special::CompactKill, Special::DefragKill, Special::CatchUp];
+    pub const ALL: [Special; 6] = [
+        Special::LostAnswer,
+        Special::PowerCut,
+        Special::CompactKill,
+        Special::DefragKill,
+        Special::CatchUp,
+        Special::CutOff,
+    ];
 
     /// The name on the command line and in the summary.
     pub fn name(self) -> &'static str {
@@ -34,6 +38,7 @@ impl Special {
             Special::CompactKill => "compact-kill",
             Special::DefragKill => "defrag-kill",
             Special::CatchUp => "catch-up",
+            Special::CutOff => "cut-off",
         }
     }
 
@@ -44,23 +49,7 @@ impl Special {
             Special::LostAnswer => Nemesis::Drop,
             Special::PowerCut | Special::CompactKill | Special::DefragKill => Nemesis::Kill,
             Special::CatchUp => Nemesis::Partition,
+            Special::CutOff => Nemesis::Client,
         }
-    }
-
-    /// Returns the description for the history.
-    pub(super) fn describe(self, what: &str) -> String {
-        format!("{self}: {what}")
-    }
-
-    /// Returns the special case that a fault in a history is, if any.
-    pub(super) fn of(fault: &Fault) -> Option<Special> {
-        let (name, _) = fault.what.split_once(": ")?;
-        Special::ALL.into_iter().find(|special| special.name() == name)
-    }
-}
-
-impl fmt::Display for Special {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
     }
 }

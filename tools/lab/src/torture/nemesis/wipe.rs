@@ -49,7 +49,7 @@ impl FaultInjector {
         self.release(Nemesis::Corrupt, &[REPLACEABLE]);
 
         let successor = self.replace(&monitor, id, is_voter).await?;
-        let what = format!("n{REPLACEABLE}'s disk is wiped, and member {successor} replaces member {id}");
+        let what = format!("member {id}'s disk is wiped, and member {successor} replaces it");
         Ok(Injected::new(what, &[REPLACEABLE], true))
     }
 

@@ -6,9 +6,11 @@ use quorate_check::{
 };
 
 use super::levels;
-use crate::torture::{Options, Part, Store, Subject, external, recorder::Tally};
+use crate::torture::{Nemesis, Options, Part, Special, Store, Subject, external, recorder::Tally};
 
-/// Adds what the actors have found and counted themselves, and what the run has left out.
+const LONGER: &str = "pass a longer --duration";
+
+/// Adds what the actors have counted themselves, what the run has left out, and what the user can do about that.
 pub fn complete(
     findings: &mut Findings,
     history: &History,
@@ -16,10 +18,6 @@ pub fn complete(
     options: &Options,
     subject: &Subject,
 ) {
-    for violation in &tally.findings {
-        findings.violated(violation.clone());
-    }
-
     let levels = levels(history, findings);
     let coverage = findings.coverage_mut();
     for (guarantee, count) in &tally.chances {
@@ -31,7 +29,25 @@ pub fn complete(
     for (level, _) in levels.iter().filter(|(_, counts)| counts.ok == 0) {
         coverage.omit(format!("the level `{level}`, at which no read succeeded"));
     }
+    if options.parts.contains(&Part::Txn) && tally.replayed == 0 {
+        coverage.omit(format!("random requests, of which none could be replayed; {LONGER}"));
+    }
+
     list_workloads(coverage, options, subject);
+    if subject.client.is_some() {
+        restrict_to_client(coverage, options, subject);
+    }
+
+    let faults = chosen_faults(options, subject);
+    let left_out: Vec<&str> =
+        faults.iter().copied().filter(|name| !tally.faults.contains_key(name)).collect();
+    if !left_out.is_empty() {
+        coverage.omit(format!(
+            "the faults that did not run: {}; {LONGER}, or name them in --nemesis",
+            left_out.join(", ")
+        ));
+    }
+    coverage.advise(|guarantee| remedy(guarantee, &faults, options, subject));
 }
 
 /// Lists the guarantees that a workload could leave without any trace in the history, and the workloads that did not
@@ -60,6 +76,101 @@ fn list_workloads(coverage: &mut Coverage, options: &Options, subject: &Subject)
     let left_out = possible.iter().filter(applies).filter(|part| !options.parts.contains(part));
     let left_out: Vec<&str> = left_out.map(|part| part.name()).collect();
     if !left_out.is_empty() {
-        coverage.omit(format!("the workloads that did not run: {}", left_out.join(", ")));
+        coverage
+            .omit(format!("the workloads that did not run: {}; add them to --workload", left_out.join(", ")));
+    }
+}
+
+/// Removes what a test of the user's client does not vouch for, although the history seems to cover it.
+fn restrict_to_client(coverage: &mut Coverage, options: &Options, subject: &Subject) {
+    // The run's own leases are never left to expire, and the protocol does not require a fair lock.
+    let mut removed = vec![Guarantee::LeaseExpiry, Guarantee::WaiterOrder];
+    if !subject.specials.contains(&Special::PowerCut) {
+        removed.push(Guarantee::Durability);
+    }
+    if options.parts == [Part::Lock] {
+        // Only the run itself has read keys.
+        removed.extend([Guarantee::Linearizability, Guarantee::Crashes]);
+    }
+    if !options.parts.contains(&Part::Lock) {
+        removed.push(Guarantee::Fencing);
+    }
+    for guarantee in removed {
+        coverage.remove(guarantee);
+    }
+
+    if subject.store == Store::Other {
+        coverage.rule_out(
+            Guarantee::AtMostOnce,
+            "the test cannot count this store's writes; make sure that your client does not retry them",
+        );
+        if options.parts.contains(&Part::Lock) {
+            coverage.rule_out(
+                Guarantee::AtomicGuards,
+                "the test cannot move this store's locks; make sure that `guarded` is a single request",
+            );
+        }
+    }
+}
+
+/// Returns the names under which the faults of `--nemesis` are counted.
+fn chosen_faults(options: &Options, subject: &Subject) -> Vec<&'static str> {
+    if options.script.is_some() {
+        return Vec::new();
+    }
+    let mut names: Vec<_> = options.nemeses.iter().map(|nemesis| nemesis.fault_kind().name()).collect();
+    names.dedup();
+    names.extend(subject.specials.iter().map(|special| special.name()));
+    names.extend(subject.drills.iter().map(|drill| drill.name()));
+    names.extend(subject.client.iter().flat_map(|client| &client.faults).map(|fault| fault.name()));
+    names
+}
+
+/// Says how a guarantee can get a chance to fail. `faults` are those that the run could choose from.
+fn remedy(guarantee: Guarantee, faults: &[&str], options: &Options, subject: &Subject) -> String {
+    let lacks = |part: &Part| !options.parts.contains(part);
+    if let Some(part) = workloads_for(guarantee).iter().copied().find(lacks) {
+        return format!("add {part} to --workload");
+    }
+
+    let is_users_store = !options.starts_members(subject.store);
+    let has_user_fault =
+        |kind: Nemesis| subject.user_faults.faults.iter().any(|fault| fault.kind == kind.fault_kind());
+    let fault = match guarantee {
+        Guarantee::Durability if is_users_store => return "run as root, without --endpoints".to_owned(),
+        Guarantee::Durability if !faults.contains(&"power-cut") => {
+            return "run as root, with the fault power-cut".to_owned();
+        }
+        Guarantee::Crashes | Guarantee::AtMostOnce if is_users_store && !has_user_fault(Nemesis::Kill) => {
+            return "add a --fault of the kind kill".to_owned();
+        }
+        Guarantee::WatchCompaction if is_users_store => return "add a --fault that compacts".to_owned(),
+        Guarantee::Fencing if subject.store == Store::Other && !faults.contains(&"client-pause") => {
+            "client-pause"
+        }
+        Guarantee::Fencing | Guarantee::AtomicGuards if subject.client.is_some() => {
+            return format!("answer `guarded` as docs/torture-client.md says, or {LONGER}");
+        }
+        Guarantee::Crashes if !is_users_store => "kill",
+        Guarantee::AtMostOnce if !is_users_store => "lost-answer",
+        Guarantee::WatchCompaction => "compact",
+        Guarantee::PausedHolders => "client-pause",
+        Guarantee::DeadHolders => "client-kill",
+        _ => return LONGER.to_owned(),
+    };
+    if faults.contains(&fault) { LONGER.to_owned() } else { format!("add {fault} to --nemesis") }
+}
+
+/// Returns the workloads that give a guarantee its chances, if other workloads also list it.
+fn workloads_for(guarantee: Guarantee) -> &'static [Part] {
+    use Guarantee::*;
+
+    match guarantee {
+        Linearizability | Freshness | LeaseReads | BoundedReads | SessionReads | EventualReads
+        | WatchEvents => &[Part::Register],
+        LeaseExpiry => &[Part::Lease],
+        LeaseKeys => &[Part::Watch],
+        WaiterOrder | Fencing => &[Part::Lock],
+        _ => &[],
     }
 }

@@ -28,7 +28,12 @@ use super::{
 };
 
 /// The tier of what a run finds outside its history.
-pub const RUN_TIER: &str = "run";
+const RUN_TIER: &str = "run";
+
+/// Creates a violation that no operation in the history shows.
+pub fn violation(anomaly: &'static str, why: String) -> Violation {
+    Violation { tier: RUN_TIER, anomaly, level: None, why, operations: Vec::new() }
+}
 
 /// Whether the members reached the same state after all faults had ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,6 +135,8 @@ pub(crate) struct Conclusion {
     pub chances: Coverage,
     /// For each kind of fault, how many requests failed or were slow during such a fault.
     pub disturbed: BTreeMap<&'static str, u64>,
+    /// The random requests that were checked outside the history.
+    pub replayed: u64,
 }
 
 impl Conclusion {
@@ -144,6 +151,7 @@ impl Conclusion {
             not_checked: chances.not_checked(),
             chances,
             disturbed: BTreeMap::new(),
+            replayed: 0,
         }
     }
 
@@ -229,14 +237,7 @@ impl Summary {
         let checkers: u64 = findings.tiers.values().map(|tier| tier.violations).sum();
         match self.verdict {
             Outcome::Violated if self.violations > checkers => {
-                let operations = Vec::new();
-                findings.violated(Violation {
-                    tier: RUN_TIER,
-                    anomaly: "run-failed",
-                    level: None,
-                    why,
-                    operations,
-                });
+                findings.violated(violation("run-failed", why));
             }
             Outcome::Void if findings.verdict() < Verdict::Void => {
                 findings.tier(RUN_TIER).add_note(why);
@@ -260,16 +261,22 @@ impl Summary {
 fn void_reasons(options: &Options, history: &History, live: &LiveStats) -> Vec<String> {
     let mut reasons = Vec::new();
     let ok_min = options.duration.as_secs() * OPERATIONS_PER_SECOND_MIN;
-    if live.ok < ok_min {
-        reasons.push(format!(
-            "too little traffic: {} operations succeeded, but at least {ok_min} are needed",
-            live.ok
-        ));
+    let is_traffic = |operation: &&Operation| {
+        operation.is_ok() && options.parts.iter().any(|part| operation.part.as_deref() == Some(part.name()))
+    };
+    let ok = history.operations.iter().filter(is_traffic).count() as u64;
+    if ok < ok_min {
+        reasons
+            .push(format!("too little traffic: {ok} operations succeeded, but at least {ok_min} are needed"));
     }
+
+    // The user's faults are judged one by one. The members of another store are not known.
+    let has_own_members = options.endpoints.is_empty() && history.about.nodes.is_some();
     let has_faults = !options.nemeses.is_empty() || options.script.is_some() || live.faults > 0;
-    if options.endpoints.is_empty() && has_faults && live.landed * 2 < live.faults.max(1) {
+    if has_own_members && has_faults && live.landed * 2 < live.faults.max(1) {
         reasons.push(format!("too few faults had an effect: {} of {}", live.landed, live.faults));
     }
+
     let succeeded = history.operations.iter().filter(|operation| operation.is_ok());
     let active: BTreeSet<&str> = succeeded.filter_map(|operation| operation.part.as_deref()).collect();
     // Watches record deliveries, not operations.

@@ -7,8 +7,8 @@ use quorate_check::history::{
     Action, Condition, Expected, Found, Operation, Outcome, Seen, Step, Text, text,
 };
 use quorate_types::{
-    CallOptions, Compare, CompareTarget, Consistency, Delete, Error, Guard, KeyRange, KeyValue, LeaseId,
-    Level, NodeId, Op, OpResult, Operator, Put, Range, Revision, Route, Txn, TxnResult, WriteAnswer,
+    CallOptions, Compare, CompareTarget, Consistency, Delete, Error, Guard, KeyRange, LeaseId, Level, NodeId,
+    Op, OpResult, Operator, Put, Range, Revision, Route, Txn, TxnResult, WriteAnswer,
 };
 use rand::{RngExt, rngs::SmallRng};
 use tokio::time::{Instant, sleep_until};
@@ -37,13 +37,11 @@ pub struct Actor {
     root: String,
     process: u64,
     session: u64,
-    /// The index of the actor's latest operation.
-    last_index: u64,
     /// The highest revision that the actor has received, for session reads.
     last_revision: Revision,
     /// The number of values that the actor has generated.
     values: u64,
-    interval: Duration,
+    pub interval: Duration,
     next_start: Instant,
     stop: CancellationToken,
 }
@@ -61,15 +59,6 @@ pub struct Context {
     pub tag: String,
 }
 
-/// A range read that was answered.
-pub struct RangeRead {
-    /// The index of its operation.
-    pub index: u64,
-    pub prefix: Text,
-    pub revision: Revision,
-    pub kvs: Vec<KeyValue>,
-}
-
 impl Actor {
     pub fn new(part: &str, context: Context) -> Actor {
         let Context { client, recorder, mut rng, interval, stop, tag } = context;
@@ -81,7 +70,6 @@ impl Actor {
             root: format!("{part}/{tag}"),
             process,
             session,
-            last_index: 0,
             last_revision: 0,
             values: 0,
             interval,
@@ -94,6 +82,11 @@ impl Actor {
     /// Returns a key under the actor's prefix.
     pub fn key(&self, rest: impl Display) -> String {
         format!("{}/{rest}", self.root)
+    }
+
+    /// Returns a key for requests that are not in the history. No watch or final read covers it.
+    pub fn unrecorded_key(&self, rest: impl Display) -> String {
+        format!("{}-unrecorded/{rest}", self.root)
     }
 
     /// Returns the key prefix that another part of the workload uses in this run.
@@ -185,7 +178,6 @@ impl Actor {
         if let Some(refusal) = result.as_ref().err().filter(|error| error.refusal().is_some()) {
             self.recorder.refusal(refusal);
         }
-        self.last_index = index;
         self.last_revision = self.last_revision.max(operation.revision());
         if operation.is_unknown() {
             self.process = self.recorder.next_process();
@@ -267,8 +259,8 @@ impl Actor {
         answer.await.map(|answer| answer.result.kvs.first().map(Found::from))
     }
 
-    /// Reads all keys with a prefix.
-    pub async fn range(&mut self, consistency: Consistency, prefix: &str) -> Option<RangeRead> {
+    /// Reads all keys with a prefix. Returns the revision of the answer.
+    pub async fn range(&mut self, consistency: Consistency, prefix: &str) -> Option<Revision> {
         let range = Range::new(KeyRange::prefix(bytes(prefix)));
         let (action, level) = (Action::Range { prefix: prefix.into(), found: None }, Some(consistency.level));
         let client = self.client.clone();
@@ -279,9 +271,7 @@ impl Actor {
             }
             answer.seen
         });
-        let answer = answer.await?;
-        let (revision, kvs) = (answer.seen.revision, answer.result.kvs);
-        Some(RangeRead { index: self.last_index, prefix: prefix.into(), revision, kvs })
+        Some(answer.await?.seen.revision)
     }
 
     /// Reads all keys with a prefix, retrying if necessary.

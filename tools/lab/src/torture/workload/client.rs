@@ -45,7 +45,7 @@ impl StoreClient {
                 Ok(Read { seen: Seen::from(&answer), result: answer.result })
             }
             StoreClient::Etcd(etcd) => {
-                let (header, result) = etcd.range_at(&range.keys, range.revision, consistency).await?;
+                let (header, result) = etcd.range_with(&range, consistency).await?;
                 Ok(Read { result, seen: Seen::from(&header) })
             }
         }

@@ -8,7 +8,7 @@ use rand::RngExt;
 use super::{
     ActorList,
     actor::{Actor, bytes},
-    past::Past,
+    shapes,
 };
 
 /// How often keys are rotated, in seconds.
@@ -48,7 +48,8 @@ async fn compare_and_set(mut actor: Actor) {
 pub fn add_txn_actors(actors: &mut ActorList) {
     actors.add(write_two_keys);
     actors.add_without_session(write_two_keys);
-    actors.add(read_present_and_past);
+    actors.add(read_all);
+    shapes::add_actor(actors);
 }
 
 /// Reads a key, then writes it and its neighbour in one transaction if the key has not changed
@@ -76,20 +77,6 @@ async fn read_all(mut actor: Actor) {
     while actor.next_turn().await {
         let (prefix, level) = (actor.rotating_key(KEY_PERIOD_S, ""), any_level(&mut actor));
         actor.range(level, &prefix).await;
-    }
-}
-
-/// Like [`read_all`], but sometimes repeats an earlier read at its revision.
-async fn read_present_and_past(mut actor: Actor) {
-    let mut past = Past::default();
-    while actor.next_turn().await {
-        let (prefix, level) = (actor.rotating_key(KEY_PERIOD_S, ""), any_level(&mut actor));
-        if let Some(read) = actor.range(level, &prefix).await {
-            past.remember(read);
-        }
-        if actor.rng.random_ratio(1, 4) {
-            past.revisit(&mut actor, level).await;
-        }
     }
 }
 

@@ -10,6 +10,7 @@ use super::{
     ActorList,
     actor::Actor,
     locks::{grant, keep_alive, revoke},
+    services,
 };
 
 const KEYS_PER_LEASE: u32 = 2;
@@ -29,6 +30,10 @@ pub fn add_actors(actors: &mut ActorList) {
     for _ in 0..3 {
         actors.add(use_leases);
     }
+    for ttl in services::LEASE_TTLS {
+        actors.add(move |actor| services::keep_lease(actor, ttl));
+    }
+    actors.add(services::stay_registered);
 }
 
 async fn use_leases(mut actor: Actor) {

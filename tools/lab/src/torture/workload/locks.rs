@@ -17,7 +17,7 @@ use quorate_client::env::Net;
 use quorate_types::{Error, Guard, Held, LeaseId, Level};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
-use super::{ActorList, actor::Actor, client::StoreClient};
+use super::{ActorList, actor::Actor, client::StoreClient, queue, services};
 use crate::torture::{
     CLOCK_BOUND,
     etcd::EtcdClient,
@@ -37,22 +37,21 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 const ACTORS_PER_LOCK: usize = 3;
 
 pub fn add_actors(actors: &mut ActorList) {
+    let routes = Routes { net: actors.net.clone(), endpoints: actors.endpoints.clone() };
     for is_fenced in [true, false].repeat(ACTORS_PER_LOCK) {
-        let (net, endpoints) = (actors.net.clone(), actors.endpoints.clone());
-        actors.add(move |actor| use_lock(actor, net, endpoints, is_fenced));
+        let routes = routes.clone();
+        actors.add(move |actor| use_lock(actor, routes, is_fenced));
     }
+    for routes in [routes.clone(), routes.clone()] {
+        actors.add(move |actor| services::lead_or_stand_by(actor, routes));
+    }
+    actors.add(move |actor| queue::check_order(actor, routes));
 }
 
-async fn use_lock(mut actor: Actor, net: Arc<dyn Net>, endpoints: Vec<String>, is_fenced: bool) {
+async fn use_lock(mut actor: Actor, routes: Routes, is_fenced: bool) {
     let name = actor.key(if is_fenced { "fenced" } else { "unfenced" });
     while actor.next_turn().await {
-        let way = match actor.client.clone() {
-            StoreClient::Quorate(client) => {
-                Way::Locker(Locker::new(client, net.clone(), LockApi::draw(&mut actor.rng), &name))
-            }
-            StoreClient::Etcd(etcd) => Way::Etcd(etcd),
-        };
-        let lock = Lock { name: &name, way, endpoints: &endpoints };
+        let lock = routes.draw(&mut actor, &name);
         let start = actor.recorder.now();
         let Some(lease) = grant(&mut actor, TTL).await else { continue };
         if let Some(guard) = lock.acquire(&mut actor, lease, lease_end(start, TTL)).await {
@@ -63,8 +62,28 @@ async fn use_lock(mut actor: Actor, net: Arc<dyn Net>, endpoints: Vec<String>, i
     }
 }
 
+/// How actors reach the services for locks.
+#[derive(Clone)]
+pub struct Routes {
+    net: Arc<dyn Net>,
+    endpoints: Vec<String>,
+}
+
+impl Routes {
+    /// Chooses an API for the lock `name`.
+    pub fn draw<'a>(&'a self, actor: &mut Actor, name: &'a str) -> Lock<'a> {
+        let way = match actor.client.clone() {
+            StoreClient::Quorate(client) => {
+                Way::Locker(Locker::new(client, self.net.clone(), LockApi::draw(&mut actor.rng), name))
+            }
+            StoreClient::Etcd(etcd) => Way::Etcd(etcd),
+        };
+        Lock { name, way, endpoints: &self.endpoints }
+    }
+}
+
 /// A lock, and the API through which an actor uses it this time.
-struct Lock<'a> {
+pub struct Lock<'a> {
     name: &'a str,
     way: Way,
     endpoints: &'a [String],
@@ -78,7 +97,7 @@ enum Way {
 impl Lock<'_> {
     /// Acquires the lock with a lease that is guaranteed to be valid until `lease_end`. The history has one
     /// operation for all attempts.
-    async fn acquire(&self, actor: &mut Actor, lease: LeaseId, lease_end: Nanos) -> Option<Guard> {
+    pub async fn acquire(&self, actor: &mut Actor, lease: LeaseId, lease_end: Nanos) -> Option<Guard> {
         let mut rng = SmallRng::from_rng(&mut actor.rng);
         let granted = async {
             match &self.way {
@@ -98,7 +117,17 @@ impl Lock<'_> {
         held.await.map(|held| held.guard())
     }
 
-    async fn release(&self, actor: &mut Actor, guard: Guard) {
+    /// Waits for the lock in a single call, which is not recorded.
+    pub async fn ask_once(&self, lease: LeaseId) -> Result<Held, Error> {
+        match &self.way {
+            Way::Locker(locker) => {
+                locker.acquire(&self.endpoints[lease as usize % self.endpoints.len()], lease).await
+            }
+            Way::Etcd(etcd) => etcd.lock(self.name, lease).await,
+        }
+    }
+
+    pub async fn release(&self, actor: &mut Actor, guard: Guard) {
         let endpoint = &self.endpoints[actor.rng.random_range(0..self.endpoints.len())];
         let action = Action::Release { lock: self.name.into(), token: guard.fencing_token };
         let call = async {
@@ -141,6 +170,11 @@ pub async fn revoke(actor: &mut Actor, lease: LeaseId) {
 
 /// Renews a lease. Returns whether it succeeded.
 pub async fn keep_alive(actor: &mut Actor, lease: LeaseId) -> bool {
+    try_keep_alive(actor, lease).await == Some(true)
+}
+
+/// Renews a lease. Returns whether it is alive, or `None` without an answer.
+pub async fn try_keep_alive(actor: &mut Actor, lease: LeaseId) -> Option<bool> {
     let client = actor.client.clone();
     let call = async move {
         match client.keep_alive(lease).await {
@@ -155,7 +189,7 @@ pub async fn keep_alive(actor: &mut Actor, lease: LeaseId) -> bool {
         }
         kept.as_ref().map_or_else(Seen::default, |kept| Seen::from(&kept.header))
     });
-    kept.await.flatten().is_some()
+    kept.await.map(|kept| kept.is_some())
 }
 
 /// Reads the counter and writes back the incremented value. In between, the actor either renews the

@@ -11,8 +11,10 @@ mod keys;
 mod leases;
 mod lists;
 mod locks;
-mod past;
+mod queue;
 mod registers;
+mod services;
+mod shapes;
 mod watches;
 
 use std::{collections::BTreeSet, fmt, str::FromStr, sync::Arc, time::Duration};
@@ -44,7 +46,7 @@ pub enum Part {
     Register,
     /// Reads followed by compare-and-set.
     Cas,
-    /// Transactions that write several keys, and range reads that cover those keys.
+    /// Transactions that write several keys, range reads that cover those keys, and random requests of every shape.
     Txn,
     /// Transactions that read lists and append to them, as Elle expects.
     Append,
@@ -56,7 +58,7 @@ pub enum Part {
     /// Two counters protected by locks, one written with a guard and one without. The holders use
     /// every API for locks, and some sleep until after their lease expires.
     Lock,
-    /// Leases that are kept alive for a while, and their keys.
+    /// Leases that are kept alive for a while or for the whole run, and their keys.
     Lease,
     /// Watches on the keys of other parts.
     Watch,
@@ -148,8 +150,6 @@ pub struct Workload {
     pub tls: Option<TlsFiles>,
     /// The user that the clients log in as.
     pub credentials: Option<Credentials>,
-    /// Knows the ids of the members.
-    pub monitor: Monitor,
     /// A tag that identifies the run. Every key contains it.
     pub tag: String,
 }
@@ -169,6 +169,8 @@ struct ActorList {
     endpoints: Vec<String>,
     /// The network for calls that do not use the Rust client.
     net: Arc<dyn Net>,
+    /// The clients of the actor that sends random requests.
+    crew: Vec<StoreClient>,
     /// The part that newly added actors belong to.
     part: Part,
     specs: Vec<ActorSpec>,
@@ -240,6 +242,7 @@ impl Workload {
     /// `Invalid` if an endpoint is malformed.
     pub fn start(
         &self,
+        monitor: &Monitor,
         recorder: &Arc<Recorder>,
         stop: &CancellationToken,
         followers: &mut Followers,
@@ -248,9 +251,10 @@ impl Workload {
             levels: self.store.levels(),
             parts: self.parts.clone(),
             end: followers.end.clone(),
-            monitor: self.monitor.clone(),
+            monitor: monitor.clone(),
             endpoints: self.endpoints.clone(),
             net: super::net(self.tls.clone())?,
+            crew: (0..shapes::CLIENTS).map(|number| self.client(true, number)).collect::<Result<_, _>>()?,
             part: Part::Register,
             specs: Vec::new(),
         };
@@ -261,18 +265,44 @@ impl Workload {
         let interval = Duration::from_secs_f64(actors.specs.len() as f64 / f64::from(self.rate.max(1)));
         let mut tasks = JoinSet::new();
         for (number, ActorSpec { part, connection, is_follower, role }) in (0u64..).zip(actors.specs) {
-            let context = Context {
-                client: self.connect(connection, number as usize)?,
-                recorder: recorder.clone(),
-                rng: SmallRng::seed_from_u64(self.seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
-                interval,
-                stop: stop.clone(),
-                tag: self.tag.clone(),
-            };
+            let client = self.connect(connection, number as usize)?;
+            let context = Context { interval, ..self.context(client, number, recorder, stop) };
             let tasks = if is_follower { &mut followers.tasks } else { &mut tasks };
             tasks.spawn(role(Actor::new(part.name(), context)));
         }
         Ok(tasks)
+    }
+
+    /// Renews a few leases beside the user's clients, so that a store which ends leases early gets the blame itself.
+    pub fn start_leases(
+        &self,
+        tasks: &mut JoinSet<()>,
+        recorder: &Arc<Recorder>,
+        stop: &CancellationToken,
+    ) -> Result<(), Error> {
+        for (number, ttl) in services::LEASE_TTLS.into_iter().enumerate() {
+            let context = self.context(self.client(true, number)?, number as u64, recorder, stop);
+            tasks.spawn(services::keep_lease(Actor::new(Part::Lease.name(), context), ttl));
+        }
+        Ok(())
+    }
+
+    /// Returns the context of actor `number`, without pauses between its turns.
+    fn context(
+        &self,
+        client: StoreClient,
+        number: u64,
+        recorder: &Arc<Recorder>,
+        stop: &CancellationToken,
+    ) -> Context {
+        Context {
+            client,
+            recorder: recorder.clone(),
+            rng: SmallRng::seed_from_u64(self.seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
+            interval: Duration::ZERO,
+            stop: stop.clone(),
+            tag: self.tag.clone(),
+        }
     }
 
     /// Reads every key of the run once more, with linearizable reads.
@@ -280,14 +310,7 @@ impl Workload {
     /// # Errors
     /// Fails if the keys cannot be listed, or if a read still fails after several attempts.
     pub async fn final_reads(&self, recorder: &Arc<Recorder>) -> Result<(), Error> {
-        let context = Context {
-            client: self.client(false, 0)?,
-            recorder: recorder.clone(),
-            rng: SmallRng::seed_from_u64(self.seed),
-            interval: Duration::ZERO,
-            stop: CancellationToken::new(),
-            tag: self.tag.clone(),
-        };
+        let context = self.context(self.client(false, 0)?, 0, recorder, &CancellationToken::new());
 
         // A listing alone would miss a prefix whose keys are all lost.
         let mut prefixes = recorder.since(0, written_prefixes);
@@ -308,7 +331,7 @@ impl Workload {
         let client = self.client(true, 0)?;
         for part in Part::ALL {
             client
-                .delete(Delete { keys: KeyRange::prefix(format!("{part}/{}/", self.tag)), prev_kv: false })
+                .delete(Delete { keys: KeyRange::prefix(format!("{part}/{}", self.tag)), prev_kv: false })
                 .await?;
         }
         Ok(())
@@ -326,7 +349,7 @@ impl Workload {
                 Ok(StoreClient::Etcd(etcd(number)?.congested()?))
             }
             (Connection::WithoutSession, _) => self.client(false, number),
-            (Connection::Any | Connection::Congested, _) => self.client(true, number),
+            _ => self.client(true, number),
         }
     }
 
@@ -340,6 +363,7 @@ impl Workload {
                 StoreClient::Quorate(builder.sessions(sessions).retry_budget(20).build()?)
             }
             Store::Etcd => StoreClient::Etcd(EtcdClient::new(&self.endpoints, tls, number)?),
+            Store::Other => return Err(Error::Invalid("only --client can reach this store".to_owned())),
         })
     }
 }
