@@ -143,6 +143,18 @@ class CheckThenWrite(NoFencing):
         return bool(found) and int(found[0]["create_revision"]) == request["token"]
 
 
+class HeldAfterError(Client):
+    """Believes that it holds its lock until the store says otherwise."""
+
+    def run(self, request: Message) -> Message:
+        if request["f"] != "held":
+            return super().run(request)
+        try:
+            return {"held": bool(call("lease/keepalive", ID=self.lease)["result"].get("TTL"))}
+        except OSError:
+            return {"held": True}
+
+
 class OtherStore(Client):
     """Ignores QUORATE_ENDPOINTS, and uses the store that its own configuration names."""
 
@@ -163,6 +175,7 @@ BUGS: dict[str, type[Client]] = {
     "timeout-as-fail": TimeoutAsFail,
     "no-fencing": NoFencing,
     "check-then-write": CheckThenWrite,
+    "held-after-error": HeldAfterError,
     "other-store": OtherStore,
 }
 

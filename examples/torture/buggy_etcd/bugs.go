@@ -16,6 +16,7 @@ type bug struct {
 // The numbers of fields in etcd's rpc.proto.
 const (
 	rangeSerializable = 7
+	deleteRangeEnd    = 2
 	watchCreated      = 3
 	grantRequestTTL   = 1
 	leaseResponseTTL  = 3
@@ -23,6 +24,7 @@ const (
 
 var bugs = map[string]bug{
 	"serializable-store": {requests: map[string]edit{"Range": makeSerializable}},
+	"narrow-deletes":     {requests: map[string]edit{"DeleteRange": dropRangeEnd}},
 	"lossy-watches":      {responses: map[string]edit{"Watch": dropUpdates(0.01)}},
 	"silent-watches":     {responses: map[string]edit{"Watch": dropUpdates(1)}},
 	// Leases last a thousand times as long as their holders are told.
@@ -34,6 +36,11 @@ var bugs = map[string]bug{
 
 func makeSerializable(request []byte) []byte {
 	return set(request, rangeSerializable, 1)
+}
+
+// dropRangeEnd appends an empty range_end, so that only the first key is deleted.
+func dropRangeEnd(request []byte) []byte {
+	return append(request, deleteRangeEnd<<3|2, 0)
 }
 
 // dropUpdates drops a share of a watch's responses, but never the one that confirms the watch.

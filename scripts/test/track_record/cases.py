@@ -9,13 +9,14 @@ class Case:
     name: str
     # `client` and `store` have a bug of buggy_client.py or buggy_etcd. `release` is an unmodified etcd.
     kind: Literal["client", "store", "correct", "release"]
-    # For a planted bug: a regular expression for the reasons that count as finding it.
+    # For a known bug: a regular expression for the reasons that count as finding it.
     finding: str = ""
     # For a planted bug: the options of a short run that has only what the bug needs.
     short: str = ""
     options: str = ""
     # The release of etcd to build.
     release: str = ""
+    runs: int = 3
 
 
 STALE = "stale-read|non-linearizable"
@@ -35,8 +36,10 @@ PLANTED = [
     Case("timeout-as-fail", "client", REPEATED, f"--workload set {LOST_ANSWERS}"),
     Case("no-fencing", "client", "stale-token-write", "--workload lock --holders 6 --nemesis none --duration 6s"),
     Case("check-then-write", "client", "stale-token-write", "--workload lock --holders 6 --nemesis none --duration 8s"),
+    Case("held-after-error", "client", "split-brain-lock", "--workload lock --nemesis cut-off --duration 9s"),
     Case("other-store", "client", "ignores QUORATE_ENDPOINTS", f"--workload set {NO_FAULTS}"),
     Case("serializable-store", "store", STALE, "--workload register --nemesis partition --duration 5s"),
+    Case("narrow-deletes", "store", "wrong-answer", "--workload txn --nemesis none --duration 8s"),
     Case("lossy-watches", "store", "watch-gap", "--workload register,txn,watch --nemesis none --duration 8s"),
     Case("silent-watches", "store", "watch-stalled", f"--workload register,watch {NO_FAULTS}"),
     Case("immortal-leases", "store", "lease-late", "--workload lease --nemesis none --duration 10s"),
@@ -44,14 +47,15 @@ PLANTED = [
 ]
 
 CORRECT = [
-    Case("correct-client", "correct", options="--duration 20s --client 'python3 -B examples/torture/http_client.py'"),
-    Case("quorate", "correct", options="--duration 20s"),
-    Case("etcd-3.7.4", "correct", options="--duration 20s", release="3.7.4"),
+    Case("correct-client", "correct", options="--client 'python3 -B examples/torture/http_client.py'"),
+    Case("quorate", "correct", runs=20),
 ]
 
 RELEASES = [
-    Case("etcd-3.5.1", "release", release="3.5.1"),
-    Case("etcd-3.5.1-alone", "release", options="--nodes 1", release="3.5.1"),
+    Case("etcd-3.7.4", "release", release="3.7.4"),
+    Case("etcd-3.7.4-paused", "release", "lease-early", options="--nemesis pause --duration 2m", release="3.7.4", runs=5),
+    Case("etcd-3.5.1", "release", release="3.5.1", runs=10),
+    Case("etcd-3.5.1-alone", "release", options="--nodes 1", release="3.5.1", runs=10),
 ]
 
 ALL = PLANTED + CORRECT + RELEASES

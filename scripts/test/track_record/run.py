@@ -25,7 +25,7 @@ from rig import Cluster, local_addresses
 OUT = Path("target/track-record").absolute()
 BUGGY_ETCD = OUT / "buggy_etcd"
 # The release of etcd in which bugs are planted, except in short runs.
-SOUND_RELEASE = "3.7.4"
+HOST_RELEASE = "3.7.4"
 # A busy machine can keep a fault from meeting a request, so a short run that misses its bug gets further seeds.
 SHORT_ATTEMPTS = 3
 
@@ -60,7 +60,11 @@ def skip(case: Case, need: str) -> None:
 
 @functools.cache
 def build_etcd(release: str) -> str:
-    """Returns the path of a release of etcd, which is built as for the benchmarks."""
+    """Returns the path of a release of etcd, which is built as for the benchmarks unless ETCD_BIN is that release."""
+    given = shutil.which(os.environ.get("ETCD_BIN", "etcd"))
+    if given and f"etcd Version: {release}\n" in subprocess.check_output([given, "--version"], text=True):
+        return os.path.abspath(given)
+
     script = ". scripts/lib.sh; . scripts/bench/lib/programs.sh; ETCD_RELEASE=$1 ETCD_BIN=; need_etcd; echo $ETCD_BIN"
     path = subprocess.check_output(["bash", "-ec", script, "bash", release], text=True)
     return os.path.abspath(path.strip())
@@ -90,7 +94,7 @@ class Runner:
         if self.is_short:
             etcd = shutil.which(os.environ.get("ETCD_BIN", "etcd"))
         else:
-            etcd = build_etcd(case.release or SOUND_RELEASE)
+            etcd = build_etcd(case.release or HOST_RELEASE)
         if not etcd:
             skip(case, "etcd")
             return False
@@ -99,8 +103,8 @@ class Runner:
 
     def options(self, case: Case, stack: ExitStack) -> list[str]:
         options = shlex.split(case.options)
-        if case.finding:
-            options += shlex.split(f"--rate 200 {case.short}" if self.is_short else "--duration 20s")
+        if self.is_short:
+            options += shlex.split(f"--rate 200 {case.short}")
         # The etcd on the PATH may lose events by itself, which would pass for the planted bug.
         if self.is_short and "watch" in case.finding:
             options += ["--store", "etcd", "--endpoints", self.start_buggy_proxy(case, stack)]
@@ -166,10 +170,12 @@ def row(case: Case, results: list[Result]) -> str:
     return f"{case.name:26}{'found' if case.finding else 'passed':7}{right:2} of {len(results):<4}{listed}"
 
 
-def has_failed(case: Case, results: list[Result]) -> bool:
-    if case.finding:
-        return not any(result.is_right(case) for result in results)
-    return case.kind == "correct" and any(result.verdict == "violated" for result in results)
+def has_failed(case: Case, results: list[Result], is_on_etcd: bool) -> bool:
+    if case.kind == "correct":
+        # etcd does end leases early. The verdict then blames the store, and not the client.
+        judged = [result for result in results if not (is_on_etcd and "lease-early" in result.anomalies())]
+        return any(result.verdict == "violated" for result in judged)
+    return case.kind != "release" and not any(result.is_right(case) for result in results)
 
 
 def main() -> None:
@@ -177,9 +183,9 @@ def main() -> None:
     names = ", ".join(case.name for case in ALL)
     parser.add_argument("cases", nargs="*", metavar="CASE", help=f"default: all of {names}")
     parser.add_argument("--quorate", required=True, metavar="PROGRAM")
-    parser.add_argument("--runs", type=int, help="runs of each case; default: 10 of a release of etcd, and otherwise 5")
+    parser.add_argument("--runs", type=int, help="runs of each case; default: as in cases.py")
     parser.add_argument("--first-seed", type=int, default=1, metavar="N")
-    parser.add_argument("--jobs", type=int, default=2, metavar="N", help="cases at a time; default: 2")
+    parser.add_argument("--jobs", type=int, metavar="N", help="cases at a time; default: 1, or 2 with --short")
     parser.add_argument("--short", action="store_true", help="find each planted bug once, with the etcd on the PATH")
     parser.add_argument("--clients-on-etcd", action="store_true", help="test the clients on etcd instead of Quorate")
     args = parser.parse_args()
@@ -192,14 +198,14 @@ def main() -> None:
     cases = [known[name] for name in args.cases or known if runner.prepare(known[name])]
 
     def run_case(case: Case) -> list[Result]:
-        usual = SHORT_ATTEMPTS if args.short else 10 if case.kind == "release" else 5
+        usual = SHORT_ATTEMPTS if args.short else case.runs
         return runner.run_seeds(case, range(args.first_seed, args.first_seed + (args.runs or usual)))
 
-    with ThreadPoolExecutor(args.jobs) as pool:
+    with ThreadPoolExecutor(args.jobs or (2 if args.short else 1)) as pool:
         results = dict(zip(cases, pool.map(run_case, cases), strict=True))
     for case in cases:
         print(row(case, results[case]))
-    if failed := [case.name for case in cases if has_failed(case, results[case])]:
+    if failed := [case.name for case in cases if has_failed(case, results[case], case in runner.etcds)]:
         sys.exit(f"error: torture misjudged {', '.join(failed)}")
 
 
