@@ -7,7 +7,7 @@ use rand::RngExt;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    ActorList,
+    ActorList, Connection,
     actor::Actor,
     locks::{grant, keep_alive, revoke},
     services,
@@ -31,9 +31,9 @@ pub fn add_actors(actors: &mut ActorList) {
         actors.add(use_leases);
     }
     for ttl in services::LEASE_TTLS {
-        actors.add(move |actor| services::keep_lease(actor, ttl));
+        actors.add_with(Connection::Shared, move |actor| services::keep_lease(actor, ttl));
     }
-    actors.add(services::stay_registered);
+    actors.add_with(Connection::Shared, services::stay_registered);
 }
 
 async fn use_leases(mut actor: Actor) {

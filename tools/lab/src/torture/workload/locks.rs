@@ -17,7 +17,7 @@ use quorate_client::env::Net;
 use quorate_types::{Error, Guard, Held, LeaseId, Level};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
-use super::{ActorList, actor::Actor, client::StoreClient, queue, services};
+use super::{ActorList, Connection, actor::Actor, client::StoreClient, queue, services};
 use crate::torture::{
     CLOCK_BOUND,
     etcd::EtcdClient,
@@ -43,9 +43,9 @@ pub fn add_actors(actors: &mut ActorList) {
         actors.add(move |actor| use_lock(actor, routes, is_fenced));
     }
     for routes in [routes.clone(), routes.clone()] {
-        actors.add(move |actor| services::lead_or_stand_by(actor, routes));
+        actors.add_with(Connection::Shared, move |actor| services::lead_or_stand_by(actor, routes));
     }
-    actors.add(move |actor| queue::check_order(actor, routes));
+    actors.add_with(Connection::Shared, move |actor| queue::check_order(actor, routes));
 }
 
 async fn use_lock(mut actor: Actor, routes: Routes, is_fenced: bool) {

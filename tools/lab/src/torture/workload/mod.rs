@@ -169,8 +169,8 @@ struct ActorList {
     endpoints: Vec<String>,
     /// The network for calls that do not use the Rust client.
     net: Arc<dyn Net>,
-    /// The clients of the actor that sends random requests.
-    crew: Vec<StoreClient>,
+    /// The clients that several actors use at once.
+    shared: Vec<StoreClient>,
     /// The part that newly added actors belong to.
     part: Part,
     specs: Vec<ActorSpec>,
@@ -190,6 +190,8 @@ enum Connection {
     /// The client uses any member, and has an exactly-once session if the store offers one.
     Any,
     WithoutSession,
+    /// The actor uses one of the shared clients, as a thread of a service does.
+    Shared,
     /// The client uses only the endpoint at this index.
     Pinned(usize),
     /// Unread events soon fill the connection. See [`EtcdClient::congested`].
@@ -254,7 +256,7 @@ impl Workload {
             monitor: monitor.clone(),
             endpoints: self.endpoints.clone(),
             net: super::net(self.tls.clone())?,
-            crew: (0..shapes::CLIENTS).map(|number| self.client(true, number)).collect::<Result<_, _>>()?,
+            shared: (0..shapes::CLIENTS).map(|number| self.client(true, number)).collect::<Result<_, _>>()?,
             part: Part::Register,
             specs: Vec::new(),
         };
@@ -265,7 +267,10 @@ impl Workload {
         let interval = Duration::from_secs_f64(actors.specs.len() as f64 / f64::from(self.rate.max(1)));
         let mut tasks = JoinSet::new();
         for (number, ActorSpec { part, connection, is_follower, role }) in (0u64..).zip(actors.specs) {
-            let client = self.connect(connection, number as usize)?;
+            let client = match connection {
+                Connection::Shared => actors.shared[number as usize % actors.shared.len()].clone(),
+                _ => self.connect(connection, number as usize)?,
+            };
             let context = Context { interval, ..self.context(client, number, recorder, stop) };
             let tasks = if is_follower { &mut followers.tasks } else { &mut tasks };
             tasks.spawn(role(Actor::new(part.name(), context)));

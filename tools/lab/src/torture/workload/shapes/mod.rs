@@ -26,7 +26,7 @@ use self::{
     draw::Draw,
     replay::{Answered, Exchange, Log, Mismatch},
 };
-use super::{ActorList, actor::Actor, client::StoreClient};
+use super::{ActorList, Connection, actor::Actor, client::StoreClient};
 use crate::torture::summary::violation;
 
 pub const CLIENTS: usize = 3;
@@ -43,8 +43,8 @@ const TTL: Duration = Duration::from_secs(120);
 const ROUND_TIME_MAX: Duration = Duration::from_secs(10);
 
 pub fn add_actor(actors: &mut ActorList) {
-    let clients = actors.crew.clone();
-    actors.add(move |actor| play_rounds(actor, clients));
+    let clients = actors.shared.clone();
+    actors.add_with(Connection::Shared, move |actor| play_rounds(actor, clients));
 }
 
 /// Plays until the run ends, or an answer is wrong.

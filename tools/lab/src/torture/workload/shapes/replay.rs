@@ -7,6 +7,7 @@ use super::model::Model;
 
 /// A request with its result.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "nearly all are of the large variant")]
 pub enum Exchange {
     Op(Op, OpResult),
     Revoke(LeaseId),
