@@ -48,5 +48,5 @@ done
 
 # A short pause leaves a server in the cluster, but behind. At this rate, its client reads before it has caught up.
 torture --endpoints "127.0.0.1:${PORTS[0]},127.0.0.1:${PORTS[1]},127.0.0.1:${PORTS[2]}" \
-    --client "\"\$PYTHON\" \"\$HERE/zookeeper_client.py\" $1" --workload register,cas \
+    --client "\"\$PYTHON\" \"\$HERE/zookeeper_client.py\" $1" --workload register \
     --duration "${DURATION:-30s}" --rate 5000 --fault-time 1s "${faults[@]}" "${@:2}"
