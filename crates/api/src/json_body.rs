@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use http::{header::CONTENT_LENGTH, request::Parts};
+use http::{Version, header::CONTENT_LENGTH, request::Parts};
 use quorate_transport::CallMemory;
 use quorate_types::Error;
 use tokio::time::Instant;
@@ -13,7 +13,7 @@ pub struct BodyLimits {
     pub bytes_max: usize,
     /// How many times a body is in memory at once.
     pub copies: usize,
-    /// How long a request may wait for its memory.
+    /// How long a request over HTTP/1.1 may wait for its memory.
     pub wait_max: Duration,
 }
 
@@ -26,7 +26,7 @@ pub struct BodyCharge<'a> {
 }
 
 impl<'a> BodyCharge<'a> {
-    /// Waits for the memory for a request, including the body if the client has announced its length. All of it is
+    /// Reserves the memory for a request, including the body if the client has announced its length. All of it is
     /// reserved in one step, because requests that each held a part could wait for each other forever.
     ///
     /// # Errors
@@ -35,9 +35,15 @@ impl<'a> BodyCharge<'a> {
         let headers: usize = head.headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         let target = head.uri.path().len() + head.uri.query().map_or(0, str::len);
         let prepaid = announced_bytes(head).filter(|bytes| *bytes <= limits.bytes_max).unwrap_or(0);
+        let bytes = headers + limits.copies * (target + prepaid);
 
-        memory.allow_waiting(Instant::now() + limits.wait_max);
-        memory.hold_request(headers + limits.copies * (target + prepaid)).await?;
+        // Over HTTP/2, an unread body would block the other calls of its connection.
+        memory.note_deadline();
+        if head.version == Version::HTTP_2 {
+            memory.try_hold_buffer(bytes)?;
+        } else {
+            memory.wait_for_request(bytes, Instant::now() + limits.wait_max).await?;
+        }
         Ok(BodyCharge { memory, copies: limits.copies, prepaid })
     }
 

@@ -179,7 +179,7 @@ where
             false if is_etcd => call.queueing_deadline(),
             false => call.deadline(),
         };
-        call.memory().allow_waiting(end);
+        call.memory().note_deadline();
         let (id, end) = (call.id().to_owned(), end + BACKSTOP);
         let margin = call.margin().filter(|_| is_etcd);
         // The method is copied only if it will be logged.

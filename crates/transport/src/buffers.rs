@@ -72,7 +72,7 @@ impl IdleTimer {
             let is_excused = match awaited {
                 // A short call frees its memory soon, unless its client withholds the request.
                 Awaited::Response => {
-                    memory.wait_deadline().is_some() && (memory.is_received() || check.is_connection_flowing)
+                    memory.is_short_lived() && (memory.is_received() || check.is_connection_flowing)
                 }
                 Awaited::Message => false,
                 Awaited::Window => check.is_connection_flowing,
@@ -92,11 +92,6 @@ pub struct ReceiveBuffer {
 }
 
 impl ReceiveBuffer {
-    /// Returns a buffer of `bytes`, which the caller charges.
-    pub fn prepaid(bytes: usize) -> ReceiveBuffer {
-        ReceiveBuffer { bytes }
-    }
-
     /// Makes room for a message of `bytes`. The room stays charged until the call ends.
     ///
     /// # Errors

@@ -11,7 +11,7 @@ use std::{
 };
 
 use h2::{RecvStream, server::SendResponse};
-use http::{Request, Response, header::CONTENT_LENGTH};
+use http::{Request, Response};
 use quorate_common::env::{BoxIo, pausable};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
@@ -31,7 +31,6 @@ use super::{
     memory::CallMemory,
     request::RequestBody,
     silence::silence,
-    windows::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, Windows},
 };
 
 /// The start of the HTTP/2 connection preface. No HTTP/1.1 request starts with these bytes.
@@ -42,6 +41,10 @@ const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The grace period before an evicted connection is closed.
 const EVICTION_GRACE: Duration = Duration::from_secs(1);
+
+/// The flow-control windows of a stream and of the whole connection. A single stream cannot exhaust the connection's.
+const STREAM_WINDOW_BYTES: u32 = 512 << 10;
+const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
 
 /// The limit on the overhead of small unread frames in the HTTP/2 library, which counts up to 256 bytes per
 /// frame. It is high enough for a client to fill its window with two-byte messages. The overhead is
@@ -142,7 +145,7 @@ async fn serve_calls<IO, S>(
         sleep(EVICTION_GRACE).await;
     });
 
-    let mut intake = Intake { calls_in_a_row: 0, received_at_join: 0, windows: Windows::new() };
+    let mut intake = Intake { calls_in_a_row: 0, received_at_join: 0 };
     let mut is_draining = false;
     loop {
         if intake.calls_in_a_row > CALLS_PER_YIELD {
@@ -180,7 +183,6 @@ struct Intake {
     calls_in_a_row: usize,
     /// The bytes that the connection had received when its unread frames were last coalesced.
     received_at_join: u64,
-    windows: Windows,
 }
 
 impl Intake {
@@ -191,17 +193,11 @@ impl Intake {
         connection: &Connection,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<NewCall, h2::Error>>> {
-        // Adjust first, so that the library announces no window for a backlog that is gone.
-        self.windows.adjust(http, connection, cx);
-
         if let Poll::Ready(accepted) = http.poll_accept(cx) {
             self.calls_in_a_row += 1;
             return Poll::Ready(accepted);
         }
         self.calls_in_a_row = 0;
-
-        // The library may just have read the acknowledgement that the next adjustment was waiting for.
-        self.windows.adjust(http, connection, cx);
 
         if connection.received() - self.received_at_join >= JOIN_INTERVAL_BYTES {
             self.received_at_join = connection.received();
@@ -244,12 +240,7 @@ fn begin<S>(
     let memory = CallMemory::new(admitted.connection.clone());
 
     let bytes_max = settings.message_bytes_max;
-    let has_length = request.headers().contains_key(CONTENT_LENGTH);
-    let mut request = request.map(|stream| {
-        let body = RequestBody::new(stream, memory.clone(), bytes_max);
-        // A service may wait for the memory for a body of known length before it reads any of it.
-        Body::new(if has_length { body.with_inbox() } else { body })
-    });
+    let mut request = request.map(|stream| Body::new(RequestBody::new(stream, memory.clone(), bytes_max)));
     request.extensions_mut().insert(memory.clone());
 
     tokio::spawn(pausable(answer(service.call(request), reply, memory)));

@@ -24,8 +24,7 @@ use super::{
     inbox::Inboxes,
     long_lived::OpenCalls,
     memory::{Memory, Share},
-    waiting::Queues,
-    windows::Backlog,
+    waiting::Queue,
 };
 
 /// How long an idle connection keeps its slot after its last use. Otherwise clients would evict each other before
@@ -92,8 +91,7 @@ pub struct Connection {
     pub(super) calls: OpenCalls,
     /// The request bodies that are still arriving.
     pub inboxes: Inboxes,
-    pub(super) queues: Queues,
-    pub(super) backlog: Backlog,
+    pub(super) queue: Queue,
     received: AtomicU64,
     sent: AtomicU64,
     /// When the last call began, in milliseconds since the port was opened. Before the first call, this is
@@ -115,8 +113,7 @@ impl Connection {
             share: Share::new(memory),
             calls: OpenCalls::default(),
             inboxes: Inboxes::default(),
-            queues: Queues::default(),
-            backlog: Backlog::default(),
+            queue: Queue::default(),
             received: AtomicU64::new(0),
             sent: AtomicU64::new(0),
             used_at_ms: AtomicU64::new(0),

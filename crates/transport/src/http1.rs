@@ -31,7 +31,6 @@ use super::{
     connections::{Admitted, Connection},
     memory::CallMemory,
     stall,
-    waiting::Stage,
 };
 
 /// The timeout for receiving request headers. It also serves as the idle timeout.
@@ -125,7 +124,7 @@ async fn hoards_memory(connection: &Connection, is_working: &AtomicBool) {
 
         // A request that has only just got its memory has had no time to arrive.
         let is_new = connection.share.held() > held;
-        let waits_for_member = is_working.load(Relaxed) || connection.queues.waiting(Stage::Request) > 0;
+        let waits_for_member = is_working.load(Relaxed) || connection.queue.waiting() > 0;
         let is_stalled = connection.moved() - moved < stall::BYTES_MIN as u64;
         if is_stalled && !is_new && !waits_for_member && connection.share.is_greedy() {
             return;

@@ -16,8 +16,8 @@
 //! - *Memory.* Requests are charged from their first byte until their call ends, and answers until they are
 //!   sent (`memory`). Beyond the limit, new calls are refused, and stalled calls are aborted on the
 //!   connections that hold the most memory. Idle calls with large buffers are aborted too (`buffers`).
-//! - *Bursts.* A service can let a short call wait for memory (`waiting`). Flow control then keeps its request in
-//!   the client (`windows`).
+//! - *Bursts.* Answers wait for memory, and so do requests over HTTP/1.1 (`waiting`). A request over HTTP/2 is refused
+//!   instead, because its unread bytes would block the other calls of its connection.
 //! - *TLS.* The handshake runs in the connection's own task (`tls`).
 //! - *Cancelled calls and small messages* never close a connection.
 //! - *What gRPC clients send.* A request may have any `:authority` (`authority`), and compressed messages (`gzip`).
@@ -44,7 +44,6 @@ mod stall;
 mod tests;
 mod tls;
 mod waiting;
-mod windows;
 
 use std::{any::Any, convert::Infallible, io, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 

@@ -9,7 +9,7 @@
 
 use std::{
     sync::{
-        Arc, OnceLock, Weak,
+        Arc,
         atomic::{AtomicBool, AtomicIsize, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -23,10 +23,8 @@ use tonic::Status;
 use super::{
     buffers::Buffers,
     connections::Connection,
-    inbox::Inbox,
     long_lived::{BURST_CALLS_MAX, CallLimits, LongLived},
     stall,
-    waiting::Overdraft,
 };
 
 /// The fixed charge for each open call, covering its task, buffers and headers. Messages up to this
@@ -36,6 +34,10 @@ pub const CALL_BYTES: usize = 8 << 10;
 /// A connection updates the total in units of this size. Otherwise all threads would contend on one
 /// counter for every call.
 const BLOCK_BYTES: usize = 16 << 10;
+
+/// A large request leaves `1 / REQUEST_HEADROOM_FRACTION` of the budget for renewals and other small calls. Answers leave
+/// more, so a burst of reads does not get writes refused.
+const REQUEST_HEADROOM_FRACTION: usize = 16;
 
 /// Suggested delay before a client retries a refused request. Most calls have released their memory by
 /// then, but aborting stalled ones takes longer.
@@ -75,7 +77,8 @@ pub struct Memory {
     demand: Demand,
     /// The number of calls that wait for memory, on all connections.
     pub(super) waiting: AtomicUsize,
-    pub(super) overdraft: Overdraft,
+    /// The bytes of answers that were admitted as an [overdraft](super::waiting).
+    pub(super) overdraft: AtomicUsize,
 }
 
 impl Memory {
@@ -88,7 +91,7 @@ impl Memory {
             watches: AtomicUsize::new(0),
             demand: Demand::default(),
             waiting: AtomicUsize::new(0),
-            overdraft: Overdraft::default(),
+            overdraft: AtomicUsize::new(0),
         }
     }
 
@@ -135,7 +138,7 @@ impl Drop for Memory {
         debug_assert_eq!(*self.blocks.get_mut(), 0, "memory stays charged to a closed port");
         debug_assert_eq!(*self.watches.get_mut(), 0, "a closed port counts watches");
         debug_assert_eq!(*self.waiting.get_mut(), 0, "a closed port counts waiting calls");
-        debug_assert!(self.overdraft.is_repaid(), "a closed port has an overdraft");
+        debug_assert_eq!(*self.overdraft.get_mut(), 0, "a closed port has an overdraft");
     }
 }
 
@@ -243,11 +246,9 @@ pub struct CallMemory {
     is_write: AtomicBool,
     /// Whether the whole request has arrived.
     is_received: AtomicBool,
-    /// Until when the request may wait for memory. It is unset if the service does not allow that.
-    pub(super) wait_deadline: OnceLock<Instant>,
-    pub(super) overdraft: Overdraft,
-    /// The unread frames of the request, unless it is read directly.
-    pub(super) inbox: OnceLock<Weak<Inbox>>,
+    has_deadline: AtomicBool,
+    /// The call's part of the port's overdraft.
+    pub(super) overdraft: AtomicUsize,
     /// Whether the call counts as each kind of [`LongLived`]. An HTTP request can make several gRPC calls.
     claimed: [AtomicBool; LongLived::ALL.len()],
 }
@@ -264,9 +265,8 @@ impl CallMemory {
             is_paged: AtomicBool::new(false),
             is_write: AtomicBool::new(false),
             is_received: AtomicBool::new(false),
-            wait_deadline: OnceLock::new(),
-            overdraft: Overdraft::default(),
-            inbox: OnceLock::new(),
+            has_deadline: AtomicBool::new(false),
+            overdraft: AtomicUsize::new(0),
             claimed: Default::default(),
         };
         memory.hold(CALL_BYTES);
@@ -314,9 +314,14 @@ impl CallMemory {
         self.claimed.iter().any(|kind| kind.load(Relaxed))
     }
 
-    /// Returns until when the request may wait for memory, or `None` if it must be refused instead.
-    pub(super) fn wait_deadline(&self) -> Option<Instant> {
-        self.wait_deadline.get().copied().filter(|_| !self.is_long_lived())
+    /// Records that the service ends the call at a deadline, unless it turns out to be a long-lived one.
+    pub fn note_deadline(&self) {
+        self.has_deadline.store(true, Relaxed);
+    }
+
+    /// Whether the call frees its memory soon by itself.
+    pub(super) fn is_short_lived(&self) -> bool {
+        self.has_deadline.load(Relaxed) && !self.is_long_lived()
     }
 
     /// Records that the whole request has arrived.
@@ -395,15 +400,26 @@ impl CallMemory {
     /// # Errors
     /// `Overloaded`, with the name and the value of the limit.
     pub fn try_hold_buffer(&self, bytes: usize) -> Result<(), Error> {
-        self.check(bytes)?;
-        self.hold_buffer(bytes);
+        if self.is_short_lived() {
+            self.check_request(bytes)?;
+        } else {
+            self.check(bytes)?;
+        }
+
+        self.hold(bytes);
+        self.buffers.grow(bytes);
         Ok(())
     }
 
-    /// Charges a buffer that has been admitted, until the call ends.
-    pub(super) fn hold_buffer(&self, bytes: usize) {
-        self.hold(bytes);
-        self.buffers.grow(bytes);
+    /// Checks that another `bytes` of a short call's request fit, with headroom if the request is large.
+    fn check_request(&self, bytes: usize) -> Result<(), Error> {
+        let share = &self.connection.share;
+        if self.charged_bytes() + bytes <= 2 * CALL_BYTES || share.fits_reserve(bytes) {
+            return self.check_new_call();
+        }
+
+        let with_headroom = bytes + share.memory.bytes_max / REQUEST_HEADROOM_FRACTION;
+        self.check(if share.could_fit(with_headroom) { with_headroom } else { bytes })
     }
 
     /// Charges a response until the returned guard is dropped. A small response is covered by the call's
@@ -481,8 +497,12 @@ impl CallMemory {
 impl Drop for CallMemory {
     fn drop(&mut self) {
         self.connection.share.release(*self.held.get_mut());
-        self.connection.share.memory.overdraft.repay(&self.overdraft);
         self.connection.calls.all.fetch_sub(1, Relaxed);
+
+        let overdraft = *self.overdraft.get_mut();
+        if overdraft > 0 {
+            self.connection.share.memory.overdraft.fetch_sub(overdraft, Relaxed);
+        }
 
         let claimed = LongLived::ALL.into_iter().filter(|kind| self.claimed[*kind as usize].load(Relaxed));
         for count in claimed.flat_map(|kind| self.counts_of(kind)) {

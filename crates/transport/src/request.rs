@@ -10,7 +10,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use h2::RecvStream;
 use http_body::{Body, Frame};
 use quorate_common::pb::convert::to_status;
@@ -19,10 +18,9 @@ use tonic::codegen::StdError;
 
 use super::{
     buffers::ReceiveBuffer,
-    inbox::{Inbox, release},
-    memory::{CALL_BYTES, CallMemory},
+    inbox::{Inbox, poll_data},
+    memory::CallMemory,
     stall::StallTimer,
-    waiting::Stage,
 };
 
 /// The time allowed between the first and the last byte of a message. This matters mainly for streams, which
@@ -34,10 +32,6 @@ pub struct RequestBody {
     messages: Messages,
     memory: Arc<CallMemory>,
     stall: StallTimer,
-    /// The wait for the memory for the first message.
-    admission: Option<BoxFuture<'static, Result<(), Error>>>,
-    /// Whether the next chunk was put back, so that `messages` has already seen it.
-    is_put_back: bool,
 }
 
 /// The source of a request's frames. Most requests arrive in one piece and are read directly. The
@@ -52,26 +46,9 @@ enum Frames {
 impl Frames {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
         match self {
-            Frames::Direct(stream) => stream.poll_data(cx),
+            Frames::Direct(stream) => poll_data(stream, cx),
             Frames::Joined(inbox) => inbox.poll_data(cx),
             Frames::Moving => Poll::Ready(None),
-        }
-    }
-
-    /// Lets the client send another `bytes`.
-    fn release(&mut self, bytes: usize) {
-        match self {
-            Frames::Direct(stream) => release(stream, bytes),
-            Frames::Joined(inbox) => inbox.release(bytes),
-            Frames::Moving => {}
-        }
-    }
-
-    /// Makes `data` the next chunk again.
-    fn put_back(&mut self, data: Bytes, memory: &Arc<CallMemory>) {
-        self.register(memory);
-        if let Frames::Joined(inbox) = self {
-            inbox.put_back(data);
         }
     }
 
@@ -80,7 +57,6 @@ impl Frames {
             Frames::Direct(stream) => {
                 let inbox = Arc::new(Inbox::new(stream, memory.clone()));
                 memory.connection().inboxes.add(&inbox);
-                memory.inbox.get_or_init(|| Arc::downgrade(&inbox));
                 Frames::Joined(inbox)
             }
             registered => registered,
@@ -93,49 +69,11 @@ impl RequestBody {
     /// them as soon as it reads their header.
     pub fn new(stream: RecvStream, memory: Arc<CallMemory>, message_bytes_max: usize) -> RequestBody {
         let messages = Messages { bytes_max: message_bytes_max, ..Messages::default() };
-        RequestBody {
-            frames: Frames::Direct(stream),
-            messages,
-            memory,
-            stall: StallTimer::default(),
-            admission: None,
-            is_put_back: false,
-        }
-    }
-
-    /// Collects the frames that arrive before the body is first read.
-    pub fn with_inbox(mut self) -> RequestBody {
-        if !self.is_end_stream() {
-            self.frames.register(&self.memory);
-        }
-        self
-    }
-
-    /// Charges the messages that begin in `data`, and returns it. If the first message must wait for its memory, the
-    /// chunk is put back unreleased instead, so that the client sends no more of it.
-    fn admit(&mut self, data: Bytes) -> Result<Option<Bytes>, Error> {
-        if !mem::take(&mut self.is_put_back) {
-            self.messages.follow(&data, &self.memory)?;
-        }
-
-        let Some(bytes) = self.messages.uncharged.take() else { return Ok(Some(data)) };
-        if self.memory.admit_at_once(Stage::Request, bytes) {
-            self.memory.hold_buffer(bytes);
-            return Ok(Some(data));
-        }
-
-        self.frames.put_back(data, &self.memory);
-        self.is_put_back = true;
-        self.stall.reset();
-
-        let memory = self.memory.clone();
-        self.admission = Some(Box::pin(async move { memory.hold_request(bytes).await }));
-        Ok(None)
+        RequestBody { frames: Frames::Direct(stream), messages, memory, stall: StallTimer::default() }
     }
 
     /// Records that `bytes` are passed to the service.
     fn record_read(&mut self, bytes: usize) {
-        self.frames.release(bytes);
         self.memory.buffers.record_transfer(bytes);
 
         // The service may stop reading a stream of messages at any time.
@@ -150,33 +88,25 @@ impl RequestBody {
         }
     }
 
-    /// Returns the next chunk of the request, once the memory for its message is reserved.
+    /// Returns the next chunk of the request, and charges the messages that begin in it.
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, StdError>> {
         let refused = |error: Error| StdError::from(to_status(&error, ""));
-        loop {
-            if let Some(admission) = &mut self.admission {
-                let admitted = ready!(admission.as_mut().poll(cx));
-                self.admission = None;
-                admitted.map_err(refused)?;
-            }
 
-            let Poll::Ready(next) = self.frames.poll(cx) else {
-                self.frames.register(&self.memory);
-                if !self.messages.is_partial() {
-                    return Poll::Pending;
-                }
-                return self.poll_rest(cx).map(|error| Err(refused(error)));
-            };
-            let Some(data) = next.transpose()? else {
-                self.memory.note_received();
-                return Poll::Ready(Ok(None));
-            };
-
-            if let Some(data) = self.admit(data).map_err(refused)? {
-                self.record_read(data.len());
-                return Poll::Ready(Ok(Some(data)));
+        let Poll::Ready(next) = self.frames.poll(cx) else {
+            self.frames.register(&self.memory);
+            if !self.messages.is_partial() {
+                return Poll::Pending;
             }
-        }
+            return self.poll_rest(cx).map(|error| Err(refused(error)));
+        };
+        let Some(data) = next.transpose()? else {
+            self.memory.note_received();
+            return Poll::Ready(Ok(None));
+        };
+
+        self.messages.follow(&data, &self.memory).map_err(refused)?;
+        self.record_read(data.len());
+        Poll::Ready(Ok(Some(data)))
     }
 
     /// Waits for the rest of a message. Fails on timeout, or if the client stalls while memory is short.
@@ -218,8 +148,6 @@ struct Messages {
     /// Bytes of the message that have not arrived.
     missing: usize,
     buffer: ReceiveBuffer,
-    /// The size of a first message that may wait for its memory. The caller of `follow` must charge it.
-    uncharged: Option<usize>,
     count: u64,
     bytes_max: usize,
 }
@@ -261,12 +189,6 @@ impl Messages {
         if length > self.bytes_max {
             return Ok(());
         }
-
-        if self.count == 1 && length > CALL_BYTES && memory.wait_deadline().is_some() {
-            self.buffer = ReceiveBuffer::prepaid(length);
-            self.uncharged = Some(length);
-            return Ok(());
-        }
         self.buffer.fit(length, memory)
     }
 
@@ -279,7 +201,10 @@ impl Messages {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::{connections::Connection, memory::Memory},
+        super::{
+            connections::Connection,
+            memory::{CALL_BYTES, Memory},
+        },
         *,
     };
 

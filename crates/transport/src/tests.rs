@@ -256,7 +256,7 @@ async fn send(requests: &SendRequest<Bytes>, bytes: usize) -> h2::client::Respon
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_wait_for_memory_in_their_client_and_a_small_one_overtakes_them() {
+async fn requests_that_do_not_fit_are_refused_at_once_and_the_others_are_served() {
     const LARGE: usize = 200_000;
     let commit = CancellationToken::new();
     let committed = commit.clone();
@@ -264,9 +264,11 @@ async fn requests_wait_for_memory_in_their_client_and_a_small_one_overtakes_them
         let committed = committed.clone();
         async move {
             let memory = request.extensions().get::<Arc<CallMemory>>().expect("a budget");
-            memory.allow_waiting(Instant::now() + Duration::from_secs(60));
-            if read(request.into_body()).await.expect("no refusal") > LARGE {
-                committed.cancelled().await;
+            memory.note_deadline();
+            match read(request.into_body()).await {
+                Ok(LARGE..) => committed.cancelled().await,
+                Ok(_) => {}
+                Err(refusal) => return Ok(refusal.into_http()),
             }
             done().await
         }
@@ -279,7 +281,13 @@ async fn requests_wait_for_memory_in_their_client_and_a_small_one_overtakes_them
 
     // A slow disk keeps the admitted calls open for longer than a client may stall.
     sleep(Duration::from_secs(10)).await;
-    assert!(connections.moved() < 12 * MIB as u64, "{} bytes have arrived", connections.moved());
+    answers.retain_mut(|answer| {
+        let Some(refusal) = answer.now_or_never() else { return true };
+        assert_eq!(refusal.expect("an answer").headers()["grpc-status"], "8");
+        false
+    });
+    assert!(answers.len() > 20, "{} requests were admitted", answers.len());
+    assert!(connections.memory().held() <= 7 * MIB, "{} bytes", connections.memory().held());
     assert_eq!(send(&requests, 100).await.await.expect("an answer").status(), 200);
 
     commit.cancel();

@@ -6,7 +6,7 @@ use quorate_etcd_proto::{
     etcdserverpb::{self as pb, request_op},
     v3lockpb::LockRequest,
 };
-use quorate_lab::torture::hostile::{RawClient, framed};
+use quorate_lab::torture::hostile::RawClient;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -58,31 +58,6 @@ async fn a_burst_of_native_calls_on_one_connection_waits_too() {
     let put = v1::PutRequest { key: "a".into(), ..Default::default() };
     let puts = (0..2500).map(|_| caller.call("/quorate.v1.Kv/Put", put.clone()));
     try_join_all(puts).await.expect("no call is refused");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_burst_of_large_puts_waits_for_memory() {
-    let (cluster, _) = member("--client-bytes-max 16MiB --default-timeout 60s").await;
-    let client = RawClient::connect(cluster.client_addr(1), 65_535).await.expect("a connection");
-    let put =
-        framed(&v1::PutRequest { key: "a".into(), value: vec![0; 60_000].into(), ..Default::default() });
-
-    // Like Go's client, this one begins every request before it completes any.
-    let mut calls = Vec::new();
-    for _ in 0..200 {
-        let (answer, mut request) = client.open("Kv/Put").await.expect("an open connection");
-        request.send_data(put.slice(..1000), false).expect("sent");
-        calls.push((answer, request));
-    }
-    let read = client.ask("Kv/Range", &v1::RangeRequest::default()).await.expect("sent");
-    read.await.expect("a small call overtakes the puts");
-
-    for (_, request) in &mut calls {
-        request.send_data(put.slice(1000..), true).expect("no put is refused");
-    }
-    for (answer, _request) in calls {
-        assert_eq!(answer.await.expect("an answer").headers().get("grpc-message"), None);
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -142,7 +117,7 @@ async fn a_request_that_gets_no_memory_is_refused_in_etcds_words() {
     let (_cluster, caller) = member("--client-bytes-max 16MiB").await;
     caller.call(LOCK, LockRequest { name: "job".into(), lease: 0 }).await.expect("a free lock");
 
-    // Lock calls do not wait for memory, and each of these would keep its request until the lock is free.
+    // Each of these would keep its request until the lock is free.
     let padded = || PaddedLock { name: "job".into(), padding: vec![0; 1 << 20] };
     let waiters = (0..9).map(|_| caller.call(LOCK, padded()));
     let refused = try_join_all(waiters).await.expect_err("a connection gets half of the budget");
