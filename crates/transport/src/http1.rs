@@ -15,13 +15,13 @@ use http::{Request, Response, header::CONTENT_LENGTH};
 use http_body::Body as _;
 use http_body_util::{BodyExt, BodyStream, StreamBody};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    time::sleep,
+    time::{Instant, sleep},
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{io::InspectReader, sync::CancellationToken};
 use tonic::{Status, body::Body};
 use tower::Service;
 
@@ -33,7 +33,8 @@ use super::{
     stall,
 };
 
-/// The timeout for receiving request headers. It also serves as the idle timeout.
+/// The time between the first and the last byte of a request's headers. The time between two requests has no limit, because
+/// a client that polls at that period would lose requests. A full port closes idle connections.
 const HEADER_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The maximum size of a request's headers.
@@ -52,8 +53,17 @@ where
     // for the member, and does not count as stalled.
     let is_working = &Arc::new(AtomicBool::new(false));
 
+    // When the headers that are now arriving began. hyper's own timer would include the idle time before them.
+    let headers_began = Mutex::new(Some(Instant::now()));
+    let io = InspectReader::new(io, |bytes: &[u8]| {
+        if !bytes.trim_ascii().is_empty() && !connection.is_busy() {
+            headers_began.lock().get_or_insert_with(Instant::now);
+        }
+    });
+
     let answer = service_fn(|request: Request<Incoming>| {
         let is_head = request.method() == http::Method::HEAD;
+        *headers_began.lock() = None;
         admitted.record_use();
         let memory = CallMemory::new(connection.clone());
 
@@ -80,7 +90,7 @@ where
     });
 
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIME_MAX).max_buf_size(HEADER_BYTES_MAX);
+    http.header_read_timeout(None).max_buf_size(HEADER_BYTES_MAX);
     // Without vectored writes, hyper copies each answer into a buffer outside the memory budget.
     http.writev(true);
 
@@ -89,6 +99,7 @@ where
         _ = &mut serving => return,
         () = connection.evicted() => return,
         () = hoards_memory(connection, is_working) => return,
+        () = withholds_headers(&headers_began) => return,
         () = stop.cancelled() => serving.as_mut().graceful_shutdown(),
     }
 
@@ -113,6 +124,17 @@ fn charged(body: Body, memory: Arc<CallMemory>, is_working: Arc<AtomicBool>) -> 
         let charge = buffer.charge(frame.data_ref().map_or(0, |data| data.len()), &memory)?;
         Ok::<_, Status>(frame.map_data(|data| counted(data, charge)))
     })))
+}
+
+/// Resolves when the headers that `began` to arrive have taken too long.
+async fn withholds_headers(began: &Mutex<Option<Instant>>) {
+    loop {
+        let waited = began.lock().map_or(Duration::ZERO, |began| began.elapsed());
+        if waited >= HEADER_TIME_MAX {
+            return;
+        }
+        sleep(HEADER_TIME_MAX - waited).await;
+    }
 }
 
 /// Resolves when the client has stalled while other connections need the memory that it holds.

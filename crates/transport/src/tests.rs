@@ -104,7 +104,7 @@ async fn a_silent_connection_is_closed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_may_speak_http1() {
+async fn an_http1_client_may_sleep_between_requests_but_not_within_its_headers() {
     use tokio::io::AsyncWriteExt;
     let (mut client, connections) = served(64 * MIB, |_| done());
     let mut answer = [0; 15];
@@ -118,8 +118,15 @@ async fn a_client_may_speak_http1() {
             client.read_exact(&mut rest).await.expect("the headers");
             end.extend(rest);
         }
+        sleep(Duration::from_secs(1000)).await;
     }
-    client.read_to_end(&mut Vec::new()).await.expect("the idle connection is closed");
+
+    let began = Instant::now();
+    client.write_all(b"GET /livez HTTP/1.1\r\n").await.expect("sent");
+    sleep(Duration::from_secs(40)).await;
+    client.write_all(b"host: member\r\n").await.expect("sent");
+    client.read_to_end(&mut Vec::new()).await.expect("closed");
+    assert_eq!(began.elapsed().as_secs(), 60);
     assert_eq!(connections.count(), 0);
 }
 
