@@ -227,7 +227,7 @@ pub enum Error {
     MemberNotFound(NodeId),
     /// The change was not made: another membership change is in progress, too few members would remain
     /// available, or a member runs a version that is too old for the request.
-    #[error("nothing was changed: {0}")]
+    #[error("the change was refused: {0}")]
     ChangeRefused(String),
     /// This member was removed from its cluster. Its id is never reused.
     #[error(

@@ -35,7 +35,8 @@ async fn a_leader_whose_disk_hangs_gives_way_and_recovers() {
     assert!(code == 503 && ready.contains("[-] health: its disk hangs"), "{ready}");
     assert!(page(&cluster, sick, "/metrics").await.1.contains("quorate_sick{cause=\"disk\"} 1"));
     assert!(cluster.log(sick).contains("this member is sick"));
-    cluster.cli(&["transfer-leader", &sick.to_string()]).expect(3);
+    let refused = cluster.cli(&["transfer-leader", &sick.to_string()]).expect(3);
+    assert!(!refused.stderr.contains("nothing was changed"), "{refused:?}");
 
     // The member sends reads elsewhere, and still forwards writes.
     let direct = ClientBuilder::new([cluster.client_addr(sick)]).build().unwrap();
