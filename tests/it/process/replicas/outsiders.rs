@@ -137,9 +137,6 @@ async fn the_old_snapshot_of_a_sole_replica_elects_the_only_other_voter_that_run
     machines.iter_mut().for_each(|machine| serve(machine, &peers, &[]));
     voters(&machines, &[]).await;
     machines[0].cli(&["put", "greeting", "hello"]).expect(0);
-
-    // A member's answer can show its promotion up to a second late. After a restart, it is current.
-    restart(&mut machines[1], &peers).await;
     assert_has_greeting(&machines[1], &[]);
 
     let [old, survivor, down] = &mut machines;

@@ -49,6 +49,8 @@ impl IdentityGuard {
         let (began, mut calls) = (Instant::now(), FuturesUnordered::new());
         let mut strangers = BTreeSet::new();
         loop {
+            // Other members decide by the voters in this member's answers, so the record follows each change at once.
+            let mut changes = self.leadership.changes();
             self.refresh(false);
             self.warn_about_strangers(&mut strangers);
             if let Err(refusal) = self.act().await {
@@ -71,6 +73,7 @@ impl IdentityGuard {
                 biased;
                 Some((question, at)) = calls.next() => drop(asked.insert(question, Some(at))),
                 () = self.own_identity.news.notified() => {}
+                () = changes.changed() => {}
                 () = self.next_tick() => {}
             }
         }
