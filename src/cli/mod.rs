@@ -182,7 +182,9 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
         }
         Command::Backup(command) => backup::run(&mut Context::new(global, out, false)?, command).await,
         Command::Restore(args) => restore::run(*args, global.output, out).await,
-        Command::Recover { data_dir, yes } => recover::run(data_dir, yes, global.output, out).await,
+        Command::Recover { data_dir, bump, yes } => {
+            recover::run(data_dir, bump, yes, global.output, out).await
+        }
         Command::SetAside { data_dir } => set_aside::run(data_dir, global.output, out).await,
         Command::ResetRoot { data_dir } => reset_root::run(&data_dir, global.output, out).await,
         Command::Cert(command) => cert::run(command, out),

@@ -11,11 +11,12 @@ use quorate_commands::{Failure, OutputForm, note, output};
 use quorate_node::Survivor;
 use quorate_types::Error;
 
-use super::{backup::print, restore::note_deleted_locks};
+use super::{args::BumpArgs, backup::print, restore::note_deleted_locks};
 
 /// Creates a new cluster from the data of a surviving member, once the user has confirmed it.
 pub(super) async fn run(
     data_dir: PathBuf,
+    bump: BumpArgs,
     is_confirmed: bool,
     form: OutputForm,
     out: &mut dyn Write,
@@ -27,7 +28,7 @@ pub(super) async fn run(
         if !is_confirmed && !confirm(&survivor) {
             return Ok(None);
         }
-        survivor.found_cluster().map(|(restored, own)| Some((id, restored, own)))
+        survivor.found_cluster_with_bump(bump.bump_revision).map(|(restored, own)| Some((id, restored, own)))
     });
     let recovered: Result<_, Error> = recovering.await.map_err(|panic| Failure::new(3, panic))?;
     let Some((id, restored, own)) = recovered? else {

@@ -2,13 +2,14 @@
 
 use std::{
     io::Write,
+    num::NonZeroU64,
     process::ExitCode,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use quorate_client::env::blocking;
 use quorate_commands::{Failure, OutputForm, note, output};
-use quorate_node::{RestorePoint, RestoredCluster, restore};
+use quorate_node::{RestorePoint, RestoredCluster, restore_with_bump};
 use quorate_store::state::snapshot::ENDED_LEASE_TTL_MS;
 use quorate_types::input::unquote;
 
@@ -16,6 +17,9 @@ use super::{
     args::RestoreArgs,
     backup::{print, time},
 };
+
+/// The largest `--bump-revision`. It keeps revisions below 2^53, which JavaScript and jq hold exactly.
+const BUMP_MAX: u64 = 1_000_000_000_000_000;
 
 /// Prepares a data directory from a backup, and prints the revision, keys and leases of the new cluster.
 pub(super) async fn run(
@@ -33,7 +37,8 @@ pub(super) async fn run(
         (_, Some(time)) => RestorePoint::Time(since_epoch(time).as_millis() as u64),
         _ => RestorePoint::Newest,
     };
-    let restoring = blocking(move || restore(&config, &args.file, point)).await;
+    let bump = args.bump.bump_revision;
+    let restoring = blocking(move || restore_with_bump(&config, &args.file, point, bump)).await;
     let restored = restoring.map_err(|panic| Failure::new(3, panic))??;
     match form {
         OutputForm::Json => output::json(out, &restored)?,
@@ -55,6 +60,12 @@ pub(super) async fn run(
         );
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Parses the value of `--bump-revision`.
+pub(super) fn parse_bump(text: &str) -> Result<NonZeroU64, String> {
+    let bump = unquote(text).parse::<NonZeroU64>().ok().filter(|bump| bump.get() <= BUMP_MAX);
+    bump.ok_or_else(|| format!("expected a whole number from 1 to {BUMP_MAX}, such as 1000000000"))
 }
 
 /// Parses a time such as `2026-05-31T14:05:00Z` or `2026-05-31 16:05+02:00`. Without an offset, it is in UTC.

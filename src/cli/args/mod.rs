@@ -1,6 +1,6 @@
 //! The command line as clap parses it. The examples of the commands are in `help`.
 
-use std::{path::PathBuf, time::SystemTime};
+use std::{num::NonZeroU64, path::PathBuf, time::SystemTime};
 
 use clap::{Args, Parser, Subcommand};
 use quorate_backup::Location;
@@ -73,6 +73,8 @@ pub enum Command {
         /// Data directory of the surviving member, which must not be running.
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
+        #[command(flatten)]
+        bump: BumpArgs,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
@@ -143,7 +145,17 @@ pub struct RestoreArgs {
     #[arg(value_parser = super::restore::parse_time)]
     pub time: Option<SystemTime>,
     #[command(flatten)]
+    pub bump: BumpArgs,
+    #[command(flatten)]
     pub config: ConfigArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct BumpArgs {
+    /// Begin N above the data's last revision and log index, instead of at a revision of 16 digits. You vouch that
+    /// neither the old cluster nor an earlier restore of it got that far. Otherwise, fencing tokens repeat
+    #[arg(long, value_name = "N", value_parser = super::restore::parse_bump)]
+    pub bump_revision: Option<NonZeroU64>,
 }
 
 #[cfg(test)]

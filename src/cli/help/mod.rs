@@ -125,6 +125,7 @@ for 60 seconds, and their keys are listed.
 Examples:
   quorate restore monday.backup --data-dir data
   quorate restore monday.backup --data-dir data --time 2026-05-31T14:05:00Z
+  quorate restore monday.backup --data-dir data --bump-revision 1000000000
   quorate restore monday.backup --id 1 --data-dir data/1 \\
       --member 1=10.0.0.1:7501,10.0.0.1:7401 \\
       --member 2=10.0.0.2:7501,10.0.0.2:7401 \\

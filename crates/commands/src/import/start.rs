@@ -13,7 +13,8 @@ use super::{
 };
 use crate::{Failure, args::ExtraKeys};
 
-/// The revisions of a cluster that has received an import. That of a restored cluster is higher.
+/// The revisions of a cluster that has received an import. That of a restored cluster is higher, unless
+/// `--bump-revision` has chosen it.
 const JUMPED: ops::Range<Revision> = 1_000_000_000..100_000_000_000_000;
 
 /// Quorate's own revisions must be at least this far above etcd's, so that they never look imported.
@@ -43,7 +44,7 @@ pub async fn find(
     let Some(position) = Position::load(target, header.cluster_id).await? else {
         if extra_keys.is_none() && has_lost_its_position(target).await? {
             return Err(Failure::usage(
-                "Quorate holds the data of an earlier import whose position was deleted, so it is unknown which \
+                "Quorate may hold the data of an earlier import whose position was deleted, so it is unknown which \
                  keys came from etcd: pass `--extra-keys delete` to delete every key that etcd does not have, or \
                  `--extra-keys keep` to keep those keys",
             ));

@@ -7,6 +7,7 @@
 use std::{
     fs::{self, File},
     io::{self, BufWriter, Write},
+    num::NonZeroU64,
     path::Path,
     sync::Arc,
 };
@@ -87,6 +88,15 @@ impl Survivor {
     /// # Errors
     /// [`Error::Invalid`] if the data cannot be read or written. The member is left unchanged.
     pub fn found_cluster(self) -> Result<(RestoredCluster, MemberAddr), Error> {
+        self.found_cluster_with_bump(None)
+    }
+
+    /// Like [`Survivor::found_cluster`]. With a `bump`, the revisions begin that far above the survivor's.
+    #[doc(hidden)]
+    pub fn found_cluster_with_bump(
+        self,
+        bump: Option<NonZeroU64>,
+    ) -> Result<(RestoredCluster, MemberAddr), Error> {
         let Survivor { config, identity, recovered, dir } = self;
         let work = dir.join(RECOVERY);
 
@@ -98,7 +108,7 @@ impl Survivor {
             let new = Config { data_dir: dir.join(RECOVERED), members, ..config };
             let backup = Location::parse(&work.join(BACKUP).to_string_lossy())?;
             let predecessors = identity.memory().origin.unwrap_or_default().inherited(identity.initialized);
-            let restored = restore_after(predecessors, &new, &backup, RestorePoint::Newest)?;
+            let restored = restore_after(predecessors, &new, &backup, RestorePoint::Newest, bump)?;
             dir.replace()?;
             Ok((restored, own))
         });

@@ -8,6 +8,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    num::NonZeroU64,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -83,15 +84,26 @@ pub struct RestoredCluster {
 /// [`Error::Invalid`] if the backup, the configuration or the data directory cannot be used. Nothing
 /// is written unless the whole backup is intact.
 pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Result<RestoredCluster, Error> {
-    restore_after(BTreeSet::new(), config, source, point)
+    restore_with_bump(config, source, point, None)
 }
 
-/// Like [`restore`], for the backup of a cluster that has had these predecessors itself.
+/// Like [`restore`]. With a `bump`, the revisions begin that far above the backup's, whatever the time is.
+pub fn restore_with_bump(
+    config: &Config,
+    source: &Location,
+    point: RestorePoint,
+    bump: Option<NonZeroU64>,
+) -> Result<RestoredCluster, Error> {
+    restore_after(BTreeSet::new(), config, source, point, bump)
+}
+
+/// Like [`restore_with_bump`], for the backup of a cluster that has had these predecessors itself.
 pub(super) fn restore_after(
     mut predecessors: BTreeSet<ClusterId>,
     config: &Config,
     source: &Location,
     point: RestorePoint,
+    bump: Option<NonZeroU64>,
 ) -> Result<RestoredCluster, Error> {
     // Check the settings and the whole backup before any data is written.
     let config = &founder_config(config)?;
@@ -114,7 +126,7 @@ pub(super) fn restore_after(
 
     // Write the data, and remove it again if that fails.
     predecessors.insert(backup.summary.cluster_id);
-    let written = write(config, file, revision, predecessors, &dir).map_err(|why| {
+    let written = write(config, file, revision, bump, predecessors, &dir).map_err(|why| {
         let why = DataError::store("cannot restore", why).explain(dir.path());
         Error::Invalid(match dir.abandon_restore() {
             Ok(()) => why.to_string(),
@@ -240,6 +252,7 @@ fn write(
     config: &Config,
     file: BackupReader,
     revision: Revision,
+    bump: Option<NonZeroU64>,
     predecessors: BTreeSet<ClusterId>,
     dir: &DataDir,
 ) -> Result<Written, BoxError> {
@@ -260,7 +273,7 @@ fn write(
     let mut at = LogId::default();
     let mut old_members = BTreeSet::new();
     let restored = StateMachine::restore(engine, source, revision, |old| {
-        at = first_position(&old);
+        at = first_position(&old, bump);
         old_members = peer_addresses(&old);
         let membership = Some((at, encode_membership(&members, highest_id)));
         SnapshotHeader { applied: Some(at), membership, revision: at.index, compact_revision: at.index }
@@ -295,10 +308,15 @@ fn peer_addresses(backup: &SnapshotHeader) -> BTreeSet<String> {
 /// The index is the current Unix time in microseconds. No cluster writes as fast as one entry per
 /// microsecond, so neither the old cluster nor an earlier restore of the same backup can have reached it.
 /// Revisions, fencing tokens and generated lease ids are therefore never reused, and a client that remembers
-/// an old revision gets `Compacted`.
-fn first_position(old: &SnapshotHeader) -> LogId {
+/// an old revision gets `Compacted`. With a `bump`, the operator vouches for that instead.
+fn first_position(old: &SnapshotHeader, bump: Option<NonZeroU64>) -> LogId {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_micros() as u64);
     let newest = old.revision.max(old.applied.map_or(0, |at| at.index));
+    let index = match bump {
+        Some(bump) => newest.saturating_add(bump.get()),
+        None => now.max(newest.saturating_add(JUMP)),
+    };
+
     // Every new cluster starts in term 0.
-    LogId { term: 0, index: now.max(newest.saturating_add(JUMP)) }
+    LogId { term: 0, index }
 }

@@ -434,7 +434,17 @@ fn log_store(text: &str) -> Result<log::Kind, &'static str> {
 
 /// Hides an option from the help of `restore` if it affects only a running member.
 pub fn hide_while_offline(arg: Arg) -> Arg {
-    let matters = ["backup", "at_revision", "at_time", "config", "id", "data_dir", "members", "log_store"];
+    let matters = [
+        "backup",
+        "at_revision",
+        "at_time",
+        "bump_revision",
+        "config",
+        "id",
+        "data_dir",
+        "members",
+        "log_store",
+    ];
     let is_hidden = !matters.contains(&arg.get_id().as_str());
     arg.hide(is_hidden)
 }

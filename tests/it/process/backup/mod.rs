@@ -101,6 +101,38 @@ async fn a_backup_taken_during_writes_bootstraps_a_new_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_bump_keeps_revisions_short_and_rising_through_a_restore_and_a_recovery() {
+    let put = async |cluster: &Cluster| {
+        let client = quorate::Client::connect(cluster.endpoints()).expect("a client");
+        client.put("k", "v").timeout(SOON).await.expect("a put").header.revision
+    };
+    let (_dir, file) = backup_file();
+    let old = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
+    let first = put(&old).await;
+    old.cli(&["lease", "grant", "--id", "77", "--ttl", "1h"]).expect(0);
+    old.cli(&["backup", "save", text(&file)]).expect(0);
+
+    let mut new = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
+    assert!(cli::run(&["restore", "--help"]).stdout.contains("You vouch"));
+    for wrong in ["0", "1e9", "18446744073709551615"] {
+        let refused = new.restore_with(1, &file, &["--bump-revision", wrong]).expect(2);
+        assert!(format!("{refused:?}").contains("a whole number from 1 to"), "{refused:?}");
+    }
+    new.restore_with(1, &file, &["--bump-revision", "1000"]).expect(0);
+    new.launch_all(&[]);
+    let second = put(&new).await;
+    assert!((1000..1100).contains(&(second - first)), "{second} after {first}");
+    new.cli(&["put", "leased", "x", "--lease", "77"]).expect(1);
+
+    new.kill(1);
+    let data_dir = new.data_dir(1);
+    cli::run(&["recover", "--yes", "--data-dir", text(&data_dir), "--bump-revision", "5000"]).expect(0);
+    new.launch_all(&[]);
+    let third = put(&new).await;
+    assert!((5000..5100).contains(&(third - second)), "{third} after {second}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_backup_or_a_non_empty_directory_is_refused() {
     let (dir, file) = backup_file();
     let old = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
