@@ -2,13 +2,12 @@
 //!
 //! Most of the time goes into loading blocks and verifying their checksums. So the revisions of a large state are cut into
 //! *slices*, which several reader threads load. The calling thread adds their records to the index, in order.
+//!
+//! Restores and compactions leave gaps of any size between the revisions, so the slices cannot be cut in advance. Each is as
+//! wide as the density of the last one suggests. A reader stops early if its slice turns out too large, and the cutting
+//! begins again from there.
 
-use std::{
-    mem,
-    num::NonZero,
-    sync::mpsc::{Receiver, SyncSender, sync_channel},
-    thread,
-};
+use std::{collections::VecDeque, num::NonZero, thread};
 
 use bytes::Bytes;
 use quorate_types::Revision;
@@ -25,21 +24,17 @@ use crate::{
     storage::{Engine, EngineError, Key},
 };
 
-/// A smaller engine is read as one slice, without threads.
-const SLICED_BYTES_MIN: u64 = 32 << 20;
+/// A smaller engine is read without threads.
+const THREADED_BYTES_MIN: u64 = 32 << 20;
 
-/// There is one slice for this many bytes of the engine. Slices must be small on average, because a few revisions can have
-/// most of the records.
-const SLICE_BYTES: u64 = 2 << 20;
+/// The intended [cost](Chunk::cost) of a slice.
+const SLICE_BYTES: usize = 1 << 20;
+
+/// The cost at which a reader stops, which bounds its memory.
+const SLICE_BYTES_MAX: usize = 4 * SLICE_BYTES;
 
 /// The most reader threads. With more, they would only wait for the thread that builds the index.
 const READERS_MAX: usize = 4;
-
-/// The size at which a reader hands over the records that it has loaded.
-const CHUNK_BYTES: usize = 256 << 10;
-
-/// How many chunks a reader may be ahead. It then waits, which bounds its memory.
-const CHUNKS_AHEAD_MAX: usize = 8;
 
 /// Indexes all records, and returns their digest. `newest` is the revision of the head. `on_progress` gets the number of
 /// records that have been indexed.
@@ -48,47 +43,110 @@ pub fn from_engine(
     newest: Revision,
     on_progress: &dyn Fn(u64),
 ) -> Result<(Index, SetDigest), Corruption> {
-    let bytes = engine.size();
-    let slices = slices(newest, if bytes < SLICED_BYTES_MIN { 1 } else { bytes / SLICE_BYTES });
     let cores = thread::available_parallelism().map_or(1, NonZero::get);
-    from_slices(engine, newest, &slices, cores.min(READERS_MAX), on_progress)
+    let readers = if engine.size() < THREADED_BYTES_MIN { 1 } else { cores.min(READERS_MAX) };
+    with_readers(engine, newest, readers, on_progress)
 }
 
-fn from_slices(
+fn with_readers(
     engine: &dyn Engine,
     newest: Revision,
-    slices: &[Slice],
     readers: usize,
     on_progress: &dyn Fn(u64),
 ) -> Result<(Index, SetDigest), Corruption> {
     let mut builder = Builder { newest, ..Builder::default() };
+    let mut take = |chunk: &Chunk| {
+        on_progress(builder.digest.count);
+        builder.add(chunk)
+    };
 
-    if readers == 1 || slices.len() == 1 {
-        for slice in slices {
-            on_progress(builder.digest.count);
-            slice.load(engine, &mut |chunk| builder.add(&chunk))?;
-        }
-        return Ok((builder.index, builder.digest));
+    if readers == 1 {
+        load_alone(engine, &mut take)?;
+    } else {
+        load_on_threads(engine, newest, readers, &mut take)?;
     }
+    Ok((builder.index, builder.digest))
+}
+
+/// Receives all chunks, in order.
+type Take<'a> = &'a mut dyn FnMut(&Chunk) -> Result<(), Corruption>;
+
+fn load_alone(engine: &dyn Engine, take: Take) -> Result<(), Corruption> {
+    let mut next = Some(RecordId::default());
+    while let Some(from) = next {
+        let chunk = Slice { from, to: Key::blocks_end() }.load(engine)?;
+        take(&chunk)?;
+        next = chunk.stopped_at;
+    }
+    Ok(())
+}
+
+fn load_on_threads(
+    engine: &dyn Engine,
+    newest: Revision,
+    readers: usize,
+    take: Take,
+) -> Result<(), Corruption> {
+    let panicked = |_| Corruption::Damaged("a thread that reads the state has panicked".to_owned());
+    let mut cutter = Cutter::new(RecordId::default(), newest);
+    let mut chunk = Chunk::default();
 
     thread::scope(|scope| {
-        // The readers take the slices in turn. After an error, they end because these receivers are dropped.
-        let mut receivers = Vec::new();
-        for first in 0..readers {
-            let (sender, receiver) = sync_channel(CHUNKS_AHEAD_MAX);
-            let own = slices.iter().skip(first).step_by(readers);
-            let reader = thread::Builder::new().name("index-reader".into());
-            let spawned = reader.spawn_scoped(scope, move || read(engine, own, &sender));
-            spawned.map_err(|error| EngineError::Io { what: "start a thread".to_owned(), error })?;
-            receivers.push(receiver);
-        }
+        let mut loading = VecDeque::new();
+        loop {
+            // Start the readers first, so that they work while the last chunk is indexed.
+            while loading.len() < readers
+                && let Some(slice) = cutter.cut()
+            {
+                let reader = thread::Builder::new().name("index-reader".into());
+                let reader = reader.spawn_scoped(scope, move || slice.load(engine));
+                let reader =
+                    reader.map_err(|error| EngineError::Io { what: "start a thread".to_owned(), error })?;
+                loading.push_back((cutter.width, reader));
+            }
+            take(&chunk)?;
 
-        for position in 0..slices.len() {
-            on_progress(builder.digest.count);
-            builder.add_slice(&receivers[position % readers])?;
+            let Some((width, reader)) = loading.pop_front() else { return Ok(()) };
+            chunk = reader.join().map_err(panicked)??;
+            cutter.adapt(width, chunk.cost());
+
+            // The later slices would leave a hole, and are probably too wide as well.
+            if let Some(rest) = chunk.stopped_at {
+                cutter = Cutter::new(rest, newest);
+                for (_, reader) in loading.drain(..) {
+                    reader.join().map_err(panicked)??;
+                }
+            }
         }
-        Ok((builder.index, builder.digest))
     })
+}
+
+/// Cuts the blocks into consecutive slices. The last one has any block that lies beyond `newest`.
+struct Cutter {
+    /// Where the next slice begins, or `None` after the last.
+    from: Option<RecordId>,
+    /// The number of revisions in the next slice.
+    width: u64,
+    newest: Revision,
+}
+
+impl Cutter {
+    fn new(from: RecordId, newest: Revision) -> Cutter {
+        Cutter { from: Some(from), width: 1, newest }
+    }
+
+    fn cut(&mut self) -> Option<Slice> {
+        let from = self.from?;
+        let end = from.main.checked_add(self.width).filter(|end| *end <= self.newest);
+        self.from = end.map(|main| RecordId { main, sub: 0 });
+        Some(Slice { from, to: self.from.map_or_else(Key::blocks_end, RecordId::block_key) })
+    }
+
+    /// Records that a slice of `width` revisions had this `cost`. The next one is at most twice as wide.
+    fn adapt(&mut self, width: u64, cost: usize) {
+        let factor = SLICE_BYTES as f64 / cost.max(SLICE_BYTES / 2) as f64;
+        self.width = (width as f64 * factor).ceil() as u64;
+    }
 }
 
 /// The blocks that begin at `from` or later, and whose engine key is below `to`.
@@ -97,31 +155,19 @@ struct Slice {
     to: Bytes,
 }
 
-/// Cuts all blocks into at least one and at most `count` slices. The last one has any block that lies beyond `newest`.
-fn slices(newest: Revision, count: u64) -> Vec<Slice> {
-    let count = count.min(newest).max(1);
-    let start = |position: u64| RecordId { main: position * (newest / count), sub: 0 };
-    let end = |position: u64| {
-        if position + 1 < count { start(position + 1).block_key() } else { Key::blocks_end() }
-    };
-    (0..count).map(|position| Slice { from: start(position), to: end(position) }).collect()
-}
-
 impl Slice {
-    /// Loads the slice's records, and passes them to `take` in order.
-    fn load(
-        &self,
-        engine: &dyn Engine,
-        take: &mut dyn FnMut(Chunk) -> Result<(), Corruption>,
-    ) -> Result<(), Corruption> {
+    /// Loads the slice's records, up to [`SLICE_BYTES_MAX`].
+    fn load(&self, engine: &dyn Engine) -> Result<Chunk, Corruption> {
         let mut chunk = Chunk::default();
         for block in block::scan(engine, self.from, &self.to) {
-            chunk.push(&block?)?;
-            if chunk.bytes() >= CHUNK_BYTES {
-                take(mem::take(&mut chunk))?;
+            let block = block?;
+            if chunk.cost() >= SLICE_BYTES_MAX {
+                chunk.stopped_at = Some(block.id);
+                break;
             }
+            chunk.push(&block)?;
         }
-        take(chunk)
+        Ok(chunk)
     }
 }
 
@@ -131,10 +177,14 @@ struct Chunk {
     keys: Vec<u8>,
     /// Each record, with the length of its key.
     records: Vec<(RecordMeta, usize)>,
+    block_bytes: usize,
+    /// The first block that was left out, if the slice was too large.
+    stopped_at: Option<RecordId>,
 }
 
 impl Chunk {
     fn push(&mut self, block: &Block) -> Result<(), Corruption> {
+        self.block_bytes += block.bytes.len();
         for record in block.records()? {
             self.keys.extend_from_slice(&record.key);
             self.records.push((record.meta, record.key.len()));
@@ -142,26 +192,9 @@ impl Chunk {
         Ok(())
     }
 
-    fn bytes(&self) -> usize {
-        self.keys.len() + size_of_val(&self.records[..])
-    }
-}
-
-/// What a reader sends for each slice.
-enum Loaded {
-    Chunk(Chunk),
-    End(Result<(), Corruption>),
-}
-
-/// Runs a reader thread.
-fn read<'a>(engine: &dyn Engine, slices: impl Iterator<Item = &'a Slice>, sender: &SyncSender<Loaded>) {
-    let send =
-        |loaded| sender.send(loaded).map_err(|_| Corruption::Damaged("the index was abandoned".to_owned()));
-    for slice in slices {
-        let result = slice.load(engine, &mut |chunk| send(Loaded::Chunk(chunk)));
-        if send(Loaded::End(result)).is_err() {
-            return;
-        }
+    /// The bytes that were read, plus those that the records take in memory.
+    fn cost(&self) -> usize {
+        self.block_bytes + size_of_val(&self.records[..])
     }
 }
 
@@ -176,17 +209,6 @@ struct Builder {
 }
 
 impl Builder {
-    /// Adds the next slice of a reader.
-    fn add_slice(&mut self, receiver: &Receiver<Loaded>) -> Result<(), Corruption> {
-        for loaded in receiver {
-            match loaded {
-                Loaded::Chunk(chunk) => self.add(&chunk)?,
-                Loaded::End(result) => return result,
-            }
-        }
-        Err(Corruption::Damaged("a thread that reads the state has panicked".to_owned()))
-    }
-
     fn add(&mut self, chunk: &Chunk) -> Result<(), Corruption> {
         let mut keys = &chunk.keys[..];
         for &(meta, key_length) in &chunk.records {
