@@ -83,7 +83,7 @@ pub use quorate_types::*;
 
 use self::{
     api::DEFAULT_TIMEOUT,
-    call::{login::Tokens, retry::RetryBudget, routing::ClusterView, session::Sessions},
+    call::{login::Tokens, retry::RetryBudget, routing::ClusterView, session::Sessions, uploads::Uploads},
     env::{Env, Net},
     tls::TlsNet,
     turns::Turns,
@@ -123,6 +123,7 @@ struct Inner {
     budget: RetryBudget,
     tokens: Tokens,
     sessions: Sessions,
+    uploads: Uploads,
     update_turns: Turns,
     /// The stream that all watches share. Locked while a stream is being opened, so that concurrent watches open only
     /// one.
@@ -330,6 +331,7 @@ impl ClientBuilder {
             budget: RetryBudget::new(self.retry_budget.unwrap_or(DEFAULT_RETRY_BUDGET)),
             tokens: Tokens::new(self.credentials.clone())?,
             sessions: Sessions::default(),
+            uploads: Uploads::new(),
             update_turns: Turns::default(),
             watch_stream: AsyncMutex::default(),
             kv_calls: Arc::default(),

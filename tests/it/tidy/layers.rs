@@ -32,7 +32,7 @@ pub const CLIENT: Layers = Layers(&[
     ("connection/", "token services pipeline mod dial"),
     ("call/", "retry failure pace hedge_budget breaker"),
     ("call/routing/", "state endpoint mod"),
-    ("call/", "plan attempts"),
+    ("call/", "plan attempts uploads"),
     // The whole client.
     ("", "lib"),
     ("call/", "erased login connect"),

@@ -16,6 +16,7 @@ pub mod retry;
 pub mod routing;
 pub mod session;
 pub mod silence;
+pub mod uploads;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

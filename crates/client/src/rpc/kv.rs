@@ -187,6 +187,11 @@ impl Client {
         let has_session = uses_own_session || options.session.is_some();
         let kind = if has_session { Kind::IdempotentWrite } else { Kind::Write };
         let plan = self.plan(kind, Route::Leader, options.clone())?;
+
+        // Wait before taking a sequence number, so that a burst leaves the session's window to small writes.
+        let bytes = message(None).encoded_len();
+        let upload = self.inner.uploads.admit(bytes, plan.deadline).await?;
+
         let answered = loop {
             let number = match uses_own_session {
                 true => Some(self.inner.sessions.sequence_number(self, count, plan.deadline).await?),
@@ -203,6 +208,10 @@ impl Client {
                 (answered, _) => break answered?,
             }
         };
+        if let Some(upload) = upload {
+            upload.acknowledge();
+        }
+
         let answer = convert(answered.message)?;
         self.learn_term(&answered.endpoint, &answer.header)?;
         Ok(answer)
