@@ -3,6 +3,7 @@
 //! `recorded/` contains a real etcd server's responses to the conformance suite. Each request is replayed as
 //! recorded and must get the same response.
 
+mod bursts;
 mod compaction;
 mod gateway;
 mod import;
