@@ -72,7 +72,7 @@ impl Node {
             let starting = quorate_node::Node::start_with(access, Arc::new(Disks), Env::real(), config, link);
             // A member that has started, but that nobody waits for, shuts down again.
             let started =
-                unattended::complete(starting.map_ok(|inner| Node { inner }.scoped()).boxed()).await;
+                unattended::complete(starting.map_ok(|inner| Node::new(inner).scoped()).boxed()).await;
             let node = started.ok_or(Error::ShuttingDown)??.unscoped();
             node.inner.fail_with_runtime();
             Ok(node)
@@ -89,7 +89,7 @@ impl Node {
     ) -> BoxFuture<'static, Result<Node, Error>> {
         let starting =
             quorate_node::Node::start_on(stores, env, config.with_absolute_paths(), CancellationToken::new());
-        starting.map_ok(|inner| Node { inner }).err_into().boxed()
+        starting.map_ok(Node::new).err_into().boxed()
     }
 }
 

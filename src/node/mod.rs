@@ -55,6 +55,15 @@ impl fmt::Debug for Node {
 }
 
 impl Node {
+    fn new(inner: quorate_node::Node) -> Node {
+        Node { inner: inner.waiting(true) }
+    }
+
+    /// Returns the handle for the APIs and the probes, which report an outage instead of waiting for its end.
+    pub(crate) fn for_apis(&self) -> quorate_node::Node {
+        self.inner.clone().waiting(false)
+    }
+
     /// This member's id.
     ///
     /// ```no_run

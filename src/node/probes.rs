@@ -35,13 +35,13 @@ impl Node {
     /// # }
     /// ```
     pub async fn readyz(&self) -> Verdict {
-        self.judge(quorate_api::readyz(&self.inner)).await
+        self.judge(quorate_api::readyz(&self.for_apis())).await
     }
 
     /// Whether this member runs, by the checks of `/livez`. They do not depend on other members, so restart the process
     /// if they keep failing.
     pub async fn livez(&self) -> Verdict {
-        self.judge(quorate_api::livez(&self.inner)).await
+        self.judge(quorate_api::livez(&self.for_apis())).await
     }
 
     async fn judge(&self, checks: impl Future<Output = (bool, String)>) -> Verdict {

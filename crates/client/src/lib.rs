@@ -65,7 +65,7 @@ use tokio::{
 
 pub use self::call::retry::unreachable;
 #[doc(hidden)]
-pub use self::call::session;
+pub use self::call::{session, uploads};
 pub use self::credentials::Credentials;
 pub use self::mirror::{Mirror, Snapshot};
 #[cfg(feature = "serde")]
@@ -331,7 +331,7 @@ impl ClientBuilder {
             budget: RetryBudget::new(self.retry_budget.unwrap_or(DEFAULT_RETRY_BUDGET)),
             tokens: Tokens::new(self.credentials.clone())?,
             sessions: Sessions::default(),
-            uploads: Uploads::new(),
+            uploads: Uploads::default(),
             update_turns: Turns::default(),
             watch_stream: AsyncMutex::default(),
             kv_calls: Arc::default(),

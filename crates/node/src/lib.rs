@@ -116,6 +116,7 @@ use quorate_client::{
     recipes::Holders,
     requests::Turns,
     session::Sessions,
+    uploads::Uploads,
 };
 use quorate_common::env::Env;
 use quorate_config::Config;
@@ -181,6 +182,8 @@ pub struct Node {
     caller: Caller,
     /// Whether the caller would ask another member if this one refused a read.
     can_move: bool,
+    /// Whether calls wait out an overload or an outage until their deadline.
+    waits: bool,
     /// The client's call, if the member has an audit log.
     audited: Option<Arc<AuditedCall>>,
 }
@@ -219,6 +222,7 @@ struct Inner {
 
     // The session, the leases and the updates of the embedding program.
     sessions: Sessions,
+    uploads: Uploads,
     holders: Arc<Holders>,
     update_turns: Turns,
 
@@ -246,7 +250,14 @@ impl WeakNode {
 impl Node {
     /// Returns a handle for the embedding program or the member itself.
     fn trusted(inner: Arc<Inner>) -> Node {
-        Node { inner, origin: Origin::Program, caller: Caller::Trusted, can_move: false, audited: None }
+        Node {
+            inner,
+            origin: Origin::Program,
+            caller: Caller::Trusted,
+            can_move: false,
+            waits: false,
+            audited: None,
+        }
     }
 
     pub fn downgrade(&self) -> WeakNode {
@@ -260,7 +271,13 @@ impl Node {
 
     /// Returns a handle for the requests of one client, which get its permissions and its fair share.
     pub fn on_behalf_of(&self, origin: Origin, caller: Caller) -> Node {
-        Node { inner: self.inner.clone(), origin, caller, can_move: true, audited: None }
+        Node { inner: self.inner.clone(), origin, caller, can_move: true, waits: false, audited: None }
+    }
+
+    /// Sets whether this handle's calls wait where a client would retry. Those of the embedding program do, and probes do not.
+    pub fn waiting(mut self, waits: bool) -> Node {
+        self.waits = waits;
+        self
     }
 
     /// Makes the audit log attribute this handle's requests to a client's call.
@@ -274,11 +291,13 @@ impl Node {
     }
 
     fn begin(&self, options: CallOptions) -> Call {
-        Call {
-            caller: self.caller.clone(),
-            can_move: self.can_move,
-            ..self.inner.base.begin(options, self.origin)
+        let mut call = self.inner.base.begin(options, self.origin);
+        call.caller = self.caller.clone();
+        call.can_move = self.can_move;
+        if self.waits {
+            call.queues_until = Some(call.deadline);
         }
+        call
     }
 
     /// This member's id.

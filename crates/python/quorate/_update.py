@@ -14,7 +14,7 @@ from weakref import WeakValueDictionary
 
 from ._answers import KeyValue, UpdateAnswer
 from ._calls import Poll
-from ._errors import LeaseNotFound, Unavailable, create
+from ._errors import LeaseNotFound, create
 from ._native import Call, Latch, Store
 from ._requests import Compare, Data, Guard, Put
 
@@ -30,9 +30,6 @@ _PAUSE_MAX = 0.25
 
 _ATTEMPT_MAX = 0.5
 """The most seconds that are set aside for the next attempt. A longer one has waited for a takeover or an election."""
-
-_LEADER_PAUSE = 0.05
-"""The seconds before a key is read again, while the cluster has no leader."""
 
 _WRITE_TIME_MIN = 0.1
 """The seconds that a repeated attempt needs. A write just before the deadline would have an unknown outcome."""
@@ -141,15 +138,8 @@ class Update:
             conflicts += 1
 
     async def _read(self) -> KeyValue | None:
-        """A member's own read fails at once without a quorum, but an update waits until its deadline."""
-        while True:
-            try:
-                reading = self._store.get(self._key, 0, ("linearizable", None, None, "any"), (self._left(), ()))
-                return (await self._wait(reading)).kv
-            except Unavailable as error:
-                if error.reason not in ("no_quorum", "no_leader") or self._left() <= _PAUSE_MAX:
-                    raise
-            await self._poll(Latch().opened(), _LEADER_PAUSE)
+        reading = self._store.get(self._key, 0, ("linearizable", None, None, "any"), (self._left(), ()))
+        return (await self._wait(reading)).kv
 
     async def _replace(self, old: KeyValue | None, value: Data) -> UpdateAnswer | None:
         """Writes `value` if the key is still `old`."""

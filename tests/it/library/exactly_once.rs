@@ -108,7 +108,7 @@ async fn an_update_waits_for_a_quorum_and_the_leader_is_known_to_be_gone() -> Re
         members = timeout(SOON, leader.members_changed(&members)).await.expect("no leader")?;
     }
     let heal = async {
-        assert!(leader.get("key").await.is_err(), "a read fails at once");
+        assert!(leader.get("key").timeout(Duration::from_millis(300)).await.is_err());
         (1..=3).for_each(|id| cluster.heal(id));
     };
     let update = async { leader.update("key", |_| "value").timeout(SOON).await };

@@ -13,6 +13,7 @@ mod programs;
 mod server;
 mod service;
 mod vacated_leases;
+mod waiting;
 mod working_directory;
 
 use crate::support::embedded::start;

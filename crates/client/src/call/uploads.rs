@@ -24,8 +24,8 @@ const BOUND_BYTES_MIN: usize = 512 << 10;
 /// The highest bound. It fits in the smallest memory budget that a member can have.
 const BOUND_BYTES_MAX: usize = 4 << 20;
 
-/// The large writes of one client.
-pub(crate) struct Uploads {
+/// The large writes of one client, or of a program that embeds a member.
+pub struct Uploads {
     /// Held by the first waiting write. The mutex is fair.
     first: AsyncMutex<()>,
     state: Mutex<State>,
@@ -43,7 +43,7 @@ struct State {
 }
 
 /// Counts a write as in flight until it is dropped.
-pub(crate) struct Upload<'a> {
+pub struct Upload<'a> {
     uploads: &'a Uploads,
     bytes: usize,
     /// The bytes in flight when this write began, including its own.
@@ -51,13 +51,15 @@ pub(crate) struct Upload<'a> {
     began: Instant,
 }
 
-impl Uploads {
-    pub fn new() -> Uploads {
+impl Default for Uploads {
+    fn default() -> Uploads {
         let state =
             State { bytes: 0, bound: BOUND_BYTES_MIN, moved_at: Instant::now(), took: Duration::ZERO };
         Uploads { first: AsyncMutex::default(), state: Mutex::new(state), ended: Notify::new() }
     }
+}
 
+impl Uploads {
     /// Waits until a write of `bytes` may be sent. Returns `None` for a small one.
     ///
     /// # Errors
@@ -69,7 +71,7 @@ impl Uploads {
 
         // Boxed so that it does not inflate the future of every write.
         let upload = Box::pin(self.queue(bytes, deadline)).await;
-        upload.map(Some).ok_or_else(|| Error::deadline("this client's earlier large writes"))
+        upload.map(Some).ok_or_else(|| Error::deadline("this handle's earlier large writes"))
     }
 
     async fn queue(&self, bytes: usize, deadline: Instant) -> Option<Upload<'_>> {
@@ -145,7 +147,7 @@ mod tests {
 
     /// Starts 400 writes of 50 kB over one link, with a round trip of 100 ms. Returns the time in flight of those that were sent.
     async fn burst(bytes_per_second: u32, timeout: Duration) -> Vec<Duration> {
-        let uploads = Uploads::new();
+        let uploads = Uploads::default();
         let link = AsyncMutex::new(());
         let deadline = Instant::now() + timeout;
 
@@ -184,7 +186,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_forgotten_write_delays_no_small_write_and_fails_no_large_one() {
-        let uploads = Uploads::new();
+        let uploads = Uploads::default();
         let deadline = Instant::now() + 5 * SECOND;
         let _forgotten = uploads.admit(BOUND_BYTES_MAX, deadline).await;
 

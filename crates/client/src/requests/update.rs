@@ -31,9 +31,6 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// The most time that is set aside for the next attempt. An attempt that took longer has probably waited for an election.
 const ATTEMPT_MAX: Duration = Duration::from_millis(500);
 
-/// The pause before a key is read again, while the cluster has no leader.
-const LEADER_PAUSE: Duration = Duration::from_millis(50);
-
 /// An update keeps its turn for at least this long, however short the timeouts of the updates behind it are.
 const STALL_MIN: Duration = Duration::from_secs(1);
 
@@ -227,18 +224,10 @@ impl<'a> Update<'a> {
         })
     }
 
-    /// A member's own read fails at once without a quorum, but an update waits until its deadline, as a put does.
     fn read(&self) -> BoxFuture<'_, Result<Option<KeyValue>, Error>> {
         Box::pin(async move {
-            loop {
-                let range = Range::new(KeyRange::key(self.key.clone()));
-                match self.api.range_with(range, self.level.into(), self.steps.unguarded()).await {
-                    Err(Error::NoQuorum | Error::NoLeader) if self.steps.left() > PAUSE_MAX => {
-                        sleep(LEADER_PAUSE).await
-                    }
-                    answer => return Ok(answer?.result.kvs.pop()),
-                }
-            }
+            let range = Range::new(KeyRange::key(self.key.clone()));
+            Ok(self.api.range_with(range, self.level.into(), self.steps.unguarded()).await?.result.kvs.pop())
         })
     }
 

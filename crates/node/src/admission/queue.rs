@@ -1,6 +1,7 @@
 //! The calls that wait for a permit. Their senders take turns.
 //!
-//! The queue is bounded by `limits.client_bytes_max`, because each call is charged to the client port while it waits.
+//! The queue is bounded by `limits.client_bytes_max`, because each call is charged to the client port while it waits. A call
+//! of the embedding program adds only a ticket to the future that the program holds.
 
 use std::collections::BTreeMap;
 

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use quorate_raft::format::ROTATION_FORMAT;
 use quorate_store::state::{Auth, AuthUpdate, Caller, Need, Operation, Outcome, UserRecord};
-use quorate_types::{CallOptions, Error, Header, Refusal, WriteAnswer};
+use quorate_types::{CallOptions, Consistency, Error, Header, Refusal, WriteAnswer};
 use tokio::time::Instant;
 
 pub use self::token::{Expiry, TokenInUse, Tokens};
@@ -44,7 +44,7 @@ impl Node {
     pub fn read_auth(&self, options: CallOptions) -> BoxFuture<'_, Result<(Header, Arc<Auth>), Error>> {
         Box::pin(async move {
             let call = self.enter(options).await?;
-            self.inner.reads.catch_up_with_leader(&call).await?;
+            self.admit_and_prove(Consistency::default(), &mut call.clone()).await?;
             Ok((self.header(&call.request_id), self.auth()))
         })
     }

@@ -115,8 +115,7 @@ impl Node {
         let node = &self.inner;
         let call = self.enter(options).await?;
         let part_timeout = call.left();
-        let _permit = node.admission.read(&call)?;
-        let proof = node.reads.prove_level(consistency, &call).await?;
+        let (_permit, proof) = self.admit_and_prove(consistency, &mut call.clone()).await?;
         self.check(Need::Root)?;
         let view = node.state.view();
         let evidence = node.reads.evidence(proof, &view, false, &call);

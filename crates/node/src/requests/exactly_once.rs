@@ -55,7 +55,7 @@ impl Node {
     /// Proposes a command until it is applied or refused, or the deadline is near. After an attempt whose outcome is
     /// unknown, it goes on only if `is_repeatable`, and no later failure counts as proof that nothing was written.
     async fn repeat(&self, proposal: &Proposal, is_repeatable: bool, call: &Call) -> Result<Applied, Error> {
-        let (mut earlier, pause) = (None::<Error>, self.config().heartbeat);
+        let mut earlier = None::<Error>;
         loop {
             let unknown = || earlier.clone().filter(Error::maybe_committed);
             let error = match self.inner.writes.propose_encoded(proposal, call).await {
@@ -63,7 +63,14 @@ impl Node {
                 Ok(applied) => return Ok(applied),
                 Err(error) => error,
             };
-            let can_heal = is_leaderless(&error) || (error.maybe_committed() && is_repeatable);
+
+            let (can_heal, pause) = match error {
+                Error::Overloaded { retry_after, .. } => (self.waits, retry_after),
+                _ => (
+                    is_leaderless(&error) || (error.maybe_committed() && is_repeatable),
+                    self.config().heartbeat,
+                ),
+            };
             let is_only_late = matches!(error, Error::Deadline { maybe_committed: false, .. });
             let error = unknown().or(earlier.filter(|_| is_only_late)).unwrap_or(error);
             if !can_heal || call.left() <= pause || self.inner.admission.is_closed() {

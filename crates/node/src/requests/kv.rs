@@ -26,10 +26,9 @@ impl KvApi for Node {
             let mut call = self.enter(options).await?;
             state::validate_range(&range, self.limits())?;
             self.authorize(Need::Read(&range.keys), call.deadline).await?;
-            let permit = node.admission.read_or_queue(&mut call).await?;
 
             // Prove first, then read: the state only moves forward, so it is at least as new as the proof requires.
-            let proof = node.reads.prove_level(consistency, &call).await?;
+            let (permit, proof) = self.admit_and_prove(consistency, &mut call).await?;
             let (result, view) = node.reads.read_range(&range, &permit, &call).await?;
 
             // The entries that were applied meanwhile may have revoked the permission.

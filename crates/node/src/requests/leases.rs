@@ -66,7 +66,7 @@ impl LeaseApi for Node {
 
             // Only the leader knows the remaining time.
             let request = LeaseRequest { lease, renew: false };
-            let LeaseTime { read_index, remaining } = node.leases.lease_time(request, &call).await?;
+            let LeaseTime { read_index, remaining } = self.lease_time(request, &call).await?;
 
             // The rest comes from this member's state, once that is as new as the leader's answer.
             node.applied.wait_for(read_index.index, &call).await?;
@@ -94,9 +94,7 @@ impl LeaseApi for Node {
         boxed(async move {
             let node = &self.inner;
             let mut call = self.enter(options).await?;
-            let _permit = node.admission.read_or_queue(&mut call).await?;
-
-            node.reads.prove_level(Level::Linearizable.into(), &call).await?;
+            let (_permit, _) = self.admit_and_prove(Level::Linearizable.into(), &mut call).await?;
 
             // Read one lease more than the limit, to learn whether more follow.
             let limit = if limit == 0 { LIST_MAX } else { limit.min(LIST_MAX) } as usize;
@@ -138,7 +136,7 @@ impl Node {
 
             let permit = node.admission.keep_alive(&call)?;
             let request = LeaseRequest { lease, renew: true };
-            let LeaseTime { read_index, remaining } = node.leases.lease_time(request, &call).await?;
+            let LeaseTime { read_index, remaining } = self.lease_time(request, &call).await?;
 
             // Renewals that wait for a slow disk must not use up the permits of those that do not.
             drop(permit);

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | get, put, delete and compact | `kv` |
 //! | the steps that all writes share | `write`, and `exactly_once` for those of the embedding program |
+//! | the steps that all reads share, which the embedding program repeats | `outage` |
 //! | transactions, and answers of any size | `txn`, `pairs` and `scan` |
 //! | watches | `watches` |
 //! | leases and sessions | `leases` and `lease_ids` |
@@ -21,6 +22,7 @@ mod locks;
 mod log_format;
 pub mod maintenance;
 mod members;
+mod outage;
 pub mod pairs;
 mod scan;
 pub mod txn;

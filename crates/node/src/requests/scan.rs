@@ -31,10 +31,9 @@ impl Node {
             let node = &self.inner;
             let mut call = self.enter(options).await?;
             let page_timeout = call.left();
-            let permit = node.admission.read_or_queue(&mut call).await?;
             state::validate_range(&Range::new(scan.keys.clone()), &node.base.config.limits)?;
             self.authorize(Need::Read(&scan.keys), call.deadline).await?;
-            let proof = node.reads.prove_level(consistency, &call).await?;
+            let (permit, proof) = self.admit_and_prove(consistency, &mut call).await?;
             let (hold, view) = node.state.hold(scan.revision).map_err(|error| node.base.unreadable(error))?;
             let revision = if scan.revision == 0 { view.revision } else { scan.revision };
             let evidence = node.reads.evidence(proof, &view, scan.revision != 0, &call);

@@ -64,8 +64,7 @@ impl Node {
         state::validate_command(&command, self.limits())?;
         let plan = Arc::new(plan_of(&command.op)?);
         self.authorize(Need::Answer(&plan), call.deadline).await?;
-        let permit = node.admission.read_or_queue(&mut call).await?;
-        let proof = node.reads.prove_level(consistency, &call).await?;
+        let (permit, proof) = self.admit_and_prove(consistency, &mut call).await?;
         if matches!(call.origin, Origin::EtcdClient(_)) {
             // etcd limits the wait for the leader, but not the read. The client's own deadline cancels it.
             call.deadline = Instant::now() + node.base.config.timeout_max;

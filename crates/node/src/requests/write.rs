@@ -6,7 +6,7 @@ use quorate_audit::Line;
 use quorate_raft::types::Proposal;
 use quorate_store::state::{self, Applied, Command, Need, Operation, Outcome};
 use quorate_telemetry::stages::Stage;
-use quorate_types::{CallOptions, Error, Header, WriteAnswer, WriteEvidence};
+use quorate_types::{CallOptions, Error, Header, Op, Txn, WriteAnswer, WriteEvidence};
 use tokio::time::{Instant, sleep};
 
 use super::exactly_once::needs_session;
@@ -55,6 +55,10 @@ impl Node {
 
         // Validate first, so that an invalid request takes no permit.
         state::validate_command(&command, self.limits())?;
+
+        // No client port bounds the memory of the program's writes, each of which is copied into a log entry.
+        let bytes = if self.waits { bytes_put(&command.op) } else { 0 };
+        let upload = node.uploads.admit(bytes, call.deadline).await?;
         call.permit = Some(node.admission.write_or_queue(&mut call).await?.held());
 
         let mut line = self.audited.as_ref().and_then(|audited| audited.command(&command));
@@ -78,6 +82,9 @@ impl Node {
         }
         let Applied { outcome, revision, log_index, log_term, deduplicated } = proposed?;
         node.applied.record_acknowledged(revision);
+        if let Some(upload) = upload {
+            upload.acknowledge();
+        }
 
         // A client of etcd expects that the member which answers a write has applied it.
         if matches!(call.origin, Origin::EtcdClient(_))
@@ -145,6 +152,24 @@ impl Node {
         }
         caught_up
     }
+}
+
+/// Returns the size of the keys and values in an operation's puts.
+fn bytes_put(op: &Operation) -> usize {
+    match op {
+        Operation::Put(put) => put.key.len() + put.value.len(),
+        Operation::Txn(txn) => bytes_put_by_txn(txn),
+        _ => 0,
+    }
+}
+
+fn bytes_put_by_txn(txn: &Txn) -> usize {
+    let bytes = |op: &Op| match op {
+        Op::Put(put) => put.key.len() + put.value.len(),
+        Op::Txn(nested) => bytes_put_by_txn(nested),
+        _ => 0,
+    };
+    txn.then_ops.iter().chain(&txn.else_ops).map(bytes).sum()
 }
 
 /// The error for an outcome that belongs to another kind of request.

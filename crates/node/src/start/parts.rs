@@ -89,6 +89,7 @@ pub fn assemble(
         audit_log: handles.audit_log.clone(),
         sessions: Default::default(),
         holders,
+        uploads: Default::default(),
         update_turns: Default::default(),
         logins: Default::default(),
         tokens: Default::default(),

@@ -1,0 +1,95 @@
+//! An embedded member waits where a client would retry.
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use quorate::{AuthApi, Error, LeaseApi, Level, Op};
+use tokio::time::{sleep, timeout};
+
+use crate::{
+    node_and_client::member::{LONG, grant, options},
+    support::{SOON, embedded, eventually},
+};
+
+#[tokio::test]
+async fn bursts_beyond_the_limits_wait_on_the_leader_and_on_followers() -> Result<(), Error> {
+    let cluster = embedded::start_with(3, |config| {
+        embedded::memory_log(config);
+        config.limits.inflight_writes_max = 4;
+        config.limits.inflight_reads_max = 4;
+    })
+    .await?;
+
+    let burst = async |id| {
+        let node = cluster.node(id);
+        let lock = node.lock(format!("lock/{id}")).ttl(LONG).await?;
+        try_join_all((0..40).map(|_| node.put("a", "").guarded(&lock).into_future())).await?;
+        try_join_all((0..40).map(|_| node.get("a").into_future())).await
+    };
+    try_join_all([1, 2, 3].map(burst)).await?;
+
+    assert_eq!(cluster.node(1).get("a").await?.kv.map(|pair| pair.version), Some(120));
+    Ok(())
+}
+
+#[tokio::test]
+async fn large_writes_enter_the_log_a_few_at_a_time() -> Result<(), Error> {
+    let cluster = embedded::start_with(1, embedded::memory_log).await?;
+    let node = cluster.node(1);
+
+    let large = try_join_all((0..8).map(|_| node.put("large", vec![0; 300_000]).into_future()));
+    let (large, small) = tokio::try_join!(biased; large, node.put("small", "").into_future())?;
+    assert!(small.header.revision < large[7].header.revision);
+    Ok(())
+}
+
+#[tokio::test]
+async fn reads_outlast_an_outage_and_probes_report_it() -> Result<(), Error> {
+    let cluster = embedded::start_with(3, embedded::memory_log).await?;
+    let node = cluster.leader().await?;
+    let lease = grant(&node).await;
+    cluster.isolate(node.id());
+
+    // A read that runs out of time names the cause.
+    eventually("the outage is noticed", SOON, async || {
+        match node.get("a").timeout(Duration::from_millis(500)).await {
+            Err(Error::NoQuorum | Error::NoLeader) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+
+    let heal = async {
+        let verdict = timeout(Duration::from_secs(4), node.readyz()).await.expect("a probe does not wait");
+        assert!(!verdict.is_ok() && node.livez().await.is_ok());
+        sleep(Duration::from_millis(200)).await;
+        cluster.heal(node.id());
+        Ok(())
+    };
+    tokio::try_join!(
+        node.get("a").into_future(),
+        node.get("a").at(Level::Lease).into_future(),
+        node.txn().then(Op::get("a")).into_future(),
+        node.time_to_live(lease, None, options()),
+        node.keep_alive(lease, options()),
+        node.leases(0, 0, options()),
+        node.users(options()),
+        heal,
+    )?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_shutdown_ends_a_read_that_waits() -> Result<(), Error> {
+    let cluster = embedded::start_with(2, embedded::memory_log).await?;
+    let node = cluster.leader().await?;
+    cluster.isolate(node.id());
+
+    let stop = async {
+        sleep(Duration::from_secs(1)).await;
+        node.shutdown().await
+    };
+    let (read, stopped) = tokio::join!(timeout(SOON / 2, node.get("a")), stop);
+    assert!(read.expect("the read ends before its deadline").is_err());
+    stopped
+}
