@@ -10,6 +10,7 @@ mod node {
     mod cluster;
     mod kv;
     mod leases;
+    mod list;
     mod locks;
     mod ready;
     mod refusals;
@@ -33,6 +34,7 @@ mod client {
     mod cluster;
     mod kv;
     mod leases;
+    mod list;
     mod locks;
     mod ready;
     mod refusals;

@@ -43,7 +43,7 @@ pub const CLIENT: Layers = Layers(&[
     ("watch/", "cursor mailbox stream resume mod"),
     ("requests/", "answer steps read write ttl update watch ready mirror register lock"),
     ("requests/typed/", "json read watch mod"),
-    ("requests/", "methods mod"),
+    ("requests/", "methods list mod"),
 ]);
 
 /// The names that lead from the crate's root to a module or an item.

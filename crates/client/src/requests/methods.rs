@@ -34,7 +34,7 @@ macro_rules! request_methods {
             $crate::requests::GetRequest::new(self, $crate::KeyRange::key(key))
         }
 
-        /// Reads a range of keys at one revision.
+        /// Reads a range of keys at one revision. Awaiting the request returns one page, and `.stream()` returns all pairs.
         ///
         /// ```no_run
         /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {

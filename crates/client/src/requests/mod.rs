@@ -36,6 +36,7 @@ macro_rules! guard_method {
 }
 
 mod answer;
+mod list;
 mod lock;
 mod methods;
 mod mirror;
@@ -51,6 +52,7 @@ mod watch;
 mod write;
 
 pub use self::{
+    list::PairStream,
     lock::{AcquireRequest, ElectRequest, JobRequest, LockRequest},
     methods::Store,
     mirror::MirrorRequest,

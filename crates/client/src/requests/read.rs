@@ -71,10 +71,11 @@ impl From<RangeAnswer> for GetAnswer {
 #[must_use = "a request is sent when it is awaited"]
 #[derive(Clone, Debug)]
 pub struct ReadRequest<'a, A, T> {
-    api: &'a A,
+    pub(super) api: &'a A,
     pub(super) range: Range,
-    consistency: Consistency,
-    options: CallOptions,
+    pub(super) after: Option<Bytes>,
+    pub(super) consistency: Consistency,
+    pub(super) options: CallOptions,
     answer: PhantomData<T>,
 }
 
@@ -113,7 +114,14 @@ impl<'a, A, T> ReadRequest<'a, A, T> {
     #[doc(hidden)]
     pub fn new(api: &'a A, keys: KeyRange) -> Self {
         let (range, consistency) = (Range::new(keys), Consistency::default());
-        ReadRequest { api, range, consistency, options: CallOptions::default(), answer: PhantomData }
+        ReadRequest {
+            api,
+            range,
+            after: None,
+            consistency,
+            options: CallOptions::default(),
+            answer: PhantomData,
+        }
     }
 
     /// Reads with this consistency level. Default: [`Level::Linearizable`].
@@ -139,13 +147,31 @@ impl<'a, A, T> ReadRequest<'a, A, T> {
 
 impl<'a, A: KvApi, T> ReadRequest<'a, A, T> {
     pub(super) fn send(self) -> impl AsyncResult<RangeAnswer> + use<'a, A, T> {
-        self.api.range_with(self.range, self.consistency, self.options)
+        self.api.range_with(rest_of(self.range, self.after), self.consistency, self.options)
     }
+}
+
+/// Narrows a range to the keys that come `after` a key, in the range's own order.
+pub(super) fn rest_of(range: Range, after: Option<Bytes>) -> Range {
+    let Some(after) = after else { return range };
+
+    let mut keys = range.keys.clone();
+    if range.descending {
+        keys.end = keys.end.into_iter().chain([after]).min();
+    } else {
+        keys.start = keys.start.max([&after[..], &[0]].concat().into());
+    }
+
+    // A member refuses a range that can have no key. A filter that nothing passes gets an empty answer instead.
+    if keys.is_empty() || keys.single().is_some_and(Bytes::is_empty) {
+        return Range { min_mod_revision: Revision::MAX, ..range };
+    }
+    Range { keys, ..range }
 }
 
 impl<A> RangeRequest<'_, A> {
     /// Returns at most this many pairs. An answer never exceeds the member's limits (by default 10,000 pairs
-    /// and 3 MiB). If the result is truncated, `more` is set.
+    /// and 3 MiB). If the result is truncated, `more` is set. [`stream`](Self::stream) reads a range of any size.
     pub fn limit(mut self, pairs: u64) -> Self {
         self.range.limit = pairs;
         self

@@ -73,13 +73,16 @@ impl<A, T: DeserializeOwned> Typed<A, T> {
         ReadRequest::new(&self.api, KeyRange::key(key))
     }
 
-    /// Reads a range of keys at one revision. Fails if any of their values is not a `T`.
+    /// Reads a range of keys at one revision. Fails if any of their values is not a `T`. Awaiting the request returns one
+    /// page, and `.stream()` returns all pairs.
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
     /// # use quorate_client::KeyRange;
-    /// let prices = store.typed::<u32>().range(KeyRange::prefix("prices/")).limit(100).await?;
-    /// let total: u32 = prices.kvs.iter().map(|pair| pair.value).sum();
+    /// use futures::TryStreamExt;
+    ///
+    /// let prices = store.typed::<u32>().range(KeyRange::prefix("prices/")).stream().await?;
+    /// let total = prices.try_fold(0, async |sum, pair| Ok(sum + pair.value)).await?;
     /// # Ok(()) }
     /// ```
     pub fn range(&self, keys: impl Into<KeyRange>) -> ReadRequest<'_, A, RangeAnswer<T>> {

@@ -1,0 +1,224 @@
+//! Lists a range of any size: the methods that raw and typed ranges share, and the stream of their pairs.
+
+use std::{
+    fmt,
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use bytes::Bytes;
+use futures::{
+    Stream, StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
+use quorate_types::{CallOptions, Consistency, Error, KeyValue, Range, RangeAnswer, Revision, Scan};
+
+#[cfg(feature = "serde")]
+use super::typed;
+use super::{
+    answer::Answer,
+    methods::Store,
+    read::{RangeRequest, ReadRequest, rest_of},
+};
+use crate::{
+    ScanAnswer, ScanStream,
+    any_store::{AnyStore, erase},
+    api::AsyncResult,
+};
+
+/// Defines the methods of a range whose pairs have the type `$pair`.
+macro_rules! list_methods {
+    ($pair:ty, $convert:expr) => {
+        /// Continues after this key, which is usually the last one of the previous page. With
+        /// [`descending`](Self::descending), the lower keys follow.
+        pub fn after(mut self, key: impl Into<Bytes>) -> Self {
+            self.after = Some(key.into());
+            self
+        }
+
+        /// Lists the highest key first.
+        pub fn descending(mut self) -> Self {
+            self.range.descending = true;
+            self
+        }
+
+        /// Counts the keys, whatever the `limit` is, without reading their values.
+        pub fn count(mut self) -> impl AsyncResult<u64> {
+            self.range.count_only = true;
+            let counting = self.send();
+            async move { Ok(counting.await?.result.count) }
+        }
+
+        /// Streams all pairs, or as many as the `limit` allows, at one revision. The timeout applies to each part of the
+        /// stream. If a member fails, a client continues on another one.
+        ///
+        /// A descending stream reads pages, each of which visits all remaining keys. It is slow for millions of keys.
+        ///
+        /// # Errors
+        /// The same as for any read. The stream can also end with [`Error::Compacted`] if its revision is compacted.
+        pub fn stream(self) -> impl AsyncResult<PairStream<$pair>> {
+            let starting = Listing::of(self).start();
+            async move {
+                let (revision, pairs) = starting.await?;
+                Ok(PairStream { revision, pairs, convert: $convert })
+            }
+        }
+    };
+}
+
+impl<A: Store> RangeRequest<'_, A> {
+    list_methods!(KeyValue, Ok);
+}
+
+#[cfg(feature = "serde")]
+impl<A: Store, T: serde::de::DeserializeOwned> ReadRequest<'_, A, typed::RangeAnswer<T>> {
+    list_methods!(typed::Pair<T>, typed::Pair::try_from);
+}
+
+/// The pairs of a range at one revision. The list is complete if the stream ends without an error. A typed stream reports
+/// a value of another type and continues. Any other error ends it.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// # use quorate_client::KeyRange;
+/// use futures::TryStreamExt;
+///
+/// let mut users = store.range(KeyRange::prefix("users/")).stream().await?;
+/// while let Some(user) = users.try_next().await? {
+///     println!("{:?} at revision {}", user.key, users.revision());
+/// }
+/// # Ok(()) }
+/// ```
+#[must_use = "a stream does nothing unless it is read"]
+pub struct PairStream<P = KeyValue> {
+    revision: Revision,
+    pairs: RawPairs,
+    convert: fn(KeyValue) -> Result<P, Error>,
+}
+
+type RawPairs = BoxStream<'static, Result<KeyValue, Error>>;
+
+impl<P> PairStream<P> {
+    /// The revision at which all pairs are read. To see every later change, watch from the next one.
+    pub fn revision(&self) -> Revision {
+        self.revision
+    }
+}
+
+impl<P> Stream for PairStream<P> {
+    type Item = Result<P, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.pairs.poll_next_unpin(cx).map(|next| Some(next?.and_then(self.convert)))
+    }
+}
+
+impl<P> fmt::Debug for PairStream<P> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PairStream").field("revision", &self.revision).finish_non_exhaustive()
+    }
+}
+
+/// [`Store::scan`], in a form that a trait object can have.
+trait Scanner: Send + Sync {
+    fn begin_scan(&self, scan: Scan, at: Consistency, options: CallOptions) -> Answer<'_, ScanAnswer>;
+}
+
+impl<A: Store> Scanner for A {
+    fn begin_scan(&self, scan: Scan, at: Consistency, options: CallOptions) -> Answer<'_, ScanAnswer> {
+        Box::pin(self.scan(scan, at, options))
+    }
+}
+
+/// A stream in progress.
+struct Listing {
+    api: AnyStore,
+    scanner: Box<dyn Scanner>,
+    range: Range,
+    /// The last key that was delivered.
+    after: Option<Bytes>,
+    consistency: Consistency,
+    options: CallOptions,
+    /// The rest of the answer to the last request.
+    chunks: ScanStream,
+    /// Whether that answer ends before the range does.
+    is_truncated: bool,
+    /// Whether that answer has delivered a pair. Only then is it resumed if it breaks, so the retries are bounded.
+    has_advanced: bool,
+}
+
+impl Listing {
+    fn of<A: Store, T>(request: ReadRequest<'_, A, T>) -> Listing {
+        let ReadRequest { api, range, after, consistency, options, .. } = request;
+        Listing {
+            api: erase(api),
+            scanner: Box::new(api.clone()),
+            range,
+            after,
+            consistency,
+            options,
+            chunks: stream::empty().boxed(),
+            is_truncated: false,
+            has_advanced: false,
+        }
+    }
+
+    fn start(mut self) -> Answer<'static, (Revision, RawPairs)> {
+        Box::pin(async move {
+            self.request_rest().await?;
+            let Range { revision, limit, .. } = self.range;
+            let limit = if limit == 0 { usize::MAX } else { limit as usize };
+
+            let chunks = stream::try_unfold(self, |mut listing| async move {
+                Ok::<_, Error>(
+                    listing.next_chunk().await?.map(|chunk| (stream::iter(chunk).map(Ok), listing)),
+                )
+            });
+            Ok((revision, chunks.try_flatten().take(limit).boxed()))
+        })
+    }
+
+    /// Asks for the pairs that have not been delivered. The first answer fixes the revision.
+    async fn request_rest(&mut self) -> Result<(), Error> {
+        let rest = rest_of(self.range.clone(), self.after.clone());
+        let options = self.options.clone();
+        self.has_advanced = false;
+
+        // A scan visits each key only once, but it cannot go backwards or filter.
+        let header = if rest.descending || rest.min_mod_revision > 0 {
+            let RangeAnswer { header, result, .. } =
+                self.api.range_with(rest, self.consistency, options).await?;
+            self.is_truncated = result.more;
+            self.chunks = stream::iter([Ok(result.kvs)]).boxed();
+            header
+        } else {
+            let scan = Scan { keys: rest.keys, revision: rest.revision, keys_only: rest.keys_only };
+            let answer = self.scanner.begin_scan(scan, self.consistency, options).await?;
+            self.chunks = answer.chunks;
+            answer.header
+        };
+
+        if self.range.revision == 0 {
+            self.range.revision = header.revision;
+        }
+        Ok(())
+    }
+
+    async fn next_chunk(&mut self) -> Result<Option<Vec<KeyValue>>, Error> {
+        loop {
+            match self.chunks.try_next().await {
+                Ok(Some(chunk)) => {
+                    if let Some(last) = chunk.last() {
+                        self.after = Some(last.key.clone());
+                        self.has_advanced = true;
+                    }
+                    return Ok(Some(chunk));
+                }
+                Ok(None) if self.is_truncated => {}
+                Err(error) if self.has_advanced && error.is_temporary(self.api.fails_over()) => {}
+                end => return end,
+            }
+            self.request_rest().await?;
+        }
+    }
+}
