@@ -5,8 +5,11 @@ use std::{
     time::Duration,
 };
 
-use futures::future::{join_all, try_join_all};
-use quorate::{Bytes, Error, Store};
+use futures::{
+    TryStreamExt,
+    future::{join_all, try_join_all},
+};
+use quorate::{Bytes, Error, KeyRange, Store, testing::Cluster};
 use tokio::time::timeout;
 
 use super::start;
@@ -33,19 +36,57 @@ async fn writes_outlast_the_loss_of_leaders_and_count_once() -> Result<(), Error
         assert_eq!(read.kv.map_or(0, |pair| pair.version), puts);
         Ok::<_, Error>(())
     };
-    let depose_leaders = async {
-        for _ in 0..3 {
-            let leader = cluster.leader().await?;
-            leader.put("before", "").await?;
-            cluster.isolate(leader.id());
-            cluster.leader().await?.put("after", "").await?;
-            cluster.heal(leader.id());
-            leader.ready().await?;
-        }
-        is_over.store(true, Relaxed);
-        Ok(())
-    };
-    tokio::try_join!(try_join_all((0..6).map(write)), depose_leaders).map(drop)
+    tokio::try_join!(try_join_all((0..6).map(write)), depose_leaders(&cluster, &is_over)).map(drop)
+}
+
+async fn depose_leaders(cluster: &Cluster, is_over: &AtomicBool) -> Result<(), Error> {
+    for _ in 0..3 {
+        let leader = cluster.leader().await?;
+        leader.put("before", "").await?;
+        cluster.isolate(leader.id());
+        cluster.leader().await?.put("after", "").await?;
+        cluster.heal(leader.id());
+        leader.ready().await?;
+    }
+    is_over.store(true, Relaxed);
+    Ok(())
+}
+
+/// Moves money between two of three accounts until the test is over. Returns the number of transfers.
+async fn transfer(store: impl Store, keys: [&'static str; 2], is_over: &AtomicBool) -> Result<i64, Error> {
+    let accounts = store.typed::<i64>();
+    let mut transfers = 0;
+    while !is_over.load(Relaxed) {
+        let pay = |[from, to]: [Option<i64>; 2]| {
+            Ok::<_, Error>([Some(from.unwrap_or(0) - 1), Some(to.unwrap_or(0) + 1)])
+        };
+        accounts.update_many(keys, pay).await?;
+        transfers += 1;
+
+        let all = accounts.range(KeyRange::prefix("bank/")).stream().await?;
+        assert_eq!(all.try_fold(0, async |sum, account| Ok(sum + account.value)).await?, 0);
+    }
+    Ok(transfers)
+}
+
+#[tokio::test]
+async fn transfers_keep_their_sum_and_count_once_through_failovers() -> Result<(), Error> {
+    let cluster = start(3).await?;
+    let is_over = AtomicBool::new(false);
+    let [a, b, c] = ["bank/a", "bank/b", "bank/c"];
+
+    let (a_to_b, b_to_a, b_to_c, c_to_a, ()) = tokio::try_join!(
+        transfer(cluster.node(1), [a, b], &is_over),
+        transfer(cluster.node(1), [b, a], &is_over),
+        transfer(cluster.node(2), [b, c], &is_over),
+        transfer(embedded::client(&cluster), [c, a], &is_over),
+        depose_leaders(&cluster, &is_over),
+    )?;
+
+    let accounts = cluster.node(3).typed::<i64>();
+    assert_eq!(accounts.get(a).await?.into_value(), Some(b_to_a + c_to_a - a_to_b));
+    assert_eq!(accounts.get(c).await?.into_value(), Some(b_to_c - c_to_a));
+    Ok(())
 }
 
 #[tokio::test]

@@ -1,9 +1,9 @@
-//! `update` and `try_update`.
+//! `update`, `try_update` and `update_many`.
 
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use quorate::{Bytes, Error, Guard};
+use quorate::{Bytes, Error, Guard, KeyRange};
 use tokio::{runtime::Handle, task::block_in_place};
 
 use super::start;
@@ -96,5 +96,51 @@ async fn an_update_that_declines_fails_or_is_refused_writes_nothing() -> Result<
     let lock = store.lock("lock").ttl(LONG).await?;
     let written = store.try_update("a", |old| Ok::<_, Error>(Some(append(old)))).guarded(&lock).await?;
     assert_eq!(written.map(|answer| answer.result), Some("1+".into()));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_update_of_several_keys_runs_again_if_any_of_them_changes() -> Result<(), Error> {
+    let (store, member) = start().await;
+    store.put("b", "1").ttl(LONG).await?;
+    store.put("c", "2").await?;
+
+    let mut runs = 0;
+    let shift = |[_, b, c]: [Option<Bytes>; 3]| {
+        runs += 1;
+        match runs {
+            1 => meanwhile(member.node.put("c", "3")),
+            2 => meanwhile(member.node.put("a", "0")),
+            _ => {}
+        }
+        Ok::<_, Error>([b, c, None])
+    };
+    let written = store.update_many(["a", "b", "c"], shift).await?;
+    assert_eq!((runs, written.result), (3, [Some("1".into()), Some("3".into()), None]));
+
+    let all = store.range(KeyRange::all()).await?.result.kvs;
+    assert_eq!(pairs(&all), "a=1 b=3");
+    assert!(all.iter().all(|pair| pair.mod_revision == written.header.revision));
+    assert!(all[0].lease == 0 && all[1].lease != 0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_update_of_several_keys_that_fails_or_is_refused_writes_none() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    let numbers = store.typed::<u8>();
+    numbers.put("a", &1).await?;
+    let revision = store.put("text", "one").await?.header.revision;
+
+    let lost = Guard { owner_key: "lock/1".into(), fencing_token: 1 };
+    let own_error = |_| Err(Error::Invalid("sold out".into()));
+    assert_refused(numbers.update_many(["a", "b"], own_error).await, "invalid", "sold out");
+    assert_refused(numbers.update_many(["a", "b"], Ok).guarded(lost).await, "lock_lost", "lock/1");
+    assert_refused(numbers.update_many(["a", "b", "a"], Ok).await, "invalid", "twice");
+    assert_refused(numbers.update_many(["a", "text"], Ok).await, "invalid", "text");
+    assert_eq!(store.get("a").await?.header.revision, revision);
+
+    assert_eq!(numbers.delete("text").await?.result.deleted, 1);
+    assert!(format!("{store:?}").len() < 300, "{store:?}");
     Ok(())
 }

@@ -125,6 +125,28 @@ macro_rules! request_methods {
             $crate::requests::TryUpdateRequest::new(self, key.into(), change)
         }
 
+        /// Like [`update`](Self::update), for several keys at once. `change` receives their values at one revision,
+        /// and returns the new ones in the same order, or an error of its own. `None` stands for a missing key, so
+        /// returning it deletes the key. All keys are written atomically.
+        ///
+        /// ```no_run
+        /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+        /// # use quorate_client::Error;
+        /// store.update_many(["blue", "green"], |[blue, green]| Ok::<_, Error>([green, blue])).await?;
+        /// # Ok(()) }
+        /// ```
+        ///
+        /// # Errors
+        /// The error of `change`, or those of [`update`](Self::update). [`Error::Invalid`]($crate::Error::Invalid)
+        /// if a key is named twice.
+        $($public)? fn update_many<'a, V: Into<$crate::Bytes>, E: From<$crate::Error>, const N: usize>(
+            &'a self,
+            keys: [impl Into<$crate::Bytes>; N],
+            change: impl FnMut([Option<$crate::Bytes>; N]) -> Result<[Option<V>; N], E> + Send + 'a,
+        ) -> $crate::requests::UpdateManyRequest<'a, Self, $crate::Bytes, E, N> {
+            $crate::requests::UpdateManyRequest::new(self, keys.map(Into::into), change)
+        }
+
         /// Deletes one key or a range of keys, all at one revision. Deleting a missing key is
         /// not an error.
         ///

@@ -60,7 +60,7 @@ pub use self::{
     ready::ReadyRequest,
     register::RegisterRequest,
     ttl::TtlPutRequest,
-    update::{TryUpdateRequest, UpdateRequest},
+    update::{TryUpdateRequest, UpdateManyRequest, UpdateRequest},
     watch::WatchRequest,
     write::{DeleteRequest, PutRequest, TxnRequest, WriteRequest},
 };

@@ -25,7 +25,7 @@ mod watch;
 use std::{fmt, marker::PhantomData};
 
 use bytes::Bytes;
-use quorate_types::{Error, KeyRange, KeyValue, Put};
+use quorate_types::{Delete, Error, KeyRange, KeyValue, Put};
 use serde::{Serialize, de::DeserializeOwned};
 
 use self::json::{decode, encode};
@@ -35,8 +35,8 @@ pub use self::{
 };
 use super::{
     read::ReadRequest,
-    update::{NewValue, TryUpdateRequest, UpdateRequest},
-    write::PutRequest,
+    update::{NewValue, TryUpdateRequest, UpdateManyRequest, UpdateRequest},
+    write::{DeleteRequest, PutRequest},
 };
 
 /// A client or a node `A` whose values have the type `T`. Returned by [`Client::typed`](crate::Client::typed).
@@ -58,6 +58,11 @@ impl<A, T> Typed<A, T> {
     #[doc(hidden)]
     pub fn new(api: A) -> Self {
         Typed { api, values: PhantomData }
+    }
+
+    /// Deletes one key or a range of keys, like [`Client::delete`](crate::Client::delete), whatever their values are.
+    pub fn delete(&self, keys: impl Into<KeyRange>) -> DeleteRequest<'_, A> {
+        DeleteRequest::new(&self.api, Delete { keys: keys.into(), prev_kv: false })
     }
 }
 
@@ -165,6 +170,43 @@ impl<A, T: Serialize + DeserializeOwned> Typed<A, T> {
         let change = move |old| Ok(change(old_value(old)?)?.map(|new| new_value(&name, new)).transpose()?);
         TryUpdateRequest::of_pair(&self.api, key, Box::new(change))
     }
+
+    /// Replaces the values of several keys at once, like [`Client::update_many`](crate::Client::update_many).
+    ///
+    /// ```no_run
+    /// # type AnyError = Box<dyn std::error::Error + Send + Sync>;
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), AnyError> {
+    /// store.typed::<u64>().update_many(["ann", "bob"], |[ann, bob]| -> Result<_, AnyError> {
+    ///     let left = ann.unwrap_or(0).checked_sub(30).ok_or("not enough money")?;
+    ///     Ok([Some(left), Some(bob.unwrap_or(0) + 30)])
+    /// }).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn update_many<'a, E: From<Error>, const N: usize>(
+        &'a self,
+        keys: [impl Into<Bytes>; N],
+        mut change: impl FnMut([Option<T>; N]) -> Result<[Option<T>; N], E> + Send + 'a,
+    ) -> UpdateManyRequest<'a, A, T, E, N> {
+        let keys: [Bytes; N] = keys.map(Into::into);
+        let names = keys.clone();
+        let change = move |old| {
+            let new = change(convert_each(old, |_, pair| decode(&pair))?)?;
+            Ok(convert_each(new, |position, value| new_value(&names[position], value))?)
+        };
+        UpdateManyRequest::of_pairs(&self.api, keys, Box::new(change))
+    }
+}
+
+/// Converts the values that are present. `convert` also receives their position.
+fn convert_each<T, U, const N: usize>(
+    values: [Option<T>; N],
+    convert: impl Fn(usize, T) -> Result<U, Error>,
+) -> Result<[Option<U>; N], Error> {
+    let mut converted = [const { None }; N];
+    for (position, value) in values.into_iter().enumerate() {
+        converted[position] = value.map(|value| convert(position, value)).transpose()?;
+    }
+    Ok(converted)
 }
 
 fn old_value<T: DeserializeOwned>(old: Option<KeyValue>) -> Result<Option<T>, Error> {
