@@ -14,6 +14,9 @@
 //! Memtables hold no deletions. A batch that contains deletions waits until all earlier ones are written, and
 //! is then written directly. Such batches come from compaction, which runs concurrently with apply, and from
 //! rewrites of the lease journal, which happen only once the journal has grown to a megabyte or more.
+//!
+//! Only the writer thread writes and flushes the engine. sled frees its buffers through a list for each thread, which an idle
+//! thread never empties, and the allocator keeps pages for each thread too.
 
 use std::{
     cmp::Ordering,
@@ -23,6 +26,7 @@ use std::{
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
+        mpsc::{SyncSender, sync_channel},
     },
     thread::{self, JoinHandle},
     time::Duration,
@@ -57,8 +61,6 @@ struct Shared {
     buffer: Mutex<Buffer>,
     /// Signalled when `buffer` changes: there is work for the writer, or space for a blocked write.
     changed: Condvar,
-    /// Held while writing to the engine, so that batches arrive in order.
-    writing: Mutex<()>,
     /// Whether a single batch has exceeded [`BUFFER_BYTES_MAX`]. Reads of the engine wait while it is written.
     is_overfull: AtomicBool,
 }
@@ -70,9 +72,19 @@ struct Buffer {
     immutable: VecDeque<Arc<Memtable>>,
     /// The size of all memtables.
     bytes: usize,
+    /// Oldest first. Each job has a thread that waits for it, which bounds their number.
+    jobs: VecDeque<(Job, SyncSender<Result<(), EngineError>>)>,
     stop: bool,
     /// The error from the first failed write. Every later write or flush returns a copy of it.
     failure: Option<EngineError>,
+}
+
+/// What the writer does once it has written all memtables.
+enum Job {
+    Nothing,
+    /// Writes a batch that bypasses the buffer.
+    Write(Batch),
+    Flush,
 }
 
 #[derive(Default)]
@@ -113,7 +125,6 @@ impl WriteBuffer {
             engine,
             buffer: Mutex::default(),
             changed: Condvar::new(),
-            writing: Mutex::default(),
             is_overfull: AtomicBool::new(false),
         });
 
@@ -137,29 +148,46 @@ impl Drop for WriteBuffer {
 }
 
 impl Shared {
-    /// Runs the writer thread until the buffer is dropped and empty, or a write has failed.
+    /// Runs the writer thread until the buffer is dropped. After a failed write, it answers each job with that error.
     fn run(&self) {
         loop {
-            let stop = {
-                let mut buffer = self.buffer.lock();
-                self.changed.wait_while(&mut buffer, |buffer| buffer.bytes == 0 && !buffer.stop);
-                if buffer.immutable.is_empty() && !buffer.stop {
-                    self.changed.wait_for(&mut buffer, WRITE_DELAY);
-                }
-                buffer.stop
-            };
+            let mut buffer = self.buffer.lock();
+            let is_awaited = |buffer: &Buffer| buffer.stop || !buffer.jobs.is_empty();
+            let has_pairs = |buffer: &Buffer| buffer.bytes > 0 && buffer.failure.is_none();
+            self.changed.wait_while(&mut buffer, |buffer| !has_pairs(buffer) && !is_awaited(buffer));
+            if buffer.immutable.is_empty() && !is_awaited(&buffer) {
+                self.changed.wait_for(&mut buffer, WRITE_DELAY);
+            }
+            let (job, reply) = buffer.jobs.pop_front().unzip();
+            let stop = buffer.stop;
+            drop(buffer);
 
-            match catch_unwind(AssertUnwindSafe(|| self.drain(None))) {
-                Ok(Ok(())) if !stop => {}
-                Ok(_) => return,
-                Err(panic) => return self.fail(&EngineError::Damaged(panic_text(&*panic).to_owned())),
+            let result = catch_unwind(AssertUnwindSafe(|| self.drain(job.unwrap_or(Job::Nothing))));
+            let result = result.unwrap_or_else(|panic| {
+                let error = EngineError::Damaged(panic_text(&*panic).to_owned());
+                self.fail(&error);
+                Err(error)
+            });
+
+            if let Some(reply) = reply {
+                reply.send(result).expect("a job's thread waits for its result");
+            }
+            if stop {
+                return;
             }
         }
     }
 
-    /// Writes everything currently buffered to the engine, followed by `direct`, which bypasses the buffer.
-    fn drain(&self, direct: Option<&Batch>) -> Result<(), EngineError> {
-        let _writing = self.writing.lock();
+    /// Hands a job to the writer thread, and waits for its result.
+    fn submit(&self, job: Job) -> Result<(), EngineError> {
+        let (reply, result) = sync_channel(1);
+        self.buffer.lock().jobs.push_back((job, reply));
+        self.changed.notify_all();
+        result.recv().expect("the writer runs until the buffer is dropped")
+    }
+
+    /// Writes everything currently buffered to the engine, and then does `job`.
+    fn drain(&self, job: Job) -> Result<(), EngineError> {
         let queued = {
             let mut buffer = self.buffer.lock();
             buffer.check()?;
@@ -184,7 +212,11 @@ impl Shared {
             self.changed.notify_all();
         }
 
-        direct.map_or(Ok(()), |batch| self.write_to_engine(batch))
+        match job {
+            Job::Nothing => Ok(()),
+            Job::Write(batch) => self.write_to_engine(&batch),
+            Job::Flush => self.engine.flush(),
+        }
     }
 
     /// Writes a batch to the engine. A failure is fatal: nothing is written after it.
@@ -241,7 +273,7 @@ impl Engine for WriteBuffer {
     }
 
     fn write(&self, batch: &Batch) -> Result<(), EngineError> {
-        let Some(bytes) = size_of(batch) else { return self.shared.drain(Some(batch)) };
+        let Some(bytes) = size_of(batch) else { return self.shared.submit(Job::Write(batch.clone())) };
 
         // Wait for space. An empty buffer takes a batch of any size, which would otherwise wait forever.
         let is_full = |buffer: &mut Buffer| buffer.bytes > 0 && buffer.bytes + bytes > BUFFER_BYTES_MAX;
@@ -282,12 +314,11 @@ impl Engine for WriteBuffer {
     }
 
     fn drain(&self) -> Result<(), EngineError> {
-        self.shared.drain(None)
+        self.shared.submit(Job::Nothing)
     }
 
     fn flush(&self) -> Result<(), EngineError> {
-        self.shared.drain(None)?;
-        self.shared.engine.flush()
+        self.shared.submit(Job::Flush)
     }
 
     fn size(&self) -> u64 {

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::storage::MemoryEngine;
 
-/// An in-memory engine that can block writes or make them fail.
+/// An in-memory engine that can block writes or make them fail. Only the writer thread may write or flush it.
 #[derive(Default)]
 struct TestEngine {
     map: MemoryEngine,
@@ -39,6 +39,7 @@ impl Engine for TestEngine {
     }
 
     fn write(&self, batch: &Batch) -> Result<(), EngineError> {
+        assert_eq!(thread::current().name(), Some("state-writer"));
         while self.held.load(Ordering::SeqCst) {
             thread::park_timeout(Duration::from_millis(1));
         }
@@ -53,6 +54,7 @@ impl Engine for TestEngine {
     }
 
     fn flush(&self) -> Result<(), EngineError> {
+        assert_eq!(thread::current().name(), Some("state-writer"));
         self.map.flush()
     }
 
