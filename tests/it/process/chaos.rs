@@ -7,10 +7,10 @@ use std::time::Duration;
 use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 
 use crate::support::{
-    SOON,
+    SOON, cli,
     cluster::{Cluster, Spec},
     load::{Acknowledged, Load, Workload},
-    random, setting,
+    needs, random, setting,
 };
 
 /// The number of rounds between checks of all members' data. A check also follows the last round.
@@ -61,4 +61,21 @@ fn kill_some(cluster: &mut Cluster, random: &mut StdRng) -> usize {
         cluster.kill(*id);
     }
     victims.len()
+}
+
+#[test]
+fn the_log_on_sled_loses_no_write_when_the_power_fails() {
+    needs::require!(probed("root and loop devices", "losetup --find && test -w /dev/loop-control"));
+    needs::require!(probed("mkfs.ext4", "mkfs.ext4 -V"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let arguments =
+        "torture -o json --nemesis power-cut --workload set,counter --rate 100 --duration 14s --seed 1 --out";
+
+    // The members inherit the variable.
+    let mut torture = cli::command();
+    torture.args(arguments.split(' ')).arg(dir.path().join("run"));
+    torture.env("QUORATE_LOG_STORE", "sled");
+    let summary = cli::finish(torture).expect(0).json();
+
+    assert!(summary["faults_by_kind"]["power-cut"][1].as_u64() >= Some(1), "{summary:#}");
 }

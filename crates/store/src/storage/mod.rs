@@ -7,7 +7,7 @@
 //! The engine is a materialized view that can be rebuilt from the newest snapshot and the log at
 //! any time.
 
-mod eviction;
+pub(crate) mod eviction;
 mod generations;
 mod keys;
 mod memory;

@@ -1,5 +1,4 @@
-//! The Raft log in a sled database (`--log-store sled`). It is slower than `wal` and kept for
-//! comparison.
+//! The Raft log in a sled database (`--log-store sled`). It needs more time, memory and disk space than `wal`.
 //!
 //! Durability: sled's `flush` only starts the write-back (`sync_file_range` on Linux), so it is followed by a
 //! `sync_data` on our own handle to sled's file. sled moves a page that is larger than a quarter of a segment
@@ -19,7 +18,7 @@
 //! The first release wrote neither "o" nor "n". A newer format adds a key, which this version refuses.
 //!
 //! The packs of a log are consecutive. A purge deletes a pack only if all its entries are purged. The file
-//! never shrinks, because sled does not support shrinking it.
+//! never shrinks, because sled does not support shrinking it, but the space of deleted packs is reused.
 
 use std::{
     fs::File,
@@ -27,6 +26,7 @@ use std::{
     ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
     path::Path,
+    sync::Arc,
 };
 
 use parking_lot::{Mutex, RwLock};
@@ -39,7 +39,10 @@ use super::{
     queue::{Queue, QueuedLog},
     watermark::{Synced, Watermark},
 };
-use crate::{NewerFormat, sled_lock};
+use crate::{
+    NewerFormat, sled_lock,
+    storage::eviction::{Evictor, NO_CAPACITY},
+};
 
 /// The size of sled's segments. A page must fit in a quarter of a segment (2 MiB). A full page of 27 chunks
 /// takes less than 1 MiB.
@@ -50,7 +53,9 @@ const CHUNK_BYTES: usize = 32 << 10;
 /// entry stays cheap.
 const PACK_BYTES: usize = 31 << 10;
 /// The size of sled's page cache. It is small, because the layer above caches recent entries.
-const CACHE_BYTES: u64 = 16 << 20;
+const CACHE_BYTES: u64 = 4 << 20;
+/// A purge deletes about this many bytes in one batch, because sled loads all pages of a batch into memory.
+const PURGE_BYTES: usize = 2 << 20;
 
 /// Opens the log of `owner` in the existing directory `dir`. sled panics on some kinds of corruption; such a
 /// panic is returned as an error.
@@ -70,7 +75,8 @@ fn open_store(dir: &Path, owner: Owner) -> io::Result<QueuedLog> {
     // Check the format first, so that a newer one is not reported as damage.
     refuse_newer(&db)?;
     let watermark = Watermark::open(dir)?;
-    let (written, first) = recover(&db)?;
+    let evictor = Evictor::open(&db, CACHE_BYTES).map_err(io_error)?;
+    let (written, first) = recover(&db, &evictor)?;
     watermark.check(Synced { records: written.groups, last: written.state.last })?;
 
     match get(&db, b"o", Reader::owner)? {
@@ -81,7 +87,7 @@ fn open_store(dir: &Path, owner: Owner) -> io::Result<QueuedLog> {
     let state = written.state;
     let is_of_first_release = written.groups == 0 && state.vote.is_some();
     let store = SledStore {
-        db: RwLock::new(Some(db)),
+        db: RwLock::new(Some(Arc::new(Database { db, evictor }))),
         file,
         watermark,
         written: Mutex::new(written),
@@ -93,7 +99,7 @@ fn open_store(dir: &Path, owner: Owner) -> io::Result<QueuedLog> {
 fn open_db(dir: &Path) -> io::Result<sled::Db> {
     sled_lock::wait(dir)?;
     let config = sled::Config::new().path(dir).flush_every_ms(None);
-    config.cache_capacity(CACHE_BYTES).segment_size(SEGMENT_BYTES).open().map_err(io_error)
+    config.cache_capacity(NO_CAPACITY).segment_size(SEGMENT_BYTES).open().map_err(io_error)
 }
 
 /// Fails if the database has a key that this version does not know.
@@ -107,9 +113,15 @@ fn refuse_newer(db: &sled::Db) -> io::Result<()> {
     Ok(())
 }
 
+struct Database {
+    db: sled::Db,
+    /// Must be told about all entries that are read or written.
+    evictor: Evictor,
+}
+
 struct SledStore {
     /// Read-locked for reads, and write-locked while a pack is replaced. `None` after `close`.
-    db: RwLock<Option<sled::Db>>,
+    db: RwLock<Option<Arc<Database>>>,
     /// Our own handle to sled's file, for syncing.
     file: File,
     watermark: Watermark,
@@ -134,7 +146,7 @@ struct Written {
 
 /// Reads the log's state from the database and checks that no entry is missing. Also returns the index of the
 /// first entry that is not purged, if any.
-fn recover(db: &sled::Db) -> io::Result<(Written, Option<u64>)> {
+fn recover(db: &sled::Db, evictor: &Evictor) -> io::Result<(Written, Option<u64>)> {
     let purged = get(db, b"p", Reader::log_id)?;
 
     let mut first = None;
@@ -154,7 +166,7 @@ fn recover(db: &sled::Db) -> io::Result<(Written, Option<u64>)> {
         }
 
         first.get_or_insert(purged.map_or(start, |purged| start.max(purged.index + 1)));
-        last = read_pack(db, start)?.last().map(|record| record.at);
+        last = read_pack(db, evictor, start)?.last().map(|record| record.at);
     }
 
     let vote = get(db, b"v", Reader::vote)?;
@@ -165,18 +177,18 @@ fn recover(db: &sled::Db) -> io::Result<(Written, Option<u64>)> {
 }
 
 impl SledStore {
-    fn db(&self) -> io::Result<sled::Db> {
+    fn db(&self) -> io::Result<Arc<Database>> {
         self.db.read().clone().ok_or_else(closed)
     }
 
     /// Removes the entries from `next` on: shortens the pack that contains `next`, and deletes the
     /// packs after it.
-    fn truncate(&self, db: &sled::Db, next: u64) -> io::Result<()> {
+    fn truncate(&self, db: &sled::Db, evictor: &Evictor, next: u64) -> io::Result<()> {
         // No reader may see a pack while its chunks are being replaced.
         let _exclusive = self.db.write();
 
         let first = pack_of(db, next)?;
-        let mut kept = if first < next { read_pack(db, first)? } else { Vec::new() };
+        let mut kept = if first < next { read_pack(db, evictor, first)? } else { Vec::new() };
         kept.retain(|record| record.at.index < next);
 
         let mut batch = sled::Batch::default();
@@ -188,7 +200,7 @@ impl SledStore {
 
 impl Backend for SledStore {
     fn commit(&self, ops: &[LogOp]) -> io::Result<()> {
-        let db = self.db()?;
+        let Database { db, evictor } = &*self.db()?;
         let mut written = self.written.lock();
 
         // A truncation or a purge looks up packs in the database, so everything before it is written first.
@@ -200,14 +212,14 @@ impl Backend for SledStore {
                 LogOp::Vote(vote) => batch.insert(b"v", codec::vote(*vote).to_vec()),
                 LogOp::Committed(at) => batch.insert(b"c", codec::log_id(*at).to_vec()),
                 LogOp::Truncate(last) => {
-                    write(&db, &mut batch, &mut records)?;
-                    self.truncate(&db, last.map_or(0, |last| last.index + 1))?;
+                    write(db, evictor, &mut batch, &mut records)?;
+                    self.truncate(db, evictor, last.map_or(0, |last| last.index + 1))?;
                 }
                 LogOp::Purge(upto) => {
-                    write(&db, &mut batch, &mut records)?;
+                    write(db, evictor, &mut batch, &mut records)?;
                     let has_more = written.state.last.is_some_and(|last| last.index > upto.index);
-                    let end = if has_more { pack_of(&db, upto.index + 1)? } else { u64::MAX };
-                    remove_packs(&db, &mut batch, 0..end)?;
+                    let end = if has_more { pack_of(db, upto.index + 1)? } else { u64::MAX };
+                    purge_packs(db, evictor, &mut batch, end)?;
                     batch.insert(b"p", codec::log_id(*upto).to_vec());
                 }
             }
@@ -216,7 +228,7 @@ impl Backend for SledStore {
 
         written.groups += 1;
         batch.insert(b"n", &written.groups.to_be_bytes());
-        write(&db, &mut batch, &mut records)?;
+        write(db, evictor, &mut batch, &mut records)?;
 
         // `flush` only starts the write-back. Raise the watermark last, so that it is never ahead of the disk.
         db.flush().map_err(io_error)?;
@@ -227,12 +239,12 @@ impl Backend for SledStore {
 
     fn read(&self, index: u64) -> io::Result<Vec<Record>> {
         let db = self.db.read();
-        let db = db.as_ref().ok_or_else(closed)?;
-        read_pack(db, pack_of(db, index)?)
+        let Database { db, evictor } = db.as_deref().ok_or_else(closed)?;
+        read_pack(db, evictor, pack_of(db, index)?)
     }
 
     fn size(&self) -> u64 {
-        self.db().and_then(|db| db.size_on_disk().map_err(io_error)).unwrap_or(0)
+        self.db().and_then(|open| open.db.size_on_disk().map_err(io_error)).unwrap_or(0)
     }
 
     fn is_of_first_release(&self) -> bool {
@@ -246,12 +258,21 @@ impl Backend for SledStore {
 }
 
 /// Writes the pending changes and entries as one atomic batch.
-fn write(db: &sled::Db, batch: &mut sled::Batch, records: &mut Vec<Record>) -> io::Result<()> {
+fn write(
+    db: &sled::Db,
+    evictor: &Evictor,
+    batch: &mut sled::Batch,
+    records: &mut Vec<Record>,
+) -> io::Result<()> {
     for pack in codec::split_into_packs(records, PACK_BYTES) {
         put_pack(batch, pack)?;
     }
-    records.clear();
-    db.apply_batch(mem::take(batch)).map_err(io_error)
+    db.apply_batch(mem::take(batch)).map_err(io_error)?;
+    evictor.record(size_of_records(&mem::take(records))).map_err(io_error)
+}
+
+fn size_of_records(records: &[Record]) -> usize {
+    records.iter().map(|record| size_of::<Record>() + record.payload.len()).sum()
 }
 
 fn key(first: u64, chunk: u16) -> [u8; 11] {
@@ -293,12 +314,37 @@ fn remove_packs(db: &sled::Db, batch: &mut sled::Batch, range: Range<u64>) -> io
     Ok(())
 }
 
+/// Removes the packs that begin before `end`, and leaves the last of those removals in `batch`. Each earlier batch is a
+/// complete, shorter purge, so a crash between two of them leaves a valid log.
+fn purge_packs(db: &sled::Db, evictor: &Evictor, batch: &mut sled::Batch, end: u64) -> io::Result<()> {
+    let mut bytes = 0;
+    let mut previous = None;
+    for chunk in db.range(key(0, 0)..key(end, 0)) {
+        let (key, value) = chunk.map_err(io_error)?;
+        let pack = first_entry(&key)?;
+
+        if let Some(complete) = previous.replace(pack).filter(|previous| *previous != pack)
+            && bytes >= PURGE_BYTES
+            && let Some(last) = read_pack(db, evictor, complete)?.last()
+        {
+            batch.insert(b"p", codec::log_id(last.at).to_vec());
+            db.apply_batch(mem::take(batch)).map_err(io_error)?;
+            evictor.record(mem::take(&mut bytes)).map_err(io_error)?;
+        }
+
+        batch.remove(key);
+        bytes += value.len();
+    }
+    Ok(())
+}
+
 /// Reads the pack that begins with entry `first`, and checks that it is complete.
-fn read_pack(db: &sled::Db, first: u64) -> io::Result<Vec<Record>> {
+fn read_pack(db: &sled::Db, evictor: &Evictor, first: u64) -> io::Result<Vec<Record>> {
     let mut bytes = Vec::new();
     for chunk in db.scan_prefix(&key(first, 0)[..9]).values() {
         bytes.extend_from_slice(&chunk.map_err(io_error)?);
     }
+    evictor.record(bytes.len()).map_err(io_error)?;
     let records = codec::decode_pack(bytes.into())?;
 
     if records.is_empty() {

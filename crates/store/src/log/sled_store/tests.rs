@@ -68,13 +68,33 @@ fn truncation_shortens_a_pack() {
 }
 
 #[test]
+fn a_purge_that_ends_half_way_leaves_a_valid_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = open(dir.path(), OWNER).unwrap();
+    let records: Vec<_> = (0..30).map(|index| record(index, 100 << 10)).collect();
+    wait(|done| log.append(records.clone(), done)).unwrap();
+    log.close().unwrap();
+
+    let db = open_db(dir.path()).unwrap();
+    let mut lost = sled::Batch::default();
+    purge_packs(&db, &Evictor::open(&db, CACHE_BYTES).unwrap(), &mut lost, u64::MAX).unwrap();
+    db.flush().unwrap();
+    drop(db);
+
+    let log = open(dir.path(), OWNER).unwrap();
+    assert_eq!(log.state().purged, Some(records[20].at));
+    assert_eq!(log.read(21..30, usize::MAX).unwrap(), records[21..]);
+}
+
+#[test]
 fn failed_sync_is_fatal() {
     let dir = tempfile::tempdir().unwrap();
     let db = open_db(dir.path()).unwrap();
     // Syncing this file fails with EINVAL.
     let file = File::open("/dev/null").unwrap();
     let watermark = Watermark::open(dir.path()).unwrap();
-    let (db, written) = (RwLock::new(Some(db)), Mutex::default());
+    let evictor = Evictor::open(&db, CACHE_BYTES).unwrap();
+    let (db, written) = (RwLock::new(Some(Arc::new(Database { db, evictor }))), Mutex::default());
     let store = SledStore { db, file, watermark, written, is_of_first_release: false };
     let log = QueuedLog::threaded(Queue::new(Box::new(store), LogState::default(), None)).unwrap();
     let error = wait(|done| log.append(vec![record(0, 10)], done)).unwrap_err();
