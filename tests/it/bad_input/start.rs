@@ -120,3 +120,19 @@ async fn a_data_directory_with_another_log_store_is_refused() {
     let other = Cluster::prepare(Spec { members: 1, log_store: "sled", ..Spec::default() }).await;
     refuses(other.serve_command_on(&dir, 1, &[]), FAILED, &["wal", "sled"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_without_the_setting_keeps_the_log_on_sled() -> Result<(), quorate::Error> {
+    use quorate::{Config, LogStoreKind, Node};
+
+    let dir = tempfile::tempdir().expect("a directory");
+    let config = Config { default_timeout: crate::support::SOON, ..Config::standalone(dir.path()) };
+    for (log_store, version) in [(LogStoreKind::Sled, 1), (config.log_store, 2)] {
+        let node = Node::start(Config { log_store, ..config.clone() }).await?;
+        node.put("a", "").await?;
+        assert_eq!(node.get("a").await?.kv.map(|pair| pair.version), Some(version));
+        assert_eq!(node.status().await.log_store, LogStoreKind::Sled);
+        node.shutdown().await?;
+    }
+    Ok(())
+}

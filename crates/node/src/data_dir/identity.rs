@@ -204,6 +204,17 @@ impl DataDir {
         Ok(identity)
     }
 
+    /// Returns the kind of log to open. The default stands for either durable kind, so a restart need not repeat the setting.
+    /// Any other mismatch, or an unreadable identity, is left to [`DataDir::identity`].
+    pub fn log_store(&self, configured: log::Kind) -> log::Kind {
+        let recorded = self.stored_identity().ok().flatten().map(|own| own.log_store);
+        if configured == log::Kind::Wal && recorded == Some(log::Kind::Sled) {
+            quorate_telemetry::info!("log_store is sled, because the data directory was created with it");
+            return log::Kind::Sled;
+        }
+        configured
+    }
+
     /// Reads the identity without checking which member it belongs to.
     pub fn stored_identity(&self) -> Result<Option<Identity>, StartError> {
         let path = self.join(IDENTITY);

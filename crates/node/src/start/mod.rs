@@ -122,6 +122,7 @@ impl Node {
             link.abandoned.run_until_cancelled(released).await;
 
             let dir = Arc::new(DataDir::open(&config, stores.clone())?);
+            let config = Config { log_store: dir.log_store(config.log_store), ..config };
             permissions::check_folders(&config).map_err(|error| error.explain(dir.path()))?;
 
             let opened = Opened { access, stores, env, tls, dir, link };
