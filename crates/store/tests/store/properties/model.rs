@@ -179,7 +179,9 @@ fn key() -> impl Strategy<Value = &'static str> {
 }
 
 fn value() -> impl Strategy<Value = &'static str> {
-    prop::sample::select(vec!["", "1", "2", "22", "a longer value"])
+    // This one closes its block, so that a state has several.
+    let long = str::from_utf8(&[b'v'; 3100]).expect("text");
+    prop::sample::select(vec!["", "1", "2", "22", "a longer value", long])
 }
 
 fn keys() -> impl Strategy<Value = KeyRange> {
