@@ -24,6 +24,9 @@ const BUDGET_UNITS: usize = 4;
 ///
 /// The member shares its runtime with the embedding program. Local reads and refusals never wait, so a loop
 /// of them would keep Raft from sending heartbeats.
+///
+/// A request pays here once, and its later waits are `unconstrained`. If one task runs hundreds of requests, newer ones can
+/// use up its budget at every poll, and an older one would time out although its answer has arrived.
 pub async fn cooperate() {
     for _ in 0..BUDGET_UNITS {
         consume_budget().await;

@@ -2,9 +2,15 @@
 
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::{
+    FutureExt,
+    future::{poll_fn, try_join, try_join_all},
+};
 use quorate::{AuthApi, Error, LeaseApi, Level, Op};
-use tokio::time::{sleep, timeout};
+use tokio::{
+    task::{coop::consume_budget, yield_now},
+    time::{sleep, timeout},
+};
 
 use crate::{
     node_and_client::member::{LONG, grant, options},
@@ -92,4 +98,20 @@ async fn a_shutdown_ends_a_read_that_waits() -> Result<(), Error> {
     let (read, stopped) = tokio::join!(timeout(SOON / 2, node.get("a")), stop);
     assert!(read.expect("the read ends before its deadline").is_err());
     stopped
+}
+
+/// This happens to some of the calls in a long `buffer_unordered`.
+#[tokio::test]
+async fn calls_finish_although_others_in_their_task_use_up_its_budget() -> Result<(), Error> {
+    let cluster = embedded::start_with(1, embedded::memory_log).await?;
+    let node = cluster.node(1);
+    let mut calls = try_join(node.put("a", "").into_future(), node.get("a").into_future());
+    yield_now().await;
+    assert!((&mut calls).now_or_never().is_none());
+
+    let starved = poll_fn(|cx| {
+        while consume_budget().now_or_never().is_some() {}
+        calls.poll_unpin(cx)
+    });
+    timeout(SOON, starved).await.expect("the calls finish").map(drop)
 }

@@ -2,7 +2,7 @@
 
 use quorate_raft::{peer_clients::LeaseTime, wire::LeaseRequest};
 use quorate_types::{Consistency, Error, Evidence, Level};
-use tokio::time::sleep;
+use tokio::{task::unconstrained, time::sleep};
 
 use crate::{Node, admission::Permit, call::Call};
 
@@ -16,8 +16,8 @@ impl Node {
         let mut cause = None;
         loop {
             // The permit is released during the pause, for the reads that need no quorum.
-            let error = match self.inner.admission.read_or_queue(call).await {
-                Ok(permit) => match self.inner.reads.prove_level(consistency, call).await {
+            let error = match unconstrained(self.inner.admission.read_or_queue(call)).await {
+                Ok(permit) => match unconstrained(self.inner.reads.prove_level(consistency, call)).await {
                     Ok(proof) => return Ok((permit, proof)),
                     Err(error) => error,
                 },

@@ -7,7 +7,10 @@ use quorate_raft::types::Proposal;
 use quorate_store::state::{self, Applied, Command, Need, Operation, Outcome};
 use quorate_telemetry::stages::Stage;
 use quorate_types::{CallOptions, Error, Header, Op, Txn, WriteAnswer, WriteEvidence};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    task::unconstrained,
+    time::{Instant, sleep},
+};
 
 use super::exactly_once::needs_session;
 use crate::{
@@ -58,8 +61,8 @@ impl Node {
 
         // No client port bounds the memory of the program's writes, each of which is copied into a log entry.
         let bytes = if self.waits { bytes_put(&command.op) } else { 0 };
-        let upload = node.uploads.admit(bytes, call.deadline).await?;
-        call.permit = Some(node.admission.write_or_queue(&mut call).await?.held());
+        let upload = unconstrained(node.uploads.admit(bytes, call.deadline)).await?;
+        call.permit = Some(unconstrained(node.admission.write_or_queue(&mut call)).await?.held());
 
         let mut line = self.audited.as_ref().and_then(|audited| audited.command(&command));
         if let Some(line) = &mut line {
@@ -70,7 +73,7 @@ impl Node {
         let pending = node.base.measures.begin_proposal();
         let proposed = if needs_session(&command, &call) {
             // Boxed so that it does not inflate the future of every client's write.
-            Box::pin(self.propose_once(command, &call)).await
+            Box::pin(unconstrained(self.propose_once(command, &call))).await
         } else {
             self.propose_despite_overload(command, &mut call).await
         };
