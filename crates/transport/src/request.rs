@@ -32,6 +32,8 @@ pub struct RequestBody {
     messages: Messages,
     memory: Arc<CallMemory>,
     stall: StallTimer,
+    /// Set once a message has not fitted in memory.
+    is_refused: bool,
 }
 
 /// The source of a request's frames. Most requests arrive in one piece and are read directly. The
@@ -69,7 +71,13 @@ impl RequestBody {
     /// them as soon as it reads their header.
     pub fn new(stream: RecvStream, memory: Arc<CallMemory>, message_bytes_max: usize) -> RequestBody {
         let messages = Messages { bytes_max: message_bytes_max, ..Messages::default() };
-        RequestBody { frames: Frames::Direct(stream), messages, memory, stall: StallTimer::default() }
+        RequestBody {
+            frames: Frames::Direct(stream),
+            messages,
+            memory,
+            stall: StallTimer::default(),
+            is_refused: false,
+        }
     }
 
     /// Records that `bytes` are passed to the service.
@@ -91,6 +99,9 @@ impl RequestBody {
     /// Returns the next chunk of the request, and charges the messages that begin in it.
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, StdError>> {
         let refused = |error: Error| StdError::from(to_status(&error, ""));
+        if self.is_refused {
+            return self.poll_discard(cx).map(|()| Err(refused(self.memory.exhausted())));
+        }
 
         let Poll::Ready(next) = self.frames.poll(cx) else {
             self.frames.register(&self.memory);
@@ -104,9 +115,33 @@ impl RequestBody {
             return Poll::Ready(Ok(None));
         };
 
-        self.messages.follow(&data, &self.memory).map_err(refused)?;
+        if self.messages.follow(&data, &self.memory).is_err() {
+            self.is_refused = true;
+            return self.poll_data(cx);
+        }
         self.record_read(data.len());
         Poll::Ready(Ok(Some(data)))
+    }
+
+    /// Discards the rest of a refused message, unless the client stops sending it. An earlier answer would reset the stream
+    /// in the middle of an upload, and behind HAProxy that can stall the client's whole connection.
+    fn poll_discard(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        while self.messages.missing > 0 {
+            match self.frames.poll(cx) {
+                Poll::Ready(Some(Ok(data))) => {
+                    self.messages.skip(data.len());
+                    self.record_read(data.len());
+                }
+                Poll::Ready(_) => break,
+                Poll::Pending => {
+                    let check = ready!(self.stall.poll_check(self.memory.connection(), cx));
+                    if check.is_stalled && !check.is_connection_flowing || check.waited >= MESSAGE_TIME_MAX {
+                        break;
+                    }
+                }
+            }
+        }
+        Poll::Ready(())
     }
 
     /// Waits for the rest of a message. Fails on timeout, or if the client stalls while memory is short.
@@ -173,10 +208,14 @@ impl Messages {
             self.header_bytes += here;
             data = &data[here..];
             if self.header_bytes == HEADER_BYTES {
-                self.begin(memory)?;
+                self.begin(memory).inspect_err(|_| self.skip(data.len()))?;
             }
         }
         Ok(())
+    }
+
+    fn skip(&mut self, bytes: usize) {
+        self.missing = self.missing.saturating_sub(bytes);
     }
 
     fn begin(&mut self, memory: &CallMemory) -> Result<(), Error> {
