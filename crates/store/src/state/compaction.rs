@@ -7,7 +7,7 @@
 //! A step runs concurrently with apply and with reads. That is correct because:
 //! - Its target revision has already been applied. Later commands only add records above the target, so they
 //!   cannot change which records are superseded as of the target.
-//! - It rewrites only blocks that begin at or below the target, and apply only writes blocks that begin above it. The
+//! - It rewrites only blocks that begin at or below the target, and apply only adds blocks above it. The
 //!   engine batches of compaction and apply therefore have no keys in common.
 //! - It replaces a block in one engine batch. A lookup finds the remaining records both before and after the
 //!   replacement.

@@ -76,9 +76,6 @@ pub struct RetiredState {
 pub struct StateMachine {
     shared: Arc<SharedCore>,
     journal: Journal,
-    /// Has the newest block, which later batches extend until it is full. The engine's cost is mostly per block, and under a
-    /// light load a batch has only one record.
-    packer: Packer,
 }
 
 impl StateMachine {
@@ -96,11 +93,7 @@ impl StateMachine {
         let (core, journal) = Core::open(engine, on_progress)?;
         let is_auth_enabled = core.published.read().leases.auth.is_enabled().into();
         let core = RwLock::new(Arc::new(core));
-        Ok(StateMachine {
-            shared: Arc::new(SharedCore { core, is_auth_enabled }),
-            journal,
-            packer: Packer::new(BLOCK_BYTES),
-        })
+        Ok(StateMachine { shared: Arc::new(SharedCore { core, is_auth_enabled }), journal })
     }
 
     /// Returns a handle for reads. It can be used on any thread, concurrently with apply.
@@ -197,7 +190,7 @@ impl StateMachine {
         let core = &batch.core;
 
         // Encoding advances the journal, so read its checksum afterwards.
-        let mut writes = encode(batch, &mut self.packer, &mut self.journal);
+        let mut writes = encode(batch, &mut self.journal);
         let content = ContentDigest { added, journal: self.journal.last_checksum };
 
         if Mutant::AppliedPositionSeparate.is_on() {
@@ -239,7 +232,6 @@ impl StateMachine {
     pub fn replace(&mut self, new: StateMachine) -> RetiredState {
         new.set_cache_bytes(self.shared.core().published.read().cache.bytes_max);
         self.journal = new.journal;
-        self.packer = new.packer;
 
         let mut core = self.shared.core.write();
         let is_auth_enabled = new.shared.is_auth_enabled.load(Ordering::Acquire);
@@ -314,24 +306,21 @@ fn add_to_index<'a>(
 }
 
 /// Encodes the changes of a batch, without its head.
-fn encode(batch: &ApplyBatch, packer: &mut Packer, journal: &mut Journal) -> Batch {
+fn encode(batch: &ApplyBatch, journal: &mut Journal) -> Batch {
+    let mut packer = Packer::new(BLOCK_BYTES);
     let mut writes = Batch::default();
-
-    // Compaction may rewrite such a block at any time. Writing it again would bring back the records that it has removed.
-    packer.forget_upto(batch.head.compact_revision);
 
     // A sweep brings its own blocks. Close the open block before it, so that no two blocks overlap.
     for (records, sweep) in runs(batch) {
         for record in records {
             packer.push(record);
         }
+        packer.close();
         for block in sweep.iter().flat_map(|sweep| &sweep.blocks) {
-            packer.close();
             block.clone().put(&mut writes);
         }
     }
-    let blocks = if batch.changes.is_empty() { packer.take_full() } else { packer.take_all() };
-    for block in blocks {
+    for block in packer.finish() {
         block.put(&mut writes);
     }
 
@@ -340,71 +329,4 @@ fn encode(batch: &ApplyBatch, packer: &mut Packer, journal: &mut Journal) -> Bat
         head::put_membership(&mut writes, *at, bytes);
     }
     writes
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_types::Put;
-
-    use super::*;
-    use crate::{
-        state::{
-            Operation,
-            format::block::{self, RecordId},
-            testing::{compact, finish, get, run, through_snapshot, with_lease},
-        },
-        storage::Key,
-    };
-
-    fn put_times(machine: &mut StateMachine, count: usize) {
-        for _ in 0..count {
-            run(
-                machine,
-                Operation::Put(Put { key: "a".into(), value: vec![7; 100].into(), ..Put::default() }),
-            );
-        }
-    }
-
-    /// Returns the number of records in each block, after checking that the state opens again.
-    fn blocks(machine: &StateMachine) -> Vec<u64> {
-        let engine = machine.engine();
-        assert_eq!(get(&StateMachine::open(engine.clone()).unwrap(), "a"), get(machine, "a"));
-        block::scan(&*engine, RecordId::default(), &Key::blocks_end())
-            .map(|it| it.unwrap().count().unwrap().0)
-            .collect()
-    }
-
-    #[test]
-    fn small_batches_share_a_block_until_compaction_reaches_it() {
-        let mut machine = with_lease(1);
-        put_times(&mut machine, 40);
-        assert_eq!(blocks(&machine), [29, 11]);
-
-        let newest = get(&machine, "a").unwrap().mod_revision;
-        compact(&mut machine, newest);
-        finish(&machine.compactor());
-        let kept = blocks(&machine)[0];
-        put_times(&mut machine, 5);
-        assert!(kept <= 2);
-        assert_eq!(blocks(&machine), [kept, 5]);
-    }
-
-    #[test]
-    fn a_snapshot_has_no_later_record_of_the_open_block_and_replaces_that_block() {
-        let mut leader = with_lease(1);
-        put_times(&mut leader, 3);
-        let pinned = leader.pin();
-        put_times(&mut leader, 4);
-
-        let mut snapshot = Vec::new();
-        pinned.write(&mut snapshot).unwrap();
-        let mut follower =
-            StateMachine::load(Arc::new(crate::storage::MemoryEngine::default()), &snapshot[..]).unwrap();
-        put_times(&mut follower, 2);
-        assert_eq!(blocks(&follower), [3, 2]);
-
-        follower.replace(through_snapshot(&leader));
-        put_times(&mut follower, 1);
-        assert_eq!(blocks(&follower), [7, 1]);
-    }
 }

@@ -90,7 +90,7 @@ enum Job {
 #[derive(Default)]
 struct Memtable {
     pairs: BTreeMap<Bytes, Bytes>,
-    /// The size of the keys and values.
+    /// The size of everything written to the memtable, including pairs that were overwritten since.
     bytes: usize,
 }
 
@@ -282,14 +282,12 @@ impl Engine for WriteBuffer {
         buffer.check()?;
 
         let was_empty = buffer.bytes == 0;
-        let mut replaced = 0;
-        for (key, value) in batch.ops() {
-            let old = value.clone().and_then(|value| buffer.active.pairs.insert(key.clone(), value));
-            replaced += old.map_or(0, |old| key.len() + old.len());
-        }
-        buffer.bytes = buffer.bytes + bytes - replaced;
-        buffer.active.bytes = buffer.active.bytes + bytes - replaced;
+        buffer.bytes += bytes;
         self.shared.is_overfull.store(buffer.bytes > BUFFER_BYTES_MAX, Relaxed);
+        buffer.active.bytes += bytes;
+        for (key, value) in batch.ops() {
+            buffer.active.pairs.extend(value.clone().map(|value| (key.clone(), value)));
+        }
         debug_assert!(buffer.is_balanced());
 
         // The writer has to wake for a full memtable, and for the first batch, which starts its delay.

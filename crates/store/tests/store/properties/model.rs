@@ -179,9 +179,7 @@ fn key() -> impl Strategy<Value = &'static str> {
 }
 
 fn value() -> impl Strategy<Value = &'static str> {
-    // This one closes its block, so that a state has several.
-    let long = str::from_utf8(&[b'v'; 3100]).expect("text");
-    prop::sample::select(vec!["", "1", "2", "22", "a longer value", long])
+    prop::sample::select(vec!["", "1", "2", "22", "a longer value"])
 }
 
 fn keys() -> impl Strategy<Value = KeyRange> {

@@ -261,26 +261,6 @@ impl Packer {
         }
     }
 
-    /// Returns all blocks not yet taken. The last one stays open if it has room, and is then returned again with its
-    /// later records.
-    pub fn take_all(&mut self) -> Vec<Block> {
-        let mut blocks = self.take_full();
-        if let Some(open) = &mut self.open {
-            let has_room = open.buffer.len() < self.block_bytes / 4 * 3;
-            let buffer = if has_room { open.buffer.clone() } else { std::mem::take(&mut open.buffer) };
-            blocks.push(Block { id: open.id, bytes: codec::seal(buffer, BLOCK_VERSION) });
-            if !has_room {
-                self.open = None;
-            }
-        }
-        blocks
-    }
-
-    /// Forgets the block that [`Packer::take_all`] has left open, if it begins at or below `revision`.
-    pub fn forget_upto(&mut self, revision: Revision) {
-        self.open.take_if(|open| open.id.main <= revision);
-    }
-
     /// Removes and returns the blocks that are complete.
     pub fn take_full(&mut self) -> Vec<Block> {
         std::mem::take(&mut self.full)
