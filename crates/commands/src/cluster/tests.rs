@@ -2,7 +2,8 @@ use super::*;
 
 fn status(id: u64, term: u64, role: v1::MemberRole) -> v1::StatusResponse {
     let header = v1::Header { member_id: id, term, ..Default::default() };
-    v1::StatusResponse { id, header: Some(header), role: role.into(), ..Default::default() }
+    let leader_id = if role == v1::MemberRole::RoleLeader { id } else { 0 };
+    v1::StatusResponse { id, leader_id, header: Some(header), role: role.into(), ..Default::default() }
 }
 
 fn unreachable() -> Error {
