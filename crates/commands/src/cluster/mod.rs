@@ -99,7 +99,7 @@ fn why_aside(status: &v1::StatusResponse) -> Option<&str> {
 
 fn print_outage(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
     for status in successes(answers).filter(|status| status.leader_id == 0 && why_aside(status).is_none()) {
-        writeln!(out, "member {} has no leader with a quorum", status.id)?;
+        writeln!(out, "member {} has no leader", status.id)?;
     }
 
     let mut statuses = successes(answers).peekable();
