@@ -11,6 +11,9 @@ $CARGO clippy --locked --workspace --test sim --features cloud,otlp -- -D warnin
 $CARGO clippy --locked --no-default-features --lib -- -D warnings
 RUSTDOCFLAGS="-D warnings" $CARGO doc --locked --keep-going --no-deps --workspace --exclude quorate-codegen --lib
 
+features=$($CARGO tree --locked --package quorate --package quorate-python --all-features --edges normal --format '{f}')
+case $features in *mutants* | *weak-secrets*) fail "a release would have a feature that is only for tests" ;; esac
+
 if ! $CARGO deny --version >/dev/null 2>&1; then
     skip "the dependencies" cargo-deny
 elif $CARGO deny --locked fetch db; then

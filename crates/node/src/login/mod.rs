@@ -30,7 +30,10 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-pub use self::{attempts::LoginOrigin, password::hash_password};
+pub use self::{
+    attempts::LoginOrigin,
+    password::{has_weak_secrets, hash_password},
+};
 use self::{
     attempts::{Account, Attempt, Attempts},
     password::{PASSWORD_BYTES_MAX, check_password},

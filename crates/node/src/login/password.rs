@@ -2,7 +2,7 @@
 //! thread.
 
 use argon2::{Argon2, Params, PasswordHasher, PasswordVerifier};
-use quorate_common::env::{is_simulated, random};
+use quorate_common::env;
 use quorate_types::Error;
 
 /// The maximum length of a password.
@@ -46,15 +46,21 @@ pub(super) fn verify(password: &str, hash: Option<&str>) -> bool {
 }
 
 fn salted_hash(password: &str) -> Result<String, Error> {
+    let random = || if has_weak_secrets() { env::random() } else { rand::random() };
     let salt = [random().to_le_bytes(), random().to_le_bytes()].concat();
     let hash = Argon2::from(cost()).hash_password_with_salt(password.as_bytes(), &salt);
     hash.map(|hash| hash.to_string())
         .map_err(|why| Error::Invalid(format!("cannot hash the password: {why}")))
 }
 
-/// A simulation starts thousands of clusters, so it uses the lowest cost.
+/// Whether hashes are cheap, and salts and keys follow from a seed. A simulation needs that, because it starts thousands
+/// of clusters and must be repeatable. Outside of the tests' builds, this is the constant `false`.
+pub fn has_weak_secrets() -> bool {
+    cfg!(any(test, feature = "weak-secrets")) && env::is_simulated()
+}
+
 fn cost() -> Params {
     let (kib, passes) =
-        if is_simulated() { (Params::MIN_M_COST, 1) } else { (HASH_MEMORY_BYTES >> 10, HASH_PASSES) };
+        if has_weak_secrets() { (Params::MIN_M_COST, 1) } else { (HASH_MEMORY_BYTES >> 10, HASH_PASSES) };
     Params::new(kib, passes, 1, None).expect("the constants are within Argon2's bounds")
 }

@@ -10,7 +10,7 @@ mod tests;
 
 use std::{fmt, sync::Arc};
 
-use quorate_common::env::{Env, is_simulated};
+use quorate_common::env::Env;
 use quorate_raft::format::ROTATION_FORMAT;
 use quorate_store::state::{Auth, AuthUpdate, Caller, SigningKey};
 use quorate_types::{CallOptions, Error, Refusal};
@@ -20,7 +20,7 @@ use self::{
     claims::{Claims, revision_of},
     known::{Conditions, Known},
 };
-use crate::Node;
+use crate::{Node, login::has_weak_secrets};
 
 /// Keeps a sliding token valid during a call. Dropping it restarts the token's time to live.
 pub struct TokenInUse {
@@ -74,7 +74,7 @@ impl Node {
     }
 
     pub(super) fn random_signing_key(&self) -> SigningKey {
-        let random = |_| if is_simulated() { self.inner.base.env.random() as u8 } else { rand::random() };
+        let random = |_| if has_weak_secrets() { self.inner.base.env.random() as u8 } else { rand::random() };
         SigningKey(std::array::from_fn(random))
     }
 
