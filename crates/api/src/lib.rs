@@ -1,5 +1,7 @@
 //! The APIs of a member's client port: Quorate's gRPC API, etcd's API, plain HTTP, and the pages for operators.
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! All of them translate to calls of one [`Node`], so they share its keys, revisions, leases and locks.
 //! [`services()`] builds the stack that `quorate-transport` serves:
 //!

@@ -1,5 +1,7 @@
 //! The audit log: one line of JSON for each login, refused call and administrative call, and optionally each write.
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! Each member writes its own file, which is not replicated.
 //!
 //! ```text

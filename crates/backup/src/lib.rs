@@ -1,5 +1,7 @@
 //! Writes backups to files and object stores, and reads them back.
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! A *backup* is a member's whole state at one revision, with a checksum. `quorate-store` defines its format, and
 //! `quorate-node` produces it as a stream. This crate decides where the bytes go.
 //!

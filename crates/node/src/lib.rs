@@ -1,5 +1,7 @@
 //! One member of a cluster: it turns requests into log entries and proven reads.
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! A [`Node`] connects Raft (`quorate-raft`), the data (`quorate-store`) and the watches (`quorate-watch`). It
 //! decodes no client's messages. `quorate-api` and an embedding application call the same methods, so both get the
 //! same guarantees. The methods in `requests::etcd` add the writes whose rules differ in etcd's API.

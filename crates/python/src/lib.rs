@@ -1,5 +1,7 @@
 //! `quorate._native`, the extension under the Python package. `quorate/_native.pyi` declares its types.
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! Each `store` runs a client or a member on a thread of its own, the `worker`. That thread never takes the GIL
 //! and holds no Python object. It therefore renews locks while the interpreter is busy, and cannot disturb an
 //! interpreter that is exiting. Python's threads fetch the results by polling a `call`.

@@ -1,5 +1,7 @@
 //! Consensus: how the members of a cluster agree on one sequence of commands.
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! The library openraft implements the Raft algorithm, but has no disk, network or data of its own. This crate
 //! gives it those, and guards against the ways in which it can be misused. `quorate-node` puts the parts together.
 //!

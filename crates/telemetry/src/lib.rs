@@ -1,5 +1,7 @@
 //! How a member reports what it does: log events, metrics and traces.
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! | signal | answers | module |
 //! |---|---|---|
 //! | A *log event* is one line with named fields. | What happened? | [`events`] |

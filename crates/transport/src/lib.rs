@@ -1,6 +1,8 @@
 //! Serves gRPC over HTTP/2, to clients and to peers. The limits apply to all connections on a port
 //! together, so no client can exhaust the member's memory or file descriptors.
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! [`serve`] accepts *connections*, and runs each in a task. A connection carries many *calls* at once. Each call
 //! passes its request to a `tower` service, and sends the answer as fast as the client reads it. This crate does not
 //! know what the messages mean.
@@ -65,6 +67,8 @@ use tonic::{
 };
 use tower::Service;
 
+/// Another name for [`LongLived`], which programs written for 0.1.5 use.
+pub use self::long_lived::LongLived as Lasting;
 pub use self::{
     connections::{Connections, Limits},
     gzip::decompress,

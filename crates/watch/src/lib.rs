@@ -1,6 +1,8 @@
 //! Watches: each one receives every change to its keys exactly once, in revision order, with the
 //! changes of one revision grouped together.
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! A *revision* numbers one write, and an *event* is that write's change to one key. Most watches are *synced*: they
 //! have every past event, and are handed each new one. A watch that starts in the past, or falls behind, is
 //! *unsynced*, and fetches events itself until it has caught up.

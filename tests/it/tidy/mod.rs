@@ -40,6 +40,19 @@ fn check_layers(sources: &str, layers: &layers::Layers) {
     report(findings.collect());
 }
 
+#[test]
+fn internal_crates_say_that_they_have_no_api() {
+    let public = ["client", "config", "base2histogram"];
+    let crates = ["crates", "tools"].into_iter().flat_map(|dir| fs::read_dir(root().join(dir)).unwrap());
+
+    let findings = crates.map(|entry| entry.unwrap().path()).filter_map(|dir| {
+        let front_page = fs::read_to_string(dir.join("src/lib.rs")).ok()?;
+        let is_public = public.iter().any(|name| dir.ends_with(name));
+        (!is_public && !front_page.contains("has no API of its own")).then(|| dir.display().to_string())
+    });
+    report(findings.collect());
+}
+
 /// The generator (`tools/codegen`) records a checksum of the protobuf files in `proto/CHECKSUM`. A mismatch
 /// means that they have changed since the code was generated.
 #[test]
