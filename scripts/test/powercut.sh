@@ -3,7 +3,7 @@
 # landed. Needs root, to mount file systems.
 #
 # With --lying ID, a preloaded library makes every sync of that member's Raft log report success without doing
-# anything. After a cut, that member must refuse to start, and the clients must see no violation.
+# anything. After a cut, that member must refuse to start, and the others must have every acknowledged write.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 . scripts/lib.sh
@@ -61,12 +61,9 @@ CODE
     grep -q -e 'has lost entries' -e 'it has lost its data' "$OUT/run/node-$LYING/log" ||
         fail "member $LYING did not say that it has lost data: see $OUT/run"
 
-    # The members never converge, so the history has no final reads, and its verdict is at best `unknown` (2).
-    local verdict=0
-    "$BIN" check "$OUT/run/history.jsonl" >/dev/null || verdict=$?
-    [ $verdict = 0 ] || [ $verdict = 2 ] || fail "the other members broke a guarantee: see $OUT/run"
+    "$BIN" check "$OUT/run/history.jsonl" >/dev/null || fail "the history of the other members does not pass: see $OUT/run"
     rm -rf "$OUT"
-    echo "member $LYING refused to start, and the clients saw no violation"
+    echo "member $LYING refused to start, and the others have every acknowledged write"
 }
 
 while [ $# -gt 0 ]; do

@@ -458,9 +458,11 @@ impl Testbed {
                     let recorded = record_hashes(monitor, recorder, revision).await;
                     recorded.map_or_else(Convergence::Unverified, |_| Convergence::Converged)
                 }
-                Err(why) => return Convergence::Diverged(why),
+                Err(why) => Convergence::Diverged(why),
             },
         };
+
+        // Even if one member is lost, the others must have every acknowledged write.
         match (compared, self.workload(options).final_reads(recorder).await) {
             (Convergence::Converged, Err(error)) => {
                 Convergence::Unverified(format!("the final reads failed: {error}"))
