@@ -1,4 +1,6 @@
 // Lets `quorate torture --client` test the example.
+//
+// Pass `--client 'node examples/node/torture.mjs'`.
 
 import { createInterface } from "node:readline";
 

@@ -31,6 +31,15 @@ pub use self::{metrics::Metrics, probes::Verdict, scoped::ScopedNode};
 /// One member of a cluster, running in this process. Cheap to clone; all clones refer to the same member.
 /// It runs until [`Node::shutdown`], even if all clones are dropped. [`Node::scoped`] ties it to a scope instead.
 ///
+/// Its requests behave like those of a `Client`, except that a `Node`:
+///
+/// - fails if its member stops or does not match the `Route`, where a client tries another member;
+/// - fails with `Overloaded` if the cluster has too many leases, where a client retries;
+/// - can `grant` a lease with `session: true`;
+/// - applies the configured `limits.lock_permits_max`, where a client assumes the default;
+/// - ends a watch with `prev_kv` with `TooLarge` at a very large revision;
+/// - describes its own member in `status`, `members` and `state_hash`.
+///
 /// ```no_run
 /// # async fn example() -> Result<(), quorate::Error> {
 /// let node = quorate::Node::start(quorate::Config::standalone("data")).await?;
@@ -182,7 +191,7 @@ impl Node {
     /// Stops the member.
     ///
     /// It first ends the work under this member's locks and elections, and hands each over as soon as its guard is
-    /// dropped. A lock whose guard stays alive is left to expire.
+    /// dropped. A lock whose guard outlives a quarter of `shutdown_timeout` is left to expire.
     ///
     /// It then hands Raft leadership over, completes running requests, and syncs the disk. Takes at most
     /// [`Config::shutdown_timeout`](quorate_config::Config::shutdown_timeout). If you cancel this call, the shutdown goes on.

@@ -1,4 +1,4 @@
-//! Measures the latency of each level and of writes in three networks, for the table in docs/sizing.md.
+//! Measures the latency of each level and of writes in three networks, for the table in docs/performance.md.
 //!
 //! Calls are made on the members' own hosts, as by a program that embeds them. The simulator counts whole
 //! milliseconds, so it runs the faster networks in slow motion.

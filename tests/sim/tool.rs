@@ -47,7 +47,7 @@ enum Command {
         /// Names of the bugs to run (see docs/mutants.md). Default: all.
         names: Vec<String>,
     },
-    /// Prints the table of latencies in docs/sizing.md.
+    /// Prints the table of latencies in docs/performance.md.
     Sizing,
     /// Runs many seeds on all cores until one fails, then looks for a smaller run that still fails.
     Sweep {

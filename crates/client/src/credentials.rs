@@ -47,6 +47,9 @@ impl Eq for Reload {}
 
 impl Credentials {
     /// The client logs in as `user`, and again whenever it needs a new token.
+    ///
+    /// After two failed logins in a row, it tries at most once a second. If it changes its own password, it uses the
+    /// new one.
     pub fn password(user: impl Into<String>, password: impl Into<Secret>) -> Credentials {
         Credentials { user: Some(user.into()), secret: password.into(), reload: None }
     }

@@ -193,6 +193,13 @@ caught up, stop it, and point the clients at Quorate, where they must restart th
 Users and roles are copied too, and compared every 5 seconds and when the import is stopped. etcd does not \
 reveal passwords: set them with `quorate user passwd`, and then run `quorate auth enable`.
 
+A user or role that is deleted in etcd is deleted in Quorate. Root, and those that Quorate had before, \
+are emptied instead, but the user root keeps the role root.
+
+The import keeps and counts the keys whose origin it cannot tell: after an import of a second etcd, or \
+after etcd's revision has jumped by 500,000,000. If its records under quorate/import/ were deleted, it \
+needs --extra-keys.
+
 The --etcd options apply to the connection to etcd. --user and the --tls options apply to Quorate.
 
 Examples:
@@ -301,6 +308,9 @@ While authentication is on, these commands need the role root, except that users
 their own password if they log in with the current one. \
 A new password comes from --new-password-file, from QUORATE_NEW_PASSWORD, or from the \
 terminal. Exit code 1 if the user or the role does not exist.
+
+`add --exist-ok --no-password` removes an existing password. `delete` also revokes the user's leases that have \
+no keys, or a key that looks like a lock's. Leases from before authentication was enabled have no owner, and stay.
 
 Examples:
   quorate user add root

@@ -9,6 +9,9 @@ const PREFIX: &str = "srv:";
 /// Replaces each address of the form `srv:NAME` with the `host:port` of every SRV record for that
 /// name, ordered by priority. Returns other addresses unchanged. Uses the system's name servers.
 ///
+/// A client needs this only once, because it learns of later changes from the members. SRV records cannot bootstrap a
+/// cluster.
+///
 /// ```no_run
 /// # mod quorate { pub use {quorate_config::discover, quorate_types::Error}; }
 /// # async fn example() -> Result<(), quorate::Error> {

@@ -116,6 +116,7 @@ pub struct Config {
     /// If it changes, the member announces the new address at its next startup.
     pub advertise_peer: String,
     /// The address at which clients reach this member, `host:port`. Defaults to the address in `members`.
+    /// Members with `peers` or `join` can all advertise one load balancer, if each sets `listen_client`.
     pub advertise_client: String,
     /// Address to listen on for peers. Defaults to the advertised address.
     pub listen_peer: String,
@@ -145,8 +146,12 @@ pub struct Config {
     pub token_ttl: Duration,
     /// File to which this member appends a line of JSON for each login, refused call and administrative call of
     /// its clients. If empty, there is none. The file is created again when it has been moved away.
+    ///
+    /// It can be a named pipe that has a reader. A member that cannot open it does not start. Administrative calls
+    /// are logged even while authentication is off. Lines are written after the response, without fsync.
     pub audit_log: PathBuf,
     /// Whether `audit_log` also gets a line for each write, with its keys but without its values.
+    /// If a line has `omitted` keys, a watch from its `revision` shows them all.
     pub audit_writes: bool,
 
     /// Implementation of the Raft log: a write-ahead log, sled (slower; see
@@ -156,6 +161,10 @@ pub struct Config {
 
     /// Interval between a leader's heartbeats. Reads are fastest if it exceeds the round trip between members
     /// (docs/sizing.md, "Distance and timeouts"). Default: 50 ms.
+    ///
+    /// With the default timeouts, a write or a follower's linearizable read can take a second round trip once the
+    /// leader's round trip to a majority exceeds 150 ms. Above 280 ms, all lease reads fail. Above about 330 ms,
+    /// writes fail, unless a closer member can lead. Slow disks count too, because an election takes about five fsyncs.
     #[serde(with = "humantime_serde")]
     pub heartbeat: Duration,
     /// Lower bound of the random election timeout. Before it campaigns, a follower waits for
@@ -229,6 +238,13 @@ pub struct Config {
     /// Memory for the index of keys and their histories, in bytes. If the keys exceed the smallest limit among the
     /// voters, puts fail with [`Error::TooLarge`] (docs/runbook.md, "Full index"). Default: an eighth of the memory
     /// beyond 100 MiB, and at most 1 GiB. `quorate serve` uses a quarter of the memory beyond 100 MiB.
+    ///
+    /// The remaining memory is for caches, requests, and a second index while the state is rewritten or a snapshot is
+    /// installed. The memory is the machine's, or the control group's `memory.max` or `memory.high` if that is less.
+    ///
+    /// Deleted keys count until they are compacted. While the history is too young for that, the index may grow to a
+    /// quarter above the limit, where puts fail with [`Error::Overloaded`]. A new member gets no vote while the keys
+    /// exceed its own limit.
     pub index_bytes_max: u64,
 
     /// Directory or URL for periodic backups. Leave empty to disable them. Members take turns making the
@@ -238,11 +254,15 @@ pub struct Config {
     /// Interval between periodic backups. Default: 1 h.
     #[serde(with = "humantime_serde")]
     pub backup_every: Duration,
-    /// Number of periodic backups to keep. Older ones are deleted. Default: 24.
+    /// Number of periodic backups to keep. Those with the lowest revisions are deleted, but none while members report
+    /// a conflict or different data. Backups of other clusters are never deleted. Default: 24.
     pub backup_keep: usize,
 
     /// Address of a further port that serves only the probes and the metrics, without TLS. If empty, there is
     /// none.
+    ///
+    /// It has its own limit on connections. While the member waits for its peers or replays its log, `/livez` returns
+    /// 200, `/readyz` and `/health` return 503, and `/metrics` is incomplete.
     pub listen_probes: String,
     /// Address of an OpenTelemetry collector that takes OTLP over gRPC, such as `http://127.0.0.1:4317`. Needs
     /// the feature `otlp`. If empty, nothing is traced.
@@ -317,6 +337,10 @@ impl Config {
     ///
     /// With `Node::start`, the member is private to its Unix user: its peer port, 7501, stays closed until that user adds
     /// a second member. `Node::serve` opens the client port, 7401, to every user of the machine.
+    ///
+    /// While the store has no peers and no address, the time for which it is closed counts against its leases. That
+    /// time does not count after a reboot, or after a run that has served clients. If a run ends without `shutdown`,
+    /// the leases that it has just granted or renewed get their full time to live again.
     ///
     /// ```
     /// # use quorate_config as quorate;

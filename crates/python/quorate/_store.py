@@ -181,6 +181,9 @@ class BaseStore(Writes, Generic[LeaseT, LockT, LeadershipT]):
         """Releases the store's locks and leases, and ends its streams. A member then shuts down.
 
         A lock whose block still runs is lost at once, but passes to a rival only when the block ends.
+
+        If the cluster is unreachable, this gives up after 4 s. If the interpreter exits while a daemon thread holds a
+        lock, the locks of that store are left to expire.
         """
         self._is_closed = True
         return close(self._store)

@@ -20,6 +20,8 @@ class Stream(Generic[T]):
     """Changes, in order and each once. Read them with `for`, or under asyncio with `async for`.
 
     A wait that is cancelled or times out loses nothing. The stream ends when it or its store is closed.
+
+    Ctrl-C can lose one event, so continue with a new watch and `from_revision`.
     """
 
     def __init__(self, feed: Feed[T]) -> None:

@@ -106,6 +106,9 @@ class _Updates(Writes):
 
         If another writer comes first, `change` runs again, but only one of its results is written. If it raises,
         nothing is written. It is a plain function, not a coroutine.
+
+        Updates of one key through one store run in order. The default timeout starts again whenever an earlier one
+        succeeds, but `timeout` limits the whole call. Either ends in `Unavailable`.
         """
         return await Update(poll_async, self._store, key, self._all_guards(guards), timeout).run(change)
 
@@ -242,6 +245,14 @@ class Node(BaseNode, Store):
 
         With `shared`, all workers of a web server can make this call. One of them runs the member, and another
         takes it over when that worker ends.
+
+        Two callers are guests, which have full access but never run a shared member: root on another user's data, and
+        the owner without addresses if the member has some. While no worker runs, they get `Invalid`, except that the
+        owner opens a lone store without ports. Other users always get `Invalid`. To take the last address away from a
+        server, restart it instead of reloading it. A shared member cannot `leave`, and errors call it
+        `shared-member:1`. Do not run a member in uWSGI's master process, which closes all files when it reloads.
+
+        A start that still waits for other replicas 2 s after SIGINT or SIGTERM raises `Closed`.
         """
         node = cls.__new__(cls)
         store = new_store()

@@ -1,4 +1,6 @@
 // Lets `quorate torture --client` test the example.
+//
+// Build it with `go build -C examples/go -o ../../target/go-client ./torture`, and pass `--client target/go-client`.
 package main
 
 import (

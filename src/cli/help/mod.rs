@@ -114,11 +114,13 @@ Takes the options and variables of `quorate serve`. Unlike with etcd, restore on
 replica with --peers, or else the member with the lowest id. Start \
 the others with empty data directories: they replicate the restored data. The cluster gets a new id. Its \
 revisions begin far above the old ones, which are compacted. Leases are reset to their full time \
-to live. The data directory must be empty. Exit code 2 if it is not, or if the backup is damaged.
+to live. The data directory must be empty. Exit code 2 if it is not, or if the backup is damaged. \
+A backup from standard input needs room for a temporary copy.
 
 --revision and --time restore the keys as they were earlier; `quorate backup inspect` prints the \
 possible values. While clients write, the time is recorded every 5 seconds, and less often in a long \
-history. --time selects the last recorded time at or before TIME. A key \
+history: about 2 minutes apart for each day of it, which --history-kept limits. \
+--time selects the last recorded time at or before TIME. A key \
 that was put with a time to live gets that time back. Other leases that have since ended are granted again \
 for 60 seconds, and their keys are listed.
 
@@ -148,6 +150,9 @@ pub(super) const SET_ASIDE: &str = "\
 Moves the data to DIR/set-aside, or to DIR/set-aside-2 and so on, and prints that path. Nothing is \
 copied, overwritten or deleted, and DIR may be a mount point. For `serve` and `restore`, DIR then counts \
 as empty. To undo it before the member starts again, move the contents of the subdirectory back.
+
+If the data is part of a container's image, this command and `recover` fail, and change nothing. Copy the \
+data directory to a volume first.
 
 Examples:
   quorate set-aside --data-dir data";

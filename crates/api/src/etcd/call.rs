@@ -7,6 +7,11 @@
 //! | `quorate-guard-bin` | `1234:jobs/694d7a…`: the fencing token, and the key of the lock |
 //!
 //! Response metadata reports how fresh a read is and whether a write was deduplicated.
+//!
+//! A read has `quorate-level`, `quorate-staleness-ms` if that is known, and `quorate-own-lease` if its member asked
+//! no other. An error has `quorate-reason`, and `quorate-maybe-committed` if the write may have been applied.
+//!
+//! In the JSON gateway, `quorate-guard-bin` is in base64, and etcd's own metadata needs the prefix `Grpc-Metadata-`.
 
 use std::time::Duration;
 

@@ -4,7 +4,30 @@
 //! both APIs see the same keys, revisions and leases. `error` maps Quorate's errors to etcd's.
 //! `gate` applies the metadata that etcd reads. `call` parses the metadata that lets an etcd client choose a
 //! read level, a session and guards.
-//! docs/etcd.md lists the differences from etcd.
+//! docs/etcd.md lists the main differences from etcd. These are the smaller ones:
+//!
+//! - `RangeStream` can continue for a minute after its revision is compacted. With a sort target but no sort order,
+//!   the result is one message of at most 16 MiB.
+//! - A `Txn` with only compares is linearizable. If a put with `ignore_value` names a missing key and a missing
+//!   lease, the error reports the key, as in etcd 3.5.
+//! - `Compact` can succeed twice for one revision, if that is 0 or 1, or if the requests are concurrent.
+//! - A member that is short of memory ends `Watch` streams with `UNAVAILABLE` or `INTERNAL`. Progress is reported
+//!   after `watch_progress_interval` without an event.
+//! - Waiters in `Lock` and `Campaign` outlast a leader change. A waiter whose call fails leaves the queue, even if
+//!   its member dies. Both calls return the key's create revision in the metadata `quorate-fencing-token`.
+//! - A member's name is its Quorate id. Members can be changed just after a start, and a learner can be added while a
+//!   member is down. `MemberUpdate` keeps one peer URL, at which a running member must already respond.
+//! - `Status` has Quorate's version in the metadata `quorate-version`. An alarm also applies to native clients. A
+//!   member serves during `Defragment`, and computes one hash at a time.
+//! - Tokens stay valid when roles change. Root can set a password for a user who has none. `AuthEnable` needs a user
+//!   with the role `root` and a password, unless the member accepts client certificates. A lease without keys belongs
+//!   to the user who granted it.
+//! - With `WithRequireLeader`, new calls fail after four election timeouts without a leader, and at least 1 s.
+//!   Streams end 3 to 4 s later, so they survive an election.
+//! - After an unknown outcome, only these calls get `UNAVAILABLE`: `LeaseRevoke`, `LeaseKeepAlive`, `LeaseGrant`
+//!   without an id, `Resign`, `Compact` and `Alarm`.
+//! - With gzip, limits apply to the decompressed request. Responses are not compressed.
+//! - Requests that would crash etcd, such as an unknown sort target, fail with `INVALID_ARGUMENT`.
 
 mod auth;
 mod call;

@@ -1,4 +1,8 @@
 //! The checks behind `/livez` and `/readyz`: Quorate's own, and those that etcd has, under etcd's names.
+//!
+//! `progress` fails once a disk or the state has hung for 20 s. `leader` fails after three times
+//! `election_timeout_max` without a leader, or longer between distant members. `data_corruption` fails while etcd's
+//! `CORRUPT` alarm is raised.
 
 use std::time::Duration;
 

@@ -2,6 +2,8 @@
 //!
 //! A request without an `id` leaves the queue when it fails. With an `id`, the lease is derived from it, and the entry
 //! lasts as long as the lease. A repeated request then finds the same entry on any member, whether it waits or holds.
+//!
+//! A `wait_ms` of 0 makes a single attempt, each step of which can take the member's `default_timeout`.
 
 use std::{pin::pin, time::Duration};
 

@@ -1,5 +1,7 @@
 //! Reads the arguments of a request. Whatever a route would ignore is refused, because a guard or a condition that is
 //! misspelled, misplaced or `null` would protect nothing.
+//!
+//! A body can have twice `limits.request_bytes_max`, and must arrive within `timeout_max`.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;

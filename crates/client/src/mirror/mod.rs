@@ -31,6 +31,9 @@ const CONTACT_AGE_MAX: Duration = Duration::from_secs(5);
 /// A copy of all keys under a prefix, in this process's memory. It is always the whole prefix at one revision, and
 /// follows the changes in the background until its last clone is dropped.
 ///
+/// It reads all keys again if a compaction has discarded changes that it needs, or if a client's cluster is restored
+/// or rebuilt. It misses a rollback to a disk snapshot if new writes pass its revision before it looks.
+///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 /// let mut flags = store.mirror("flags/").await?;

@@ -83,6 +83,9 @@ impl<A: Api> LockGuard<A> {
     }
 
     /// How long the lock stays held if all keep-alives fail from now on. Zero once it is lost.
+    ///
+    /// This leaves 5 % of the time to live, and at least 50 ms, for clock drift. It accounts for a paused process and
+    /// a sleeping machine, but not for a paused virtual machine.
     pub fn remaining(&self) -> Duration {
         self.holding.lease.remaining()
     }

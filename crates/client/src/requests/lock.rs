@@ -70,6 +70,9 @@ impl<'a, A, G> AcquireRequest<'a, A, G> {
 
     /// Fails with [`Error::Deadline`] if the lock is not acquired within this time. Default: no
     /// limit.
+    ///
+    /// The wait ends within a second of this time, even if no member responds. If an outage has kept the caller out
+    /// of the queue, it gets that error instead. Zero makes a single attempt, whose requests have the usual timeout.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.lock.wait = Some(wait);
         self

@@ -9,6 +9,9 @@ use super::answer::Answer;
 use crate::{api::Api, recipes::Registration};
 
 /// Puts a key that stays while this process runs. Returned by [`Client::register`](crate::Client::register).
+///
+/// Only the first put can fail the request. Later ones are retried in the background. A program that must start
+/// during an outage awaits `ready()` first.
 #[must_use = "a request is sent when it is awaited"]
 #[derive(Clone, Debug)]
 pub struct RegisterRequest<'a, A> {

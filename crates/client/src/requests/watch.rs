@@ -8,6 +8,9 @@ use crate::api::{WatchApi, WatchStream, started_watch};
 
 /// Opens a stream of changes. Returned by [`Client::watch`](crate::Client::watch).
 ///
+/// The first revision is chosen before the request returns. By default, the watch starts after its member's revision,
+/// and after every revision that this client has seen.
+///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 /// # use quorate_client as quorate;

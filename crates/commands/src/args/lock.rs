@@ -28,6 +28,7 @@ pub struct LockArgs {
     pub value: Option<OsString>,
     /// Run COMMAND only if it has not yet succeeded in this period, on any host. A day (1d) begins at midnight, by
     /// this host's clock.
+    /// 1month and 1year follow the calendar. Periods of up to 1h follow UTC.
     #[arg(long, value_parser = positive_duration, value_name = "PERIOD")]
     #[arg(conflicts_with_all = ["shared", "permits"])]
     pub once_per: Option<Duration>,

@@ -13,6 +13,10 @@
 //! Each key keeps its create revision, mod revision and version, so locks keep their holders. Quorate's own
 //! revision continues far above etcd's (`Maintenance.Import`). Leases keep their ids ([`leases`]), and
 //! [`users`] their roles.
+//!
+//! A revision of more than 100 changes or 512 KiB is split, and an import that is far behind skips intermediate
+//! values. A watch event has the revision at which Quorate stored the change, so a compare must take the mod revision
+//! from a read.
 
 mod connection;
 mod copy;

@@ -1,5 +1,7 @@
 //! The endpoint of `elect --http`, which tells a load balancer whether this process leads.
 //!
+//! It has no TLS or authentication. With `--health`, it answers 503 until the first check has passed.
+//!
 //! No flag says that this process is the leader, because a flag would still be set when a paused process
 //! resumes. Each answer compares the deadline of the lease with the clock.
 

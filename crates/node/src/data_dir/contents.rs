@@ -1,4 +1,17 @@
 //! The names in a data directory, and what a directory may contain before a member uses it.
+//!
+//! ```text
+//! identity.toml       the ids of the cluster and the member, and what it must remember across a restart
+//! LOCK                locked while a member runs
+//! log/
+//!   KIND              the setting `log_store`
+//!   wal/              the segments of the write-ahead log
+//! snapshots/          the newest snapshot
+//! state/
+//!   CURRENT           names the folder that is in use
+//!   00000001/         the database. A rewrite, or a snapshot from the leader, creates the next folder
+//!   lease-clock.toml  lets leases run out while an embedded store without addresses is closed
+//! ```
 
 use std::{
     fs::{self, File, TryLockError},

@@ -3,6 +3,9 @@
 //! A sick member hands over leadership (`give_way`), does not campaign, borrows no read lease, and refuses reads
 //! that would wait for it. It still forwards writes and renewals, which do not need its disk. Unless it is stuck, it
 //! also serves the callers that cannot move to another member.
+//!
+//! With the default timeouts, a member that has hung for 0.7 s ends its etcd watches and waiting lock requests, so that
+//! clients retry elsewhere. After 20 s, it fails `/livez`.
 
 mod give_way;
 mod lateness;

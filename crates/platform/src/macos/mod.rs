@@ -1,4 +1,7 @@
 //! macOS.
+//!
+//! Here, `lock` and `elect` give extra time to every busy background process, not only to those that read from a pipe.
+//! `torture` cannot simulate full disks or report peak memory, and `bench` cannot count disk flushes.
 
 mod process;
 mod shortcut;

@@ -58,6 +58,9 @@ Serves a page with the members, keys, locks and leases of a cluster, until you p
 contains a random token: anyone who has it can do what this client can. The page itself is not encrypted, so \
 reach it from another machine through an SSH tunnel.
 
+Open the page as localhost, or under the address or name in --listen. A watch must stay within one of the user's \
+key ranges. A search ignores ASCII case. A key whose URL would exceed 64 KiB cannot be opened.
+
 Examples:
   quorate console
   quorate console --allow-writes --listen 127.0.0.1:7400

@@ -3,6 +3,9 @@
 //! Values are stored as JSON, so `quorate get` and programs in other languages can read them. A value that cannot
 //! be converted results in [`Error::Invalid`], which names the key, the type and the cause.
 //!
+//! Such a value fails a whole page, while a stream or a watch reports it and continues. JSON lacks NaN and infinity,
+//! so they are written as `null` and cannot be read back.
+//!
 //! ```no_run
 //! # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 //! #[derive(serde::Serialize, serde::Deserialize)]

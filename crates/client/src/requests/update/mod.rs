@@ -18,6 +18,9 @@ type Change<'a, R> = Box<dyn FnMut(Option<KeyValue>) -> R + Send + 'a>;
 /// Replaces a value with one that is computed from it, and resolves to the value that was written. Returned by
 /// [`Client::update`](crate::Client::update).
 ///
+/// Updates of one key through the same handle run one after another, and that wait counts toward the timeout. An
+/// update that times out in this queue has written nothing.
+///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 /// # use std::time::Duration;

@@ -3,6 +3,9 @@
 //! The command runs in its own process group. If the lock is being lost, the group gets SIGTERM, and then SIGKILL
 //! before the lease expires. The other [`descendants`] follow as its [`leftovers`]. If this process is stopped or
 //! killed, the [`supervisor`] sends these signals. [`terminal`] lends the terminal to the command.
+//!
+//! The lock counts as being lost after three quarters of `--ttl` without a renewal. If another user's process refuses
+//! the signals, the holder reports that, and renews the lock until the process exits.
 
 pub(super) mod descendants;
 mod leftovers;
