@@ -22,8 +22,7 @@ fn every_key_has_its_flag_variable_and_default() {
             return vec![Some(row.finding("`quorate serve` has no flag for this key"))];
         };
         vec![
-            row.require_text("flag", &flag(option)),
-            check_variable(row, option),
+            check_spellings(row, option),
             check_default(row, default.as_ref()),
             row.require_filled("meaning"),
         ]
@@ -63,21 +62,31 @@ fn flag(option: &Arg) -> String {
     format!("--{}", option.get_long().expect("a long flag"))
 }
 
+fn variable(option: &Arg) -> String {
+    option.get_env().unwrap_or_default().to_string_lossy().into_owned()
+}
+
 /// An option sets the key that has the name of its field.
 fn sets(option: &Arg, key: &str) -> bool {
     key.rsplit('.').next() == Some(option.get_id().as_str())
 }
 
+/// Checks the page's rule by which a key gives its flag and its variable.
+fn check_spellings(row: &Row, option: &Arg) -> Option<String> {
+    let key = row.name.trim_start_matches("limits.");
+    let long = if key == "members" { "member" } else { key };
+
+    let expected = format!("--{} and QUORATE_{}", long.replace('_', "-"), key.to_uppercase());
+    let actual = format!("{} and {}", flag(option), variable(option));
+    (actual != expected).then(|| row.finding(format!("the page implies {expected}, not {actual}")))
+}
+
 fn check_option(row: &Row, option: &Arg) -> Vec<Option<String>> {
     vec![
-        check_variable(row, option),
+        row.require_text("variable", &variable(option)),
         check_default(row, default(option).as_ref()),
         row.require_filled("meaning"),
     ]
-}
-
-fn check_variable(row: &Row, option: &Arg) -> Option<String> {
-    row.require_text("variable", &option.get_env().unwrap_or_default().to_string_lossy())
 }
 
 /// Returns an option's default. If the program applies it after parsing, only the help text has it.
