@@ -1,7 +1,7 @@
 //! Tests docs/limits.md against the default configuration, the constants, and the names that errors report.
 //!
 //! The page has only the limits that a user can meet in an error (the tables "limit"), or must plan for (the tables
-//! "plan for").
+//! "plan for"). A hidden comment after each value names its constant.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -17,6 +17,7 @@ use crate::support::repository::{files, member_sources, report, root};
 
 const PAGE: &str = "docs/limits.md";
 const NAMES: &str = "name in the error";
+const NO_CONSTANT: &str = "name the constant after the value, as <!-- FILE:NAME -->";
 
 /// Only a cluster that comes from 0.1.0 reports these limits, so [`UPGRADE_PAGE`] describes them.
 const OLD_LIMITS: [Limit; 3] = [Limit::PrevKvAnswerBytes, Limit::EtcdRangePairs, Limit::EtcdRangeBytes];
@@ -124,17 +125,21 @@ fn missing(name: &str) -> String {
 }
 
 fn check_value(row: &Row) -> Option<String> {
-    match constant_of(row) {
-        Ok(value) => row.require("value", Quantity::parse(row.cell("value")) == value, value),
+    let Some((stated, comment)) = row.cell("value").split_once(" <!-- ") else {
+        return Some(row.finding(NO_CONSTANT));
+    };
+
+    match constant_in(comment) {
+        Ok(value) => row.require("value", Quantity::parse(stated) == value, value),
         Err(problem) => Some(row.finding(problem)),
     }
 }
 
-/// Follows the link in the column "constant".
-fn constant_of(row: &Row) -> Result<Quantity, String> {
-    let link = row.cell("constant").strip_prefix("[`").and_then(|link| link.strip_suffix(')'));
-    let (name, file) =
-        link.and_then(|link| link.split_once("`](../")).ok_or("write the constant as [`NAME`](../FILE)")?;
+/// Returns the value of the constant that a hidden comment names.
+fn constant_in(comment: &str) -> Result<Quantity, String> {
+    let place = comment.strip_suffix(" -->").ok_or(NO_CONSTANT)?;
+    let (file, name) = place.split_once(':').ok_or(NO_CONSTANT)?;
+
     let source = fs::read_to_string(root().join(file)).map_err(|error| format!("{file}: {error}"))?;
     constant::value(&source, name).map_err(|problem| format!("{file}: {problem}"))
 }
