@@ -242,7 +242,6 @@ bench-check: yardsticks ## Fail if the work or the CPU time per operation has gr
 
 failover: yardsticks ## Compare etcd and Quorate while one member has a fault: make failover [ARGS='--members leader']
 	@scripts/bench/run.sh failover $(ARGS)
-	@$(if $(ARGS),,if [ "$$(id -u)" = 0 ]; then scripts/bench/run.sh pauses; else echo "the tables of pauses need root"; fi)
 
 growth: build ## Measure the cost of more data, background work and startup
 	scripts/bench/run.sh measure growth $(ARGS)

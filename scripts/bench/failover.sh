@@ -1,6 +1,11 @@
 # shellcheck shell=bash
-# Compares Quorate with etcd while one member has a fault.
+# Reports a program's slowest call and its rate while one member fails, on Quorate and on etcd. Needs Go and `make deps`.
 
 need_quorate
+need_yardsticks
+need_hosts
 need_etcd
-run_python python3 scripts/bench/failover/table.py --quorate "$QUORATE_BIN" --etcd "$ETCD_BIN" --dir "$WORK" "$@"
+build_with_etcd_client "$WORK/callers" scripts/bench/failover/callers.go
+mkdir "$WORK/hosts"
+PYTHONPATH=scripts/bench/lib:tests/hosts run_python python3 scripts/bench/failover/table.py --quorate "$QUORATE_BIN" --etcd "$ETCD_BIN" \
+    --callers "$YARDSTICKS/callers" --go-callers "$WORK/callers" --dir "$WORK/hosts" "$@"

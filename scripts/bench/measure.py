@@ -2,8 +2,7 @@
 """Measurements of a local cluster that need more than one run of `quorate bench`.
 
   failover [--trials 20] [--signal KILL|TERM]
-      How long writes fail after the leader is killed or stopped. Each trial is the first row of
-      `make failover`, with the Rust client.
+      Repeats the row of `make failover` in which the Rust client's leader is killed or stopped.
   cold
       Startup, restart, idle memory, binary size.
   growth [--quick] [--of log …]
@@ -34,13 +33,12 @@ QUORATE_BIN selects the binary (default target/release/quorate). Needs only Pyth
 library.
 """
 import argparse, http.client, json, os, signal, statistics, subprocess, sys, tempfile, time
-from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-sys.path[:0] = [str(ROOT / "scripts"), str(ROOT / "scripts/bench/failover")]
-import rig, table
+sys.path[:0] = [str(ROOT / "scripts")]
+import rig
 
 WORK = ROOT / "target/measure"
 BIN = Path(os.environ.get("QUORATE_BIN", ROOT / "target/release/quorate"))
@@ -108,15 +106,8 @@ def result(process):
 
 
 def failover(options):
-    gaps, failed, fault = [], Counter(), {"KILL": "killed", "TERM": "terminated"}[options.signal]
-    for trial in range(options.trials):
-        outcome = table.trial(BIN, "rust", "leader", fault, WORK, dict(os.environ))
-        gaps.append(1000 * outcome.pause_s)
-        failed.update(outcome.errors)
-        log(f"trial {trial + 1}: {gaps[-1]:.0f} ms, errors {outcome.errors}")
-    row("signal", "trials", "median ms", "min ms", "max ms", "failed writes")
-    row(*["---"] * 6)
-    row(f"SIG{options.signal}", len(gaps), round(statistics.median(gaps)), round(min(gaps)), round(max(gaps)), dict(failed) or 0)
+    faults = [{"KILL": "leader-killed", "TERM": "leader-terminated"}[options.signal]] * options.trials
+    os.execvp("make", ["make", "-sC", str(ROOT), "failover", f"ARGS=--through client --seconds 5 --faults {' '.join(faults)}"])
 
 
 def cold(_):

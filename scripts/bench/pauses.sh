@@ -1,11 +1,5 @@
 # shellcheck shell=bash
-# Reports a program's slowest call and its rate while one member fails, on Quorate and on etcd. Needs root, Go and `make deps`.
+# Another name for `failover`.
 
-need_quorate
-need_yardsticks
-need_hosts
-need_etcd
-build_with_etcd_client "$WORK/callers" scripts/bench/pauses/callers.go
-mkdir "$WORK/hosts"
-PYTHONPATH=scripts/bench/lib:tests/hosts run_python python3 scripts/bench/pauses/table.py --quorate "$QUORATE_BIN" --etcd "$ETCD_BIN" \
-    --callers "$YARDSTICKS/callers" --go-callers "$WORK/callers" --dir "$WORK/hosts" "$@"
+# shellcheck source=/dev/null
+. scripts/bench/failover.sh

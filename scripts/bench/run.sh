@@ -33,8 +33,8 @@ environment (relative paths start at the root of the checkout):
   QUORATE_BIN  default: release/quorate in CARGO_TARGET_DIR, or in target
   ETCD_BIN     default: etcd $ETCD_RELEASE, which the first run builds into target/bench; this needs Go
   ETCDCTL_BIN  default: etcdctl $ETCD_RELEASE, which is built in the same way
-  BASE_PORT    member i uses the ports BASE_PORT+i and BASE_PORT+100+i (default: free ports, which failover,
-               measure and python always use)
+  BASE_PORT    member i uses the ports BASE_PORT+i and BASE_PORT+100+i (default: free ports, which measure
+               and python always use)
 TEXT
 }
 

@@ -1,129 +1,99 @@
-"""The lasting faults that one member of a local cluster can get."""
+"""A cluster on test hosts, and the lasting faults that one of its members can get."""
 
-import asyncio
-import contextlib
 import os
 import signal
 import subprocess
 import threading
 import time
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 
-from rig import Cluster
+from network import Network
+from rig import Addresses, Cluster
 
-HANG_MS = 3_600_000
+VICTIMS = {"leader": "the leader", "follower": "a follower", "local": "a follower with local reads"}
+MISHAPS = {
+    "killed": "is killed",
+    "terminated": "is stopped",
+    "paused": "is paused",
+    "vanishes": "loses its host",
+    "cut-off": "is cut off from its peers",
+    "deaf": "receives nothing from its peers",
+    "link": "reaches only one peer",
+    "loss": "loses 5 % of its packets",
+    "starved": "gets 3 % of a processor",
+    "disk-hangs": "has a disk that hangs",
+    "disk-slow": "needs 300 ms for each sync",
+}
+FAULTS = {"none": "none", "restarts": "a rolling restart"} | {
+    f"{victim}-{mishap}": f"{who} {what}" for victim, who in VICTIMS.items() for mishap, what in MISHAPS.items()
+}
+
 SIGNALS = {"killed": signal.SIGKILL, "terminated": signal.SIGTERM, "paused": signal.SIGSTOP}
-
-
-class Network:
-    """Proxies between the members. Data in a direction that is cut is held back for good."""
-
-    def __init__(self, peer_ports: dict[int, int]) -> None:
-        self.peer_ports = peer_ports
-        self.cut: set[tuple[int, int]] = set()
-        self.loop = asyncio.new_event_loop()
-        self.thread = threading.Thread(target=self.loop.run_forever, daemon=True)
-        self.thread.start()
-        self.servers: list[asyncio.Server] = []
-
-    def proxy(self, source: int, target: int | None) -> int:
-        """Returns the port through which `source` calls `target`. Without a target, the port speaks SOCKS5."""
-
-        async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            with contextlib.suppress(OSError, EOFError, asyncio.CancelledError), contextlib.closing(writer):
-                to = target or await self.socks_target(reader, writer)
-                back, out = await asyncio.open_connection("127.0.0.1", self.peer_ports[to])
-                await asyncio.gather(self.carry(reader, out, (source, to)), self.carry(back, writer, (to, source)))
-
-        server = asyncio.run_coroutine_threadsafe(asyncio.start_server(serve, "127.0.0.1", 0), self.loop).result()
-        self.servers.append(server)
-        return int(server.sockets[0].getsockname()[1])
-
-    async def socks_target(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> int:
-        await reader.readexactly((await reader.readexactly(2))[1])
-        writer.write(b"\x05\x00")
-        port = int.from_bytes((await reader.readexactly(10))[-2:], "big")
-        writer.write(b"\x05\x00\x00\x01" + bytes(6))
-        return next(member for member, own in self.peer_ports.items() if own == port)
-
-    async def carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, way: tuple[int, int]) -> None:
-        with contextlib.closing(writer):
-            while data := await reader.read(1 << 16):
-                while way in self.cut:
-                    await asyncio.sleep(1)
-                writer.write(data)
-                await writer.drain()
-
-    def close(self) -> None:
-        async def end() -> None:
-            for server in self.servers:
-                server.close()
-            tasks = asyncio.all_tasks() - {asyncio.current_task()}
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
-
-        asyncio.run_coroutine_threadsafe(end(), self.loop).result()
-        self.loop.call_soon_threadsafe(self.loop.stop)
-        self.thread.join()
-        self.loop.close()
+SYNC_DELAYS_MS = {"disk-hangs": 3_600_000, "disk-slow": 300}
 
 
 class FaultyCluster(Cluster):
-    """A local cluster whose members can be given faults."""
+    def __init__(self, server: str, is_etcd: bool, fault: str) -> None:
+        self.fault = fault
+        self.network = Network(Path.cwd(), ipv6=False)
 
-    network: Network | None = None
-
-    def add_proxies(self) -> None:
-        """Prepares for faults of the network. Call this before the members start."""
-        self.network = Network({member: int(own.peer.split(":")[1]) for member, own in self.addresses.items()})
-        if self.is_etcd:
-            # Go never uses a proxy for 127.0.0.1, so the members name this machine as 0.0.0.0.
-            self.listen_host = "127.0.0.1"
-            for member, port in self.network.peer_ports.items():
-                self.addresses[member] = self.addresses[member]._replace(peer=f"0.0.0.0:{port}")
+        hosts = {member: self.network.address(member) for member in (1, 2, 3)}
+        addresses = {member: Addresses(f"{host}:7501", f"{host}:7401") for member, host in hosts.items()}
+        flags = ["--local-reads"] if fault.startswith("local-") else []
+        super().__init__(server, Path("cluster"), is_etcd, addresses, flags)
+        for member in self.ids:
+            self.network.boot(member)
 
     def start(self, member: int, flags: Sequence[str] = (), env: Mapping[str, str] | None = None) -> None:
-        env = {"QUORATE_TEST_DISK": str(self.folder / f"{member}.delay"), **(env or {})}
-        if self.network and self.is_etcd:
-            env["HTTP_PROXY"] = f"socks5://127.0.0.1:{self.network.proxy(member, None)}"
-        elif self.network:
-            ports = {other: self.network.proxy(member, other) for other in self.ids if other != member}
-            flags = [*flags, *(f"--peer-dial={other}=127.0.0.1:{port}" for other, port in ports.items())]
+        self.wrapper = self.network.on(member)
         super().start(member, flags, env)
 
-    def stop(self) -> None:
-        super().stop()
-        if self.network:
-            self.network.close()
+    def inject(self) -> int | None:
+        """Begins the fault. Returns the member that cannot serve because of it, if there is one."""
+        leader = self.leader()
+        follower = leader % len(self.ids) + 1
+        role, _, mishap = self.fault.partition("-")
+        victim = leader if role == "leader" else follower
+        peers = [member for member in self.ids if member != victim]
+
+        if self.fault == "restarts":
+            self.restart_one_by_one()
+        elif mishap in SIGNALS:
+            self.members[victim].send_signal(SIGNALS[mishap])
+        elif mishap in SYNC_DELAYS_MS:
+            self.delay_syncs(victim, SYNC_DELAYS_MS[mishap])
+        elif mishap == "starved":
+            threading.Thread(target=self.starve, args=[victim], daemon=True).start()
+        elif mishap == "vanishes":
+            self.network.isolate(victim)
+        elif mishap == "cut-off":
+            self.network.sever([victim], peers)
+        elif mishap == "deaf":
+            # Bare acknowledgements still arrive, so that the victim can go on sending.
+            self.network.sever([victim], peers, f"oifname port{victim} tcp flags psh")
+        elif mishap == "link":
+            self.network.sever([follower], [leader])
+        elif mishap == "loss":
+            self.network.isolate(victim, "numgen random mod 100 < 5")
+
+        return None if mishap in ("", "link", "loss") else victim
+
+    def restart_one_by_one(self) -> None:
+        for member in self.ids:
+            self.members[member].terminate()
+            self.members[member].wait()
+            self.restart(member)
 
     def delay_syncs(self, member: int, delay_ms: int) -> None:
-        if not self.is_etcd:
-            (self.folder / f"{member}.delay").write_text(str(delay_ms))
-            return
-        # Go calls the kernel directly, so only a tracer can hold its syncs.
-        syncs, pid = "fsync,fdatasync", str(self.members[member].pid)
+        """Uses a tracer, because Go programs call the kernel directly."""
+        syncs = "fsync,fdatasync"
         words = ["-f", "-qq", "-o", os.devnull, "-e", syncs, "-e", f"inject={syncs}:delay_enter={delay_ms}ms"]
-        self.helpers.append(subprocess.Popen(["strace", *words, "-p", pid], stderr=subprocess.DEVNULL))
+        tracer = ["strace", *words, "-p", str(self.members[member].pid)]
+        self.helpers.append(subprocess.Popen(tracer, stderr=subprocess.DEVNULL))
 
     def starve(self, member: int) -> None:
-        def stop_and_continue() -> None:
-            while self.members[member].returncode is None:
-                for sent, seconds in (signal.SIGSTOP, 0.097), (signal.SIGCONT, 0.003):
-                    self.members[member].send_signal(sent)
-                    time.sleep(seconds)
-
-        threading.Thread(target=stop_and_continue, daemon=True).start()
-
-    def inject(self, fault: str, member: int, others: list[int]) -> None:
-        """Gives `member` a fault that lasts until the cluster is stopped."""
-        incoming, outgoing = [(other, member) for other in others], [(member, other) for other in others]
-        cuts = {"cut-off": incoming + outgoing, "deaf": incoming, "one-peer": [incoming[0], outgoing[0]]}
-        if self.network and fault in cuts:
-            self.network.cut.update(cuts[fault])
-        elif fault in ("disk-hangs", "disk-slow"):
-            self.delay_syncs(member, HANG_MS if fault == "disk-hangs" else 300)
-        elif fault == "starved":
-            self.starve(member)
-        else:
-            self.members[member].send_signal(SIGNALS[fault])
+        while self.members[member].returncode is None:
+            for sent, seconds in (signal.SIGSTOP, 0.097), (signal.SIGCONT, 0.003):
+                self.members[member].send_signal(sent)
+                time.sleep(seconds)

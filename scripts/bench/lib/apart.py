@@ -8,6 +8,8 @@ from pathlib import Path
 from typing import Any
 
 NAMESPACES = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+if os.geteuid() != 0:
+    NAMESPACES.append("--map-root-user")
 
 
 def run_apart(program: Path, job: object, folder: str, description: str) -> dict[str, Any]:

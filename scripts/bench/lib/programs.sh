@@ -15,8 +15,10 @@ need_yardsticks() { [ -x "$YARDSTICKS/host" ] || fail "$YARDSTICKS/host does not
 # Fails unless this machine can run test hosts, and build Go programs for them.
 need_hosts() {
     local tool
+    PATH=$PATH:/usr/sbin
     for tool in go ip nft; do command -v $tool >/dev/null || fail "$tool is missing: install Go, iproute2 and nftables"; done
-    unshare --net --mount --pid --fork true || fail "cannot create the test hosts: run this as root"
+    unshare --net --mount --pid --fork true 2>/dev/null || unshare --map-root-user --net --mount --pid --fork true ||
+        fail "cannot create the test hosts: run this as root, or allow user namespaces"
 }
 
 # build_with_etcd_client PROGRAM FILE: builds one Go file in the module that has etcd's client.

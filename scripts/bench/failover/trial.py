@@ -5,32 +5,15 @@ table.py runs this file in namespaces of its own, which end all its processes. I
 """
 
 import json
-import signal
 import subprocess
 import sys
 import time
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 from typing import NamedTuple
 
 from apart import enter
-from network import Network
-from rig import Addresses, Cluster
+from faults import FaultyCluster
 
-FAULTS = {
-    "none": "none",
-    "restarts": "a rolling restart",
-    "leader-killed": "the leader's process is killed",
-    "leader-vanishes": "the leader's host vanishes",
-    "leader-paused": "the leader is paused",
-    "leader-cut-off": "the leader is cut off from its peers",
-    "follower-killed": "a follower's process is killed",
-    "follower-paused": "a follower is paused",
-    "follower-vanishes": "a follower's host vanishes",
-    "follower-cut-off": "a follower is cut off from its peers",
-    "follower-link": "the link between the leader and a follower breaks",
-    "follower-loss": "a follower loses 5 % of its packets",
-}
 SIDES = {
     "client": "Quorate's client",
     "patient": "Quorate's client with a timeout of 30 s",
@@ -94,18 +77,12 @@ class Callers:
         self.input.flush()
 
 
-class HostedCluster(Cluster):
+class CalledCluster(FaultyCluster):
     def __init__(self, trial: Trial) -> None:
         self.trial = trial
-        self.network = Network(Path.cwd(), ipv6=False)
-        hosts = {member: self.network.address(member) for member in (1, 2, 3)}
-        addresses = {member: Addresses(f"{host}:7501", f"{host}:7401") for member, host in hosts.items()}
-        super().__init__(trial.server, Path("cluster"), trial.side == "etcd", addresses)
-        for member in self.ids:
-            self.network.boot(member)
+        super().__init__(trial.server, trial.side == "etcd", trial.fault)
 
     def start(self, member: int, flags: Sequence[str] = (), env: Mapping[str, str] | None = None) -> None:
-        self.wrapper = self.network.on(member)
         if self.trial.side != "node":
             super().start(member, flags, env)
             return
@@ -113,7 +90,7 @@ class HostedCluster(Cluster):
         peers = ",".join(own.peer for own in self.addresses.values())
         words = ["member", f"{self.folder}/data{member}", *self.addresses[member], peers]
         with open(self.folder / f"member{member}.log", "ab") as log:
-            command = [*self.wrapper, self.trial.callers, *words]
+            command = [*self.network.on(member), self.trial.callers, *words]
             self.members[member] = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
 
     def start_clients(self) -> Callers:
@@ -121,32 +98,6 @@ class HostedCluster(Cluster):
         command = [self.trial.callers, *words, ",".join(self.endpoints)]
         self.helpers.append(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
         return Callers(self.helpers[-1])
-
-    def inject(self, fault: str) -> int | None:
-        """Begins a fault. Returns the member that cannot serve because of it, if there is one."""
-        leader = self.leader()
-        role, _, kind = fault.partition("-")
-        victim = leader if role == "leader" else leader % len(self.ids) + 1
-
-        if fault == "restarts":
-            self.restart_one_by_one()
-        elif kind == "link":
-            self.network.sever([victim], [leader])
-        elif kind == "loss":
-            self.network.isolate(victim, "numgen random mod 100 < 5")
-        elif kind == "cut-off":
-            self.network.sever([victim], [member for member in self.ids if member != victim])
-        elif kind == "vanishes":
-            self.network.isolate(victim)
-        elif kind:
-            self.members[victim].send_signal(signal.SIGKILL if kind == "killed" else signal.SIGSTOP)
-        return None if kind in ("", "link", "loss") else victim
-
-    def restart_one_by_one(self) -> None:
-        for member in self.ids:
-            self.members[member].terminate()
-            self.members[member].wait()
-            self.restart(member)
 
 
 def summarize(tallies: list[Tally], late_seconds: float) -> Figures:
@@ -165,7 +116,7 @@ def summarize(tallies: list[Tally], late_seconds: float) -> Figures:
 
 def measure(trial: Trial) -> dict[str, Figures]:
     late_seconds = max(trial.seconds - SETTLED_SECONDS, 0)
-    cluster = HostedCluster(trial)
+    cluster = CalledCluster(trial)
     with cluster:
         if trial.side == "node":
             programs = {member: Callers(process) for member, process in cluster.members.items()}
@@ -181,7 +132,7 @@ def measure(trial: Trial) -> dict[str, Figures]:
 
         for program in programs.values():
             program.begin_period()
-        victim = cluster.inject(trial.fault)
+        victim = cluster.inject()
         time.sleep(trial.seconds - late_seconds)
 
         survivors = [program for host, program in programs.items() if host != victim]
