@@ -1,5 +1,7 @@
 #!/usr/bin/env bash
 # Finds or builds the quorate binary, and runs `quorate cluster` with this script's arguments.
+#
+# Exits with 2 for an unknown command, and with 1 for any other failure. Only `run` keeps its exit codes.
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)

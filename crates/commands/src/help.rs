@@ -16,6 +16,8 @@ Consistency levels (--consistency); --evidence shows how the read was served:
 
 For a follower read, add --route follower. It is current at linearizable, and may be stale at eventual.
 
+In a terminal, control characters are escaped. A pipe or a file gets keys and values as they are.
+
 Examples:
   quorate get greeting
   quorate get greeting --consistency lease --evidence
@@ -44,6 +46,8 @@ pub(super) const DEL: &str = "\
 Exit code 1 if no key was deleted. A range of more than 4,000,000 keys is deleted in several revisions, with a \
 warning; other clients can see and change the remaining keys in the meantime.
 
+With --prev-kv, such a range is refused instead.
+
 Examples:
   quorate del greeting
   quorate del users/ --prefix --prev-kv
@@ -64,6 +68,8 @@ KEYS is KEY, prefix KEY, or range KEY END. Quote text that contains spaces or sy
   \"a b\", \"line\\n\", \"\\xff\".
 With --json the transaction is a JSON object, which may also contain nested transactions. Exit \
 code 1 if a condition failed.
+
+A condition on a range must hold for every key in it. Quoted text also supports \\t, \\r, \\\\ and \\\".
 
 Examples:
   quorate txn 'if not exists(lock); then put lock me; else get lock'
@@ -108,6 +114,9 @@ pub(super) const LEASE: &str = "\
 A lease expires when it has not been renewed for its time to live. Its keys are then deleted, in one \
 revision unless there are more than 10,000. A new leader continues the countdown, so a lease never expires \
 early, and a lease that is not renewed expires even if the leader keeps changing.
+
+An id is decimal. It is hexadecimal if it starts with 0x, or has 16 digits with a leading zero or a letter. \
+`list` includes client sessions. `keep-alive` keeps trying for as long as the cluster has no leader.
 
 Examples:
   lease=$(quorate lease grant --ttl 30s)
@@ -213,6 +222,8 @@ pub(super) const LOCKS: &str = "\
 WHO is the value of the holder or waiter, which `quorate lock` sets to its host's name. To break a lock, \
 pass its LEASE to `quorate lease revoke`.
 
+This scans all keys with the prefix.
+
 Examples:
   quorate locks
   quorate locks jobs/ -o json";
@@ -225,6 +236,9 @@ the records of --once-per.
 `load` first checks the whole file, the sizes and the permissions. It then puts the keys whose values differ. It is \
 not atomic, but can be repeated.
 
+`load` drops Consul's flags. It refuses a file without keys, and output of etcdctl that is truncated or has no \
+values. To copy etcd's leases and users too, use `quorate import`.
+
 Examples:
   quorate export app/ > app.jsonl
   quorate load app.jsonl --endpoints db1:7401
@@ -236,7 +250,8 @@ Exit codes: 0 if all members are ready, 1 if the cluster has a quorum but lacks 
 quorum or cannot be reached, 5 without a valid login.
 
 --local is for a container's health check, and needs no login. It exits with 0 if the member is live, and otherwise \
-with 1. Without --endpoints, it asks the port in QUORATE_LISTEN_PROBES if that is set.
+with 1. Without --endpoints, it asks the port in QUORATE_LISTEN_PROBES if that is set, or else the one in \
+QUORATE_ENDPOINTS or QUORATE_LISTEN_CLIENT, or else 127.0.0.1:7401.
 
 Examples:
   quorate health
@@ -257,12 +272,18 @@ Stages (--stages), measured since the member started; quantiles may be up to 12.
   round     a read, waiting for a quorum to confirm the leader
   catch_up  a read, waiting for this member to apply the log
 
+CLIENTS shows client connections and their memory. The endpoints may be tunnels, or published ports of \
+containers.
+
 Examples:
   quorate status
   quorate status --stages
   quorate status -o json | jq '.[] | select(.role == \"leader\") | .id'";
 
 pub(super) const MEMBERS: &str = "\
+A member without a vote is `not started` until it joins. It is then `catching up` if it will become a voter, and \
+otherwise a `read replica`. It is `unreachable` if the leader cannot reach it.
+
 Examples:
   quorate members
   quorate member list -o json";
@@ -299,6 +320,8 @@ pub(super) const HASH: &str = "\
 Compares all endpoints at one revision. Exit code 1 if two members differ, and 3 if several \
 endpoints were asked but fewer than two members returned a hash.
 
+Members that have applied the same log entries must also have the same revision, leases, users and roles.
+
 Examples:
   quorate hash
   quorate hash --revision 1000 -o json";
@@ -324,6 +347,9 @@ pub(super) const ROLE: &str = "\
 A role allows reading, writing or both for ranges of keys. Writing does not imply reading. The role root may do \
 everything. A change takes effect at once, also for running watches. Exit code 1 if the role does not exist.
 
+To revoke a permission, give exactly the range that was granted. etcdctl's names for the subcommands of `role` \
+and `user`, such as grant-permission, also work.
+
 Examples:
   quorate role add shop
   quorate role grant shop readwrite shop/ --prefix
@@ -335,6 +361,8 @@ pub(super) const AUTH: &str = "\
 Credentials do no harm while authentication is off, so give them to all clients first. The password of --user \
 comes from --password-file, from QUORATE_PASSWORD, or from the terminal. With a token, commands do not need to \
 log in. The token is not renewed.
+
+`enable` fails unless the user root has a password, or your certificate names a user with the role root.
 
 Examples:
   quorate user add root && quorate auth enable

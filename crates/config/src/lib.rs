@@ -214,10 +214,15 @@ pub struct Config {
     /// automatically, because each takes disk space and memory on every member. 0 disables
     /// automatic compaction. Default: 1 h. While this setting and `history_kept_min` have their defaults, a small
     /// history is kept at any age.
+    ///
+    /// In a `Config`, one hour counts as the default. `quorate serve` treats an explicit `1h` that way only together
+    /// with a `history_kept_min` of `10s`.
     #[serde(with = "humantime_serde")]
     pub history_kept: Duration,
     /// How much history is kept even if a full index or disk then refuses writes. Older history is compacted early to
     /// make room. Default: all of `history_kept` if that was changed, and otherwise 10 s.
+    ///
+    /// It must not exceed `history_kept`, unless that is 0. The leader logs a warning when it compacts early.
     #[serde(with = "humantime_serde")]
     pub history_kept_min: Option<Duration>,
     /// Number of log entries to keep after a snapshot, so that a slow follower does not need to

@@ -1,4 +1,6 @@
 // Lets `quorate torture --client` test the worker's sessions and elections (docs/torture-client.md).
+//
+// After `make grpc-worker`, build it with `go build -C examples/grpc-worker -o ../../target/grpc-client ./torture`.
 package main
 
 import (

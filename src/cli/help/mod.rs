@@ -39,6 +39,9 @@ assigns its id, and promotes it to voter once it has caught up. The same command
 Exit codes: 0 stopped by a signal, 2 invalid configuration, 3 failed to start or failed while \
 running, 4 removed from the cluster.
 
+SIGHUP is ignored. --print-config does not open the files and ports that the settings name. It only warns about \
+a template, which lacks the member's own id, address or data directory.
+
 Examples:
   quorate serve
   quorate serve --id 1 --data-dir data/1 \\
@@ -62,6 +65,10 @@ QUORATE_HEARTBEAT, except those that set the identity, addresses or certificates
 
 Exit codes: 0 success, 1 no such cluster, running member or leader, 2 usage error, 3 any other failure.
 
+The first `start` fixes the size, the ports, --log-store and --tls. Do not move the directory while the cluster \
+runs. `isolate` returns once the other members have a leader, if they form a quorum. `clean` keeps unrelated \
+files, and then also the certificates.
+
 Examples:
   quorate cluster start
   quorate cluster kill leader
@@ -81,6 +88,9 @@ they are kept in that directory.
 Exit codes: that of the command, or 128 plus its signal; 2 usage error, 3 the cluster did not start, 126 the \
 command cannot be run, 127 it was not found.
 
+SIGINT and SIGTERM are forwarded to the command, and SIGKILL follows after 10 s. Background jobs that were \
+started with `env -i` are not stopped.
+
 Examples:
   quorate cluster run -- go test ./...
   quorate cluster run --nodes 5 --tls --dir logs -- pytest
@@ -95,12 +105,16 @@ the revisions (COMPACTED to REVISION) and times (FROM to TO) that can be restore
 file is damaged.
 
 FILE is a path or a URL: file:///…, or in a build with `--features cloud` also s3://BUCKET/…, gs://… \
-and az://…. Credentials come from the provider's environment variables, such as AWS_ACCESS_KEY_ID. Schedule \
+and az://…. Credentials come from the provider's environment variables, such as AWS_ACCESS_KEY_ID, \
+GOOGLE_*, or AZURE_*, IDENTITY_ENDPOINT and MSI_ENDPOINT. Schedule \
 automatic backups with `quorate serve --backup-to URL`.
 
 `save` replaces only a plain file, and only you can read the new one. It streams to pipes and devices, and to \
 standard output if FILE is -; the summary then goes to standard error. A stream is complete only if the exit \
 code is 0.
+
+While clients write, the member sends at most 32 MiB per second. It pauses compaction while it prepares the \
+backup.
 
 Examples:
   quorate backup save monday.backup
@@ -123,6 +137,9 @@ history: about 2 minutes apart for each day of it, which --history-kept limits. 
 --time selects the last recorded time at or before TIME. A key \
 that was put with a time to live gets that time back. Other leases that have since ended are granted again \
 for 60 seconds, and their keys are listed.
+
+The backup is verified before anything changes. If FILE is -, standard input is first copied to the data \
+directory's disk, or to TMPDIR if that is set. For etcd's data, use `quorate import`.
 
 Examples:
   quorate restore monday.backup --data-dir data
@@ -171,6 +188,8 @@ certificate, run the command again: members and clients use the new file within 
 ca-key.pem off the members: anyone who has it can issue certificates that the cluster accepts.
 
 Give all members one name in common, such as quorate. Generated gRPC stubs check every member against the same name.
+
+New keys use ECDSA with the curve P-256.
 
 Example, for a member at 10.0.0.1 that clients also know as db1:
   quorate cert ca --dir certs

@@ -2,6 +2,8 @@
 //!
 //! The queue is bounded by `limits.client_bytes_max`, because each call is charged to the client port while it waits. A call
 //! of the embedding program adds only a ticket to the future that the program holds.
+//!
+//! An etcd call waits at most for `timeout_max`. If it has no deadline, its `default_timeout` starts after the wait.
 
 use std::collections::BTreeMap;
 

@@ -6,6 +6,9 @@
 //! A [`Span`] that ends goes into a bounded queue, from which `export` sends it. A request that is not traced
 //! reads no clock and allocates nothing. Spans never contain keys, values, or the messages of errors, which
 //! can quote keys.
+//!
+//! Pipelined requests belong to their stream's trace. `tracestate` and `baggage` are not propagated. A member
+//! without a collector propagates nothing, and one that is far behind records no spans while it catches up.
 
 mod context;
 #[cfg(feature = "otlp")]

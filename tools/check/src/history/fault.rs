@@ -1,4 +1,7 @@
 //! Injected faults, observed leaders and final states.
+//!
+//! If only a fault that has not landed excuses a violation, the verdict is unknown: the fault may have had no
+//! effect.
 
 use quorate_types::{NodeId, Revision, json::number};
 use serde::{Deserialize, Serialize};

@@ -101,6 +101,9 @@ clock, disk-full, corrupt, hostile, members, bandwidth and wipe, and says so.
 With --store other, you start any store, --client reaches it, and --fault breaks it. --endpoints is \
 optional, and is only passed on to the client.
 
+With --store other, the only nemeses are client-pause and client-kill, and --endpoints is only passed on to the \
+client.
+
 Examples:
   quorate torture --duration 60s --seed 7 --out run7
   quorate torture --nemesis all --tls --out encrypted
@@ -126,6 +129,11 @@ operation. Failed operations are counted by kind, and their client pauses for 10
 counted for the whole machine. Unknown values are null in JSON and - in the table.
 
 Exit codes: 0 success, 1 no operation succeeded, 2 usage error, 3 the keys could not be written.
+
+Keys and values come from a fixed seed. bulk puts fewer keys if their values would exceed 256 KiB. Without \
+--rate, watch waits until all watchers have a put. With authentication, the user needs readwrite on bench/. \
+--plain and --etcd log in only once, so keep those runs shorter than a token's lifetime. --embedded ignores \
+--consistency and --route, and its column LOCAL is the share of lease reads that needed no other member.
 
 Examples:
   quorate bench put --clients 256 --server-pids $(pgrep -d, -f 'quorate serve')
@@ -158,6 +166,9 @@ Exit codes: 0 no violation, 1 violation found, 2 unknown or void, 3 the file is 
 (the error names line, column and what was expected).
 
 Models (--model): kv register cas-register counter list-append set lock
+
+In the table VIOLATED/CHECKED, which a pipe gets, 0/500 means no violation in 500 checks. Parentheses mean that \
+the level does not promise this guarantee.
 
 Examples:
   quorate check run7/history.jsonl

@@ -1,4 +1,6 @@
 //! Hostile clients that try to exhaust a member's connections, memory and permits.
+//!
+//! They have no credentials, so with TLS they get no further than the handshake.
 
 use std::{convert::Infallible, time::Duration};
 

@@ -2,6 +2,9 @@
 //!
 //! `state` and `steps` are the model, `properties` says what must hold, and `design` has the bounds and the
 //! protections. The searches in `small` and `without` run in `make test`, and those in `large` in `make model`.
+//!
+//! A faulty model could pass by never serving a read, so each search must also reach successful reads. `cargo test
+//! -p quorate-model without -- --nocapture` prints the counterexample for each missing protection.
 
 mod design;
 mod properties;

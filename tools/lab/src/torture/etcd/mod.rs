@@ -2,6 +2,9 @@
 //!
 //! The client is split by service: `kv`, `leases`, `locks`, `watch` and `maintenance`. Each translates between
 //! Quorate's types and etcd's messages, so that the workloads and the checker are the same for both stores.
+//!
+//! No write is retried, and a failed one has an unknown outcome, because etcd's errors do not say whether it was
+//! proposed. The report numbers the members from 1, in the order of their endpoints.
 
 mod client;
 mod kv;

@@ -3,6 +3,9 @@
 //! A write that the network delays is in the same position. But the proxies cannot tell one client's write from its
 //! rival's requests, and a user's own cluster has no proxies. So the run deletes the holder's key itself. The holder
 //! cannot know that, so it must not be asked `held` afterwards.
+//!
+//! Moving the lock before the write finds a client that trusts its clock. Moving it during a series of writes finds
+//! one that checks the lock in one request, and writes in another.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},

@@ -9,6 +9,9 @@
 //! - `recovery`: requires each client to work after the faults.
 //! - `final_reads`: reads every key once more, if only the client can reach the store.
 //! - `checks`: what is checked in addition to the usual tiers.
+//!
+//! A run opens with lost answers, so that the client's error handling runs many times. After that, one fault affects
+//! the members at a time, and an outage lasts long enough for a lock to expire.
 
 mod checks;
 mod driver;

@@ -1,5 +1,7 @@
 //! Membership changes: voters are demoted to read replicas, and read replicas are promoted to
 //! voters.
+//!
+//! `kill-all` and `rolling-restart` skip the two extra members.
 
 use quorate_client::pb::v1::Member;
 use quorate_types::{MemberChange, NodeId};
