@@ -4,9 +4,9 @@ use std::mem;
 
 use quorate_audit::Line;
 use quorate_raft::types::Proposal;
-use quorate_store::state::{self, Applied, Command, Need, Operation, Outcome};
+use quorate_store::state::{self, Applied, Command, Need, Operation, Outcome, Part, Parts};
 use quorate_telemetry::stages::Stage;
-use quorate_types::{CallOptions, Error, Header, Op, Txn, WriteAnswer, WriteEvidence};
+use quorate_types::{CallOptions, Error, Header, WriteAnswer, WriteEvidence};
 use tokio::{
     task::unconstrained,
     time::{Instant, sleep},
@@ -159,20 +159,13 @@ impl Node {
 
 /// Returns the size of the keys and values in an operation's puts.
 fn bytes_put(op: &Operation) -> usize {
-    match op {
-        Operation::Put(put) => put.key.len() + put.value.len(),
-        Operation::Txn(txn) => bytes_put_by_txn(txn),
-        _ => 0,
-    }
-}
-
-fn bytes_put_by_txn(txn: &Txn) -> usize {
-    let bytes = |op: &Op| match op {
-        Op::Put(put) => put.key.len() + put.value.len(),
-        Op::Txn(nested) => bytes_put_by_txn(nested),
-        _ => 0,
-    };
-    txn.then_ops.iter().chain(&txn.else_ops).map(bytes).sum()
+    let mut bytes = 0;
+    op.for_each_part(|part| {
+        if let Part::Put(put) = part {
+            bytes += put.key.len() + put.value.len();
+        }
+    });
+    bytes
 }
 
 /// The error for an outcome that belongs to another kind of request.

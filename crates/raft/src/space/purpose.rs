@@ -20,8 +20,8 @@
 //! The last part of the reserve is for files that keep growing even after writes are refused: the log has
 //! segments of up to 16 MiB, and the state is written a few seconds later than the log.
 
-use quorate_store::state::{AuthUpdate, Command, EtcdOp, Operation, View};
-use quorate_types::{Op, Txn, mutant::Mutant};
+use quorate_store::state::{AuthUpdate, Command, Operation, Part, Parts, View};
+use quorate_types::mutant::Mutant;
 
 use super::{MEASURE_BYTES, Unit};
 use crate::types::{AppendEntriesRequest, Entry, EntryPayload, Proposal};
@@ -75,10 +75,7 @@ impl Purpose {
             // A client must log in before it can compact, and logging in needs a signing key.
             Operation::Auth(update) if matches!(**update, AuthUpdate::OfferSigningKey(_)) => Purpose::Reclaim,
             Operation::Put(_) | Operation::Grant(_) | Operation::Import(_) => Purpose::Add,
-            Operation::Delete(delete) if stores_answer && delete.prev_kv => Purpose::Add,
-            Operation::Txn(txn) if adds(txn, stores_answer) => Purpose::Add,
-            Operation::Claim(claim) if adds(&claim.txn, stores_answer) => Purpose::Add,
-            Operation::EtcdTxn(txn) if txn.any(&|op| etcd_adds(op, stores_answer)) => Purpose::Add,
+            _ if op.any_part(|part| adds(part, stores_answer)) => Purpose::Add,
             Operation::Delete(_)
             | Operation::Txn(_)
             | Operation::EtcdTxn(_)
@@ -130,21 +127,12 @@ fn copies_values(entry: &Entry) -> bool {
     matches!(&entry.payload, EntryPayload::Normal(proposal) if proposal.command().op.copied_values() > 0)
 }
 
-/// Whether a transaction adds data: it puts a key, or its response is stored and can contain key-value pairs.
-fn adds(txn: &Txn, stores_answer: bool) -> bool {
-    txn.ops().any(|op| match op {
-        Op::Put(_) => true,
-        Op::Txn(nested) => adds(nested, stores_answer),
-        Op::Delete(delete) => stores_answer && delete.prev_kv,
-        Op::Range(_) => stores_answer,
-    })
-}
-
-/// Whether one operation of an etcd transaction adds data.
-fn etcd_adds(op: &EtcdOp, stores_answer: bool) -> bool {
-    match op {
-        EtcdOp::Put(_) => true,
-        EtcdOp::Delete(delete) => stores_answer && delete.prev_kv,
-        EtcdOp::Range(_) | EtcdOp::Txn(_) => stores_answer,
+/// Whether a part adds data: it puts a key, or its response is stored and can contain key-value pairs.
+fn adds(part: Part, stores_answer: bool) -> bool {
+    match part {
+        Part::Compare(_) => false,
+        Part::Put(_) => true,
+        Part::Delete(delete) => stores_answer && delete.prev_kv,
+        Part::Range(_) => stores_answer,
     }
 }

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{
-    Alarm, Delete, DeleteResult, Error, Granted, Guard, KeyRange, KeyValue, LeaseId, Limit, NodeId, Op,
-    OpResult, Put, Revision, Revoked, SessionSeq, Txn, TxnResult,
+    Alarm, Delete, DeleteResult, Error, Granted, Guard, KeyRange, KeyValue, LeaseId, Limit, NodeId, OpResult,
+    Put, Revision, Revoked, SessionSeq, Txn, TxnResult,
 };
 
 use super::{
-    AuthUpdate, Caller, Denial,
+    AuthUpdate, Caller, Denial, Part, Parts,
     apply::{
         claims::{Claim, LockCall},
-        etcd::{EtcdOp, EtcdTxn},
+        etcd::EtcdTxn,
         import::Import,
     },
 };
@@ -72,34 +72,27 @@ impl Operation {
     /// Whether the operation contains a put, in any branch.
     pub fn puts_keys(&self) -> bool {
         match self {
-            Operation::Put(_) => true,
-            Operation::Txn(txn) => txn_puts(txn),
-            Operation::Claim(claim) => txn_puts(&claim.txn),
             Operation::Import(import) => !import.pairs.is_empty(),
-            Operation::EtcdTxn(txn) => txn.any(&|op| matches!(op, EtcdOp::Put(_))),
-            _ => false,
+            _ => self.any_part(|part| matches!(part, Part::Put(_))),
         }
     }
 
     /// Calls `visit` with the lease that each put names, in any branch. That is 0 for a put without a lease.
     pub fn for_each_put_lease(&self, visit: &mut dyn FnMut(LeaseId)) {
         match self {
-            Operation::Put(put) => visit(put.lease),
-            Operation::Txn(txn) => for_each_put_lease_in(txn, visit),
-            Operation::Claim(claim) => for_each_put_lease_in(&claim.txn, visit),
             Operation::Import(import) => import.pairs.iter().for_each(|pair| visit(pair.lease)),
-            Operation::EtcdTxn(txn) => txn.for_each_put_lease(visit),
-            _ => {}
+            _ => self.for_each_part(|part| {
+                if let Part::Put(put) = part {
+                    visit(put.lease);
+                }
+            }),
         }
     }
 
     /// Whether the operation is a transaction without a put or a delete, in any branch.
     pub fn is_read_only(&self) -> bool {
-        match self {
-            Operation::Txn(txn) => txn.is_read_only(),
-            Operation::EtcdTxn(txn) => !txn.any(&|op| !matches!(op, EtcdOp::Range(_))),
-            _ => false,
-        }
+        matches!(self, Operation::Txn(_) | Operation::EtcdTxn(_))
+            && !self.any_part(|part| matches!(part, Part::Put(_) | Part::Delete(_)))
     }
 
     /// Whether the operation contains a range of keys. Such an operation does bounded work, but can take much
@@ -110,13 +103,7 @@ impl Operation {
 
     /// Whether `is` holds for the keys of any compare, delete or read. It also receives the revision that is read.
     pub(crate) fn any_keys(&self, is: &mut dyn FnMut(&KeyRange, Revision) -> bool) -> bool {
-        match self {
-            Operation::Delete(delete) => is(&delete.keys, 0),
-            Operation::Txn(txn) => any_keys_in(txn, is),
-            Operation::Claim(claim) => any_keys_in(&claim.txn, is),
-            Operation::EtcdTxn(txn) => txn.any_keys(is),
-            _ => false,
-        }
+        self.any_part(|part| part.selection().is_some_and(|(keys, revision)| is(keys, revision)))
     }
 
     /// The maximum number of stored values that the operation copies into new records. The command does not
@@ -138,32 +125,6 @@ impl Operation {
 
 pub(super) fn is_range(keys: &KeyRange) -> bool {
     keys.single().is_none()
-}
-
-fn txn_puts(txn: &Txn) -> bool {
-    txn.ops().any(|op| match op {
-        Op::Put(_) => true,
-        Op::Txn(nested) => txn_puts(nested),
-        Op::Delete(_) | Op::Range(_) => false,
-    })
-}
-
-fn for_each_put_lease_in(txn: &Txn, visit: &mut dyn FnMut(LeaseId)) {
-    txn.ops().for_each(|op| match op {
-        Op::Put(put) => visit(put.lease),
-        Op::Txn(nested) => for_each_put_lease_in(nested, visit),
-        Op::Delete(_) | Op::Range(_) => {}
-    });
-}
-
-fn any_keys_in(txn: &Txn, is: &mut dyn FnMut(&KeyRange, Revision) -> bool) -> bool {
-    txn.compares.iter().any(|compare| is(&compare.keys, 0))
-        || txn.ops().any(|op| match op {
-            Op::Put(_) => false,
-            Op::Delete(delete) => is(&delete.keys, 0),
-            Op::Range(range) => is(&range.keys, range.revision),
-            Op::Txn(nested) => any_keys_in(nested, is),
-        })
 }
 
 /// A lease to grant. It carries the proposer's limits, because members may be configured

@@ -78,6 +78,7 @@ mod format;
 mod index;
 mod leases;
 mod machine;
+mod parts;
 mod read;
 mod rules;
 pub mod snapshot;
@@ -109,6 +110,7 @@ pub use self::{
         owners::{Holdings, OwnersPage},
     },
     machine::{Committed, LeaseChange, RetiredState, StateMachine},
+    parts::{Part, Parts},
     read::{
         hash::SliceHash,
         history::{HistoryBounds, HistoryPage, HistoryPart, HistoryQuery},

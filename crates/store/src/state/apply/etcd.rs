@@ -10,12 +10,12 @@
 use std::collections::VecDeque;
 
 use quorate_types::{
-    Compare, Delete, Error, KeyRange, KeyValue, LeaseId, Limit, Limits, MESSAGE_PARTS_MAX, Op, OpResult, Put,
-    Range, RangeResult, Revision, SortBy, Txn, TxnResult,
+    Compare, Delete, Error, KeyValue, Limit, Limits, MESSAGE_PARTS_MAX, Op, OpResult, Put, Range,
+    RangeResult, Revision, SortBy, Txn, TxnResult,
 };
 
 use super::{ANSWER_BYTES_MAX, Abort, Execution, budget::Budget, validate};
-use crate::state::{Operation, Rejection};
+use crate::state::{Operation, Part, Parts, Rejection};
 
 /// A transaction with etcd's semantics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -132,26 +132,6 @@ impl EtcdTxn {
         })
     }
 
-    /// Like [`Operation::any_keys`].
-    pub(crate) fn any_keys(&self, is: &mut dyn FnMut(&KeyRange, Revision) -> bool) -> bool {
-        self.compares.iter().any(|compare| is(&compare.keys, 0))
-            || self.ops().any(|op| match op {
-                EtcdOp::Put(_) => false,
-                EtcdOp::Delete(delete) => is(&delete.keys, 0),
-                EtcdOp::Range(read) => is(&read.range.keys, read.range.revision),
-                EtcdOp::Txn(nested) => nested.any_keys(is),
-            })
-    }
-
-    /// Like [`Operation::for_each_put_lease`].
-    pub(crate) fn for_each_put_lease(&self, visit: &mut dyn FnMut(LeaseId)) {
-        self.ops().for_each(|op| match op {
-            EtcdOp::Put(put) => visit(put.put.lease),
-            EtcdOp::Txn(nested) => nested.for_each_put_lease(visit),
-            EtcdOp::Delete(_) | EtcdOp::Range(_) => {}
-        });
-    }
-
     /// Counts the puts that keep their value, in both branches and at any depth.
     pub(crate) fn copied_values(&self) -> usize {
         let copied = |op: &EtcdOp| match op {
@@ -164,14 +144,12 @@ impl EtcdTxn {
 
     /// Sums the sizes of the ends of all ranges, in both branches and at any depth.
     pub(crate) fn end_bytes(&self) -> usize {
-        let of_keys = |keys: &KeyRange| keys.end.as_ref().map_or(0, |end| end.len());
-        let of_op = |op: &EtcdOp| match op {
-            EtcdOp::Put(_) => 0,
-            EtcdOp::Delete(delete) => of_keys(&delete.keys),
-            EtcdOp::Range(read) => of_keys(&read.range.keys),
-            EtcdOp::Txn(nested) => nested.end_bytes(),
-        };
-        self.compares.iter().map(|compare| of_keys(&compare.keys)).chain(self.ops().map(of_op)).sum()
+        let mut bytes = 0;
+        self.for_each_part(|part| {
+            let end = part.selection().and_then(|(keys, _)| keys.end.as_ref());
+            bytes += end.map_or(0, |end| end.len());
+        });
+        bytes
     }
 
     pub(crate) fn branch(&self, succeeded: bool) -> &[EtcdOp] {
@@ -190,16 +168,6 @@ impl EtcdTxn {
         }
         Ok(total)
     }
-
-    fn validate_sizes(&self, limits: &Limits) -> Result<(), Error> {
-        self.compares.iter().try_for_each(|compare| validate::compare_sizes(compare, limits))?;
-        self.ops().try_for_each(|op| match op {
-            EtcdOp::Put(put) => validate::put(&put.put, limits),
-            EtcdOp::Delete(delete) => validate::key_sizes(&delete.keys, limits),
-            EtcdOp::Range(range) => validate::key_sizes(&range.range.keys, limits),
-            EtcdOp::Txn(nested) => nested.validate_sizes(limits),
-        })
-    }
 }
 
 /// Validates the sizes. The API layer has already checked everything else against etcd's rules, which limit
@@ -210,7 +178,13 @@ pub(crate) fn check_sizes(txn: &EtcdTxn, limits: &Limits) -> Result<(), Error> {
         MESSAGE_PARTS_MAX.saturating_sub(limits.guards_max),
         txn.count(1, limits)?,
     )?;
-    txn.validate_sizes(limits)
+
+    txn.try_for_each_part(&mut |part| match part {
+        Part::Compare(compare) => validate::compare_sizes(compare, limits),
+        Part::Put(put) => validate::put(put, limits),
+        Part::Delete(delete) => validate::key_sizes(&delete.keys, limits),
+        Part::Range(range) => validate::key_sizes(&range.keys, limits),
+    })
 }
 
 impl Execution<'_> {

@@ -13,10 +13,10 @@
 //! | do anything else that changes the state | the role `root`, which allows everything |
 
 use bytes::Bytes;
-use quorate_types::{Compare, Delete, Error, KeyRange, LeaseId, Op, Put, ROOT, Txn};
+use quorate_types::{Error, KeyRange, LeaseId, ROOT};
 
 use super::{Auth, AuthUpdate, Caller, Denial, UserRecord};
-use crate::state::{Command, EtcdOp, EtcdTxn, Operation, Plan, Rejection, leases::Leases};
+use crate::state::{Command, Operation, Part, Parts, Plan, Rejection, leases::Leases};
 
 /// Keys are never empty.
 pub(super) const LOWEST_KEY: &[u8] = b"\0";
@@ -57,7 +57,7 @@ pub(crate) fn check(facts: &impl Facts, caller: &Caller, need: Need) -> Result<(
         Need::Identity => Ok(()),
         Need::Root => Err(Denial::NotRoot),
         Need::Read(keys) => rights.keys(Action::Read, keys),
-        Need::Answer(plan) => rights.answer(plan.txn()),
+        Need::Answer(plan) => plan.txn().try_for_each_part(&mut |part| rights.reads(part)),
         Need::Run(command) => rights.command(command),
         Need::RenewLease(lease) => rights.lease(Action::Write, lease),
         Need::ReadLease(lease) => rights.lease(Action::Read, lease),
@@ -149,12 +149,11 @@ impl<F: Facts> Rights<'_, F> {
     fn command(&self, command: &Command) -> Result<(), Denial> {
         command.guards.iter().try_for_each(|guard| self.key(Action::Read, &guard.owner_key))?;
         match &command.op {
-            Operation::Put(put) => self.put(put),
-            Operation::Delete(delete) => self.delete(delete),
-            Operation::Txn(txn) => self.txn(txn),
-            Operation::EtcdTxn(txn) => self.etcd_txn(txn),
+            Operation::Put(_) | Operation::Delete(_) | Operation::Txn(_) | Operation::EtcdTxn(_) => {
+                self.parts(&command.op)
+            }
             Operation::Claim(claim) => {
-                self.key(Action::Write, &claim.call.key).and_then(|()| self.txn(&claim.txn))
+                self.key(Action::Write, &claim.call.key).and_then(|()| self.parts(&command.op))
             }
             Operation::Revoke(lease) => self.lease(Action::Write, *lease),
             Operation::Grant(_) | Operation::Marker => Ok(()),
@@ -177,53 +176,30 @@ impl<F: Facts> Rights<'_, F> {
         is_own && self.user.password_hash.is_some()
     }
 
-    fn txn(&self, txn: &Txn) -> Result<(), Denial> {
-        self.compares(&txn.compares)?;
-        txn.ops().try_for_each(|op| match op {
-            Op::Put(put) => self.put(put),
-            Op::Delete(delete) => self.delete(delete),
-            Op::Range(range) => self.keys(Action::Read, &range.keys),
-            Op::Txn(nested) => self.txn(nested),
+    fn parts(&self, op: &Operation) -> Result<(), Denial> {
+        op.try_for_each_part(&mut |part| match part {
+            Part::Put(put) => {
+                self.key(Action::Write, &put.key)?;
+                self.reads(part)?;
+                if put.lease == 0 { Ok(()) } else { self.lease(Action::Write, put.lease) }
+            }
+            Part::Delete(delete) => {
+                self.keys(Action::Write, &delete.keys)?;
+                self.reads(part)
+            }
+            Part::Compare(_) | Part::Range(_) => self.reads(part),
         })
     }
 
-    fn etcd_txn(&self, txn: &EtcdTxn) -> Result<(), Denial> {
-        self.compares(&txn.compares)?;
-        txn.ops().try_for_each(|op| match op {
-            EtcdOp::Put(put) => self.put(&put.put),
-            EtcdOp::Delete(delete) => self.delete(delete),
-            EtcdOp::Range(read) => self.keys(Action::Read, &read.range.keys),
-            EtcdOp::Txn(nested) => self.etcd_txn(nested),
-        })
-    }
-
-    /// Checks only what a transaction reads.
-    fn answer(&self, txn: &EtcdTxn) -> Result<(), Denial> {
-        self.compares(&txn.compares)?;
-        txn.ops().try_for_each(|op| match op {
-            EtcdOp::Put(put) if put.put.prev_kv => self.key(Action::Read, &put.put.key),
-            EtcdOp::Delete(delete) if delete.prev_kv => self.keys(Action::Read, &delete.keys),
-            EtcdOp::Put(_) | EtcdOp::Delete(_) => Ok(()),
-            EtcdOp::Range(read) => self.keys(Action::Read, &read.range.keys),
-            EtcdOp::Txn(nested) => self.answer(nested),
-        })
-    }
-
-    fn compares(&self, compares: &[Compare]) -> Result<(), Denial> {
-        compares.iter().try_for_each(|compare| self.keys(Action::Read, &compare.keys))
-    }
-
-    fn put(&self, put: &Put) -> Result<(), Denial> {
-        self.key(Action::Write, &put.key)?;
-        if put.prev_kv {
-            self.key(Action::Read, &put.key)?;
+    /// Checks only what a part reads.
+    fn reads(&self, part: Part) -> Result<(), Denial> {
+        match part {
+            Part::Compare(compare) => self.keys(Action::Read, &compare.keys),
+            Part::Put(put) if put.prev_kv => self.key(Action::Read, &put.key),
+            Part::Delete(delete) if delete.prev_kv => self.keys(Action::Read, &delete.keys),
+            Part::Put(_) | Part::Delete(_) => Ok(()),
+            Part::Range(range) => self.keys(Action::Read, &range.keys),
         }
-        if put.lease == 0 { Ok(()) } else { self.lease(Action::Write, put.lease) }
-    }
-
-    fn delete(&self, delete: &Delete) -> Result<(), Denial> {
-        self.keys(Action::Write, &delete.keys)?;
-        if delete.prev_kv { self.keys(Action::Read, &delete.keys) } else { Ok(()) }
     }
 
     fn key(&self, action: Action, key: &[u8]) -> Result<(), Denial> {
