@@ -511,6 +511,9 @@ impl Op {
 /// A transaction: `then_ops` run if all `compares` hold, `else_ops` otherwise. All changes share
 /// one revision.
 ///
+/// The comparisons of a nested transaction see the writes that come before it. In the etcd API, all
+/// comparisons see the state from before the outermost transaction.
+///
 /// ```
 /// # use quorate_types as quorate;
 /// use quorate::{Compare, Op, Txn};

@@ -812,6 +812,9 @@ pub struct TxnRequest {
     pub write_options: ::core::option::Option<WriteOptions>,
 }
 /// Executes `then_ops` if all comparisons are true, and `else_ops` otherwise.
+///
+/// The comparisons of a nested transaction see the writes that come before it. In the etcd API, all
+/// comparisons see the state from before the outermost transaction.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Txn {
     #[prost(message, repeated, tag = "1")]
@@ -4117,6 +4120,7 @@ pub struct SessionCloseResponse {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeasedTxnRequest {
     /// The client chooses the id, because the transaction must name it. Use a random number below 2^52.
+    /// If a lease with this id exists, the transaction may use that lease without renewing it.
     #[prost(message, optional, tag = "1")]
     pub grant: ::core::option::Option<LeaseGrantRequest>,
     #[prost(message, optional, tag = "2")]
