@@ -217,7 +217,7 @@ impl BodySender {
 
         loop {
             let check = ready!(self.stall.poll_check(self.memory.connection(), cx));
-            if check.is_stalled && !check.is_connection_flowing && self.memory.must_yield() {
+            if check.is_stalled && self.memory.must_yield() {
                 return Poll::Ready(());
             }
         }

@@ -135,7 +135,7 @@ impl RequestBody {
                 Poll::Ready(_) => break,
                 Poll::Pending => {
                     let check = ready!(self.stall.poll_check(self.memory.connection(), cx));
-                    if check.is_stalled && !check.is_connection_flowing || check.waited >= MESSAGE_TIME_MAX {
+                    if check.is_stalled || check.waited >= MESSAGE_TIME_MAX {
                         break;
                     }
                 }
@@ -148,7 +148,7 @@ impl RequestBody {
     fn poll_rest(&mut self, cx: &mut Context<'_>) -> Poll<Error> {
         loop {
             let check = ready!(self.stall.poll_check(self.memory.connection(), cx));
-            if check.is_stalled && !check.is_connection_flowing && self.memory.must_yield() {
+            if check.is_stalled && self.memory.must_yield() {
                 return Poll::Ready(self.memory.exhausted());
             }
             if check.waited >= MESSAGE_TIME_MAX {

@@ -37,7 +37,7 @@ pub struct StallTimer {
 
 /// A waiting call's progress during one [`INTERVAL`].
 pub struct Check {
-    /// Whether the client has transferred almost nothing since the last check.
+    /// Whether the client has transferred almost nothing for this call, and the connection is not flowing either.
     pub is_stalled: bool,
     /// Whether the connection has transferred so much that the call may only be queued behind its other calls.
     pub is_connection_flowing: bool,
@@ -67,9 +67,10 @@ impl StallTimer {
         ready!(timer.as_mut().poll(cx));
 
         let connection_moved = connection.moved();
+        let is_connection_flowing = is_flowing(connection, connection_moved - self.connection_moved);
         let check = Check {
-            is_stalled: self.moved < BYTES_MIN,
-            is_connection_flowing: is_flowing(connection, connection_moved - self.connection_moved),
+            is_stalled: self.moved < BYTES_MIN && !is_connection_flowing,
+            is_connection_flowing,
             waited: self.waited + INTERVAL,
         };
 
