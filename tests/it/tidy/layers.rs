@@ -39,9 +39,9 @@ pub const CLIENT: Layers = Layers(&[
     ("call/silence/", "decision mod"),
     ("call/reach/", "decision mod"),
     ("call/", "hedge nearest session mod"),
-    ("rpc/", "kv lease auth cluster import scan backup mod"),
+    ("rpc/", "write kv lease auth cluster import scan backup mod"),
     ("watch/", "cursor mailbox stream resume mod"),
-    ("requests/", "answer steps read write ttl update watch ready mirror register lock"),
+    ("requests/", "answer steps read write ttl_put ttl update watch ready mirror register lock"),
     ("requests/typed/", "json read watch mod"),
     ("requests/", "methods list mod"),
 ]);

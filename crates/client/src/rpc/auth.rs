@@ -120,7 +120,7 @@ impl Client {
     /// Sends `Auth.Change`. A change of the client's own password carries the present one as proof.
     async fn send_change(&self, change: &AuthChange, options: CallOptions) -> Result<(), Error> {
         let encoded = Change::try_from(change.clone())?;
-        let request = |write_options| v1::AuthChangeRequest { change: Some(encoded.clone()), write_options };
+        let request = v1::AuthChangeRequest { change: Some(encoded), write_options: None };
         let send = |to: Transport, mut request: Request<_>| async move {
             if let AuthChange::SetPassword { user, .. } = change
                 && let Some(present) = self.inner.tokens.password_of(user)
@@ -131,7 +131,7 @@ impl Client {
             }
             services::auth(to.channel).change(request).await
         };
-        self.write(options, request, send, changed).await.map(drop)
+        self.write(options, &request, send, changed).await.map(drop)
     }
 
     async fn declare_user(
@@ -141,19 +141,19 @@ impl Client {
         options: CallOptions,
     ) -> Result<(), Error> {
         let user = v1::UserPassword { user: user.into(), password: password.map(|it| it.expose().into()) };
-        let request = |write_options| v1::DeclareUserRequest { user: Some(user.clone()), write_options };
+        let request = v1::DeclareUserRequest { user: Some(user), write_options: None };
         let send = |to: Transport, request| async move {
             AuthAdminClient::new(to.channel).declare_user(request).await
         };
-        self.write(options, request, send, changed).await.map(drop).map_err(if_older)
+        self.write(options, &request, send, changed).await.map(drop).map_err(if_older)
     }
 
     async fn rotate_signing_key(&self, options: CallOptions) -> Result<(), Error> {
-        let request = |write_options| v1::RotateSigningKeyRequest { write_options };
+        let request = v1::RotateSigningKeyRequest { write_options: None };
         let send = |to: Transport, request| async move {
             AuthAdminClient::new(to.channel).rotate_signing_key(request).await
         };
-        self.write(options, request, send, changed).await.map(drop).map_err(if_older)
+        self.write(options, &request, send, changed).await.map(drop).map_err(if_older)
     }
 
     /// Sends a read to any member, and checks that the answer comes from the client's cluster.

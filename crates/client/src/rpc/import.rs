@@ -24,8 +24,7 @@ impl Client {
             let send = |to: Transport, request| async move {
                 MaintenanceClient::new(to.channel).import(request).await
             };
-            let request = |write_options| ImportRequest { write_options, ..import.clone() };
-            self.write(CallOptions::default(), request, send, answer::import).await
+            self.write(CallOptions::default(), &import, send, answer::import).await
         })
     }
 }

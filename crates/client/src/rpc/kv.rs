@@ -1,19 +1,19 @@
 //! [`KvApi`] over gRPC.
 
-use std::{future::Future, sync::Arc};
+use std::sync::Arc;
 
 use futures::FutureExt;
-use prost::Message;
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Header, KeyValue, Level, Put, Range,
     RangeAnswer, Revision, Route, Txn, TxnResult, WriteAnswer,
 };
 use tonic::{Request, Response, Status};
 
+use super::write::WriteMessage;
 use crate::{
     Client,
     api::{AsyncResult, KvApi},
-    call::{boxed, retry::Kind, session::SequenceNumber},
+    call::{boxed, retry::Kind},
     connection::{
         pipeline::{Pipelined, Transport},
         services,
@@ -63,8 +63,8 @@ impl KvApi for Client {
 
     fn put_with(&self, put: Put, options: CallOptions) -> impl AsyncResult<WriteAnswer<Option<KeyValue>>> {
         boxed(async move {
-            let request = |write_options| v1::PutRequest { write_options, ..put.clone().into() };
-            self.write_kv(options, request, answer::put).await
+            let request = v1::PutRequest::from(put);
+            self.write_kv(options, &request, answer::put).await
         })
     }
 
@@ -74,22 +74,23 @@ impl KvApi for Client {
         options: CallOptions,
     ) -> impl AsyncResult<WriteAnswer<DeleteResult>> {
         boxed(async move {
-            let request = |write_options| v1::DeleteRequest { write_options, ..delete.clone().into() };
-            self.write_kv(options, request, answer::delete).await
+            let request = v1::DeleteRequest::from(delete);
+            self.write_kv(options, &request, answer::delete).await
         })
     }
 
     fn txn_with(&self, txn: Txn, options: CallOptions) -> impl AsyncResult<WriteAnswer<TxnResult>> {
         boxed(async move {
-            let request = |write_options| v1::TxnRequest { txn: Some(txn.clone().into()), write_options };
-            if !txn.is_read_only() || !options.guards.is_empty() || options.session.is_some() {
-                return self.write_kv(options, request, answer::txn).await;
+            let is_write = !txn.is_read_only() || !options.guards.is_empty() || options.session.is_some();
+            let request = v1::TxnRequest { txn: Some(txn.into()), write_options: None };
+            if is_write {
+                return self.write_kv(options, &request, answer::txn).await;
             }
             // This is a read: it needs no session, and any member can serve it.
             let plan = self.plan_read(Consistency::default(), true, options)?;
             let in_flight = self.kv_call_started();
             let send = |to: Transport, request| to.send(request, in_flight.pipelined);
-            let answered = self.call(&plan, || request(None), send).await?;
+            let answered = self.call(&plan, || request.clone(), send).await?;
             let answer = answer::txn(answered.message)?;
             self.learn_term(&answered.endpoint, &answer.header)?;
             Ok(answer)
@@ -100,16 +101,16 @@ impl KvApi for Client {
         boxed(async move {
             let send =
                 |to: Transport, request| async move { services::kv(to.channel).compact(request).await };
-            let request = |write_options| v1::CompactRequest { revision, write_options };
+            let request = v1::CompactRequest { revision, write_options: convert::write_options(&options) };
             if !options.guards.is_empty() {
-                return self.write(options, request, send, answer::compact).await;
+                return self.write(options, &request, send, answer::compact).await;
             }
             // Do not open a session: compacting twice is harmless, and a cluster that is low on disk space
             // would refuse to create one.
-            let mut plan = self.plan(Kind::IdempotentWrite, Route::Leader, options.clone())?;
+            let mut plan = self.plan(Kind::IdempotentWrite, Route::Leader, options)?;
             // A copy could be refused because the first attempt has succeeded.
             plan.may_hedge = false;
-            let answered = self.call(&plan, || request(convert::write_options(&options)), send).await?;
+            let answered = self.call(&plan, || request.clone(), send).await?;
             let answer = answer::compact(answered.message)?;
             self.learn_term(&answered.endpoint, &answer.header)?;
             Ok(answer)
@@ -119,10 +120,10 @@ impl KvApi for Client {
 
 impl Client {
     /// Sends a write that can go through the pipeline.
-    async fn write_kv<R: Pipelined, T>(
+    async fn write_kv<R: Pipelined + WriteMessage, T>(
         &self,
         options: CallOptions,
-        request: impl Fn(Option<v1::WriteOptions>) -> R + Sync,
+        request: &R,
         convert: impl Fn(R::Answer) -> Result<WriteAnswer<T>, Error>,
     ) -> Result<WriteAnswer<T>, Error> {
         let in_flight = self.kv_call_started();
@@ -138,83 +139,10 @@ impl Client {
         options: CallOptions,
     ) -> impl AsyncResult<WriteAnswer<TxnResult>> {
         boxed(async move {
-            let request = |write_options: Option<v1::WriteOptions>| {
-                // The grant gets its own sequence number, so that the session recognizes a delayed duplicate of it.
-                // Otherwise the duplicate could revive a lease that has ended.
-                let mut of_grant = write_options.clone();
-                if let Some(session) = of_grant.as_mut().and_then(|options| options.session.as_mut()) {
-                    session.seq += 1;
-                }
-                v1::LeasedTxnRequest {
-                    grant: Some(v1::LeaseGrantRequest { write_options: of_grant, ..grant.into() }),
-                    txn: Some(v1::TxnRequest { txn: Some(txn.clone().into()), write_options }),
-                }
-            };
-            self.write_several(2, options, request, send_grant_and_txn, answer::txn).await
+            let txn = v1::TxnRequest { txn: Some(txn.into()), write_options: None };
+            let request = v1::LeasedTxnRequest { grant: Some(grant.into()), txn: Some(txn) };
+            self.write(options, &request, send_grant_and_txn, answer::txn).await
         })
-    }
-
-    /// Sends a write. The write takes a sequence number from the client's session, unless the caller provides
-    /// one or sessions are disabled.
-    pub(crate) async fn write<M: Message, A: Send + 'static, S, F, T>(
-        &self,
-        options: CallOptions,
-        message: impl Fn(Option<v1::WriteOptions>) -> M + Sync,
-        send: S,
-        convert: impl Fn(A) -> Result<WriteAnswer<T>, Error>,
-    ) -> Result<WriteAnswer<T>, Error>
-    where
-        S: Fn(Transport, Request<M>) -> F + Sync,
-        F: Future<Output = Result<Response<A>, Status>> + Send,
-    {
-        self.write_several(1, options, message, send, convert).await
-    }
-
-    /// Sends a request that contains `count` writes. `message` receives the first of their sequence numbers.
-    async fn write_several<M: Message, A: Send + 'static, S, F, T>(
-        &self,
-        count: u64,
-        options: CallOptions,
-        message: impl Fn(Option<v1::WriteOptions>) -> M + Sync,
-        send: S,
-        convert: impl Fn(A) -> Result<WriteAnswer<T>, Error>,
-    ) -> Result<WriteAnswer<T>, Error>
-    where
-        S: Fn(Transport, Request<M>) -> F + Sync,
-        F: Future<Output = Result<Response<A>, Status>> + Send,
-    {
-        let uses_own_session = self.inner.settings.sessions && options.session.is_none();
-        let has_session = uses_own_session || options.session.is_some();
-        let kind = if has_session { Kind::IdempotentWrite } else { Kind::Write };
-        let plan = self.plan(kind, Route::Leader, options.clone())?;
-
-        // Wait before taking a sequence number, so that a burst leaves the session's window to small writes.
-        let bytes = message(None).encoded_len();
-        let upload = self.inner.uploads.admit(bytes, plan.deadline).await?;
-
-        let answered = loop {
-            let number = match uses_own_session {
-                true => Some(self.inner.sessions.sequence_number(self, count, plan.deadline).await?),
-                false => None,
-            };
-            let message = || {
-                let session = number.as_ref().map(SequenceNumber::for_attempt).or(options.session);
-                message(convert::write_options(&CallOptions { session, ..options.clone() }))
-            };
-            match (self.call(&plan, message, &send).await, number) {
-                // Retrying in a new session is safe: if any attempt might have been applied, `call` would
-                // have returned that attempt's error instead of `SessionExpired`.
-                (Err(Error::SessionExpired(_)), Some(number)) => number.mark_session_expired(),
-                (answered, _) => break answered?,
-            }
-        };
-        if let Some(upload) = upload {
-            upload.acknowledge();
-        }
-
-        let answer = convert(answered.message)?;
-        self.learn_term(&answered.endpoint, &answer.header)?;
-        Ok(answer)
     }
 
     /// Updates the cluster view from the answer to a read. The member at `endpoint` served the read itself

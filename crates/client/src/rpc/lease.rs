@@ -29,9 +29,8 @@ impl LeaseApi for Client {
             }
             let send =
                 |to: Transport, request| async move { services::lease(to.channel).grant(request).await };
-            let message =
-                |write_options| v1::LeaseGrantRequest { write_options, ..v1::LeaseGrantRequest::from(grant) };
-            self.write(options, message, send, lease::granted).await
+            let message = v1::LeaseGrantRequest::from(grant);
+            self.write(options, &message, send, lease::granted).await
         })
     }
 
@@ -39,8 +38,8 @@ impl LeaseApi for Client {
         boxed(async move {
             let send =
                 |to: Transport, request| async move { services::lease(to.channel).revoke(request).await };
-            let message = |write_options| v1::LeaseRevokeRequest { id, write_options };
-            self.write(options, message, send, lease::revoked).await
+            let message = v1::LeaseRevokeRequest { id, write_options: None };
+            self.write(options, &message, send, lease::revoked).await
         })
     }
 

@@ -7,3 +7,4 @@ pub mod import;
 pub mod kv;
 pub mod lease;
 pub mod scan;
+mod write;

@@ -1,0 +1,101 @@
+//! Sends a write exactly once.
+
+use prost::Message;
+use quorate_types::{CallOptions, Error, Route, WriteAnswer};
+use tonic::{Request, Response, Status};
+
+use crate::{
+    Client,
+    call::{retry::Kind, session::SequenceNumber},
+    connection::pipeline::Transport,
+    pb::{convert, v1},
+};
+
+/// A request that carries guards and a sequence number.
+pub(super) trait WriteMessage: Message + Clone {
+    /// The number of writes in the request. Each needs its own sequence number.
+    const WRITES: u64 = 1;
+
+    /// Sets the options of an attempt, which contain the first of the sequence numbers.
+    fn set_options(&mut self, options: Option<v1::WriteOptions>);
+}
+
+macro_rules! single_writes {
+    ($($request:ident),*) => {$(
+        impl WriteMessage for v1::$request {
+            fn set_options(&mut self, options: Option<v1::WriteOptions>) {
+                self.write_options = options;
+            }
+        }
+    )*};
+}
+
+single_writes!(PutRequest, DeleteRequest, TxnRequest, CompactRequest, ImportRequest);
+single_writes!(LeaseGrantRequest, LeaseRevokeRequest);
+single_writes!(AuthChangeRequest, DeclareUserRequest, RotateSigningKeyRequest);
+
+impl WriteMessage for v1::LeasedTxnRequest {
+    const WRITES: u64 = 2;
+
+    fn set_options(&mut self, mut options: Option<v1::WriteOptions>) {
+        self.txn.get_or_insert_default().set_options(options.clone());
+
+        // The grant gets its own sequence number, so that the session recognizes a delayed duplicate of it.
+        // Otherwise the duplicate could revive a lease that has ended.
+        if let Some(session) = options.as_mut().and_then(|options| options.session.as_mut()) {
+            session.seq += 1;
+        }
+        self.grant.get_or_insert_default().set_options(options);
+    }
+}
+
+impl Client {
+    /// Sends a write. The write takes a sequence number from the client's session, unless the caller provides
+    /// one or sessions are disabled.
+    pub(super) async fn write<M: WriteMessage, A: Send + 'static, S, F, T>(
+        &self,
+        options: CallOptions,
+        message: &M,
+        send: S,
+        convert: impl Fn(A) -> Result<WriteAnswer<T>, Error>,
+    ) -> Result<WriteAnswer<T>, Error>
+    where
+        S: Fn(Transport, Request<M>) -> F + Sync,
+        F: Future<Output = Result<Response<A>, Status>> + Send,
+    {
+        let uses_own_session = self.inner.settings.sessions && options.session.is_none();
+        let has_session = uses_own_session || options.session.is_some();
+        let kind = if has_session { Kind::IdempotentWrite } else { Kind::Write };
+        let plan = self.plan(kind, Route::Leader, options.clone())?;
+
+        // Wait before taking a sequence number, so that a burst leaves the session's window to small writes.
+        let upload = self.inner.uploads.admit(message.encoded_len(), plan.deadline).await?;
+
+        let answered = loop {
+            let number = if uses_own_session {
+                Some(self.inner.sessions.sequence_number(self, M::WRITES, plan.deadline).await?)
+            } else {
+                None
+            };
+            let numbered = || {
+                let session = number.as_ref().map(SequenceNumber::for_attempt).or(options.session);
+                let mut message = message.clone();
+                message.set_options(convert::write_options(&CallOptions { session, ..options.clone() }));
+                message
+            };
+            match (self.call(&plan, numbered, &send).await, number) {
+                // Retrying in a new session is safe: if any attempt might have been applied, `call` would
+                // have returned that attempt's error instead of `SessionExpired`.
+                (Err(Error::SessionExpired(_)), Some(number)) => number.mark_session_expired(),
+                (answered, _) => break answered?,
+            }
+        };
+        if let Some(upload) = upload {
+            upload.acknowledge();
+        }
+
+        let answer = convert(answered.message)?;
+        self.learn_term(&answered.endpoint, &answer.header)?;
+        Ok(answer)
+    }
+}
