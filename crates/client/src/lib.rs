@@ -68,6 +68,8 @@ pub use self::call::retry::unreachable;
 pub use self::call::{session, uploads};
 pub use self::credentials::Credentials;
 pub use self::mirror::{Mirror, Snapshot};
+#[doc(hidden)]
+pub use self::requests::ttl_put::{TtlPut, put_with_ttl};
 #[cfg(feature = "serde")]
 pub use self::requests::typed;
 pub use self::requests::{GetAnswer, Store};

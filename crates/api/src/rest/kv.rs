@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode, header};
+use quorate_client::{TtlPut, put_with_ttl};
 use quorate_common::{env::random, pb::v1};
 use quorate_types::{
     Compare, Consistency, Error, KeyRange, LeaseId, Level, Op, OpResult, Put, Range, RangeAnswer, Route, Txn,
@@ -13,15 +14,15 @@ use quorate_types::{
         Number,
         objects::{AnswerObject, ErrorObject, RangeObject},
     },
-    ttl_lease,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use tokio::time::Instant;
 
 use super::{
     grant::Grant,
     input::{self, Optional, invalid},
-    reply::{self, HttpError, Reply},
+    reply::{self, HttpError, Reply, error_of},
     rpc::Rpc,
 };
 
@@ -115,45 +116,65 @@ pub struct Conditions {
 pub async fn put(rpc: &Rpc, key: Bytes, args: PutArgs) -> Reply {
     let PutArgs { value, value_base64, ttl_ms, guard, if_value, if_mod_revision } = args;
     let value = input::value(value, value_base64)?.ok_or_else(|| invalid("give value or value_base64"))?;
-    let lease = match ttl_ms.0 {
-        Some(Number(ttl_ms)) => grant_for(rpc, &key, ttl_ms).await?,
-        None => 0,
+    let put = Put { key: key.clone(), value, lease: 0, prev_kv: false };
+    let conditions = Conditions { guard, if_value, if_mod_revision };
+
+    let answer = match ttl_ms.0 {
+        Some(Number(ttl_ms)) => {
+            let calls = ConditionalPut { rpc, put, conditions, began: Instant::now() };
+            put_with_ttl(&calls, &key, Duration::from_millis(ttl_ms)).await?
+        }
+        None => write(rpc, &key, Op::Put(put), &conditions).await?,
     };
-    let put = Op::Put(Put { key: key.clone(), value, lease, prev_kv: false });
-    match write(rpc, &key, put, Conditions { guard, if_value, if_mod_revision }).await {
-        Ok(answer) => reply::ok(&AnswerObject::write(answer, drop)),
-        Err(HttpError::Call(error)) if error.maybe_committed() => Err(error.into()),
-        Err(HttpError::Call(Error::LeaseNotFound(_))) => {
-            Err(Error::deadline("the put to arrive within ttl_ms").into())
-        }
-        Err(failure) => {
-            if lease != 0 {
-                // If this fails, the lease expires.
-                let _ = rpc.revoke(lease, None).await;
-            }
-            Err(failure)
-        }
-    }
+    check_succeeded(&answer.result)?;
+    reply::ok(&AnswerObject::write(answer, drop))
 }
 
-/// Grants a lease that ends as soon as `key` leaves it.
-async fn grant_for(rpc: &Rpc, key: &[u8], ttl_ms: u64) -> Result<LeaseId, HttpError> {
-    loop {
-        let id = ttl_lease::id_for(key, Duration::from_millis(ttl_ms), random());
-        match rpc
-            .lease()
-            .grant(v1::LeaseGrantRequest { id, ttl_ms, write_options: None })
-            .await
-            .map_err(HttpError::from)
-        {
-            Err(HttpError::Call(Error::LeaseExists(_))) => {}
-            granted => return granted.map(|_| id),
+/// The calls of a put with `ttl_ms`.
+struct ConditionalPut<'a> {
+    rpc: &'a Rpc,
+    put: Put,
+    conditions: Conditions,
+    began: Instant,
+}
+
+impl TtlPut for ConditionalPut<'_> {
+    type Answer = WriteAnswer<TxnResult>;
+
+    fn random(&self) -> u64 {
+        random()
+    }
+
+    async fn grant(&self, grant: quorate_types::Grant) -> Result<LeaseId, Error> {
+        self.rpc.lease().grant(v1::LeaseGrantRequest::from(grant)).await.map_err(error_of)?;
+        Ok(grant.id)
+    }
+
+    async fn put(&self, lease: LeaseId) -> Result<Self::Answer, Error> {
+        let put = Op::Put(Put { lease, ..self.put.clone() });
+        let answer = write(self.rpc, &self.put.key, put, &self.conditions).await?;
+        if !answer.result.succeeded {
+            self.revoke(lease).await;
         }
+        Ok(answer)
+    }
+
+    async fn revoke(&self, lease: LeaseId) {
+        let _ = self.rpc.revoke(lease, None).await;
+    }
+
+    fn check_time(&self) -> Result<(), Error> {
+        if self.began.elapsed() >= self.rpc.timeout {
+            return Err(Error::deadline("the put to arrive within ttl_ms"));
+        }
+        Ok(())
     }
 }
 
 pub async fn delete(rpc: &Rpc, key: Bytes, conditions: Conditions) -> Reply {
-    let answer = write(rpc, &key, Op::delete(key.clone()), conditions).await?;
+    let answer = write(rpc, &key, Op::delete(key.clone()), &conditions).await?;
+    check_succeeded(&answer.result)?;
+
     let existed = matches!(&answer.result.results[..], [OpResult::Delete(result)] if result.deleted > 0);
     reply::ok(&AnswerObject::write(answer, |_| json!({ "deleted": u64::from(existed) })))
 }
@@ -162,9 +183,9 @@ async fn write(
     rpc: &Rpc,
     key: &Bytes,
     op: Op,
-    conditions: Conditions,
-) -> Result<WriteAnswer<TxnResult>, HttpError> {
-    let value = conditions.if_value.0.map(|value| Compare::value(key.clone(), value));
+    conditions: &Conditions,
+) -> Result<WriteAnswer<TxnResult>, Error> {
+    let value = conditions.if_value.0.clone().map(|value| Compare::value(key.clone(), value));
     let revision =
         conditions.if_mod_revision.0.map(|Number(revision)| Compare::mod_revision(key.clone(), revision));
     let txn = Txn {
@@ -172,6 +193,9 @@ async fn write(
         then_ops: vec![op],
         else_ops: Vec::new(),
     };
-    let answer = rpc.txn(txn, conditions.guard.0.map(|grant| grant.guard)).await?;
-    if answer.result.succeeded { Ok(answer) } else { Err(HttpError::Condition) }
+    rpc.txn(txn, conditions.guard.0.as_ref().map(|grant| grant.guard.clone())).await
+}
+
+fn check_succeeded(result: &TxnResult) -> Result<(), HttpError> {
+    if result.succeeded { Ok(()) } else { Err(HttpError::Condition) }
 }

@@ -38,8 +38,13 @@ pub enum HttpError {
 
 impl From<Status> for HttpError {
     fn from(status: Status) -> HttpError {
-        HttpError::Call(convert::from_status(&status, "this member", RequestKind::Write))
+        HttpError::Call(error_of(status))
     }
+}
+
+/// Converts the failure of a call to this member's own gRPC services.
+pub fn error_of(status: Status) -> Error {
+    convert::from_status(&status, "this member", RequestKind::Write)
 }
 
 impl HttpError {

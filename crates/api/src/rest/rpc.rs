@@ -15,13 +15,13 @@ use quorate_common::pb::{
 use quorate_node::Renewal;
 use quorate_transport::CallMemory;
 use quorate_types::{
-    CallOptions, Consistency, Guard, Header, KeptAlive, LeaseId, Level, Range, RangeAnswer, Txn, TxnResult,
-    WriteAnswer,
+    CallOptions, Consistency, Error, Guard, Header, KeptAlive, LeaseId, Level, Range, RangeAnswer, Txn,
+    TxnResult, WriteAnswer,
 };
 use tonic::body::Body;
 use tower::{ServiceExt, util::BoxCloneSyncService};
 
-use super::reply::HttpError;
+use super::reply::{HttpError, error_of};
 
 /// The gRPC services of a member.
 pub type Grpc = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
@@ -80,9 +80,9 @@ impl Rpc {
         Ok(convert::answer::range(answer.into_inner(), level)?)
     }
 
-    pub async fn txn(&self, txn: Txn, guard: Option<Guard>) -> Result<WriteAnswer<TxnResult>, HttpError> {
+    pub async fn txn(&self, txn: Txn, guard: Option<Guard>) -> Result<WriteAnswer<TxnResult>, Error> {
         let request = v1::TxnRequest { txn: Some(txn.into()), write_options: guarded(guard) };
-        Ok(convert::answer::txn(self.kv().txn(request).await?.into_inner())?)
+        convert::answer::txn(self.kv().txn(request).await.map_err(error_of)?.into_inner())
     }
 
     pub async fn keep_alive(&self, id: LeaseId, renewal: Renewal) -> Result<KeptAlive, HttpError> {

@@ -45,6 +45,7 @@ mod ready;
 mod register;
 mod steps;
 mod ttl;
+pub(crate) mod ttl_put;
 #[cfg(feature = "serde")]
 pub mod typed;
 mod update;

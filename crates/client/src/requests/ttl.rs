@@ -1,12 +1,17 @@
-//! A put with a time to live: it grants a lease for this one key, and puts the key with that lease.
+//! The request for a put with a time to live.
 
 use std::{future::ready, time::Duration};
 
-use quorate_types::{CallOptions, Error, Grant, KeyValue, LeaseId, Put, WriteAnswer, ttl_lease};
+use quorate_types::{CallOptions, Error, Grant, KeyValue, LeaseId, Put, WriteAnswer};
 use tokio::task::coop::{consume_budget, cooperative};
 use tracing::debug;
 
-use super::{answer::Answer, steps::Steps, write::PutRequest};
+use super::{
+    answer::Answer,
+    steps::Steps,
+    ttl_put::{TtlPut, put_with_ttl},
+    write::PutRequest,
+};
 use crate::{
     any_store::{AnyStore, erase},
     api::Api,
@@ -72,13 +77,13 @@ impl<'a, A: Api> IntoFuture for TtlPutRequest<'a, A> {
     fn into_future(self) -> Self::IntoFuture {
         let TtlPutRequest { api, put, ttl, options, refusal } = self;
         match refusal {
-            None => put_with_ttl(erase(api), put, ttl, options),
+            None => send(erase(api), put, ttl, options),
             Some(refusal) => Box::pin(cooperative(ready(Err(refusal)))),
         }
     }
 }
 
-fn put_with_ttl(
+fn send(
     api: AnyStore,
     put: Put,
     ttl: Duration,
@@ -87,49 +92,42 @@ fn put_with_ttl(
     Box::pin(async move {
         consume_budget().await;
         let steps = Steps::begin(&api, options);
-        loop {
-            let lease = match grant(&api, &put.key, ttl, &steps).await {
-                Err(Error::LeaseExists(_)) => continue,
-                granted => granted?,
-            };
-            match api.put_with(Put { lease, ..put.clone() }, steps.guarded()).await {
-                // The put took longer than the time to live, for example because of an election.
-                Err(Error::LeaseNotFound(_)) => steps
-                    .check_time(Duration::ZERO, || format!("the put to arrive within its ttl of {ttl:?}"))?,
-                Err(error) if leaves_lease_unused(&error) => {
-                    revoke(&api, lease, &steps).await;
-                    return Err(error);
-                }
-                answer => return answer,
-            }
-        }
+        let calls = StoreCalls { api, put, ttl, steps };
+        put_with_ttl(&calls, &calls.put.key, ttl).await
     })
 }
 
-/// Grants the lease. An error never has an unknown outcome, because the put has not been sent: at worst, an
-/// empty lease stays until it expires.
-async fn grant(api: &AnyStore, key: &[u8], ttl: Duration, steps: &Steps) -> Result<LeaseId, Error> {
-    let id = ttl_lease::id_for(key, ttl, api.env().random());
-    match api.grant(Grant { id, ttl, session: false }, steps.guarded()).await {
-        Ok(granted) => Ok(granted.result.id),
-        Err(Error::Deadline { .. }) => Err(Error::deadline("a lease for the key")),
-        Err(Error::Connection { endpoint, why, .. }) => {
-            Err(Error::Connection { endpoint, why, maybe_committed: false })
-        }
-        // The leader was lost while it had the grant.
-        Err(Error::UnknownOutcome(_)) => Err(Error::NoLeader),
-        Err(error) => Err(error),
+/// The calls of a put through a client or an embedded member.
+struct StoreCalls {
+    api: AnyStore,
+    put: Put,
+    ttl: Duration,
+    steps: Steps,
+}
+
+impl TtlPut for StoreCalls {
+    type Answer = WriteAnswer<Option<KeyValue>>;
+
+    fn random(&self) -> u64 {
+        self.api.env().random()
     }
-}
 
-/// Whether the error of a put proves that no key has its lease. Otherwise a revocation could delete a value that
-/// was written, or hit a lease with the same id in another cluster.
-fn leaves_lease_unused(error: &Error) -> bool {
-    !error.maybe_committed() && !matches!(error, Error::Protocol(_) | Error::WrongCluster(_))
-}
+    async fn grant(&self, grant: Grant) -> Result<LeaseId, Error> {
+        Ok(self.api.grant(grant, self.steps.guarded()).await?.result.id)
+    }
 
-async fn revoke(api: &AnyStore, lease: LeaseId, steps: &Steps) {
-    if let Err(error) = api.revoke(lease, steps.unguarded()).await {
-        debug!(%error, lease, "cannot revoke the lease of a refused put; it stays until it expires");
+    async fn put(&self, lease: LeaseId) -> Result<Self::Answer, Error> {
+        self.api.put_with(Put { lease, ..self.put.clone() }, self.steps.guarded()).await
+    }
+
+    async fn revoke(&self, lease: LeaseId) {
+        if let Err(error) = self.api.revoke(lease, self.steps.unguarded()).await {
+            debug!(%error, lease, "cannot revoke the lease of a refused put; it stays until it expires");
+        }
+    }
+
+    fn check_time(&self) -> Result<(), Error> {
+        self.steps
+            .check_time(Duration::ZERO, || format!("the put to arrive within its ttl of {:?}", self.ttl))
     }
 }
