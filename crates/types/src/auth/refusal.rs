@@ -109,6 +109,19 @@ impl From<Refusal> for Error {
 }
 
 impl Error {
+    /// Creates an [`Error::Invalid`] that is never a refusal. Use it if the message may begin with a user's text, such as
+    /// a path. If that text is the phrase of a refusal, it is put in quotes.
+    #[doc(hidden)]
+    pub fn invalid(why: impl Display) -> Error {
+        let why = why.to_string();
+        let Some(lookalike) = Refusal::ALL.iter().find(|refusal| refusal.begins(&why)) else {
+            return Error::Invalid(why);
+        };
+
+        let (phrase, rest) = why.split_at(lookalike.phrase().len());
+        Error::Invalid(format!("{phrase:?}{rest}"))
+    }
+
     /// The error that ends the watches of a deleted user. It tells the holder of a lock that the lock is gone.
     #[doc(hidden)]
     pub fn user_deleted() -> Error {
@@ -143,5 +156,14 @@ mod tests {
             assert_eq!(Error::Invalid(message.into()).refusal(), None, "{message}");
         }
         assert_eq!(Error::UnknownOutcome("permission denied".into()).refusal(), None);
+    }
+
+    #[test]
+    fn a_path_cannot_pass_for_a_refusal() {
+        for refusal in Refusal::ALL {
+            assert_eq!(Error::invalid(refusal.phrase()).reason(), "invalid");
+        }
+        assert_eq!(Error::invalid("no such user: damaged").to_string(), "\"no such user\": damaged");
+        assert_eq!(Error::invalid("monday: damaged").to_string(), "monday: damaged");
     }
 }
