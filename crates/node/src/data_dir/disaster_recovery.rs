@@ -23,9 +23,11 @@ use super::{
     crash_recovery::{RecoveredState, recover},
     identity::{DataDir, Identity},
     restore_backup::{RestorePoint, RestoredCluster, restore_after},
+    restore_error::RestoreError,
     set_aside::move_entry,
     stores::{Disks, Stores},
 };
+use crate::start_error::StartError;
 
 /// The file that holds the survivor's state, in [`RECOVERY`].
 const BACKUP: &str = "backup";
@@ -45,10 +47,7 @@ impl Survivor {
     /// [`Error::Invalid`] if the directory is in use, damaged, or belongs to no member.
     pub fn open(data_dir: &Path) -> Result<Survivor, Error> {
         if data_dir.try_exists().is_ok_and(|exists| !exists) {
-            return Err(Error::Invalid(format!(
-                "{} does not exist, so it contains no member data",
-                data_dir.display()
-            )));
+            return Err(RestoreError::NoDirectory { dir: data_dir.into() }.into());
         }
 
         let config = Config { data_dir: data_dir.into(), ..Config::default() };
@@ -57,7 +56,7 @@ impl Survivor {
         // An earlier recovery may have been interrupted, and may have moved the identity.
         dir.roll_back_replace()?;
         let Some(identity) = dir.stored_identity()? else {
-            return Err(Error::Invalid(format!("{} contains no member data", data_dir.display())));
+            return Err(RestoreError::NoMemberData { dir: data_dir.into() }.into());
         };
 
         let config = Config { id: identity.node_id, log_store: identity.log_store, ..config };
@@ -102,11 +101,12 @@ impl Survivor {
 
         // Build the new data beside the old, by way of a backup. Only the last step touches the old data.
         let own = save(recovered, &config, &identity, &work)
-            .map_err(|error| Error::from(dir.cannot("copy the data to", &work, error)));
+            .map_err(|error| RestoreError::DataDir(dir.cannot("copy the data to", &work, error)));
         let founded = own.and_then(|own| {
             let members = [(config.id, own.clone())].into();
             let new = Config { data_dir: dir.join(RECOVERED), members, ..config };
-            let backup = Location::parse(&work.join(BACKUP).to_string_lossy())?;
+            let backup =
+                Location::parse(&work.join(BACKUP).to_string_lossy()).map_err(RestoreError::Settings)?;
             let predecessors = identity.memory().origin.unwrap_or_default().inherited(identity.initialized);
             let restored = restore_after(predecessors, &new, &backup, RestorePoint::Newest, bump)?;
             dir.replace()?;
@@ -117,29 +117,28 @@ impl Survivor {
         dir.roll_back_replace()?;
         // Ignore errors: leftover files waste space but are otherwise harmless.
         let _ = remove_dir(&work);
-        founded
+        Ok(founded?)
     }
 }
 
 impl DataDir {
     /// Sets the member's data aside, and puts the recovered data in its place. The identity comes last, so a member cannot
     /// start with incomplete data.
-    fn replace(&self) -> Result<(), Error> {
+    fn replace(&self) -> Result<(), StartError> {
         self.set_aside(AsideReason::Recovery)?;
 
         let new = self.join(RECOVERED);
         let moved = DATA.iter().chain(&[IDENTITY]).try_for_each(|name| move_entry(name, &new, self.path()));
-        moved.map_err(|error| self.cannot("replace the data in", self.path(), error).into())
+        moved.map_err(|error| self.cannot("replace the data in", self.path(), error))
     }
 
     /// Undoes [`DataDir::replace`] if it was interrupted.
-    pub(super) fn roll_back_replace(&self) -> Result<(), Error> {
+    pub(super) fn roll_back_replace(&self) -> Result<(), StartError> {
         self.resume_setting_aside()?;
         if !self.is_recovering() {
             return Ok(());
         }
-        move_back(self.path())
-            .map_err(|error| self.cannot("move the old data back into", self.path(), error).into())
+        move_back(self.path()).map_err(|error| self.cannot("move the old data back into", self.path(), error))
     }
 }
 

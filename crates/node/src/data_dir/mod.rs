@@ -11,7 +11,8 @@
 //!
 //! `identity` and `identity_file` record whose data it is. `lock` keeps other members out, and `permissions` other users.
 //! `settings` admits a configuration, `contents` names the files, and `stores` opens the log and the state. `error` gives
-//! each failure its cause and advice, and `sandbox` recognizes those that systemd causes.
+//! each failure its cause and advice, and `sandbox` recognizes those that systemd causes. `restore_error` adds the
+//! failures of `quorate restore` and `quorate recover`.
 
 pub mod contents;
 pub mod crash_recovery;
@@ -24,6 +25,7 @@ pub mod permissions;
 pub mod presence;
 mod rejoining;
 pub mod restore_backup;
+mod restore_error;
 pub mod sandbox;
 pub mod set_aside;
 pub mod settings;

@@ -10,7 +10,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     num::NonZeroU64,
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 use bytes::Bytes;
@@ -40,6 +40,7 @@ use serde::Serialize;
 use super::{
     error::{BoxError, DataError},
     identity::{DataDir, Identity},
+    restore_error::RestoreError,
     settings::founding_members,
     stores::{Disks, Stores},
 };
@@ -94,7 +95,7 @@ pub fn restore_with_bump(
     point: RestorePoint,
     bump: Option<NonZeroU64>,
 ) -> Result<RestoredCluster, Error> {
-    restore_after(BTreeSet::new(), config, source, point, bump)
+    Ok(restore_after(BTreeSet::new(), config, source, point, bump)?)
 }
 
 /// Like [`restore_with_bump`], for the backup of a cluster that has had these predecessors itself.
@@ -104,34 +105,31 @@ pub(super) fn restore_after(
     source: &Location,
     point: RestorePoint,
     bump: Option<NonZeroU64>,
-) -> Result<RestoredCluster, Error> {
+) -> Result<RestoredCluster, RestoreError> {
     // Check the settings and the whole backup before any data is written.
     let config = &founder_config(config)?;
-    let mut file =
-        open(source)?.rewindable(&config.data_dir).map_err(|error| Error::Invalid(error.to_string()))?;
+    let mut file = BackupReader::open(source)?.rewindable(&config.data_dir)?;
     let backup = inspect(&mut file, source)?;
-    file.rewind().map_err(|error| Error::Invalid(error.to_string()))?;
+    file.rewind()?;
     let (revision, time) = select(&backup, point)?;
 
     // Lock the directory, and clear away an interrupted restore. Any other member data is refused.
     let dir = DataDir::open(config, Arc::new(Disks))?;
-    let shown = dir.path().display();
     dir.undo_restore().map_err(|error| dir.cannot("empty", dir.path(), error))?;
     if dir.stored_identity()?.is_some() {
-        return Err(Error::Invalid(format!(
-            "data directory {shown} is not empty: it belongs to a member. Run `quorate set-aside --data-dir {shown}`, \
-             or choose another"
-        )));
+        return Err(RestoreError::NotEmpty { dir: dir.path().into() });
     }
 
     // Write the data, and remove it again if that fails.
     predecessors.insert(backup.summary.cluster_id);
     let written = write(config, file, revision, bump, predecessors, &dir).map_err(|why| {
         let why = DataError::store("cannot restore", why).explain(dir.path());
-        Error::Invalid(match dir.abandon_restore() {
-            Ok(()) => why.to_string(),
-            Err(error) => format!("{why}. Remove the incomplete data in {shown}: {error}"),
-        })
+        match dir.abandon_restore() {
+            Ok(()) => RestoreError::DataDir(why),
+            Err(cleanup) => {
+                RestoreError::Incomplete { source: Box::new(why), dir: dir.path().into(), cleanup }
+            }
+        }
     })?;
 
     Ok(RestoredCluster {
@@ -146,17 +144,12 @@ pub(super) fn restore_after(
 }
 
 /// Returns the settings with which this member founds the restored cluster. Fails if it is not the one to found it.
-fn founder_config(config: &Config) -> Result<Config, Error> {
+fn founder_config(config: &Config) -> Result<Config, RestoreError> {
     if !config.join.is_empty() {
-        return Err(Error::Invalid(
-            "the configuration has `join`, but a backup founds a new cluster: replace `join` with `id` and \
-             `members`, here and for `quorate serve`. To get this member back into a running cluster, start it \
-             with an empty data directory and no backup"
-                .to_owned(),
-        ));
+        return Err(RestoreError::HasJoin);
     }
 
-    let mut config = super::settings::admit(config.clone())?;
+    let mut config = super::settings::admit(config.clone()).map_err(RestoreError::Settings)?;
     if !config.peers.is_empty() {
         // This replica becomes the only member, and the others join it.
         config.members = [(1, config.advertised())].into();
@@ -164,11 +157,7 @@ fn founder_config(config: &Config) -> Result<Config, Error> {
     }
 
     if let Some(founder) = config.members.keys().next().filter(|founder| **founder != config.id) {
-        return Err(Error::Invalid(format!(
-            "member {founder} founds the cluster: restore the backup there, and start member {} with an \
-             empty data directory. It will receive the data",
-            config.id
-        )));
+        return Err(RestoreError::NotFounder { id: config.id, founder: *founder });
     }
     Ok(config)
 }
@@ -182,43 +171,28 @@ fn escaped(keys: &[Bytes]) -> Vec<String> {
 /// # Errors
 /// [`Error::Invalid`] if the backup is damaged or cannot be read.
 pub fn inspect_backup(source: &Location) -> Result<VerifiedBackup, Error> {
-    inspect(&mut open(source)?, source)
+    let mut file = BackupReader::open(source).map_err(RestoreError::Unreadable)?;
+    Ok(inspect(&mut file, source)?)
 }
 
-fn inspect(file: &mut BackupReader, source: &Location) -> Result<VerifiedBackup, Error> {
-    let content = unpack(file).map_err(|error| Error::Invalid(format!("{source}: {error}")))?;
-    backup::inspect(content).map_err(|error| Error::Invalid(format!("{source}: {error}")))
-}
-
-fn open(source: &Location) -> Result<BackupReader, Error> {
-    BackupReader::open(source).map_err(|error| Error::Invalid(error.to_string()))
+fn inspect(file: &mut BackupReader, location: &Location) -> Result<VerifiedBackup, RestoreError> {
+    let damaged = |source: BoxError| RestoreError::Damaged { location: location.to_string(), source };
+    let content = unpack(file).map_err(|error| damaged(error.into()))?;
+    backup::inspect(content).map_err(|error| damaged(error.into()))
 }
 
 /// Returns the revision to restore, and its recorded time if it was selected by time.
-fn select(backup: &VerifiedBackup, point: RestorePoint) -> Result<(Revision, Option<u64>), Error> {
+fn select(backup: &VerifiedBackup, point: RestorePoint) -> Result<(Revision, Option<u64>), RestoreError> {
     let BackupSummary { compact_revision: first, revision: last, .. } = backup.summary;
     match point {
         RestorePoint::Newest => Ok((last, None)),
         RestorePoint::Revision(revision) if (first..=last).contains(&revision) => Ok((revision, None)),
-        RestorePoint::Revision(revision) => Err(Error::Invalid(format!(
-            "revision {revision} cannot be restored: the backup covers revisions {first} to {last}"
-        ))),
-        RestorePoint::Time(unix_ms) => {
-            let found = backup.times.at(unix_ms).map(|found| (found.revision, Some(found.unix_ms)));
-            found.ok_or_else(|| Error::Invalid(no_revision_at(unix_ms, backup.summary.first_time_ms)))
-        }
-    }
-}
-
-fn no_revision_at(unix_ms: u64, first_time_ms: Option<u64>) -> String {
-    let shown = |unix_ms| humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(unix_ms));
-    match first_time_ms {
-        Some(first) => format!(
-            "the state at {} cannot be restored: the backup's recorded times begin at {}",
-            shown(unix_ms),
-            shown(first)
-        ),
-        None => "the backup has no recorded times: select a revision instead".to_owned(),
+        RestorePoint::Revision(revision) => Err(RestoreError::NoSuchRevision { revision, first, last }),
+        RestorePoint::Time(unix_ms) => match (backup.times.at(unix_ms), backup.summary.first_time_ms) {
+            (Some(found), _) => Ok((found.revision, Some(found.unix_ms))),
+            (None, Some(first_ms)) => Err(RestoreError::TooEarly { unix_ms, first_ms }),
+            (None, None) => Err(RestoreError::NoTimes),
+        },
     }
 }
 
@@ -309,6 +283,8 @@ fn peer_addresses(backup: &SnapshotHeader) -> BTreeSet<String> {
 /// microsecond, so neither the old cluster nor an earlier restore of the same backup can have reached it.
 /// Revisions, fencing tokens and generated lease ids are therefore never reused, and a client that remembers
 /// an old revision gets `Compacted`. With a `bump`, the operator vouches for that instead.
+///
+/// Where [`JUMP`] leads beyond the clock, two restores of one backup get the same index (`docs/adr/0016-restore.md`).
 fn first_position(old: &SnapshotHeader, bump: Option<NonZeroU64>) -> LogId {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_micros() as u64);
     let newest = old.revision.max(old.applied.map_or(0, |at| at.index));
