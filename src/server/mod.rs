@@ -61,6 +61,7 @@ pub enum ServerError {
         /// The address.
         address: String,
         /// The operating system error.
+        #[source]
         why: io::Error,
     },
     /// The member could not recover its data, bootstrap or join its cluster, or listen for peers.

@@ -1,14 +1,30 @@
 //! Why a member did not start.
 
+use std::{
+    error::Error as StdError,
+    fmt::{self, Display},
+    io,
+    panic::{RefUnwindSafe, UnwindSafe},
+    sync::Arc,
+};
+
 use quorate_config::{is_wrong_data_dir, is_wrong_setting};
+use quorate_store::{
+    state::{Corruption, snapshot::SnapshotError},
+    storage::EngineError,
+};
 use quorate_types::Error;
 
 /// A failed start. Its message says what to do.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{error}")]
+///
+/// If the member could not open its data, its audit log or its peer port, [`source`](StdError::source) is the
+/// [`io::Error`]. Comparisons ignore the source.
+#[derive(Clone, Debug)]
 pub struct StartError {
     cause: StartCause,
     error: Error,
+    /// The failure that `error` explains.
+    origin: Option<Arc<dyn StdError + Send + Sync>>,
 }
 
 /// The kinds of [`StartError`].
@@ -42,13 +58,47 @@ impl StartError {
     pub fn cause(&self) -> StartCause {
         self.cause
     }
+
+    pub(crate) fn with_origin(self, origin: impl StdError + Send + Sync + 'static) -> StartError {
+        StartError { origin: Some(Arc::new(origin)), ..self }
+    }
 }
 
 impl StartCause {
     pub(crate) fn of(self, error: Error) -> StartError {
-        StartError { cause: self, error }
+        StartError { cause: self, error, origin: None }
+    }
+
+    pub(crate) fn because(self, why: impl Display) -> StartError {
+        self.of(Error::invalid(why))
     }
 }
+
+impl Display for StartError {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        self.error.fmt(formatter)
+    }
+}
+
+impl StdError for StartError {
+    /// Skips the errors around the I/O error, because a program cannot name their types.
+    fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        let error = io_error_in(self.origin.as_deref()?)?;
+        Some(error)
+    }
+}
+
+impl PartialEq for StartError {
+    fn eq(&self, other: &StartError) -> bool {
+        self.cause == other.cause && self.error == other.error
+    }
+}
+
+impl Eq for StartError {}
+
+// The origin is only read, so a panic cannot leave it half changed.
+impl UnwindSafe for StartError {}
+impl RefUnwindSafe for StartError {}
 
 /// Recovers the causes `Settings` and `DataDir` from an [`Error`] that has left the member, such as that of
 /// `Config::validate`. Inside the member, those causes are set where the failure occurs.
@@ -69,5 +119,20 @@ impl From<Error> for StartError {
 impl From<StartError> for Error {
     fn from(failed: StartError) -> Error {
         failed.error
+    }
+}
+
+/// Returns the innermost I/O error. The types that are named here do not give theirs as a `source`.
+pub(crate) fn io_error_in<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a io::Error> {
+    if let Some(error) = error.downcast_ref::<io::Error>() {
+        error.get_ref().and_then(|inner| io_error_in(inner)).or(Some(error))
+    } else if let Some(EngineError::Io { error, .. }) = error.downcast_ref::<EngineError>() {
+        io_error_in(error)
+    } else if let Some(Corruption::Engine(error)) = error.downcast_ref::<Corruption>() {
+        io_error_in(error)
+    } else if let Some(SnapshotError::State(error)) = error.downcast_ref::<SnapshotError>() {
+        io_error_in(error)
+    } else {
+        error.source().and_then(io_error_in)
     }
 }

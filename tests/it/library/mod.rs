@@ -3,6 +3,7 @@
 mod cluster;
 mod conflicts;
 mod exactly_once;
+mod failed_starts;
 mod faults;
 mod lease_ids;
 mod lifecycle;

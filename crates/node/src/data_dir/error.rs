@@ -8,14 +8,10 @@ use std::{
 };
 
 use quorate_config::blame_data_dir;
-use quorate_store::{
-    state::{Corruption, snapshot::SnapshotError},
-    storage::EngineError,
-};
-use quorate_types::{Error, LogId};
+use quorate_types::LogId;
 
 use super::{contents::older_data, permissions, sandbox};
-use crate::start_error::{StartCause, StartError};
+use crate::start_error::{StartCause, StartError, io_error_in};
 
 /// The system's messages that are recognized in a [`DataError::Reported`].
 const SYSTEM_MESSAGES: [(&str, ErrorKind); 3] = [
@@ -29,11 +25,14 @@ pub type BoxError = Box<dyn StdError + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 pub enum DataError {
     /// An operation on a file or a folder has failed.
-    #[error("cannot {action} {}: {error}", path.display())]
-    File { action: &'static str, path: PathBuf, error: io::Error },
-    /// The log, the state or a snapshot cannot be used. `error` may have an I/O error inside.
-    #[error("{context}: {error}")]
-    Store { context: String, error: BoxError },
+    #[error("cannot {action} {}: {source}", path.display())]
+    File { action: &'static str, path: PathBuf, source: io::Error },
+    /// The data cannot be set aside.
+    #[error("cannot move the data to {}: {source}", to.display())]
+    Move { to: PathBuf, source: io::Error },
+    /// The log, the state or a snapshot cannot be used. `source` may have an I/O error inside.
+    #[error("{context}: {source}")]
+    Store { context: String, source: BoxError },
     /// The log lacks entries that the member had acknowledged. This is as dangerous as a voter
     /// whose disk was wiped.
     #[error(
@@ -60,27 +59,34 @@ pub enum DataError {
 
 impl DataError {
     pub fn file(action: &'static str, path: &Path, error: io::Error) -> DataError {
-        DataError::File { action, path: path.to_owned(), error }
+        DataError::File { action, path: path.to_owned(), source: error }
     }
 
     pub fn store(context: impl Into<String>, error: impl Into<BoxError>) -> DataError {
-        DataError::Store { context: context.into(), error: error.into() }
+        DataError::Store { context: context.into(), source: error.into() }
     }
 
     /// Derives the cause of a failure in the data directory `dir`, and a message that says what to do.
     pub fn explain(self, dir: &Path) -> StartError {
+        self.diagnose(dir).with_origin(self)
+    }
+
+    fn diagnose(&self, dir: &Path) -> StartError {
         let shown = dir.display();
         let blame = |reason: &str, remedy: &str| {
-            StartCause::DataDir.of(blame_data_dir(match &self {
+            StartCause::DataDir.of(blame_data_dir(match self {
                 DataError::File { action, path, .. } => {
                     format!("cannot {action} {}: {reason}: {remedy}", path.display())
+                }
+                DataError::Move { to, .. } => {
+                    format!("cannot move the data to {}: {reason}: {remedy}", to.display())
                 }
                 _ => format!("data directory {shown}: {self}: {remedy}"),
             }))
         };
-        let is_about_dir = matches!(&self, DataError::File { path, .. } if path == dir);
+        let is_about_dir = matches!(self, DataError::File { path, .. } if path == dir);
 
-        let text = match self.io_kind() {
+        let text = match self.io_kind(dir) {
             Some(ErrorKind::PermissionDenied) => {
                 let remedy = sandbox::advice(dir).unwrap_or_else(|| permissions::remedy(dir));
                 return blame("permission denied", &remedy);
@@ -93,6 +99,13 @@ impl DataError {
             Some(ErrorKind::AlreadyExists | ErrorKind::NotADirectory) if is_about_dir => {
                 return blame("a file is in the way", "set data_dir to a directory");
             }
+            // An overlay file system does not rename the folders of its lower layer, and no system renames a mount point.
+            Some(ErrorKind::CrossesDevices | ErrorKind::ResourceBusy)
+                if matches!(self, DataError::Move { .. }) =>
+            {
+                let cause = "a folder of the data comes from a container's image, or is a mount point";
+                format!("{self}: {cause}: copy the data directory to one volume")
+            }
             Some(kind) if is_full(kind) => {
                 let old: String =
                     older_data(dir).iter().map(|old| format!(". {} has older data", old.display())).collect();
@@ -104,24 +117,21 @@ impl DataError {
         match self {
             DataError::Unfit(_) => StartCause::DataDir.of(blame_data_dir(text)),
             DataError::LostEntries { .. } => {
-                StartCause::Recovery.of(Error::Invalid(format!("data directory {shown}: {text}")))
+                StartCause::Recovery.because(format!("data directory {shown}: {text}"))
             }
-            DataError::Store { .. } | DataError::Unrecoverable(_) => {
-                StartCause::Recovery.of(Error::Invalid(text))
+            DataError::Store { .. } | DataError::Unrecoverable(_) => StartCause::Recovery.because(text),
+            DataError::File { .. } | DataError::Move { .. } | DataError::Reported(_) => {
+                StartCause::Other.because(text)
             }
-            DataError::File { .. } | DataError::Reported(_) => StartCause::Other.of(Error::Invalid(text)),
         }
     }
 
-    fn io_kind(&self) -> Option<ErrorKind> {
-        match self {
-            DataError::File { error, .. } => io_kind_in(error),
-            DataError::Store { error, .. } => io_kind_in(&**error),
-            DataError::Reported(text) => {
-                SYSTEM_MESSAGES.iter().find(|(message, _)| text.contains(message)).map(|(_, kind)| *kind)
-            }
-            DataError::LostEntries { .. } | DataError::Unrecoverable(_) | DataError::Unfit(_) => None,
-        }
+    fn io_kind(&self, dir: &Path) -> Option<ErrorKind> {
+        let DataError::Reported(text) = self else { return io_error_in(self).map(io::Error::kind) };
+
+        // The user has chosen the directory's name, so it must not pass for a message of the system.
+        let text = text.replace(&*dir.to_string_lossy(), "");
+        SYSTEM_MESSAGES.iter().find(|(message, _)| text.contains(message)).map(|(_, kind)| *kind)
     }
 }
 
@@ -130,23 +140,10 @@ pub fn is_full(kind: ErrorKind) -> bool {
     matches!(kind, ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
-/// Returns the kind of the innermost I/O error. The types that are named here do not give theirs as a `source`.
-fn io_kind_in(error: &(dyn StdError + 'static)) -> Option<ErrorKind> {
-    if let Some(error) = error.downcast_ref::<io::Error>() {
-        error.get_ref().and_then(|inner| io_kind_in(inner)).or(Some(error.kind()))
-    } else if let Some(EngineError::Io { error, .. }) = error.downcast_ref::<EngineError>() {
-        io_kind_in(error)
-    } else if let Some(Corruption::Engine(error)) = error.downcast_ref::<Corruption>() {
-        io_kind_in(error)
-    } else if let Some(SnapshotError::State(error)) = error.downcast_ref::<SnapshotError>() {
-        io_kind_in(error)
-    } else {
-        error.source().and_then(io_kind_in)
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use quorate_store::{state::snapshot::SnapshotError, storage::EngineError};
+
     use super::*;
 
     #[test]
@@ -164,6 +161,17 @@ mod tests {
                 DataError::store("state", io::Error::other(SnapshotError::from(error))).explain(dir.path());
             assert_eq!(failed.cause(), cause, "{failed}");
             assert!(failed.to_string().contains(advice), "{failed}");
+            assert_eq!(failed.source().unwrap().downcast_ref::<io::Error>().unwrap().kind(), kind);
         }
+    }
+
+    #[test]
+    fn the_name_of_the_directory_does_not_decide_the_cause() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join("Permission denied");
+        let cause = |why| DataError::Reported(format!("{}/log: {why}", dir.display())).explain(&dir).cause();
+
+        assert_eq!(cause("Input/output error"), StartCause::Other);
+        assert_eq!(cause("Permission denied"), StartCause::DataDir);
     }
 }

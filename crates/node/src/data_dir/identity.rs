@@ -32,7 +32,7 @@ use super::{
     settings::is_founder,
     stores::{FreeSpace, Stores},
 };
-use crate::start_error::StartError;
+use crate::start_error::{StartCause, StartError};
 
 /// The newest format of the data directory that this version reads. All formats have the same layout. A higher number
 /// keeps out the versions that would overlook something.
@@ -227,17 +227,16 @@ impl DataDir {
             Err(error) => return Err(self.cannot("read", &path, error)),
         };
         let damaged = |error: toml::de::Error| {
-            Error::Invalid(format!("{} is damaged: {}", path.display(), error.message()))
+            StartCause::Other.because(format!("{} is damaged: {}", path.display(), error.message()))
         };
         // A newer version may have changed every other field.
         let Version { format } = toml::from_str(&text).map_err(damaged)?;
         if format > FORMAT {
-            return Err(Error::Invalid(format!(
+            return Err(StartCause::Other.because(format!(
                 "{} has format {format}, which was written by a newer version of Quorate: run that version \
                  (docs/upgrade.md)",
                 path.display()
-            ))
-            .into());
+            )));
         }
         Ok(Some(toml::from_str(&text).map_err(damaged)?))
     }
@@ -292,23 +291,23 @@ impl DataDir {
     }
 
     /// Fails if the directory has data but no identity file, which means that the file was lost.
-    fn refuse_data(&self) -> Result<(), Error> {
+    fn refuse_data(&self) -> Result<(), StartError> {
         if self.is_restoring() {
-            return Err(Error::Invalid(format!(
+            return Err(StartCause::Other.because(format!(
                 "the restore into data directory {} was interrupted: run `quorate restore` again, or \
                  `quorate set-aside`",
                 self.path.display()
             )));
         }
         if self.is_recovering() {
-            return Err(Error::Invalid(format!(
+            return Err(StartCause::Other.because(format!(
                 "the recovery of data directory {} was interrupted: run `quorate recover` again",
                 self.path.display()
             )));
         }
         match DATA.iter().find(|name| self.join(name).exists()) {
             None => Ok(()),
-            Some(name) => Err(Error::Invalid(format!(
+            Some(name) => Err(StartCause::Other.because(format!(
                 "data directory {} contains {name}/ but no {IDENTITY}: restore the file, or replace this member. A \
                  replica with `peers` needs only `quorate set-aside` (docs/runbook.md, \"Wiped voter\")",
                 self.path.display()
@@ -341,7 +340,7 @@ impl DataDir {
     pub fn save_identity(&self, identity: &Identity) -> Result<(), StartError> {
         let path = self.join(IDENTITY);
         let text = toml::to_string(identity)
-            .map_err(|e| Error::Invalid(format!("cannot encode {IDENTITY}: {e}")))?;
+            .map_err(|e| StartCause::Other.because(format!("cannot encode {IDENTITY}: {e}")))?;
         atomic_file::write(&path, text.as_bytes()).map_err(|error| self.cannot("write", &path, error))?;
         // A mark that is left behind has no effect beside an identity, and goes with the next change.
         let _ = fs::remove_file(self.join(RESTORING));

@@ -12,7 +12,6 @@ use std::{
 
 use parking_lot::Mutex;
 use quorate_store::FileLock;
-use quorate_types::Error;
 use tokio_util::sync::CancellationToken;
 
 use super::{contents::LOCK, error::DataError};
@@ -99,5 +98,5 @@ fn in_use(dir: &Path, is_held_here: bool) -> StartError {
         false => "another process",
     };
     let why = format!("data directory {} is in use by {user}", dir.display());
-    StartCause::DataDirInUse.of(Error::Invalid(why))
+    StartCause::DataDirInUse.because(why)
 }

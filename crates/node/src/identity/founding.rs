@@ -25,7 +25,7 @@ use crate::{
         identity::Identity,
         settings::{founding_members, is_founder},
     },
-    start_error::StartError,
+    start_error::{StartCause, StartError},
 };
 
 /// The delay between attempts to reach the other members.
@@ -137,7 +137,7 @@ impl OwnIdentity {
         let format = format.map_or(LOG_FORMAT, |format| format.min(LOG_FORMAT));
         if is_restored && format < LOG_FORMAT {
             let why = "a founding member runs an older version, which cannot read the restored data: upgrade it first";
-            return Err(Error::Invalid(why.to_owned()).into());
+            return Err(StartCause::Other.because(why));
         }
         for (id, peer) in others() {
             let found = async |mut client: PeerClient| client.found(cluster_id, &members).await;

@@ -26,7 +26,7 @@ use super::{
 use crate::{
     data_dir::identity::{DataDir, Identity},
     peer_port::private::net_for_joining,
-    start_error::StartError,
+    start_error::{StartCause, StartError},
 };
 
 /// The timeout for one request, during which the leader commits a log entry.
@@ -62,14 +62,13 @@ pub async fn join_if_needed(
     }
     if let Some(own) = former.as_ref().filter(|own| !own.founders.is_empty() || !dir.is_joining()) {
         // Joining would delete the data that `restore` or `recover` has prepared.
-        return Err(Error::Invalid(format!(
+        return Err(StartCause::Other.because(format!(
             "data directory {} was prepared for founding cluster {}, but `join` is set: start member {} with \
              `id` and `members`, or join with an empty data directory",
             dir.path().display(),
             own.cluster_id,
             own.node_id
-        ))
-        .into());
+        )));
     }
     let asking = ask_for_id(&config, dir.join_key(env)?, env, activity);
     let JoinReply { cluster_id, member_id, .. } = match &former {

@@ -30,7 +30,10 @@ use quorate_raft::{format::LOG_FORMAT, service::BootstrapHandler, types::Peer, w
 use quorate_types::{ClusterId, Error, NodeId};
 use tokio::sync::Notify;
 
-pub use self::{founding::Founded, waiting::Activity};
+pub use self::{
+    founding::Founded,
+    waiting::{Activity, WARN_AFTER},
+};
 use crate::{
     data_dir::{identity::Identity, identity_file::IdentityFile, settings::is_founder},
     lifecycle::Lifecycle,
@@ -123,18 +126,18 @@ impl OwnIdentity {
             IdentityRefusal::ClusterExists { .. }
             | IdentityRefusal::LostData(_)
             | IdentityRefusal::StillCalls(_)
-            | IdentityRefusal::StillAnswers(_) => StartCause::LostData.of(Error::Invalid(text)),
+            | IdentityRefusal::StillAnswers(_) => StartCause::LostData.because(text),
             IdentityRefusal::OtherSettings { .. }
             | IdentityRefusal::Replaced { .. }
-            | IdentityRefusal::LostWrites(_) => StartCause::OtherCluster.of(Error::Invalid(text)),
+            | IdentityRefusal::LostWrites(_) => StartCause::OtherCluster.because(text),
             IdentityRefusal::Earlier(refused) => match refused.cause {
-                RefusedCause::OldClusterRuns => StartCause::LostData.of(Error::Invalid(text)),
-                RefusedCause::Copy => StartCause::Copy.of(Error::Invalid(text)),
-                RefusedCause::LostWrites => StartCause::OtherCluster.of(Error::Invalid(text)),
+                RefusedCause::OldClusterRuns => StartCause::LostData.because(text),
+                RefusedCause::Copy => StartCause::Copy.because(text),
+                RefusedCause::LostWrites => StartCause::OtherCluster.because(text),
             },
             IdentityRefusal::Removed => Error::Removed(self.settings.id).into(),
             IdentityRefusal::MixedFounders(_) => Error::WrongCluster(text).into(),
-            IdentityRefusal::Copy { .. } => StartCause::Copy.of(Error::Invalid(text)),
+            IdentityRefusal::Copy { .. } => StartCause::Copy.because(text),
             IdentityRefusal::UnreachableMove { .. }
             | IdentityRefusal::UnlistedMove { .. }
             | IdentityRefusal::UnlistedLeader { .. }

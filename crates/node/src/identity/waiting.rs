@@ -9,7 +9,7 @@ use tokio::{sync::watch, time::Instant};
 /// A wait is not reported for this long, because members that are started together need no explanation.
 const QUIET: Duration = Duration::from_millis(500);
 /// After this long, a wait is a warning, which default logging shows.
-const WARN_AFTER: Duration = Duration::from_secs(10);
+pub const WARN_AFTER: Duration = Duration::from_secs(10);
 /// The least time between two lines.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// How often the same warning is repeated.

@@ -9,7 +9,7 @@ use quorate_common::env::{Env, Incoming};
 use quorate_config::{Config, explain_listening};
 use quorate_raft::service::{self, BootstrapHandler, LeaderHandler, PeerContext, PeerService, Refusals};
 use quorate_transport::{Acceptor, Connections};
-use quorate_types::{ClusterId, Error};
+use quorate_types::ClusterId;
 
 use crate::{
     lifecycle::Lifecycle,
@@ -35,8 +35,9 @@ impl PeerPort<'_> {
     ) -> Result<Arc<Connections>, StartError> {
         let PeerPort { config, env, .. } = self;
         let listening = listeners::listen_for_peers(config, env).await.map_err(|error| {
-            let (addr, why) = (listeners::peer_listener(config), explain_listening(error, "listen_peer"));
-            StartCause::Address.of(Error::Invalid(format!("cannot listen for peers on {addr}: {why}")))
+            let addr = listeners::peer_listener(config);
+            let why = explain_listening(error, "listen_peer");
+            StartCause::Address.because(format!("cannot listen for peers on {addr}: {why}")).with_origin(why)
         })?;
         Ok(self.serve(listening.incoming, bootstrap, cluster_id, context))
     }

@@ -4,17 +4,17 @@ use futures::future::join_all;
 use quorate_common::env::Env;
 use quorate_config::Config;
 use quorate_store::log;
-use quorate_types::Error;
 
 use crate::{
     data_dir::identity::DataDir,
     identity::calls::{Calls, Via},
+    start_error::{StartCause, StartError},
 };
 
 /// Refuses to take over the data of the first release while another member still runs that release. The two
 /// would misread each other's answers. The directory is left as it is, so the first release can run on it
 /// again.
-pub async fn refuse_first_release_peers(config: &Config, dir: &DataDir, env: &Env) -> Result<(), Error> {
+pub async fn refuse_first_release_peers(config: &Config, dir: &DataDir, env: &Env) -> Result<(), StartError> {
     if !log::lacks_watermark(config.log_store, &dir.join("log")) {
         return Ok(());
     }
@@ -24,7 +24,7 @@ pub async fn refuse_first_release_peers(config: &Config, dir: &DataDir, env: &En
     // Every later version reports its log format.
     match replies.into_iter().flatten().find(|reply| reply.format == 0) {
         None => Ok(()),
-        Some(reply) => Err(Error::Invalid(format!(
+        Some(reply) => Err(StartCause::Other.because(format!(
             "member {} runs the first release, which cannot work with this version: stop all members, then \
              start them with this version (docs/upgrade-from-0.1.0.md)",
             reply.member_id

@@ -353,13 +353,13 @@ impl Starting {
         if is_alone || restored == configured {
             return Ok(true);
         }
-        Err(Error::Invalid(format!(
+        Err(StartCause::Other.because(format!(
             "the data was recovered or restored for the members `{}`, but the configuration has `{}`: start with \
              the former, and let further members join. Or restore the backup again with this configuration, into \
              an empty data directory",
             as_flags(&restored),
             as_flags(&configured),
-        )).into())
+        )))
     }
 
     /// Starts to export spans, if a collector is configured. The member runs even if that fails.
@@ -390,7 +390,7 @@ impl Starting {
         has_voted: bool,
         promise: Duration,
         raft: &Raft<Applier>,
-    ) -> Result<Duration, Error> {
+    ) -> Result<Duration, StartError> {
         // Neither membership is conclusive on its own: the latest one may be rolled back, and the committed
         // one known to this member may be out of date. If this member is the only voter in both, no other
         // member can be the leader.
@@ -399,7 +399,7 @@ impl Starting {
             let (committed, last) = (state.membership_state.committed(), state.membership_state.effective());
             [committed, last].iter().all(|members| members.membership().voter_ids().eq([own_id]))
         });
-        let is_alone = is_alone.await.map_err(|fatal| Error::Invalid(format!("raft: {fatal}")))?;
+        let is_alone = is_alone.await.map_err(|fatal| StartCause::Other.because(format!("raft: {fatal}")))?;
         let is_alone = is_alone || Mutant::FoundersCounted.is_on() && self.config.members.len() == 1;
         match !has_voted || is_alone || Mutant::VoteUnguarded.is_on() {
             true => Ok(Duration::ZERO),
@@ -477,9 +477,9 @@ fn open_audit_log(config: &Config) -> Result<Option<Arc<AuditLog>>, StartError> 
 
         let is_pipe = path.metadata().is_ok_and(|file| file.file_type().is_fifo());
         if is_pipe || is_full(error.kind()) {
-            StartCause::Other.of(Error::Invalid(why))
+            StartCause::Other.because(why).with_origin(error)
         } else {
-            StartCause::Settings.of(blame_setting(why))
+            StartCause::Settings.of(blame_setting(why)).with_origin(error)
         }
     })
 }

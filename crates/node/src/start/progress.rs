@@ -2,10 +2,10 @@
 
 use std::{pin::pin, time::Duration};
 
-use quorate_telemetry::info;
+use quorate_telemetry::{info, warn};
 use tokio::time::{Instant, timeout};
 
-use crate::identity::Activity;
+use crate::identity::{Activity, WARN_AFTER};
 
 /// The time until the first log line, and between two lines. A start that is quicker logs nothing.
 const LOG_INTERVAL: Duration = Duration::from_secs(2);
@@ -27,16 +27,24 @@ impl Progress {
         self.activity.send_replace(format!("recovering its data: {step}"));
     }
 
-    /// Waits for `work`, and logs the current step again and again meanwhile.
+    /// Waits for `work`, and logs the current step again and again meanwhile. As for a wait for other members, the
+    /// lines become warnings, which come less often.
     pub async fn logged<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
+        let mut interval = LOG_INTERVAL;
         loop {
-            if let Ok(done) = timeout(LOG_INTERVAL, &mut work).await {
+            if let Ok(done) = timeout(interval, &mut work).await {
                 return done;
             }
 
             let activity = self.activity.borrow().clone();
-            info!(seconds = self.began.elapsed().as_secs(), "the member is {activity}");
+            let elapsed = self.began.elapsed();
+            if elapsed < WARN_AFTER {
+                info!(seconds = elapsed.as_secs(), "the member is {activity}");
+            } else {
+                warn!(seconds = elapsed.as_secs(), "the member is {activity}");
+                interval = WARN_AFTER;
+            }
         }
     }
 }

@@ -35,7 +35,7 @@ pub fn set_aside(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
     // A mistyped path must not be created, and must not lose a folder named `log`.
     let is_ours = has_member_files(data_dir) || data_dir.join(LOCK).exists();
     if !is_ours && !entries_to_move(data_dir, AsideReason::Command).map_err(unreadable)?.is_empty() {
-        return Err(Error::Invalid(format!("{shown} is not a quorate data directory")));
+        return Err(Error::invalid(format!("{shown} is not a quorate data directory")));
     }
 
     let config = Config { data_dir: data_dir.into(), ..Config::default() };
@@ -49,8 +49,8 @@ pub fn set_aside(data_dir: &Path) -> Result<Option<PathBuf>, Error> {
 impl DataDir {
     /// Moves the member's data into a new subdirectory, and returns its path.
     pub fn set_aside(&self, reason: AsideReason) -> Result<PathBuf, StartError> {
-        let moved = begin(self.path(), reason).and_then(|()| complete(self.path(), reason));
-        moved.map_err(|error| self.cannot_move(reason, error))
+        begin(self.path(), reason).map_err(|error| self.cannot_move(reason, error))?;
+        complete(self.path(), reason).map_err(|failed| self.cannot_move(reason, failed.error))
     }
 
     /// Completes a move that was interrupted.
@@ -66,26 +66,29 @@ impl DataDir {
                 Ok(path) => {
                     warn!(path = %path.display(), "finished setting data aside after an interruption")
                 }
-                Err(error) if !partial.exists() && self.join(IDENTITY).exists() => {
+                Err(FailedMove { error, is_undone: true }) => {
                     warn!(%error, "cannot finish setting data aside, so the data was moved back");
                 }
-                Err(error) => return Err(self.cannot_move(reason, error)),
+                Err(failed) => return Err(self.cannot_move(reason, failed.error)),
             }
         }
         Ok(())
     }
 
-    fn cannot_move(&self, reason: AsideReason, mut error: io::Error) -> StartError {
-        // An overlay file system does not rename the folders of its lower layer, and no system renames a mount point.
-        if matches!(error.kind(), io::ErrorKind::CrossesDevices | io::ErrorKind::ResourceBusy) {
-            let cause = "a folder of the data comes from a container's image, or is a mount point";
-            error = io::Error::new(
-                error.kind(),
-                format!("{error}: {cause}: copy the data directory to one volume"),
-            );
-        }
+    fn cannot_move(&self, reason: AsideReason, source: io::Error) -> StartError {
+        DataError::Move { to: self.join(&reason.partial_name()), source }.explain(self.path())
+    }
+}
 
-        self.cannot("move the data to", &self.join(&reason.partial_name()), error)
+struct FailedMove {
+    error: io::Error,
+    /// Whether all data is back in its place. If not, the next start tries the move again.
+    is_undone: bool,
+}
+
+impl From<io::Error> for FailedMove {
+    fn from(error: io::Error) -> FailedMove {
+        FailedMove { error, is_undone: false }
     }
 }
 
@@ -103,13 +106,11 @@ fn begin(dir: &Path, reason: AsideReason) -> io::Result<()> {
     sync_dir(dir)
 }
 
-fn complete(dir: &Path, reason: AsideReason) -> io::Result<PathBuf> {
+fn complete(dir: &Path, reason: AsideReason) -> Result<PathBuf, FailedMove> {
     let partial = dir.join(reason.partial_name());
     for name in entries_to_move(dir, reason)? {
         if let Err(error) = move_entry(&name, dir, &partial) {
-            // The first error names the cause. If this fails too, the next start tries the move again.
-            let _ = undo(dir, &partial);
-            return Err(error);
+            return Err(FailedMove { error, is_undone: undo(dir, &partial).is_ok() });
         }
     }
 
@@ -131,7 +132,7 @@ fn undo(dir: &Path, partial: &Path) -> io::Result<()> {
 
     // A name in both places means that the directory has other data by now. The two must not be mixed.
     if names.iter().any(|name| dir.join(name).exists()) {
-        return Ok(());
+        return Err(io::ErrorKind::AlreadyExists.into());
     }
 
     // The identity comes last, so that no member starts on a part of its data.
