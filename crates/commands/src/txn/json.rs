@@ -28,7 +28,7 @@ pub fn parse(text: &str) -> Result<Txn, ParseError> {
     serde_json::from_str(text).map(TxnJson::into_txn).map_err(|error| {
         let (line, column) = (error.line().max(1), error.column().max(1));
         let why = error.to_string();
-        let why = why.split(" at line ").next().unwrap_or_default();
+        let why = why.rsplit_once(" at line ").map_or(why.as_str(), |(why, _)| why);
         // serde_json says "expected value" even if there is a value, but of the wrong type.
         let is_type_error = why.starts_with("invalid ") || why == "expected value";
         let why = match why {
@@ -40,11 +40,11 @@ pub fn parse(text: &str) -> Result<Txn, ParseError> {
             }
             other => other,
         };
-        let why = why.to_owned();
-        match is_type_error.then(|| field_before(text, line, column)).flatten() {
-            Some(field) => ParseError { line, column, why: format!("{field}: {why}") },
-            None => ParseError { line, column, why },
-        }
+        let why = match is_type_error.then(|| field_before(text, line, column)).flatten() {
+            Some(field) => format!("{field}: {why}"),
+            None => why.to_owned(),
+        };
+        ParseError { line, column, why, lacks_keyword: false }
     })
 }
 

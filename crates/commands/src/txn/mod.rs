@@ -41,13 +41,14 @@ pub fn read(bytes: &[u8], is_json: bool) -> Result<Txn, String> {
 /// Adds the likely cause to a syntax error.
 fn explain(error: &ParseError, text: &str) -> String {
     let line = lines(text).nth(error.line - 1).unwrap_or_default();
-    let lacks_keyword = error.why.starts_with("expected if, then or else");
     match input::text::lookalike(line) {
         Some(hint) => format!("{error}; {hint}"),
         None if line.trim_start().starts_with(['/', '`']) => {
             format!("{error}; remove this line: JSON has no comments, and other comments begin with #")
         }
-        None if lacks_keyword => format!("{error}; unlike in etcdctl, write `if value(a) = 1; then put a 2`"),
+        None if error.lacks_keyword => {
+            format!("{error}; unlike in etcdctl, write `if value(a) = 1; then put a 2`")
+        }
         None => error.to_string(),
     }
 }
@@ -68,13 +69,20 @@ pub struct ParseError {
     pub column: usize,
     /// What is wrong.
     pub why: String,
+    /// Whether a statement does not begin with `if`, `then` or `else`.
+    lacks_keyword: bool,
 }
 
 impl ParseError {
     /// Creates an error at an offset in the transaction's text.
     fn new(text: &str, offset: usize, why: impl Into<String>) -> ParseError {
         let (index, line) = lines(&text[..offset]).enumerate().last().unwrap_or_default();
-        ParseError { line: index + 1, column: line.chars().count() + 1, why: why.into() }
+        ParseError {
+            line: index + 1,
+            column: line.chars().count() + 1,
+            why: why.into(),
+            lacks_keyword: false,
+        }
     }
 }
 

@@ -188,3 +188,10 @@ fn a_file_that_is_no_transaction_is_refused_with_the_cause() {
         assert!(why.contains(cause), "{why}");
     }
 }
+
+#[test]
+fn only_a_missing_keyword_gets_the_advice_about_etcdctl() {
+    let said = |text: &str| super::read(text.as_bytes(), false).unwrap_err();
+    assert!(said("value(a) = 1").contains("unlike in etcdctl"));
+    assert!(!said("then jump").contains("unlike in etcdctl"));
+}

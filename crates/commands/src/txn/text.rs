@@ -50,7 +50,8 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     fn statement(&mut self, txn: &mut Txn) -> Result<(), ParseError> {
-        match self.keyword(&["if", "then", "else"], "if, then or else")? {
+        let keyword = self.keyword(&["if", "then", "else"], "if, then or else");
+        match keyword.map_err(|error| ParseError { lacks_keyword: true, ..error })? {
             "if" => txn.compares.push(self.condition()?),
             "then" => txn.then_ops.push(self.operation()?),
             _ => txn.else_ops.push(self.operation()?),

@@ -1,6 +1,6 @@
 //! Reads the configuration file, which takes the same forms of times, sizes and lists as the options.
 
-use std::{ops::Range, path::Path};
+use std::{fmt, ops::Range, path::Path};
 
 use quorate_commands::byte_size;
 use quorate_config::{Config, machine};
@@ -13,24 +13,42 @@ use toml::{
 use super::{RENAMED, duration, one_line, with_current_names};
 use crate::cli::mistakes::{etcd, nearest};
 
+/// What is wrong with the settings, and where.
+struct Mistake {
+    line: Option<usize>,
+    key: Option<String>,
+    why: String,
+}
+
+impl fmt::Display for Mistake {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        if let Some(line) = self.line {
+            write!(formatter, "line {line}: ")?;
+        }
+        if let Some(key) = &self.key {
+            write!(formatter, "{key}: ")?;
+        }
+        formatter.write_str(&self.why)
+    }
+}
+
 /// Reads and checks the file.
 ///
 /// # Errors
 /// Returns one line, with the line number if there is one.
 pub(super) fn read(path: &Path) -> Result<Table, String> {
-    parse(text::read(path)?).map(with_current_names)
+    parse(text::read(path)?).map(with_current_names).map_err(|mistake| mistake.to_string())
 }
 
-/// Checks and rewrites settings as if they stood in a file.
-pub(super) fn respell_json(settings: &serde_json::Value) -> Result<serde_json::Value, String> {
+/// Checks and rewrites an object with the one setting `name`, as if it stood in a file. The error does not repeat the name.
+pub(super) fn respell_json(name: &str, settings: &serde_json::Value) -> Result<serde_json::Value, String> {
     let text = toml::to_string(settings).map_err(|_| "this value cannot stand in a configuration file")?;
-    parse(text).map_err(|why| match why.strip_prefix("line ").and_then(|rest| rest.split_once(": ")) {
-        Some((_, without_line)) => without_line.to_owned(),
-        None => why,
+    parse(text).map_err(|Mistake { key, why, .. }| {
+        Mistake { line: None, key: key.filter(|key| key != name), why }.to_string()
     })
 }
 
-fn parse<T: serde::de::DeserializeOwned>(text: String) -> Result<T, String> {
+fn parse<T: serde::de::DeserializeOwned>(text: String) -> Result<T, Mistake> {
     let text = respell(text)?;
     // The text is first parsed as a `Config`, so that errors in its fields have line numbers.
     toml::from_str::<Config>(&text).map_err(|error| explain(&text, &error))?;
@@ -65,7 +83,7 @@ fn is_time(default: &Value) -> bool {
 }
 
 /// Rewrites the values that `Config` would refuse only for their form.
-fn respell(mut text: String) -> Result<String, String> {
+fn respell(mut text: String) -> Result<String, Mistake> {
     let (defaults, mut edits) = (defaults(), Vec::<(Range<usize>, String)>::new());
     let table = DeTable::parse(&text).map_err(|error| explain(&text, &error))?.into_inner();
     let limits = table.iter().filter(|(key, _)| key.get_ref() == "limits");
@@ -75,7 +93,8 @@ fn respell(mut text: String) -> Result<String, String> {
         let key: &str = key.get_ref();
         let Some(default) = defaults.get(key) else { continue };
         let respelled = respell_value(key, value.get_ref(), &text[value.span()], default);
-        let fail = |why| format!("line {}: {key}: {why}", line_number(&text, value.span().start));
+        let line = Some(line_number(&text, value.span().start));
+        let fail = |why| Mistake { line, key: Some(key.to_owned()), why };
         edits.extend(respelled.map_err(fail)?.map(|new| (value.span(), new)));
     }
     drop(table);
@@ -109,18 +128,22 @@ fn line_number(text: &str, offset: usize) -> usize {
 }
 
 /// Words an error of the TOML parser for an operator.
-fn explain(text: &str, error: &toml::de::Error) -> String {
+fn explain(text: &str, error: &toml::de::Error) -> Mistake {
     let mut why = one_line(error.message());
     for (rust, plain) in RUST_TYPES {
         why = why.replace(rust, plain);
     }
-    let Some(number) = error.span().map(|span| line_number(text, span.start)) else { return why };
+    let Some(number) = error.span().map(|span| line_number(text, span.start)) else {
+        return Mistake { line: None, key: None, why };
+    };
+
     let line = text.lines().nth(number - 1).unwrap_or_default().trim();
-    match (unknown_key(&why), syntax_hint(line)) {
-        (Some(why), _) => format!("line {number}: {why}"),
-        (_, Some(hint)) => format!("line {number}: {why}; {hint}"),
-        _ => format!("line {number}: {why}"),
-    }
+    let why = match (unknown_key(&why), syntax_hint(line)) {
+        (Some(why), _) => why,
+        (_, Some(hint)) => format!("{why}; {hint}"),
+        _ => why,
+    };
+    Mistake { line: Some(number), key: None, why }
 }
 
 /// serde's words for what it expected, and plain ones.

@@ -605,10 +605,9 @@ pub fn config_from_json(text: &str) -> Result<Config, String> {
     for (name, value) in &mut settings {
         let alone = serde_json::json!({ name: value });
         if Config::deserialize(&alone).is_err() {
-            *value = file::respell_json(&alone)
-                .map_err(|why| format!("setting {name}: {}", why.trim_start_matches(&format!("{name}: "))))?
-                [name]
-                .take();
+            let mut respelled =
+                file::respell_json(name, &alone).map_err(|why| format!("setting {name}: {why}"))?;
+            *value = respelled[name].take();
         }
     }
     let settings = serde_json::Value::from(settings);

@@ -196,3 +196,10 @@ fn a_list_of_members_may_be_written_as_for_etcd() {
         assert_eq!(members(list), members("1=a:1;2=b:1,c:2"), "{list}");
     }
 }
+
+#[test]
+fn a_mistake_in_json_names_its_setting_once_and_no_line() {
+    let said = super::config_from_json(r#"{"shutdown_timeout": "-1s"}"#).expect_err("a negative time");
+    assert!(said.starts_with("setting shutdown_timeout: ") && !said.contains("line 1"), "{said}");
+    assert_eq!(said.matches("shutdown_timeout").count(), 1, "{said}");
+}
