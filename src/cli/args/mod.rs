@@ -154,7 +154,7 @@ pub struct RestoreArgs {
 pub struct BumpArgs {
     /// Begin N above the data's last revision and log index, instead of at a revision of 16 digits. You vouch that
     /// neither the old cluster nor an earlier restore of it got that far. Otherwise, fencing tokens repeat
-    #[arg(long, value_name = "N", value_parser = super::restore::parse_bump)]
+    #[arg(long, value_name = "N", value_parser = super::restore::parse_bump, allow_negative_numbers = true)]
     pub bump_revision: Option<NonZeroU64>,
 }
 

@@ -114,7 +114,7 @@ async fn a_bump_keeps_revisions_short_and_rising_through_a_restore_and_a_recover
 
     let mut new = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
     assert!(cli::run(&["restore", "--help"]).stdout.contains("You vouch"));
-    for wrong in ["0", "1e9", "18446744073709551615"] {
+    for wrong in ["0", "-1", "1e9", "18446744073709551615"] {
         let refused = new.restore_with(1, &file, &["--bump-revision", wrong]).expect(2);
         assert!(format!("{refused:?}").contains("a whole number from 1 to"), "{refused:?}");
     }
@@ -366,4 +366,20 @@ async fn a_member_restored_with_a_different_member_list_does_not_start() {
         .expect(0);
     let refused = cli::finish(new.serve_command(1, &[]));
     assert!(refused.code != Some(0) && refused.stderr.contains("restored for the members"), "{refused:?}");
+}
+
+#[test]
+fn the_name_of_a_file_does_not_change_the_kind_of_its_error() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    fs::write(dir.path().join("no such user"), "not a backup").expect("a file");
+
+    for arguments in [
+        &["backup", "inspect", "no such user"][..],
+        &["restore", "no such user", "--data-dir", "data"],
+        &["recover", "--yes", "--data-dir", "permission denied: data"],
+    ] {
+        let mut command = cli::command();
+        command.current_dir(dir.path()).args(arguments).args(["-o", "json"]);
+        assert_eq!(cli::finish(command).expect(2).json()["error"]["reason"], "invalid");
+    }
 }
