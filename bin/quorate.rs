@@ -4,6 +4,7 @@ use std::{io::Write, process::ExitCode, time::Duration};
 
 use mimalloc::MiMalloc;
 use quorate::{cli, telemetry::logs};
+use quorate_commands::exit_code;
 
 /// With mimalloc, a put takes a fifth less CPU time than with glibc's allocator, which is slow when
 /// one thread frees memory that another has allocated.
@@ -32,7 +33,7 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => {
             let _ = writeln!(std::io::stderr(), "quorate: cannot start the runtime: {error}");
-            return ExitCode::from(3);
+            return ExitCode::from(exit_code::FAILED);
         }
     };
     let code = runtime.block_on(cli::run(cli));

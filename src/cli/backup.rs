@@ -26,7 +26,7 @@ fn failure(error: SaveError) -> Failure {
     match error {
         SaveError::Receive(error) => error.into(),
         SaveError::Unsuitable { .. } => Failure::usage(error),
-        error => Failure::new(3, error),
+        error => Failure::other(error),
     }
 }
 
@@ -35,7 +35,7 @@ pub(super) async fn run(context: &mut Context<'_>, command: BackupCommand) -> Re
         BackupCommand::Save { file } => save_to(context, &file).await?,
         BackupCommand::Inspect { file } => {
             let inspected = blocking(move || inspect_backup(&file)).await;
-            let backup = inspected.map_err(|panic| Failure::new(3, panic))??;
+            let backup = inspected.map_err(Failure::other)??;
             print(context.out, context.global.output, &backup.summary)?;
         }
     }
@@ -45,7 +45,7 @@ pub(super) async fn run(context: &mut Context<'_>, command: BackupCommand) -> Re
 async fn save_to(context: &mut Context<'_>, location: &Location) -> Result<(), Failure> {
     let consistency = context.global.consistency().map_err(Failure::usage)?;
     // Catch signals from here on, so that an interruption leaves no partial file behind.
-    let mut signals = Signals::all().map_err(|error| Failure::new(3, error))?;
+    let mut signals = Signals::all().map_err(Failure::other)?;
     let sink = unless_interrupted(&mut signals, Sink::open(location)).await.map_err(failure)?;
     let takes_output = sink.is_standard_output();
     let (summary, evidence) = match receive(context, consistency, sink, &mut signals).await {

@@ -71,11 +71,11 @@ pub(super) async fn run(
     form: OutputForm,
     out: &mut dyn Write,
 ) -> Result<ExitCode, Failure> {
-    let mut signals = Signals::new().map_err(|error| Failure::new(3, error))?;
+    let mut signals = Signals::new().map_err(Failure::other)?;
     // Dropping the clusters deletes their data.
     let report = tokio::select! {
         report = measure(&run) => report?,
-        signal = signals.next() => return Err(Failure::new(3, format!("stopped by {signal}"))),
+        signal = signals.next() => return Err(Failure::other(format!("stopped by {signal}"))),
     };
     if form == OutputForm::Json {
         output::json(out, &report)?;

@@ -76,7 +76,7 @@ pub(super) fn run(command: CertCommand, out: &mut dyn Write) -> Result<ExitCode,
         CertCommand::Member { names, files } => files.make_member(names),
         CertCommand::Client { name, files } => files.make_client(&name),
     };
-    let (certificate, key) = made.map_err(|error| Failure::new(3, error))?;
+    let (certificate, key) = made.map_err(Failure::other)?;
     writeln!(out, "{}\n{}", certificate.display(), key.display())?;
     Ok(ExitCode::SUCCESS)
 }

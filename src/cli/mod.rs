@@ -4,9 +4,8 @@
 //! or local files, one file for each. The client commands are in [`quorate_commands`], and `check`, `torture` and
 //! `bench` are in the crate `quorate-lab`.
 //!
-//! Exit codes: 0 success, 1 negative answer (not found, compare failed), 2 usage error, 3 server or
-//! network error, 4 the member was removed from its cluster, 5 not logged in or not permitted. A failure prints
-//! one line on standard error; with `-o json`, it also prints an object on standard output.
+//! A failure prints one line on standard error; with `-o json`, it also prints an object on standard output.
+//! [`exit_code`] names the exit codes.
 
 mod args;
 mod backup;
@@ -37,7 +36,7 @@ use std::{
 use clap::CommandFactory;
 use futures::future::LocalBoxFuture;
 use quorate_commands::{
-    ClientCommand, Context, Failure, OutputForm, note,
+    ClientCommand, Context, Failure, OutputForm, exit_code, note,
     output::{self, FailureObject},
     supervisor,
 };
@@ -145,7 +144,7 @@ fn calls_cluster(command: &Command) -> bool {
 
 /// Adds the remedy if nothing listens at the default endpoints.
 fn suggest_start(mut failure: Failure) -> Failure {
-    if failure.message.contains("Connection refused") {
+    if failure.is_connection_refused {
         failure.message += "; start a cluster with `quorate cluster start`, or name yours with --endpoints";
     }
     failure
@@ -154,9 +153,12 @@ fn suggest_start(mut failure: Failure) -> Failure {
 async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
     let mut global = cli.global;
     if global.uses_endpoints && calls_cluster(&cli.command) {
+        let mut variables = Variables::of_process(&Cli::command(), false);
         // A user who names the endpoints on the command line does not count on etcdctl's variables.
-        let is_relevant = |warning: &String| !global.endpoints_explicit || !warning.starts_with("ETCDCTL_");
-        variable_warnings(false).into_iter().filter(is_relevant).for_each(note);
+        if global.endpoints_explicit {
+            variables.ignore_etcdctl();
+        }
+        variables.warnings().into_iter().for_each(note);
     }
     if global.uses_endpoints {
         global.endpoints = global.plain_endpoints().map_err(Failure::usage)?;
@@ -212,16 +214,16 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Warns about the variables that a member or a client command would ignore or misread.
-fn variable_warnings(is_server: bool) -> Vec<String> {
-    Variables::of_process(&Cli::command(), is_server).warnings()
+/// Warns about the variables that a member would ignore or misread.
+fn variable_warnings() -> Vec<String> {
+    Variables::of_process(&Cli::command(), true).warnings()
 }
 
 /// Prints a failure and returns the exit code. Write errors are ignored: there is nowhere left to
 /// report them.
 fn fail(failure: Failure, form: OutputForm, out: &mut dyn Write) -> ExitCode {
-    let Failure { code, message, object } = failure;
-    if code == 0 {
+    let Failure { code, message, object, .. } = failure;
+    if code == exit_code::SUCCESS {
         return ExitCode::SUCCESS;
     }
     if let Some(error) = object.filter(|_| form == OutputForm::Json) {
@@ -239,8 +241,14 @@ mod tests {
 
     #[test]
     fn only_a_refused_connection_gets_the_advice_to_start_a_cluster() {
-        let refused = io::Error::from(rustix::io::Errno::CONNREFUSED);
-        assert!(suggest_start(Failure::new(3, refused)).message.contains("`quorate cluster start`"));
-        assert!(!suggest_start(Error::NoQuorum.into()).message.contains("cluster start"));
+        let is_advised =
+            |failure: Failure| suggest_start(failure).message.contains("`quorate cluster start`");
+        let why = io::Error::from(rustix::io::Errno::CONNREFUSED).to_string();
+        let refused = Error::Connection { endpoint: "a:1".into(), why: why.clone(), maybe_committed: false };
+
+        assert!(is_advised(Error::deadline(format!("the cluster to be ready ({refused})")).into()));
+        assert!(is_advised(refused.into()));
+        assert!(!is_advised(Error::NoQuorum.into()));
+        assert!(!is_advised(Failure::usage(format!("{why} is a file"))));
     }
 }

@@ -30,7 +30,7 @@ pub(super) async fn run(
         }
         survivor.found_cluster_with_bump(bump.bump_revision).map(|(restored, own)| Some((id, restored, own)))
     });
-    let recovered: Result<_, Error> = recovering.await.map_err(|panic| Failure::new(3, panic))?;
+    let recovered: Result<_, Error> = recovering.await.map_err(Failure::other)?;
     let Some((id, restored, own)) = recovered? else {
         return Err(Failure::usage("not confirmed: nothing was changed"));
     };

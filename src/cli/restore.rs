@@ -27,7 +27,7 @@ pub(super) async fn run(
     form: OutputForm,
     out: &mut dyn Write,
 ) -> Result<ExitCode, Failure> {
-    super::variable_warnings(true).into_iter().for_each(note);
+    super::variable_warnings().into_iter().for_each(note);
     let config = args.config.load().map_err(Failure::usage)?;
     let has_others = config.members.len() > 1;
     let has_replicas = config.peers.len() > 1;
@@ -39,7 +39,7 @@ pub(super) async fn run(
     };
     let bump = args.bump.bump_revision;
     let restoring = blocking(move || restore_with_bump(&config, &args.file, point, bump)).await;
-    let restored = restoring.map_err(|panic| Failure::new(3, panic))??;
+    let restored = restoring.map_err(Failure::other)??;
     match form {
         OutputForm::Json => output::json(out, &restored)?,
         _ => print(out, form, &restored.begins_with)?,

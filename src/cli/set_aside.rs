@@ -13,7 +13,7 @@ pub(super) async fn run(
     form: OutputForm,
     out: &mut dyn Write,
 ) -> Result<ExitCode, Failure> {
-    let moved_to = blocking(move || set_aside(&data_dir)).await.map_err(|panic| Failure::new(3, panic))??;
+    let moved_to = blocking(move || set_aside(&data_dir)).await.map_err(Failure::other)??;
     let moved_to = moved_to.map(|path| path.display().to_string());
 
     match (form, moved_to) {

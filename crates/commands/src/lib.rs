@@ -14,6 +14,7 @@ mod cluster;
 mod context;
 mod credentials;
 pub mod evidence;
+pub mod exit_code;
 mod failure;
 mod help;
 mod import;

@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use quorate_commands::{Failure, output::ErrorObject};
+use quorate_commands::{Failure, exit_code, output::ErrorObject};
 use quorate_types::{Error, NodeId};
 
 use super::{report::quoted, settings::Settings};
@@ -73,20 +73,24 @@ impl From<ClusterError> for Failure {
         use ClusterError::*;
         let (code, reason) = match error {
             Refused(refusal) => return refusal.into(),
-            NoCluster(_) => (1, "no_cluster"),
-            NotRunning(_) | NoRelay => (1, "not_running"),
-            NoLeader => (1, "no_leader"),
+            NoCluster(_) => (exit_code::NEGATIVE, "no_cluster"),
+            NotRunning(_) | NoRelay => (exit_code::NEGATIVE, "not_running"),
+            NoLeader => (exit_code::NEGATIVE, "no_leader"),
             NoSuchNode { .. }
             | ForeignSettings { .. }
             | OtherCluster { .. }
             | Taken(_)
-            | DelayWithoutRelay => (2, "invalid"),
-            AlreadyRunning(_) | StillRunning(_) => (3, "running"),
-            PortInUse(_) | NoFreePorts => (3, "port_in_use"),
-            Exited { .. } | NotReady { .. } => (3, "not_ready"),
-            Command { ref source, .. } if source.kind() == io::ErrorKind::NotFound => (127, "failed"),
-            Command { .. } => (126, "failed"),
-            Busy(_) | RelayFailed(_) | Unresponsive { .. } | Interrupted(_) | Io { .. } => (3, "failed"),
+            | DelayWithoutRelay => (exit_code::USAGE, "invalid"),
+            AlreadyRunning(_) | StillRunning(_) => (exit_code::FAILED, "running"),
+            PortInUse(_) | NoFreePorts => (exit_code::FAILED, "port_in_use"),
+            Exited { .. } | NotReady { .. } => (exit_code::FAILED, "not_ready"),
+            Command { ref source, .. } if source.kind() == io::ErrorKind::NotFound => {
+                (exit_code::PROGRAM_NOT_FOUND, "failed")
+            }
+            Command { .. } => (exit_code::PROGRAM_UNUSABLE, "failed"),
+            Busy(_) | RelayFailed(_) | Unresponsive { .. } | Interrupted(_) | Io { .. } => {
+                (exit_code::FAILED, "failed")
+            }
         };
         Failure { object: Some(ErrorObject::local(reason, &error)), ..Failure::new(code, error) }
     }

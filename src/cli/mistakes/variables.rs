@@ -45,6 +45,11 @@ impl Variables {
         Variables { set: set.collect(), known: known(definition), is_server }
     }
 
+    /// Leaves etcdctl's variables out of the warnings.
+    pub fn ignore_etcdctl(&mut self) {
+        self.set.retain(|name, _| !name.starts_with("ETCDCTL_"));
+    }
+
     /// Returns a warning for each variable that needs one. Values are never shown, because they can be secret.
     pub fn warnings(&self) -> Vec<String> {
         self.set.iter().filter_map(|(name, value)| self.warning(name, value)).collect()

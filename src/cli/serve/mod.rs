@@ -14,7 +14,7 @@ use std::{
 
 use futures::FutureExt;
 use quorate_client::env;
-use quorate_commands::{Failure, note, signals};
+use quorate_commands::{Failure, exit_code, note, signals};
 use quorate_config::Config;
 use quorate_node::{StartCause, StartLink};
 use quorate_types::Error;
@@ -32,7 +32,7 @@ const DEFAULT_ENDPOINT: &str = "127.0.0.1:7401";
 
 /// Runs `serve` until a signal arrives.
 pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCode, Failure> {
-    let mut doubts = super::variable_warnings(true);
+    let mut doubts = super::variable_warnings();
     let config = load(&args, &mut doubts);
     // Without a running member, there is no log.
     if config.is_err() || args.print_config {
@@ -52,12 +52,7 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
     logs::log_panics();
     doubts.iter().for_each(|doubt| tracing::warn!("{doubt}"));
     let config = quorate_node::admit(config).map_err(Failure::usage)?;
-    if let Some(file) = std::env::var_os(env::DISK_VARIABLE) {
-        env::follow_disk_file(file.into());
-    }
-    if let Some(file) = std::env::var_os(env::CLOCK_VARIABLE) {
-        env::follow_clock_file(file.into());
-    }
+    follow_test_hooks();
     server::raise_descriptor_limit();
     let Watchdog { shutdown, failure, exit: _exit } = Watchdog::start(config.shutdown_timeout)?;
     if config.members.len() == 1 && config.join.is_empty() && config.client_tls().is_none() {
@@ -86,6 +81,18 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
     ended.map(|()| ExitCode::SUCCESS).map_err(|error| explain(&error, start_cause))
 }
 
+/// Lets a test disturb the disk and the clock. The warnings expose a variable that was left set by mistake.
+fn follow_test_hooks() {
+    if let Some(file) = std::env::var_os(env::DISK_VARIABLE) {
+        tracing::warn!(?file, "a test hook can slow this member's disk: unset {}", env::DISK_VARIABLE);
+        env::follow_disk_file(file.into());
+    }
+    if let Some(file) = std::env::var_os(env::CLOCK_VARIABLE) {
+        tracing::warn!(?file, "a test hook can change this member's clock: unset {}", env::CLOCK_VARIABLE);
+        env::follow_clock_file(file.into());
+    }
+}
+
 /// Fails if a member would refuse the settings. A template, to which each member adds its own, only gets a warning.
 fn check_printed(config: Config) -> Result<(), Failure> {
     let names_member = config.id != 0 || !config.advertise_peer.is_empty();
@@ -101,14 +108,14 @@ fn check_printed(config: Config) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Chooses the exit code. systemd does not restart the member after 2 or 4.
+/// Chooses the exit code. systemd does not restart the member after `USAGE` or `REMOVED`.
 fn explain(error: &ServerError, start_cause: Option<StartCause>) -> Failure {
     let code = match (error, start_cause) {
-        (ServerError::Config(_), _) | (_, Some(StartCause::Settings)) => 2,
-        // Scripts rely on 3 for this cause, but systemd would restart the member forever.
-        (_, Some(StartCause::DataDir)) if std::env::var_os("NOTIFY_SOCKET").is_some() => 2,
-        (ServerError::Removed(_), _) | (_, Some(StartCause::Removed)) => 4,
-        _ => 3,
+        (ServerError::Config(_), _) | (_, Some(StartCause::Settings)) => exit_code::USAGE,
+        // Scripts rely on `FAILED` for this cause, but systemd would restart the member forever.
+        (_, Some(StartCause::DataDir)) if std::env::var_os("NOTIFY_SOCKET").is_some() => exit_code::USAGE,
+        (ServerError::Removed(_), _) | (_, Some(StartCause::Removed)) => exit_code::REMOVED,
+        _ => exit_code::FAILED,
     };
 
     if let ServerError::Start(Error::MemberNotFound(_)) = error {

@@ -7,7 +7,10 @@
 use std::{future::pending, io, process, thread, time::Duration};
 
 use futures::future::BoxFuture;
-use quorate_commands::signals::Signals;
+use quorate_commands::{
+    exit_code::{FAILED, INTERRUPTED},
+    signals::Signals,
+};
 use rustix::process::{Signal, getpid, kill_process};
 use tokio::{runtime::Builder, sync::oneshot, time::sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -23,12 +26,6 @@ const EXIT_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The time allowed for libraries' exit handlers.
 const EXIT_HANDLERS_TIME_MAX: Duration = Duration::from_secs(1);
-
-/// The exit code when the process did not exit on its own.
-const HUNG: i32 = 3;
-
-/// The exit code after a second signal.
-const INTERRUPTED: i32 = 130;
 
 /// The handles through which `serve` and the watchdog communicate.
 pub(crate) struct Watchdog {
@@ -73,7 +70,7 @@ impl Watchdog {
                 kill_process(getpid(), Signal::KILL)
             });
             drop(killer);
-            process::exit(code);
+            process::exit(code.into());
         })?;
         Ok(Watchdog { shutdown, failure, exit: exit.drop_guard() })
     }
@@ -90,7 +87,7 @@ async fn ignore(mut signals: Signals) {
 
 impl Watched {
     /// Waits until the process must be terminated, and returns the exit code to use.
-    async fn run(mut self) -> i32 {
+    async fn run(mut self) -> u8 {
         let failure = async {
             match self.failure.await {
                 Ok(failure) => failure.await,
@@ -109,7 +106,7 @@ impl Watched {
         tokio::select! {
             () = sleep(time_max) => {
                 error!(?time_max, "shutdown timed out: forcing exit");
-                HUNG
+                FAILED
             }
             signal = self.signals.next() => {
                 warn!(signal, "second signal: exiting immediately");
@@ -127,7 +124,7 @@ mod tests {
     use super::*;
 
     /// Returns the exit code that the watchdog forces within 10 s, if any.
-    async fn forced_exit(failure: BoxFuture<'static, String>, exit: CancellationToken) -> Option<i32> {
+    async fn forced_exit(failure: BoxFuture<'static, String>, exit: CancellationToken) -> Option<u8> {
         let (sender, receiver) = oneshot::channel();
         assert!(sender.send(failure).is_ok());
         let watched = Watched {
@@ -144,8 +141,8 @@ mod tests {
     async fn a_failed_or_stopped_member_is_forced_to_exit_without_a_signal() {
         let exit = CancellationToken::new();
         assert_eq!(forced_exit(pending().boxed(), exit.clone()).await, None);
-        assert_eq!(forced_exit(async { "disk full".into() }.boxed(), exit.clone()).await, Some(HUNG));
+        assert_eq!(forced_exit(async { "disk full".into() }.boxed(), exit.clone()).await, Some(FAILED));
         exit.cancel();
-        assert_eq!(forced_exit(pending().boxed(), exit).await, Some(HUNG));
+        assert_eq!(forced_exit(pending().boxed(), exit).await, Some(FAILED));
     }
 }

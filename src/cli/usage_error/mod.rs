@@ -10,7 +10,7 @@ use std::{
 };
 
 use clap::error::ErrorKind;
-use quorate_commands::{Failure, OutputForm};
+use quorate_commands::{Failure, OutputForm, exit_code};
 
 use super::fail;
 
@@ -22,7 +22,7 @@ pub(super) fn report(error: clap::Error, args: &[OsString]) -> ExitCode {
     }
     // If standard error is closed, there is nowhere else to report to.
     let _ = error.print();
-    ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
+    ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(exit_code::USAGE))
 }
 
 /// Returns true if the arguments contain `-o json`. Parsing has already failed, so this looks for

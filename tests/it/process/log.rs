@@ -150,3 +150,11 @@ async fn sighup_is_logged_and_ignored() {
     cluster.node(1).put("k", "v").await.unwrap();
     assert_eq!(cluster.stop(1), Some(0));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_warns_of_the_hook_that_slows_its_disk() {
+    let delays = tempfile::tempdir().expect("a temporary directory");
+    let cluster =
+        Cluster::start_with_sync_delays(Spec { members: 1, ..Spec::default() }, delays.path()).await;
+    logged(&cluster, 0, &["QUORATE_TEST_DISK", "WARN"]).await;
+}

@@ -41,7 +41,7 @@ pub async fn hash(context: &mut Context<'_>, revision: Revision) -> Result<ExitC
     match (endpoints, members) {
         (1, _) => note("nothing was compared, because there is only one endpoint"),
         (_, ..2) => {
-            return Err(Failure::new(3, "nothing was compared, because only one member returned a hash"));
+            return Err(Failure::other("nothing was compared, because only one member returned a hash"));
         }
         _ => {}
     }

@@ -83,10 +83,7 @@ pub(super) async fn status(context: &mut Context<'_>, stages: bool) -> Result<Ex
         successes(&answers).filter_map(|it| Some(it.header.as_ref()?.cluster_id)).collect();
     require_one(answers)?;
     if clusters.len() > 1 {
-        return Err(Failure::new(
-            3,
-            Error::WrongCluster("the endpoints belong to different clusters".into()),
-        ));
+        return Err(Failure::other(Error::WrongCluster("the endpoints belong to different clusters".into())));
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -377,7 +374,7 @@ fn print_errors<T>(out: &mut dyn Write, answers: &Answers<T>) -> io::Result<()> 
 /// unreachable endpoints. It has no JSON object, because the per-endpoint results were already printed.
 fn require_one<T>(answers: Answers<T>) -> Result<(), Failure> {
     if let Some(error) = foreign_cluster(&answers) {
-        return Err(Failure::new(3, error));
+        return Err(Failure::already_printed(error));
     }
     if answers.iter().any(|(_, answer)| answer.is_ok()) {
         return Ok(());
@@ -387,10 +384,10 @@ fn require_one<T>(answers: Answers<T>) -> Result<(), Failure> {
         match error {
             Error::Connection { endpoint, why, .. } => unreached.insert(endpoint, why),
             error if error.refusal().is_some() => return Err(Failure { object: None, ..error.into() }),
-            error => return Err(Failure::new(3, error)),
+            error => return Err(Failure::already_printed(error)),
         };
     }
-    client::unreachable(&unreached).map_or(Ok(()), |error| Err(Failure::new(3, error)))
+    client::unreachable(&unreached).map_or(Ok(()), |error| Err(Failure::already_printed(error)))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::io;
 
 use quorate_types::{Error, Refusal};
 
-use crate::output::ErrorObject;
+use crate::{exit_code, output::ErrorObject};
 
 /// The failure of a command, as the user sees it.
 #[derive(Debug)]
@@ -15,24 +15,41 @@ pub struct Failure {
     pub message: String,
     /// The object for `-o json`, if the failure concerns a request.
     pub object: Option<ErrorObject>,
+    /// Whether a request failed because nothing listens at an endpoint.
+    pub is_connection_refused: bool,
 }
 
 impl Failure {
     /// Creates a failure that does not concern a request.
     pub fn new(code: u8, error: impl ToString) -> Failure {
-        Failure { code, message: error.to_string(), object: None }
+        Failure { code, message: error.to_string(), object: None, is_connection_refused: false }
     }
 
     /// Creates a usage error.
     pub fn usage(why: impl ToString) -> Failure {
-        Error::Invalid(why.to_string()).into()
+        let why = why.to_string();
+        Failure { object: Some(ErrorObject::local("invalid", &why)), ..Failure::new(exit_code::USAGE, why) }
+    }
+
+    /// Creates a failure that has no exit code of its own, and does not concern a request.
+    pub fn other(error: impl ToString) -> Failure {
+        Failure::new(exit_code::FAILED, error)
+    }
+
+    /// Reports a failed call for which the command has printed its own JSON.
+    pub(crate) fn already_printed(error: Error) -> Failure {
+        Failure { code: exit_code::FAILED, object: None, ..error.into() }
     }
 
     /// Reports a failed call that must not be retried, even if its error is retryable in general.
     pub(crate) fn not_retryable(error: &Error) -> Failure {
         let mut object = ErrorObject::new(error);
         object.retryable = false;
-        Failure { object: Some(object), ..Failure::new(3, error) }
+        Failure {
+            object: Some(object),
+            is_connection_refused: is_connection_refused(error),
+            ..Failure::other(error)
+        }
     }
 
     /// Reports that a lock was lost, or was about to expire, while a command relied on it.
@@ -44,38 +61,48 @@ impl Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
-        if let Some(refusal) = error.refusal() {
-            let (code, remedy) = code_and_remedy(refusal);
-            return Failure {
-                code,
-                message: format!("{error}{remedy}"),
-                object: Some(ErrorObject::new(&error)),
-            };
+        let (code, remedy) = code_and_remedy(&error);
+        Failure {
+            code,
+            message: format!("{error}{remedy}"),
+            object: Some(ErrorObject::new(&error)),
+            is_connection_refused: is_connection_refused(&error),
         }
-        let code = match error {
-            Error::LockLost { .. } | Error::LeaseNotFound(_) | Error::MemberNotFound(_) => 1,
-            Error::Invalid(_) | Error::TooLarge { .. } => 2,
-            _ => 3,
-        };
-        Failure { object: Some(ErrorObject::new(&error)), ..Failure::new(code, error) }
     }
 }
 
-fn code_and_remedy(refusal: Refusal) -> (u8, &'static str) {
-    match refusal {
-        Refusal::NoCredentials => (5, " (--user NAME, or --tls-cert FILE)"),
-        Refusal::InvalidToken => (5, "; use --user NAME, or a new token from `quorate auth login`"),
-        Refusal::LoginFailed | Refusal::PermissionDenied => (5, ""),
-        Refusal::UserNotFound | Refusal::RoleNotFound => (1, ""),
-        _ => (2, ""),
+fn code_and_remedy(error: &Error) -> (u8, &'static str) {
+    use exit_code::{DENIED, FAILED, NEGATIVE, USAGE};
+
+    match error.refusal() {
+        Some(Refusal::NoCredentials) => (DENIED, " (--user NAME, or --tls-cert FILE)"),
+        Some(Refusal::InvalidToken) => {
+            (DENIED, "; use --user NAME, or a new token from `quorate auth login`")
+        }
+        Some(Refusal::LoginFailed | Refusal::PermissionDenied) => (DENIED, ""),
+        Some(Refusal::UserNotFound | Refusal::RoleNotFound) => (NEGATIVE, ""),
+        _ => match error {
+            Error::LockLost { .. } | Error::LeaseNotFound(_) | Error::MemberNotFound(_) => (NEGATIVE, ""),
+            Error::Invalid(_) | Error::TooLarge { .. } => (USAGE, ""),
+            _ => (FAILED, ""),
+        },
     }
+}
+
+/// Looks for the system's message, which is all that the released [`Error`] can keep of an I/O error.
+fn is_connection_refused(error: &Error) -> bool {
+    let (Error::Connection { why, .. } | Error::Deadline { waiting_for: why, .. }) = error else {
+        return false;
+    };
+    why.contains("Connection refused")
 }
 
 /// Converts an I/O error that occurred while printing the answer. A closed pipe gives exit code 0, because a
 /// reader such as `head` may stop early.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
-        let code = if error.kind() == io::ErrorKind::BrokenPipe { 0 } else { 3 };
+        let code =
+            if error.kind() == io::ErrorKind::BrokenPipe { exit_code::SUCCESS } else { exit_code::FAILED };
         Failure::new(code, format!("cannot print the answer: {error}"))
     }
 }

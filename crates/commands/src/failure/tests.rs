@@ -36,3 +36,14 @@ fn exit_codes_match_the_documentation() {
     assert!(Failure::not_retryable(&lost()).object.is_some_and(|error| !error.retryable));
     assert!(row(3).contains("`lock_lost` from `lock` and `elect`"), "{}", row(3));
 }
+
+#[test]
+fn a_usage_error_stays_one_whatever_it_says() {
+    for refusal in Refusal::ALL {
+        let why = refusal.because("it is not a file").to_string();
+        let failure = Failure::usage(&why);
+
+        assert_eq!((failure.code, failure.message), (2, why));
+        assert_eq!(serde_json::to_value(failure.object).unwrap()["reason"], "invalid");
+    }
+}

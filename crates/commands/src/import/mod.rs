@@ -81,8 +81,8 @@ impl From<Error> for Stop {
 impl From<Stop> for Failure {
     fn from(stop: Stop) -> Failure {
         match stop {
-            Stop::Unreachable(why) => Failure::new(3, why),
-            Stop::Compacted => Failure::new(3, "etcd has compacted the requested revision"),
+            Stop::Unreachable(why) => Failure::other(why),
+            Stop::Compacted => Failure::other("etcd has compacted the requested revision"),
             Stop::Failed(failure) => failure,
         }
     }
@@ -133,7 +133,7 @@ pub(super) async fn run(context: &mut Context<'_>, args: ImportArgs) -> Result<E
 async fn finish(users: &mut Users<'_>, signals: &mut Signals) -> Result<ExitCode, Failure> {
     let finished = tokio::select! {
         finished = users.finish() => finished,
-        signal = signals.next() => Err(Failure::new(3, format!("interrupted by {signal}"))),
+        signal = signals.next() => Err(Failure::other(format!("interrupted by {signal}"))),
     };
     finished.map(|()| ExitCode::SUCCESS).map_err(|failure| {
         let message =

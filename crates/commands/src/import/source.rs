@@ -188,7 +188,7 @@ impl SourceCluster {
                 "if etcd has users, --etcd-user or the common name of --etcd-cert must be one with the role root"
             }
         };
-        Stop::Failed(Failure::new(3, format!("etcd at {endpoints} refused a request ({why}): {remedy}")))
+        Stop::Failed(Failure::other(format!("etcd at {endpoints} refused a request ({why}): {remedy}")))
     }
 
     /// Returns the likely remedy if etcd has never answered.

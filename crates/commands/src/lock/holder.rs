@@ -29,7 +29,7 @@ use super::{
 use crate::{
     Context, Failure,
     args::{HoldArgs, OutputForm},
-    note,
+    exit_code, note,
     output::{self, AnswerObject, BytesField, HeldObject},
     signals::Signals,
     success_if,
@@ -245,12 +245,12 @@ impl<'a> Holder<'a, '_> {
                 let why = format!(
                     "the command succeeded, but it may run again, because that was not recorded: {error}"
                 );
-                return Err(Failure::new(3, why));
+                return Err(Failure::other(why));
             }
         }
         if matches!(exit, Ok(Exit::Interrupted(0))) {
             note("the command was interrupted, so it has not succeeded in this period and will run again");
-            return Ok(Exit::Interrupted(1));
+            return Ok(Exit::Interrupted(exit_code::NEGATIVE));
         }
         exit
     }

@@ -140,7 +140,7 @@ pub(super) async fn report_busy(
                 }
                 if attempt.is_after(&run) {
                     let why = "the command has not run in this period, because that of an earlier period still holds the lock";
-                    return Err(Failure::new(3, format!("{why} ({})", line(&run, true))));
+                    return Err(Failure::other(format!("{why} ({})", line(&run, true))));
                 }
                 note("skipped: another host is running the command");
                 return Ok(true);

@@ -89,7 +89,7 @@ pub fn run(
     // Boxed, so that the commands are compiled here and not again in the crate that awaits them.
     Box::pin(async move {
         let site = site(global.client()?, args.allow_writes)?;
-        let mut signals = Signals::new().map_err(|error| Failure::new(3, error))?;
+        let mut signals = Signals::new().map_err(Failure::other)?;
         let server = Server::bind(&args.listen).await?;
         match global.output {
             OutputForm::Json => output::json(out, &json!({ "url": server.url() }))?,

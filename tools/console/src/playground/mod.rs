@@ -76,10 +76,10 @@ pub fn run(
 ) -> LocalBoxFuture<'_, Result<ExitCode, Failure>> {
     // Boxed, so that the commands are compiled here and not again in the crate that awaits them.
     Box::pin(async move {
-        let mut signals = Signals::all().map_err(|error| Failure::new(3, error))?;
+        let mut signals = Signals::all().map_err(Failure::other)?;
         let server = Server::bind(&args.listen).await?;
         let scratch = Scratch::create().map_err(|error| {
-            Failure::new(3, format!("cannot prepare a temporary directory: {error}; check TMPDIR"))
+            Failure::other(format!("cannot prepare a temporary directory: {error}; check TMPDIR"))
         })?;
         let journal = SharedJournal::new(args.nodes);
         let cluster = tokio::select! {

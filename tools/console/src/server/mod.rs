@@ -81,7 +81,7 @@ impl Server {
         if listen.wants_tls() == Some(true) {
             return Err(Failure::usage("--listen: the page is not served over TLS; leave out https://"));
         }
-        let failed = |error| Failure::new(3, format!("cannot listen at {listen}: {error}; change --listen"));
+        let failed = |error| Failure::other(format!("cannot listen at {listen}: {error}; change --listen"));
         let listener = TcpListener::bind(listen.to_string()).await.map_err(failed)?;
         let address: SocketAddr = listener.local_addr().map_err(failed)?;
         if !address.ip().is_loopback() {

@@ -354,5 +354,5 @@ fn bench_failed(error: BenchError) -> Failure {
         return Failure::usage(error);
     }
     let object = if let BenchError::Call(error) = &error { Some(ErrorObject::new(error)) } else { None };
-    Failure { object, ..Failure::new(3, error) }
+    Failure { object, ..Failure::other(error) }
 }

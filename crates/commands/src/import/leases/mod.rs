@@ -159,10 +159,11 @@ impl<'a> Leases<'a> {
 
     async fn renew_one(&self, lease: LeaseId) -> Result<(), Failure> {
         match self.grants.target.keep_alive(lease, CallOptions::default()).await {
-            Err(Error::LeaseNotFound(_)) if self.renewals.borrow().contains_key(&lease) => Err(Failure::new(
-                3,
-                format!("lease {lease} is gone from Quorate: run the import again to restore its keys"),
-            )),
+            Err(Error::LeaseNotFound(_)) if self.renewals.borrow().contains_key(&lease) => {
+                Err(Failure::other(format!(
+                    "lease {lease} is gone from Quorate: run the import again to restore its keys"
+                )))
+            }
             // Other errors are tolerated, because the next renewal is due before the lease expires.
             _ => Ok(()),
         }

@@ -61,7 +61,7 @@ impl Runner {
 /// # Errors
 /// Fails if the shell cannot be started.
 pub async fn run_health_check(args: RunHealthCheckArgs, out: &mut dyn Write) -> Result<ExitCode, Failure> {
-    let failed = |why| Failure::new(3, format!("cannot run the health check: {why}"));
+    let failed = |why| Failure::other(format!("cannot run the health check: {why}"));
     writeln!(out, "{}", supervise(&args.check).await.map_err(failed)?)?;
     Ok(ExitCode::SUCCESS)
 }

@@ -109,7 +109,7 @@ impl<'a> HealthCheck<'a> {
 
     /// The failure to report when the service is unhealthy.
     pub fn failure(&self) -> Failure {
-        Failure::new(3, format!("the service is unhealthy: the check {}", self.last_failure))
+        Failure::other(format!("the service is unhealthy: the check {}", self.last_failure))
     }
 
     /// Waits until the processes of the last check are gone.

@@ -35,6 +35,7 @@ use self::{
 use crate::{
     Failure,
     args::{GlobalArgs, HoldArgs},
+    exit_code::INTERRUPTED,
     note,
     signals::{Signals, Wanted},
 };
@@ -53,7 +54,6 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The exit codes with which a shell reports that a signal has ended a program.
 const SIGNAL_CODES: std::ops::Range<u8> = 129..160;
-const CTRL_C_CODE: u8 = 130;
 
 /// The outcome of a command that ran under a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl Exit {
     pub fn code(self) -> Option<u8> {
         match self {
             Exit::Code(code) | Exit::Interrupted(code) => Some(code),
-            Exit::CtrlC => Some(CTRL_C_CODE),
+            Exit::CtrlC => Some(INTERRUPTED),
             Exit::LockLost | Exit::Unhealthy => None,
         }
     }
@@ -119,7 +119,7 @@ pub(super) async fn run_locked(
     signals: &mut Signals,
     monitor: impl Future<Output = Interruption>,
 ) -> Result<Exit, Failure> {
-    let failed = |why: io::Error| Failure::new(3, format!("cannot run a command under a lock: {why}"));
+    let failed = |why: io::Error| Failure::other(format!("cannot run a command under a lock: {why}"));
     terminal::withstand_ctrl_z();
     let adoption = Adoption::begin().map_err(failed)?;
     let supervised = Supervised::start(args, global, guard).map_err(failed)?;
@@ -184,7 +184,7 @@ impl Job<'_> {
         // From here on, Ctrl-C reaches this process, and ends the wait for the leftovers.
         let had_terminal = terminal.take_from(descendants.group);
         let code = || exit_code(descendants);
-        if termination.is_none() && !SIGNAL_CODES.contains(&code()) && !self.args.no_daemons {
+        if termination.is_none() && !was_killed(descendants) && !self.args.no_daemons {
             tokio::select! {
                 () = descendants.settle() => {}
                 () = expiring(self.guard) => {}
@@ -192,7 +192,7 @@ impl Job<'_> {
             descendants.spare_daemons();
         }
 
-        let is_ctrl_c = termination.is_none() && had_terminal && code() == CTRL_C_CODE;
+        let is_ctrl_c = termination.is_none() && had_terminal && code() == INTERRUPTED;
         let interruption = self.end_leftovers(termination, is_ctrl_c).await;
         let is_lost = self.outlast_survivors().await;
 
@@ -217,8 +217,10 @@ impl Job<'_> {
             cause = monitor => cause,
             _ = job.command_exit() => {
                 // While this process was paused, its supervisor may have ended the command to protect the lock.
-                let was_killed = SIGNAL_CODES.contains(&exit_code(job));
-                (was_killed && is_remaining_below(guard, TERM_FRACTION)).then_some(Interruption::LockExpiring)?
+                if !was_killed(job) || !is_remaining_below(guard, TERM_FRACTION) {
+                    return None;
+                }
+                Interruption::LockExpiring
             }
             cause = Interruption::next(guard, TERM_FRACTION, self.signals) => cause,
         };
@@ -325,6 +327,11 @@ impl Job<'_> {
 /// Returns the command's exit code, or 255 while it runs.
 fn exit_code(job: &Descendants) -> u8 {
     job.exit_status().map_or(u8::MAX, shell_exit_code)
+}
+
+/// Whether a signal has ended the command.
+fn was_killed(job: &Descendants) -> bool {
+    SIGNAL_CODES.contains(&exit_code(job))
 }
 
 /// Returns the exit code that a shell reports: 128 + N for a command killed by signal N.

@@ -166,7 +166,7 @@ fn inherited_pipe() -> io::Result<(PipeReader, PipeWriter)> {
 pub fn run(args: RunLockedArgs) -> Result<ExitCode, Failure> {
     let mut gate = File::open(descriptor_path(args.start))?;
     if gate.read(&mut [0])? == 0 {
-        return Err(Failure::new(3, "the lock holder died"));
+        return Err(Failure::other("the lock holder died"));
     }
     close(args.start).map_err(io::Error::from)?;
     let (program, arguments) = args.command.split_first().ok_or_else(|| Failure::usage("no command"))?;

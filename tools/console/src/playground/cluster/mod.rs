@@ -77,7 +77,7 @@ pub struct Injected {
 impl Cluster {
     /// Starts the members, and waits until they are ready.
     pub async fn start(nodes: u64, scratch: &Scratch, journal: SharedJournal) -> Result<Cluster, Failure> {
-        let program = env::current_exe().map_err(|error| Failure::new(3, error))?;
+        let program = env::current_exe().map_err(Failure::other)?;
         let flags = SETTINGS.iter().map(|(flag, value)| format!("{flag}={value}")).collect();
         let dir = scratch.dir().to_owned();
         let spec = Spec { program, nodes, replicas: 0, dir, flags, certificates: None, small_disks: false };
@@ -85,7 +85,7 @@ impl Cluster {
         let lab = started.map_err(|error| explain(&error, scratch))?;
         let mut members = BTreeMap::new();
         for id in lab.ids() {
-            let (addr, _) = lab.addrs(id).map_err(|error| Failure::new(3, error))?;
+            let (addr, _) = lab.addrs(id).map_err(Failure::other)?;
             let client = ClientBuilder::new([&addr]).retry_budget(0).sessions(false).build()?;
             members.insert(id, Member { addr, client, status: Mutex::default() });
         }
@@ -258,8 +258,8 @@ impl Cluster {
 /// Quotes the member's log, which is deleted before the user could read it.
 fn explain(error: &TortureError, scratch: &Scratch) -> Failure {
     let (TortureError::Exited { id } | TortureError::NotReady { id, .. }) = error else {
-        return Failure::new(3, error);
+        return Failure::other(error);
     };
     let log = MemberDir::new(scratch.dir(), *id).log_tail(1, 0);
-    Failure::new(3, format!("member {id} did not start; its log ends with: {log}"))
+    Failure::other(format!("member {id} did not start; its log ends with: {log}"))
 }

@@ -13,7 +13,7 @@ use quorate_check::{
     self as check, History, Model, Options, Progress, Recording, Verdict,
     format::{self, Format, Hints, jepsen},
 };
-use quorate_commands::{Failure, GlobalArgs, OutputForm, byte_size, output};
+use quorate_commands::{Failure, GlobalArgs, OutputForm, byte_size, exit_code, output};
 use quorate_types::input::text::unreadable;
 
 use self::progress::{Counted, with_progress};
@@ -95,7 +95,7 @@ pub(super) fn check(args: &CheckArgs, global: &GlobalArgs, out: &mut dyn Write) 
     Ok(match findings.verdict() {
         Verdict::Ok => ExitCode::SUCCESS,
         Verdict::Violated => ExitCode::FAILURE,
-        Verdict::Unknown | Verdict::Void => ExitCode::from(2),
+        Verdict::Unknown | Verdict::Void => ExitCode::from(exit_code::INCONCLUSIVE),
     })
 }
 
@@ -122,7 +122,7 @@ fn read(args: &CheckArgs, bytes: &Progress) -> Result<Recording, Failure> {
 }
 
 fn file_error(file: &Path, error: &dyn std::fmt::Display) -> Failure {
-    Failure { code: 3, ..Failure::usage(format!("{}: {error}", file.display())) }
+    Failure { code: exit_code::FAILED, ..Failure::usage(format!("{}: {error}", file.display())) }
 }
 
 fn export(history: &History, format: Format, key: Option<&str>, path: &Path) -> Result<(), Failure> {

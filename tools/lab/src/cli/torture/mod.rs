@@ -18,7 +18,9 @@ use std::{
 
 use clap::Args;
 use quorate_client::env::random;
-use quorate_commands::{Failure, GlobalArgs, OutputForm, note, output, progress::Progress, signals::Signals};
+use quorate_commands::{
+    Failure, GlobalArgs, OutputForm, exit_code, note, output, progress::Progress, signals::Signals,
+};
 
 use self::{client::ClientArgs, deployment::DeploymentArgs};
 use super::{duration_from, wrap};
@@ -294,7 +296,7 @@ pub(super) async fn torture(
             tokio::select! {
                 conclusion = run, if !starts_members => conclusion.map_err(torture_failed),
                 _ = async { if !starts_members { signals.next().await; } } => {
-                    Err(Failure::new(3, format!("interrupted by {signal}")))
+                    Err(Failure::other(format!("interrupted by {signal}")))
                 }
             }
         }
@@ -308,12 +310,12 @@ pub(super) async fn torture(
     Ok(match conclusion.summary.verdict {
         torture::Outcome::Ok => ExitCode::SUCCESS,
         torture::Outcome::Violated => ExitCode::FAILURE,
-        torture::Outcome::Unknown | torture::Outcome::Void => ExitCode::from(2),
+        torture::Outcome::Unknown | torture::Outcome::Void => ExitCode::from(exit_code::INCONCLUSIVE),
     })
 }
 
 fn torture_failed(error: TortureError) -> Failure {
-    let code = if matches!(error, TortureError::Invalid(_)) { 2 } else { 3 };
+    let code = if matches!(error, TortureError::Invalid(_)) { exit_code::USAGE } else { exit_code::FAILED };
     Failure::new(code, error)
 }
 
