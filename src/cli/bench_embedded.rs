@@ -58,6 +58,10 @@ impl Comparison {
 struct Report {
     /// `lease` against `eventual`, at the idle leader of the cluster without local reads.
     leader: Comparison,
+    /// `linearizable` against `eventual`, at that leader.
+    linearizable_at_leader: Comparison,
+    /// The same at one of its followers.
+    linearizable_at_follower: Comparison,
     /// `lease` against `eventual`, at a follower with local reads, while the leader is written to.
     follower: Comparison,
     /// The rate that the writes to the leader reached. They are made one at a time.
@@ -82,6 +86,8 @@ pub(super) async fn run(
         return Ok(ExitCode::SUCCESS);
     }
     let rows = [
+        report.linearizable_at_leader.row("linearizable against eventual, at the leader"),
+        report.linearizable_at_follower.row("the same at a follower"),
         report.leader.row("lease against eventual, at the leader"),
         report.follower.row(&format!("the same at a follower, {:.0} puts/s", report.puts_per_s)),
         report.put.row("put with local reads against none"),
@@ -100,20 +106,33 @@ async fn measure(run: &EmbeddedRun) -> Result<Report, Error> {
         leader.put(READ_KEY, value.clone()).await?;
     }
     compare_puts(&leaders, &value, run.warmup).await?;
-    let each = run.duration / 3;
-    let at_leader = compare_reads(&leaders[1], each).await?;
+
+    let each = run.duration / 5;
+    let plain_follower = plain.node(leaders[1].id() % 3 + 1);
+    let linearizable_at_leader = compare_reads(&leaders[1], Level::Linearizable, each).await?;
+    let linearizable_at_follower = compare_reads(&plain_follower, Level::Linearizable, each).await?;
+    let at_leader = compare_reads(&leaders[1], Level::LeaseOrIndex, each).await?;
+
     let (began, mut puts) = (Instant::now(), 0);
     let at_follower = tokio::select! {
-        compared = compare_reads(&follower, each) => compared?,
+        compared = compare_reads(&follower, Level::LeaseOrIndex, each) => compared?,
         error = keep_writing(&leaders[0], &value, run.writes_per_s, &mut puts) => return Err(error),
     };
     let puts_per_s = f64::from(puts) / began.elapsed().as_secs_f64();
+
     let put = compare_puts(&leaders, &value, each).await?;
-    Ok(Report { leader: at_leader, follower: at_follower, puts_per_s, put })
+    Ok(Report {
+        leader: at_leader,
+        linearizable_at_leader,
+        linearizable_at_follower,
+        follower: at_follower,
+        puts_per_s,
+        put,
+    })
 }
 
-/// Compares reads from the lease with `eventual` ones.
-async fn compare_reads(node: &Node, duration: Duration) -> Result<Comparison, Error> {
+/// Compares reads at a level with `eventual` ones.
+async fn compare_reads(node: &Node, level: Level, duration: Duration) -> Result<Comparison, Error> {
     let (began, mut pairs, mut local_reads) = (Instant::now(), Vec::new(), 0);
     while began.elapsed() < duration {
         tokio::time::sleep(READ_INTERVAL).await;
@@ -121,8 +140,8 @@ async fn compare_reads(node: &Node, duration: Duration) -> Result<Comparison, Er
             read(node, Level::Eventual).await?;
         }
         let (eventual, _) = read(node, Level::Eventual).await?;
-        let (lease, is_local) = read(node, Level::LeaseOrIndex).await?;
-        pairs.push([lease, eventual]);
+        let (measured, is_local) = read(node, level).await?;
+        pairs.push([measured, eventual]);
         local_reads += usize::from(is_local);
     }
     Ok(Comparison::of(&pairs, Some(local_reads)))

@@ -93,8 +93,8 @@ pub struct BenchArgs {
     /// Write an HTML page with the latency distribution.
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
-    /// Start members in this process, and measure their latency (get). Compares lease reads with eventual
-    /// reads, and puts with local reads on and off. --rate sets the puts per second during the reads
+    /// Start members in this process, and measure their latency (get). Compares linearizable and lease reads
+    /// with eventual reads, and puts with local reads on and off. --rate sets the puts per second during the reads
     /// [default: 100]
     #[arg(long, conflicts_with_all = ["clients", "connections", "keys", "distribution", "loaded", "server_pids"])]
     #[arg(conflicts_with_all = ["retry", "plain", "pipeline", "etcd", "against_noop", "threads", "html"])]
