@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Compares Quorate with etcd when idle, with a fleet of programs, and with a gigabyte of data. Needs Go.
+# Compares Quorate with etcd when idle, under steady puts, with a fleet of programs, and with a gigabyte of data. Needs Go.
 
 need_quorate
 need_etcd

@@ -19,7 +19,7 @@ from rig import Cluster, default_environment, within
 
 Figures = Iterator[tuple[str, float]]
 MIB = 1 << 20
-OVERWRITE_SECONDS = 25
+ROUND_SECONDS = 30
 CALM_CPU_PERCENT = 10
 
 
@@ -38,6 +38,18 @@ def seconds_until(condition: Callable[[], object], limit: float = 60) -> float:
 def idle(cluster: Cluster, _options: argparse.Namespace) -> Figures:
     time.sleep(1)
     yield "CPU, % of a core", cluster.cpu_percent(10)
+    yield "memory, MiB", max(cluster.memory_mib("VmHWM"))
+
+
+def steady(cluster: Cluster, options: argparse.Namespace) -> Figures:
+    """Puts 1,000 values of 1 KiB per second, for a minute."""
+    targets = [f"--etcd={','.join(cluster.endpoints)}", f"--server-pids={','.join(map(str, cluster.pids()))}"]
+    load = ["--rate=1000", "--value-size=1024", "--duration=60s"]
+    puts = json.loads(subprocess.check_output([options.quorate, "-o", "json", "bench", "put", *targets, *load]))
+
+    yield "puts per second", puts["ops_per_s"]
+    yield "CPU per put, µs", puts["server_cpu_us_per_op"]
+    yield "heap, MiB", max(cluster.memory_mib("RssAnon"))
     yield "memory, MiB", max(cluster.memory_mib("VmHWM"))
 
 
@@ -82,7 +94,7 @@ def gigabyte(cluster: Cluster, options: argparse.Namespace) -> Figures:
         cluster.start(member)
         return seconds_until(lambda: cluster.serves(member, 0.3))
 
-    before, gets = written_mib(cluster.folder), bench("get", 5)
+    before, gets = written_mib(cluster.folder), bench("get", ROUND_SECONDS)
     yield "gets per second", gets["ops_per_s"]
     yield "CPU per get, µs", gets["server_cpu_us_per_op"]
     yield "memory, MiB", max(cluster.memory_mib("VmHWM"))
@@ -94,9 +106,10 @@ def gigabyte(cluster: Cluster, options: argparse.Namespace) -> Figures:
     yield "restart after a kill, s", restart(follower)
 
     # Overwrites scatter the values of neighbouring keys over the files.
-    yield "puts per second", bench("put", OVERWRITE_SECONDS)["ops_per_s"]
+    yield "puts per second", bench("put", ROUND_SECONDS)["ops_per_s"]
+    yield "restart right after overwrites and a kill, s", restart(cluster.leader() % len(cluster.ids) + 1)
     yield from list_keys(cluster, options)
-    yield "restart after overwrites and a kill, s", restart(cluster.leader() % len(cluster.ids) + 1)
+    yield "restart after a kill, once calm again, s", restart(cluster.leader() % len(cluster.ids) + 1)
 
 
 def list_keys(cluster: Cluster, options: argparse.Namespace) -> Figures:
@@ -116,6 +129,7 @@ def list_keys(cluster: Cluster, options: argparse.Namespace) -> Figures:
 
 CASES: dict[str, Callable[[Cluster, argparse.Namespace], Figures]] = {
     "idle": idle,
+    "steady": steady,
     "go-fleet": lambda cluster, options: fleet(cluster, options.go_fleet, options.programs),
     "rust-fleet": lambda cluster, options: fleet(cluster, options.rust_fleet, options.programs),
     "gigabyte": gigabyte,
