@@ -3,7 +3,7 @@
 #   scripts/test/rust.sh fast    all but the simulator and the tests in tests/slow.txt
 #   scripts/test/rust.sh slow    the tests in tests/slow.txt, the examples in the documentation, and embedding.sh
 # With JITTER_MS=N, the fast and slow tests run with random delays of up to N ms (scripts/test/jitter.c).
-#   scripts/test/rust.sh sim     the model and the simulator
+#   scripts/test/rust.sh sim     what only computes: the model, the simulator and the checker's tests
 # shellcheck disable=SC2046,SC2086 # CARGO and the lists of names are split into words
 set -eu
 cd "$(dirname "$0")/../.."
@@ -24,7 +24,7 @@ cargo_test() {
 
 fast() {
     [ "$(uname)" = Linux ] || fail "the tests need Linux; \`make demo\` also runs on macOS"
-    $CARGO test --locked --tests --no-run
+    scripts/stage.sh $CARGO test --locked --tests --no-run
     add_jitter
     work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT
@@ -50,7 +50,8 @@ slow() {
     scripts/test/embedding.sh
     add_jitter
     if has_nextest; then
-        $CARGO nextest run --locked --test-threads $((cores + 2)) $(slow_names)
+        # The checker's tests run with the simulator's, where they are optimized.
+        $CARGO nextest run --locked --test-threads $((cores + 2)) --filterset 'not binary(check)' $(slow_names)
     else
         # This also builds the examples, which tests run.
         $CARGO test --locked --no-run
@@ -62,7 +63,7 @@ slow() {
 sim() {
     nice -n 19 $CARGO test --locked --profile checked --package quorate-model -- --quiet
     if has_nextest; then
-        nice -n 19 $CARGO nextest run --locked --cargo-profile checked --test sim --show-progress counter
+        nice -n 19 $CARGO nextest run --locked --cargo-profile checked --test sim --test check --show-progress counter
     else
         nice -n 19 $CARGO test --locked --profile checked --test sim
     fi

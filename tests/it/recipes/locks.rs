@@ -284,9 +284,8 @@ async fn a_waiter_in_a_long_queue_reads_only_the_end_of_it() {
         let ahead = if mode == LockMode::Shared { LockMode::Exclusive } else { mode };
         // The sessions need not exist: only the keys make up the queue.
         let key = |session| LockKey { name: name.clone().into(), session, mode: ahead }.encode();
-        for session in 1..=QUEUE {
-            nodes.node(0).put(key(session), "").await.expect("written");
-        }
+        let puts = (1..=QUEUE).map(|session| nodes.node(0).put(key(session), "").into_future());
+        futures::future::try_join_all(puts).await.expect("written");
         let session = nodes.lease(LONG).await;
         let before = store.keys_read();
         let request = acquire_of(&name, session, mode);

@@ -149,7 +149,7 @@ impl LastGroup {
     /// true.
     fn crashed(&self, kept: impl Fn(usize) -> bool) -> io::Result<QueuedLog> {
         let mut bytes = self.before.clone();
-        for sector in self.sectors().filter(|sector| kept(sector - self.sectors().start)) {
+        for (_, sector) in self.sectors().enumerate().filter(|(number, _)| kept(*number)) {
             let range = sector * SECTOR..(sector + 1) * SECTOR;
             bytes[range.clone()].copy_from_slice(&self.after[range]);
         }
