@@ -82,11 +82,13 @@ wheel: compiler ## Build the Python package in target/dist: make wheel [PROFILE=
 
 # Runs a command, and then lists the checks and tests that it has skipped.
 LIST_SKIPS := scripts/skips.sh
+# Runs a command, and records its time for `.ci/run`.
+STAGE := scripts/stage.sh
 # Makes two targets at once, so that one can use the cores that the other leaves idle.
 BOTH = $(MAKE) --no-print-directory --assume-old=deps --keep-going -j2
 
 test: compiler ## Run the fast tests, which need only Rust and a C compiler
-	@$(LIST_SKIPS) scripts/test/rust.sh fast
+	@$(LIST_SKIPS) $(STAGE) scripts/test/rust.sh fast
 
 test-all: deps ## Run the fast and slow Rust tests, the simulator, and the tests of Python, the browser, hosts and planted bugs
 	@$(LIST_SKIPS) $(MAKE) --no-print-directory all-tiers
@@ -96,7 +98,7 @@ all-tiers:
 	@$(BOTH) test-sim real-time-tests
 
 checked:
-	@CARGO_TERM_QUIET=true nice -n 19 scripts/build.sh checked >/dev/null
+	@CARGO_TERM_QUIET=true $(STAGE) nice -n 19 scripts/build.sh checked >/dev/null
 
 real-time-tests:
 	@MAKEFLAGS= $(MAKE) --no-print-directory --assume-old=deps --keep-going test-browser test-python test-hosts test-planted test-slow
@@ -105,14 +107,14 @@ check: deps ## Run all format checks, linters and type checkers
 	@$(LIST_SKIPS) $(BOTH) lint check-macos
 
 lint:
-	scripts/check/rust.sh
-	scripts/check/scripts.sh
-	scripts/test/python.sh check
-	scripts/test/browser.sh check
-	scripts/check/deploy.sh
+	$(STAGE) scripts/check/rust.sh
+	$(STAGE) scripts/check/scripts.sh
+	$(STAGE) scripts/test/python.sh check
+	$(STAGE) scripts/test/browser.sh check
+	$(STAGE) scripts/check/deploy.sh
 
 check-macos: compiler ## Type-check the library and the binary for macOS
-	@nice scripts/check/macos.sh
+	@$(STAGE) nice scripts/check/macos.sh
 
 fix: ## Format the code, and apply the fixes that clippy suggests
 	$(CARGO) clippy --locked --workspace --all-targets --fix --allow-dirty --allow-staged
@@ -122,7 +124,7 @@ proto: ## Generate the Rust code of the protobuf files
 	$(CARGO) run --locked -p quorate-codegen
 
 deps: ## Install the tools for building and checking
-	@scripts/deps.sh
+	@$(STAGE) scripts/deps.sh
 
 compiler:
 	@scripts/deps.sh --build
@@ -131,22 +133,22 @@ compiler:
 .PHONY: test-slow test-sim test-python test-browser test-hosts test-planted
 
 test-slow: deps ## Run the slow Rust tests, mostly on real processes
-	@$(LIST_SKIPS) scripts/test/rust.sh slow
+	@$(LIST_SKIPS) $(STAGE) scripts/test/rust.sh slow
 
 test-sim: deps ## Run the tests of the model and the simulator
-	@scripts/test/rust.sh sim
+	@$(STAGE) scripts/test/rust.sh sim
 
 test-python: deps ## Run the tests of the Python package: make test-python [ARGS='-k fork']
-	@$(LIST_SKIPS) scripts/test/python.sh test $(ARGS)
+	@$(LIST_SKIPS) $(STAGE) scripts/test/python.sh test $(ARGS)
 
 test-browser: deps ## Test the console and the playground in Chromium
-	@$(LIST_SKIPS) scripts/test/browser.sh test $(ARGS)
+	@$(LIST_SKIPS) $(STAGE) scripts/test/browser.sh test $(ARGS)
 
 test-hosts: deps ## Run a few of the cases of `make hosts`; needs root
-	@$(LIST_SKIPS) scripts/test/hosts.sh --short
+	@$(LIST_SKIPS) $(STAGE) scripts/test/hosts.sh --short
 
 test-planted: deps ## Check that torture finds each planted bug; one needs root
-	@$(LIST_SKIPS) scripts/test/track-record.sh --short
+	@$(LIST_SKIPS) $(STAGE) scripts/test/track-record.sh --short
 
 ##+ Test under faults
 .PHONY: sim sweep mutants model torture track-record hosts chaos powercut

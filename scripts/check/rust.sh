@@ -9,7 +9,8 @@ $CARGO clippy --locked --workspace --all-targets --features cloud,otlp -- -D war
 # The simulator is not among all targets, because `cargo test` leaves it out.
 $CARGO clippy --locked --workspace --test sim --features cloud,otlp -- -D warnings
 $CARGO clippy --locked --no-default-features --lib -- -D warnings
-RUSTDOCFLAGS="-D warnings" $CARGO doc --locked --keep-going --no-deps --workspace --exclude quorate-codegen --lib
+# With an example among the targets, Cargo selects the same features as for clippy, and reuses the checked dependencies.
+RUSTDOCFLAGS="-D warnings" $CARGO doc --locked --keep-going --no-deps --workspace --lib --example embedded --features cloud,otlp
 
 features=$($CARGO tree --locked --package quorate --package quorate-python --all-features --edges normal --format '{f}')
 case $features in *mutants* | *weak-secrets*) fail "a release would have a feature that is only for tests" ;; esac
