@@ -34,6 +34,16 @@ async fn a_leader_campaigns_again_if_its_successor_does_not_take_over() {
 /// Unlike a stopped successor, this one raises the term.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_campaigns_again_if_its_successors_vote_requests_are_lost() {
+    for _ in 0..20 {
+        if is_reelected_after_a_muted_campaign().await {
+            return;
+        }
+    }
+    panic!("the successor's requests were never lost");
+}
+
+/// Returns false if the successor wins. It shows its new term before it sends its requests, so the link can heal too early.
+async fn is_reelected_after_a_muted_campaign() -> bool {
     let (_listener, silent) = silent_peer().await;
     let cluster = Cluster::start(3, |_| ()).await;
     let (leader, others) = cluster.roles().await;
@@ -46,9 +56,18 @@ async fn a_leader_campaigns_again_if_its_successors_vote_requests_are_lost() {
     // A member votes only for a candidate that it can reach.
     successor.leadership.postpone_campaign(SOON);
     successor.members.use_announced(leader.id(), leader.config().advertised().peer);
-    let is_reelected = || leader.inner.leadership.leads() && leader.inner.leadership.term() > term + 1;
-    eventually("the old leader wins an election", || is_reelected().then_some(())).await;
+    let outcome = || {
+        successor.leadership.postpone_campaign(SOON);
+        let is_reelected = leader.inner.leadership.leads() && leader.inner.leadership.term() > term + 1;
+        (is_reelected || successor.leadership.leads()).then_some(is_reelected)
+    };
+    let is_reelected = eventually("a member wins an election", outcome).await;
+
     fill(&leader, 1).await;
+    for node in [&leader, &others[0]] {
+        stop_silently(node).await;
+    }
+    is_reelected
 }
 
 #[tokio::test(flavor = "multi_thread")]
