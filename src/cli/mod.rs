@@ -17,6 +17,7 @@ mod cluster;
 mod help;
 mod manual;
 mod mistakes;
+mod no_cluster;
 mod owner;
 mod recover;
 mod reset_root;
@@ -128,10 +129,14 @@ pub fn run(cli: Cli) -> LocalBoxFuture<'static, ExitCode> {
     Box::pin(async move {
         let form = cli.global.output;
         let expects_local_cluster = cli.global.endpoints_defaulted && calls_cluster(&cli.command);
+        let endpoints = cli.global.endpoints.clone();
+
         let mut out = BufWriter::new(io::stdout().lock());
         let result = match dispatch(cli, &mut out).await {
             Ok(code) => output::unless_closed(out.flush()).map(|()| code).map_err(Failure::from),
-            Err(failure) if expects_local_cluster => Err(suggest_start(failure)),
+            Err(failure) if expects_local_cluster => {
+                Err(no_cluster::suggest_start(failure, &endpoints).await)
+            }
             Err(failure) => Err(failure),
         };
         result.unwrap_or_else(|failure| fail(failure, form, &mut out))
@@ -140,14 +145,6 @@ pub fn run(cli: Cli) -> LocalBoxFuture<'static, ExitCode> {
 
 fn calls_cluster(command: &Command) -> bool {
     matches!(command, Command::Client(_) | Command::Access(_) | Command::Backup(_))
-}
-
-/// Adds the remedy if nothing listens at the default endpoints.
-fn suggest_start(mut failure: Failure) -> Failure {
-    if failure.is_connection_refused {
-        failure.message += "; start a cluster with `quorate cluster start`, or name yours with --endpoints";
-    }
-    failure
 }
 
 async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {

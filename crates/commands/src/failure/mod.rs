@@ -15,14 +15,12 @@ pub struct Failure {
     pub message: String,
     /// The object for `-o json`, if the failure concerns a request.
     pub object: Option<ErrorObject>,
-    /// Whether a request failed because nothing listens at an endpoint.
-    pub is_connection_refused: bool,
 }
 
 impl Failure {
     /// Creates a failure that does not concern a request.
     pub fn new(code: u8, error: impl ToString) -> Failure {
-        Failure { code, message: error.to_string(), object: None, is_connection_refused: false }
+        Failure { code, message: error.to_string(), object: None }
     }
 
     /// Creates a usage error.
@@ -45,11 +43,7 @@ impl Failure {
     pub(crate) fn not_retryable(error: &Error) -> Failure {
         let mut object = ErrorObject::new(error);
         object.retryable = false;
-        Failure {
-            object: Some(object),
-            is_connection_refused: is_connection_refused(error),
-            ..Failure::other(error)
-        }
+        Failure { object: Some(object), ..Failure::other(error) }
     }
 
     /// Reports that a lock was lost, or was about to expire, while a command relied on it.
@@ -62,12 +56,7 @@ impl Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         let (code, remedy) = code_and_remedy(&error);
-        Failure {
-            code,
-            message: format!("{error}{remedy}"),
-            object: Some(ErrorObject::new(&error)),
-            is_connection_refused: is_connection_refused(&error),
-        }
+        Failure { code, message: format!("{error}{remedy}"), object: Some(ErrorObject::new(&error)) }
     }
 }
 
@@ -87,14 +76,6 @@ fn code_and_remedy(error: &Error) -> (u8, &'static str) {
             _ => (FAILED, ""),
         },
     }
-}
-
-/// Looks for the system's message, which is all that the released [`Error`] can keep of an I/O error.
-fn is_connection_refused(error: &Error) -> bool {
-    let (Error::Connection { why, .. } | Error::Deadline { waiting_for: why, .. }) = error else {
-        return false;
-    };
-    why.contains("Connection refused")
 }
 
 /// Converts an I/O error that occurred while printing the answer. A closed pipe gives exit code 0, because a
