@@ -35,6 +35,11 @@ def seconds_until(condition: Callable[[], object], limit: float = 60) -> float:
     return time.monotonic() - began if within(limit, condition, 0.02) else float("inf")
 
 
+def bench(cluster: Cluster, options: argparse.Namespace, *words: str) -> Any:
+    targets = [f"--etcd={','.join(cluster.endpoints)}", f"--server-pids={','.join(map(str, cluster.pids()))}"]
+    return json.loads(subprocess.check_output([options.quorate, "-o", "json", "bench", *words, *targets]))
+
+
 def idle(cluster: Cluster, _options: argparse.Namespace) -> Figures:
     time.sleep(1)
     yield "CPU, % of a core", cluster.cpu_percent(10)
@@ -43,9 +48,7 @@ def idle(cluster: Cluster, _options: argparse.Namespace) -> Figures:
 
 def steady(cluster: Cluster, options: argparse.Namespace) -> Figures:
     """Puts 1,000 values of 1 KiB per second, for a minute."""
-    targets = [f"--etcd={','.join(cluster.endpoints)}", f"--server-pids={','.join(map(str, cluster.pids()))}"]
-    load = ["--rate=1000", "--value-size=1024", "--duration=60s"]
-    puts = json.loads(subprocess.check_output([options.quorate, "-o", "json", "bench", "put", *targets, *load]))
+    puts = bench(cluster, options, "put", "--rate=1000", "--value-size=1024", "--duration=60s")
 
     yield "puts per second", puts["ops_per_s"]
     yield "CPU per put, µs", puts["server_cpu_us_per_op"]
@@ -83,18 +86,14 @@ def fleet(cluster: Cluster, program: str, size: int) -> Figures:
 
 
 def gigabyte(cluster: Cluster, options: argparse.Namespace) -> Figures:
-    def bench(workload: str, seconds: int) -> Any:
-        endpoints, pids = ",".join(cluster.endpoints), ",".join(map(str, cluster.pids()))
-        words = [f"--etcd={endpoints}", f"--server-pids={pids}", f"--keys={options.keys}", "--value-size=4096"]
-        command = [options.quorate, "-o", "json", "bench", workload, *words, "--warmup=3s", f"--duration={seconds}s"]
-        return json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
+    load = [f"--keys={options.keys}", "--value-size=4096", "--warmup=3s", f"--duration={ROUND_SECONDS}s"]
 
     def restart(member: int) -> float:
         cluster.kill(member)
         cluster.start(member)
         return seconds_until(lambda: cluster.serves(member, 0.3))
 
-    before, gets = written_mib(cluster.folder), bench("get", ROUND_SECONDS)
+    before, gets = written_mib(cluster.folder), bench(cluster, options, "get", *load)
     yield "gets per second", gets["ops_per_s"]
     yield "CPU per get, µs", gets["server_cpu_us_per_op"]
     yield "memory, MiB", max(cluster.memory_mib("VmHWM"))
@@ -106,7 +105,7 @@ def gigabyte(cluster: Cluster, options: argparse.Namespace) -> Figures:
     yield "restart after a kill, s", restart(follower)
 
     # Overwrites scatter the values of neighbouring keys over the files.
-    yield "puts per second", bench("put", ROUND_SECONDS)["ops_per_s"]
+    yield "puts per second", bench(cluster, options, "put", *load)["ops_per_s"]
     yield "restart right after overwrites and a kill, s", restart(cluster.leader() % len(cluster.ids) + 1)
     yield from list_keys(cluster, options)
     yield "restart after a kill, once calm again, s", restart(cluster.leader() % len(cluster.ids) + 1)
