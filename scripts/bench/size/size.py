@@ -30,6 +30,12 @@ def written_mib(folder: Path) -> float:
     return int(Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()[6]) * 512 / MIB
 
 
+def disk_mib_per_member(cluster: Cluster) -> float:
+    # `du` goes on if a member deletes a file meanwhile.
+    kib = subprocess.run(["du", "-sk", cluster.folder], capture_output=True, check=False).stdout.split()[0]
+    return int(kib) / 1024 / len(cluster.ids)
+
+
 def seconds_until(condition: Callable[[], object], limit: float = 60) -> float:
     began = time.monotonic()
     return time.monotonic() - began if within(limit, condition, 0.02) else float("inf")
@@ -54,6 +60,7 @@ def steady(cluster: Cluster, options: argparse.Namespace) -> Figures:
     yield "CPU per put, µs", puts["server_cpu_us_per_op"]
     yield "heap, MiB", max(cluster.memory_mib("RssAnon"))
     yield "memory, MiB", max(cluster.memory_mib("VmHWM"))
+    yield "disk used per member, MiB", disk_mib_per_member(cluster)
 
 
 def fleet(cluster: Cluster, program: str, size: int) -> Figures:
@@ -98,8 +105,7 @@ def gigabyte(cluster: Cluster, options: argparse.Namespace) -> Figures:
     yield "CPU per get, µs", gets["server_cpu_us_per_op"]
     yield "memory, MiB", max(cluster.memory_mib("VmHWM"))
     yield "written per member while loading, MiB", (written_mib(cluster.folder) - before) / len(cluster.ids)
-    used = sum(file.stat().st_blocks for file in cluster.folder.rglob("*")) * 512 / MIB
-    yield "disk used per member, MiB", used / len(cluster.ids)
+    yield "disk used per member, MiB", disk_mib_per_member(cluster)
 
     follower = cluster.leader() % len(cluster.ids) + 1
     yield "restart after a kill, s", restart(follower)
@@ -138,7 +144,9 @@ CASES: dict[str, Callable[[Cluster, argparse.Namespace], Figures]] = {
 def measure(case: str, is_etcd: bool, options: argparse.Namespace) -> dict[str, float]:
     if is_etcd and (case == "rust-fleet" or options.without_etcd):
         return {}
-    program, flags = (options.etcd, [f"--quota-backend-bytes={8 << 30}"]) if is_etcd else (options.quorate, [])
+
+    program = options.etcd if is_etcd else options.quorate
+    flags = [f"--quota-backend-bytes={8 << 30}" if is_etcd else f"--log-store={options.log_store}"]
     folder = Path(tempfile.mkdtemp(dir=options.dir))
     with Cluster(program, folder, is_etcd, flags=flags, env=default_environment()) as cluster:
         return dict(CASES[case](cluster, options))
@@ -155,6 +163,7 @@ def main() -> None:
     parser.add_argument("--cases", nargs="+", choices=CASES, default=list(CASES))
     parser.add_argument("--programs", type=int, default=5000, help="the size of a fleet")
     parser.add_argument("--keys", type=int, default=250_000, help="the number of values of 4 KiB")
+    parser.add_argument("--log-store", choices=["wal", "sled"], default="wal", help="where Quorate keeps its Raft log")
     parser.add_argument("--without-etcd", action="store_true")
     parser.add_argument("--rounds", type=int, default=1, help="the table shows the medians of this many rounds")
     options = parser.parse_args()
