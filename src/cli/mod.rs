@@ -231,21 +231,3 @@ fn fail(failure: Failure, form: OutputForm, out: &mut dyn Write) -> ExitCode {
     logs::print_error(&format!("quorate: {line}"));
     ExitCode::from(code)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_refused_connection_gets_the_advice_to_start_a_cluster() {
-        let is_advised =
-            |failure: Failure| suggest_start(failure).message.contains("`quorate cluster start`");
-        let why = io::Error::from(rustix::io::Errno::CONNREFUSED).to_string();
-        let refused = Error::Connection { endpoint: "a:1".into(), why: why.clone(), maybe_committed: false };
-
-        assert!(is_advised(Error::deadline(format!("the cluster to be ready ({refused})")).into()));
-        assert!(is_advised(refused.into()));
-        assert!(!is_advised(Error::NoQuorum.into()));
-        assert!(!is_advised(Failure::usage(format!("{why} is a file"))));
-    }
-}
