@@ -23,6 +23,9 @@ use crate::{
 
 /// The part of its rate that each kind of call must keep.
 const SHARE_MIN: f64 = 0.9;
+/// The same for a lock and its release, if the clients cannot reach the leader. A follower must then forward the
+/// grant, the entry and the release one after the other. That adds four round trips to each cycle.
+const FORWARDED_LOCK_SHARE_MIN: f64 = 0.85;
 
 // The periods, in seconds from the start of the clients.
 const BEFORE: Range<u64> = 1..6;
@@ -189,6 +192,12 @@ impl Outage {
         }
     }
 
+    /// The part of its rate that `work` must keep during the outage.
+    fn share_min(&self, work: Work) -> f64 {
+        let is_forwarded = self.faults.iter().any(|fault| matches!(fault, (LEADER, Fault::IsOutOfReach)));
+        if is_forwarded && work == Work::LockAndRelease { FORWARDED_LOCK_SHARE_MIN } else { SHARE_MIN }
+    }
+
     /// Compares the work of `caller` with what `regular` did before the outage.
     fn judge(&self, caller: &Caller, regular: &Caller, start: Duration) -> turmoil::Result {
         let at = |second| start + Duration::from_secs(second);
@@ -196,16 +205,16 @@ impl Outage {
         let usual = regular.rate(&before)?;
         assert!(usual > 0.0, "{:?} was never done", caller.work);
 
-        let check_rate = |name, period| {
+        let check_rate = |name, period, share_min| {
             let share =
                 caller.rate(period).map_err(|error| format!("{name}, a call failed: {error}"))? / usual;
             println!("{:?} has {share:.2} of its rate {name}", caller.work);
-            if share < SHARE_MIN { Err(format!("{share:.2} of its rate {name}")) } else { Ok(()) }
+            if share < share_min { Err(format!("{share:.2} of its rate {name}")) } else { Ok(()) }
         };
         if self.allows(caller.work) {
-            check_rate("late in the outage", &late)?;
+            check_rate("late in the outage", &late, self.share_min(caller.work))?;
         }
-        check_rate("after the outage", &after)?;
+        check_rate("after the outage", &after, SHARE_MIN)?;
 
         let answers = caller.answers(&after)?;
         match (1..=self.members).find(|id| !answers.contains(id)) {
