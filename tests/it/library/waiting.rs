@@ -6,7 +6,7 @@ use futures::{
     FutureExt,
     future::{poll_fn, try_join, try_join_all},
 };
-use quorate::{AuthApi, Error, LeaseApi, Level, Op};
+use quorate::{AuthApi, Config, Error, LeaseApi, Level, Node, Op};
 use tokio::{
     task::{coop::consume_budget, yield_now},
     time::{sleep, timeout},
@@ -40,13 +40,15 @@ async fn bursts_beyond_the_limits_wait_on_the_leader_and_on_followers() -> Resul
 
 #[tokio::test]
 async fn large_writes_enter_the_log_a_few_at_a_time() -> Result<(), Error> {
-    let cluster = embedded::start_with(1, embedded::memory_log).await?;
-    let node = cluster.node(1);
+    // The member shares this test's only thread, so no put can finish before the last one has begun.
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(Config { default_timeout: SOON, ..Config::standalone(dir.path()) }).await?;
+    node.put("ready", "").await?;
 
     let large = try_join_all((0..8).map(|_| node.put("large", vec![0; 300_000]).into_future()));
     let (large, small) = tokio::try_join!(biased; large, node.put("small", "").into_future())?;
     assert!(small.header.revision < large[7].header.revision);
-    Ok(())
+    node.shutdown().await
 }
 
 #[tokio::test]
