@@ -30,6 +30,8 @@ pub struct Record {
     pub(crate) memory: Memory,
     pub(crate) refused: Option<Refused>,
     pub(crate) answers: BTreeMap<String, Answers>,
+    /// The addresses whose last answer is older than the last report of lost writes.
+    answered_before_report: BTreeSet<String>,
     /// The processes that the other members have last found at this member's address.
     pub(crate) found: Vec<Found>,
     pub(crate) calls: Calls,
@@ -65,6 +67,7 @@ impl Record {
             memory,
             refused: None,
             answers: BTreeMap::new(),
+            answered_before_report: BTreeSet::new(),
             found: Vec::new(),
             calls: Calls::default(),
             contradictions: BTreeMap::new(),
@@ -104,16 +107,18 @@ impl Record {
         self.memory.survivors.retain(|(id, _)| data.members.contains_key(id) || !are_all_served);
     }
 
-    /// Whether a current member serves at each other address of the list and of the voters.
+    /// Whether a current member has served at each other address of the list and of the voters since the last report.
     fn are_all_addresses_served(&self, data: &Data) -> bool {
         let serves = |answer: &Answer| {
             let is_member =
                 answer.cluster_id == data.cluster_id && data.members.contains_key(&answer.member_id);
             is_member && answer.is_serving
         };
+        let is_served =
+            |at: &String| !self.answered_before_report.contains(at) && self.answers_at(at).any(serves);
 
         let addresses = self.settings.peers.iter().chain(self.voter_addresses());
-        addresses.filter(|at| **at != self.settings.own).all(|at| self.answers_at(at).any(serves))
+        addresses.filter(|at| **at != self.settings.own).all(is_served)
     }
 
     /// Notes the outcome of asking `address`, for each host behind it.
@@ -136,6 +141,7 @@ impl Record {
         self.contradictions.retain(|at, (_, term)| at != address || leads_in(*term));
 
         self.answers.insert(address.to_owned(), answers);
+        self.answered_before_report.remove(address);
     }
 
     /// A balancer that leads to this process now may have led to another cluster a moment ago. That answer still counts.
@@ -223,6 +229,7 @@ impl Record {
         let is_member = |id: &NodeId| data.members.contains_key(id);
         self.memory.survivors.retain(|(known, _)| *known != id && (is_member(known) || is_member(&id)));
         self.memory.survivors.push((id, revision));
+        self.answered_before_report = self.answers.keys().cloned().collect();
     }
 
     /// Notes that the member has been ready since its start.
