@@ -243,6 +243,12 @@ class Cluster:
         """Returns a field of /proc/PID/status for each member."""
         return [int(Path(f"/proc/{pid}/status").read_text().split(f"{name}:")[1].split()[0]) / 1024 for pid in self.pids()]
 
+    def disk_bytes(self) -> float:
+        """Returns the disk space per member."""
+        # `du` goes on if a member deletes a file meanwhile.
+        kib = subprocess.run(["du", "-sk", self.folder], capture_output=True, check=False).stdout.split()[0]
+        return int(kib) * 1024 / len(self.ids)
+
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)

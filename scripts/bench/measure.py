@@ -93,11 +93,6 @@ class Cluster(rig.Cluster):
         if not rig.within(120, lambda: self.cpu_percent(2) < 10):
             log("the members are still busy")
 
-    def disk_bytes(self):
-        """Returns the disk space per member."""
-        files = [f for f in self.folder.glob("data*/**/*") if f.is_file()]
-        return sum(f.stat().st_blocks * 512 for f in files if f.exists()) / 3
-
 
 def result(process):
     out = process.communicate()[0]

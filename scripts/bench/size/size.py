@@ -30,12 +30,6 @@ def written_mib(folder: Path) -> float:
     return int(Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()[6]) * 512 / MIB
 
 
-def disk_mib_per_member(cluster: Cluster) -> float:
-    # `du` goes on if a member deletes a file meanwhile.
-    kib = subprocess.run(["du", "-sk", cluster.folder], capture_output=True, check=False).stdout.split()[0]
-    return int(kib) / 1024 / len(cluster.ids)
-
-
 def seconds_until(condition: Callable[[], object], limit: float = 60) -> float:
     began = time.monotonic()
     return time.monotonic() - began if within(limit, condition, 0.02) else float("inf")
@@ -60,7 +54,7 @@ def steady(cluster: Cluster, options: argparse.Namespace) -> Figures:
     yield "CPU per put, µs", puts["server_cpu_us_per_op"]
     yield "heap, MiB", max(cluster.memory_mib("RssAnon"))
     yield "memory, MiB", max(cluster.memory_mib("VmHWM"))
-    yield "disk used per member, MiB", disk_mib_per_member(cluster)
+    yield "disk used per member, MiB", cluster.disk_bytes() / 2**20
 
 
 def fleet(cluster: Cluster, program: str, size: int) -> Figures:
@@ -105,7 +99,7 @@ def gigabyte(cluster: Cluster, options: argparse.Namespace) -> Figures:
     yield "CPU per get, µs", gets["server_cpu_us_per_op"]
     yield "memory, MiB", max(cluster.memory_mib("VmHWM"))
     yield "written per member while loading, MiB", (written_mib(cluster.folder) - before) / len(cluster.ids)
-    yield "disk used per member, MiB", disk_mib_per_member(cluster)
+    yield "disk used per member, MiB", cluster.disk_bytes() / 2**20
 
     follower = cluster.leader() % len(cluster.ids) + 1
     yield "restart after a kill, s", restart(follower)
