@@ -6,6 +6,7 @@ use quorate::{
     Error, LeaseApi, Put,
     requests::{PutRequest, TtlPutRequest, UpdateRequest},
 };
+use quorate_types::ttl_lease;
 
 use super::start;
 use crate::{
@@ -50,10 +51,13 @@ async fn a_put_whose_lease_ends_before_it_arrives_gets_another() -> Result<(), E
     let members = Members::on_idle_time(embedded::quick_and_stable).await;
     let (node, store) = (members.node(1), Faulty::new(members.node(1)));
     store.delay_grants(Duration::from_secs(1));
-    // The put is not polled while its lease is revoked, however slow the machine is.
+
+    // The put is not polled while its lease is revoked, however slow the machine is. Its session is a lease too.
     let mut put = put_for(&store, LONG).into_future();
-    let granted =
-        async || Ok::<_, String>(node.leases(0, 0, options()).await.unwrap().leases.pop().ok_or("no lease")?);
+    let granted = async || {
+        let mut leases = node.leases(0, 0, options()).await.unwrap().leases.into_iter();
+        Ok::<_, String>(leases.find(|lease| ttl_lease::belongs_to(lease.id, b"a")).ok_or("no lease")?)
+    };
     let first = tokio::select! {
         answer = &mut put => panic!("{answer:?}"),
         lease = eventually("the grant", SOON, granted) => lease.id,
