@@ -118,9 +118,12 @@ async fn examine(monitor: Arc<Monitor>) -> Infallible {
         let delays = monitor.delays(due.elapsed().saturating_sub(worked * BUSY_FACTOR));
         let longest = lateness.add(due.elapsed().max(delays.processor), monitor.base.first_tick.elapsed());
         health.record_lateness(if longest < timeouts.examination() { Duration::ZERO } else { longest });
+
+        let ran_for = monitor.peers.clock.tick();
         let led = if monitor.leadership.leads() { monitor.leadership.voters() } else { Vec::new() };
         monitor.peers.count_silence(&led);
-        monitor.leadership.count_leaderless_time(passed);
+        monitor.leadership.count_leaderless_time(ran_for);
+
         if !led.is_empty() {
             health.compare(monitor.base.config.id, &led, &monitor.peers);
         }

@@ -80,10 +80,8 @@ impl LeaderTracker {
         if has_one_voter { Some(Duration::ZERO) } else { metrics.last_quorum_acked.map(|at| at.elapsed()) }
     }
 
-    /// Adds the time since the last health examination to [`LeaderTracker::leaderless_for`]. An unusually long gap
-    /// between two examinations was a pause of this process, so only its beginning counts.
-    pub fn count_leaderless_time(&self, passed: Duration) {
-        let ran_for = passed.min(self.peers.pulse.overdue_after());
+    /// Adds the time that this process has run since the last health examination to [`LeaderTracker::leaderless_for`].
+    pub fn count_leaderless_time(&self, ran_for: Duration) {
         let before = Duration::from_micros(self.contact.lost_for_us.load(Ordering::Relaxed));
 
         // A member that is still starting has not lost anything.

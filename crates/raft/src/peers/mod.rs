@@ -6,6 +6,7 @@
 
 mod pulse;
 mod quorum;
+mod running;
 mod space;
 mod spare;
 #[cfg(test)]
@@ -26,6 +27,7 @@ use tokio::time::Instant;
 pub use self::{
     pulse::Pulse,
     quorum::{VoterSets, is_quorum, longest_in_quorum},
+    running::RunningClock,
 };
 use crate::{space::Reserve, timeouts::Timeouts, wire::HealthReport};
 
@@ -57,6 +59,8 @@ pub struct Row {
     /// When the peer last answered an append or a heartbeat from this member. `health` and `space` come from that
     /// answer.
     answered: Option<Instant>,
+    /// The reading of the [`RunningClock`] at that answer.
+    answered_reading: Duration,
     health: Option<HealthReport>,
     /// Set while the peer's disk space is tight.
     space: Option<Reserve>,
@@ -105,6 +109,7 @@ pub struct Summary {
 
 pub struct Peers {
     pub pulse: Pulse,
+    pub clock: RunningClock,
     me: NodeId,
     own_limit: IndexLimit,
     table: Mutex<Table>,
@@ -122,9 +127,9 @@ struct Table {
     /// When answers resumed after the last long gap, which is about when this member became the leader.
     answers_since: Instant,
     last_answer: Instant,
-    /// The latest period in which this member has led, heard from a quorum, and run without a pause. It ends at the
+    /// The latest period of the [`RunningClock`] in which this member has led, and heard from a quorum. It ends at the
     /// last health examination.
-    listening: Range<Instant>,
+    listening: Range<Duration>,
 }
 
 impl Table {
@@ -142,7 +147,7 @@ impl Peers {
             voters: Vec::new(),
             answers_since: now,
             last_answer: now,
-            listening: now..now,
+            listening: Range::default(),
         };
         let summary = Summary {
             timeouts: Timeouts::new(config),
@@ -151,8 +156,10 @@ impl Peers {
             index_limit: own_limit,
         };
         let (is_any_tight, is_silent, stands_aside) = Default::default();
+        let pulse = Pulse::new(config.heartbeat);
         Peers {
-            pulse: Pulse::new(config.heartbeat),
+            clock: RunningClock::new(pulse.overdue_after()),
+            pulse,
             me: config.id,
             own_limit,
             table: Mutex::new(table),
@@ -171,6 +178,7 @@ impl Peers {
                 let now = Instant::now();
                 (row.answered, row.health, row.space, row.unheard) =
                     (Some(now), health, space, Duration::ZERO);
+                row.answered_reading = self.clock.read();
                 if now - table.last_answer > self.timeouts().out_of_touch() {
                     table.answers_since = now;
                 }
@@ -240,8 +248,7 @@ impl Peers {
     pub fn silence_of(&self, peer: NodeId) -> Duration {
         let table = self.table.lock();
         let Range { start, end } = table.listening;
-        let since = table.row(peer).answered.map_or(start, |answered| answered.max(start));
-        end.saturating_duration_since(since)
+        end.saturating_sub(table.row(peer).answered_reading.max(start))
     }
 
     pub fn summary(&self) -> Summary {
@@ -307,10 +314,9 @@ impl Peers {
         }
         let of_quorum = longest_in_quorum(led, |id| Some(table.row(*id).unheard));
 
-        let now = Instant::now();
+        let now = self.clock.read();
         let hears_quorum = of_quorum.is_some_and(|unheard| unheard < timeouts.give_up());
-        let was_paused = now - table.listening.end >= timeouts.give_up();
-        let since = if hears_quorum && !was_paused { table.listening.start } else { now };
+        let since = if hears_quorum { table.listening.start } else { now };
         table.listening = since..now;
 
         let deaf_for = of_quorum.and_then(|time| time.checked_sub(timeouts.report_age_max()));

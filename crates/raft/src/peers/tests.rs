@@ -95,6 +95,7 @@ async fn lead_for(peers: &Peers, time: Duration, answering: &[NodeId]) {
         for peer in answering {
             peers.record(*peer, Observation::Answered(None, None));
         }
+        peers.clock.tick();
         peers.count_silence(&voters());
     }
 }
@@ -110,7 +111,8 @@ async fn silence_counts_only_while_the_leader_runs_and_hears_a_quorum() {
     tokio::time::advance(second * 60).await;
     assert_eq!(peers.silence_of(3), Duration::ZERO, "the leader has just woken from a pause");
     lead_for(&peers, second, &[2]).await;
-    assert!(peers.silence_of(3) <= second, "the pause does not count later either");
+    let step_max = peers.pulse.overdue_after();
+    assert!(peers.silence_of(3) <= second + step_max, "only the beginning of the pause counts");
 
     lead_for(&peers, second * 60, &[]).await;
     lead_for(&peers, second, &[2]).await;
@@ -118,6 +120,22 @@ async fn silence_counts_only_while_the_leader_runs_and_hears_a_quorum() {
 
     peers.count_silence(&Vec::new());
     assert_eq!(peers.silence_of(3), Duration::ZERO, "a follower judges no member");
+}
+
+#[tokio::test(start_paused = true)]
+async fn short_pauses_of_the_leader_do_not_add_up_to_the_loss_of_a_member() {
+    let peers = three_members();
+    let timeouts = peers.timeouts();
+    lead_for(&peers, Duration::from_secs(1), &[2, 3]).await;
+
+    for _ in 0..10 {
+        tokio::time::advance(Duration::from_millis(600)).await;
+        lead_for(&peers, timeouts.examination(), &[2]).await;
+    }
+    assert!(peers.silence_of(3) < timeouts.member_gone());
+
+    lead_for(&peers, timeouts.member_gone(), &[2]).await;
+    assert!(peers.silence_of(3) >= timeouts.member_gone(), "a member that stays silent is still noticed");
 }
 
 fn probed(round_trip_ms: u64, index_bytes_max: u64) -> Observation {
