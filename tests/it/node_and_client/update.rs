@@ -126,6 +126,21 @@ async fn an_update_of_several_keys_runs_again_if_any_of_them_changes() -> Result
 }
 
 #[tokio::test]
+async fn an_update_of_several_keys_reads_values_that_do_not_fit_in_one_answer() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    for (key, bytes) in [("a", 1_100_000), ("b", 1_200_000), ("c", 1_300_000)] {
+        store.put(key, vec![0; bytes]).timeout(LONG).await?;
+    }
+
+    let measure = |old: [Option<Bytes>; 4]| Ok::<_, Error>(old.map(|value| Some(value?.len().to_string())));
+    store.update_many(["a", "b", "c", "d"], measure).timeout(LONG).await?;
+
+    let all = store.range(KeyRange::all()).await?.result.kvs;
+    assert_eq!(pairs(&all), "a=1100000 b=1200000 c=1300000");
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_update_of_several_keys_that_fails_or_is_refused_writes_none() -> Result<(), Error> {
     let (store, _member) = start().await;
     let numbers = store.typed::<u8>();

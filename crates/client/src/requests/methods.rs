@@ -138,7 +138,8 @@ macro_rules! request_methods {
         ///
         /// # Errors
         /// The error of `change`, or those of [`update`](Self::update). [`Error::Invalid`]($crate::Error::Invalid)
-        /// if a key is named twice.
+        /// if a key is named twice. [`Error::TooLarge`]($crate::Error::TooLarge) if the keys and their new values do not
+        /// fit in one transaction, which by default has up to 128 operations and 2 MiB.
         $($public)? fn update_many<'a, V: Into<$crate::Bytes>, E: From<$crate::Error>, const N: usize>(
             &'a self,
             keys: [impl Into<$crate::Bytes>; N],

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use quorate_types::{
-    CallOptions, Compare, Error, KeyRange, KeyValue, LeaseId, Level, Op, OpResult, Put, Range, Txn,
+    CallOptions, Compare, Error, KeyRange, KeyValue, LeaseId, Level, Op, OpResult, Put, Range, Revision, Txn,
     TxnResult, WriteAnswer, error::printable,
 };
 use tokio::time::{Instant, sleep, timeout_at};
@@ -122,22 +122,38 @@ impl<'a> Update<'a> {
     /// Reads all keys at one revision, so that the closure never sees half of another update.
     fn read(&self) -> BoxFuture<'_, Result<OldPairs, Error>> {
         Box::pin(async move {
-            let options = self.steps.unguarded();
             if let [key] = &self.keys[..] {
-                let range = Range::new(KeyRange::key(key.clone()));
-                let mut answer = self.api.range_with(range, self.level.into(), options).await?;
-                return Ok(vec![answer.result.kvs.pop()]);
+                return Ok(vec![self.read_one(key, 0).await?]);
             }
 
             let then_ops = self.keys.iter().cloned().map(Op::get).collect();
-            let answer = self.api.txn_with(Txn { then_ops, ..Txn::default() }, options).await?;
+            let answer =
+                self.api.txn_with(Txn { then_ops, ..Txn::default() }, self.steps.unguarded()).await?;
+
             let mut results = answer.result.results.into_iter();
-            let pair = |key: &Bytes| match results.next() {
-                Some(OpResult::Range(mut found)) if !found.more => Ok(found.kvs.pop()),
-                _ => Err(Error::Protocol(format!("the answer lacks key {}", printable(key)))),
-            };
-            self.keys.iter().map(pair).collect()
+            let mut pairs = Vec::new();
+            for key in &self.keys {
+                let Some(OpResult::Range(mut found)) = results.next() else {
+                    return Err(Error::Protocol(format!("the answer lacks key {}", printable(key))));
+                };
+
+                // Large values do not all fit in one answer.
+                let pair = if found.more {
+                    self.read_one(key, answer.header.revision).await?
+                } else {
+                    found.kvs.pop()
+                };
+                pairs.push(pair);
+            }
+            Ok(pairs)
         })
+    }
+
+    /// Reads one key at `revision`, where 0 stands for the newest.
+    async fn read_one(&self, key: &Bytes, revision: Revision) -> Result<Option<KeyValue>, Error> {
+        let range = Range { revision, ..Range::new(KeyRange::key(key.clone())) };
+        let mut answer = self.api.range_with(range, self.level.into(), self.steps.unguarded()).await?;
+        Ok(answer.result.kvs.pop())
     }
 
     /// Writes the `new` values if all keys are still `old`. Returns `None` if one is not.
