@@ -7,13 +7,18 @@ use crate::support::{SOON, cli, eventually, needs, repository::root};
 const PROBE: &str =
     "redis-server --version && { python3 -c 'import redis' || /usr/bin/python3 -c 'import redis'; }";
 
-/// Runs the example, which must leave no server behind. Returns its output.
+/// Runs the example, which must leave no server behind, and a history that gets the same verdict. Returns its output.
 async fn redis(setup: &str, code: i32) -> String {
     let dir = tempfile::tempdir().unwrap();
     let mut script = cli::isolated(Command::new(root().join("examples/torture/stores/redis.sh")));
     script.args([setup, "--rate", "100", "--seed", "1"]).env("DURATION", "5s");
     script.env("QUORATE_BIN", cli::binary()).env("TMPDIR", dir.path());
     let done = cli::finish(script).expect(code);
+
+    let mut histories =
+        fs::read_dir(&dir).unwrap().map(|work| work.unwrap().path().join("run/history.jsonl"));
+    let history = histories.find(|path| path.exists()).expect("a history");
+    cli::run(&["check", history.to_str().unwrap()]).expect(code);
 
     // Redis overwrites its arguments and variables, but works in its own directory.
     let left = || {

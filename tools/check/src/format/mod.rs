@@ -20,6 +20,7 @@ use std::{
 use self::jepsen::Syntax;
 use crate::{
     History, Model, Recording,
+    history::FINAL_READS,
     recording::{Caveats, Timing},
 };
 
@@ -67,16 +68,22 @@ pub fn load(input: impl BufRead, hints: &Hints) -> Result<Recording, ReadError> 
         (Some(Format::Edn), _) => jepsen::load(input, syntax.unwrap_or(Syntax::Edn), hints),
         _ => {
             let history = jsonl::read(input)?;
-            // A torture run ends with the members' states and its last reads.
-            let has_end = !history.finals.is_empty()
-                || history.operations.iter().any(|it| it.part.as_deref() == Some("last"));
-            let caveats = Caveats {
-                is_cut_off: history.about.title.starts_with("torture") && !has_end,
-                ..Caveats::default()
-            };
+            let caveats = Caveats { is_cut_off: is_cut_off(&history), ..Caveats::default() };
             Ok(Recording { history, accumulator: None, model: None, timing: Timing::Clock, caveats })
         }
     }
+}
+
+/// Whether this is a run of `torture` that lacks its end: the members' states, or the final reads.
+fn is_cut_off(history: &History) -> bool {
+    let parts = || history.operations.iter().map(|operation| operation.part.as_deref());
+    let has_end = !history.finals.is_empty() || parts().any(|part| part == Some(FINAL_READS));
+
+    // Another store has no known members, and its locks leave no key to read.
+    let has_only_locks = !history.operations.is_empty() && parts().all(|part| part == Some("lock"));
+    let needs_end = history.about.nodes.is_some() || !has_only_locks;
+
+    history.about.title.starts_with("torture") && needs_end && !has_end
 }
 
 /// Reads a history of the store's own operations. If `format` is `None`, it is detected from the first bytes.

@@ -25,6 +25,9 @@ pub type Nanos = u64;
 /// A key or a value. In a history that was read from a file, equal strings share memory.
 pub type Text = std::sync::Arc<str>;
 
+/// The `part` of the reads with which a run of `torture` ends.
+pub const FINAL_READS: &str = "last";
+
 /// A recorded run.
 #[derive(Clone, Debug, Default)]
 pub struct History {

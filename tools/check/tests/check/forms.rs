@@ -161,6 +161,24 @@ fn an_unknown_field_is_refused_until_the_user_vouches_for_it() {
 }
 
 #[test]
+fn the_history_of_another_store_is_cut_off_only_if_it_lacks_final_reads() {
+    let is_cut_off = |parts: &[&str]| {
+        let mut file = r#"{"quorate_history":1,"title":"torture of your store"}"#.to_owned();
+        for (index, part) in parts.iter().enumerate() {
+            let times = format!(r#""index":{index},"process":{index},"call":0,"ret":1"#);
+            file += &format!(
+                "\n{{{times},\"part\":\"{part}\",\"f\":\"read\",\"key\":\"a\",\"outcome\":\"fail\"}}"
+            );
+        }
+        format!("{:?}", check(file)).contains("cut off")
+    };
+
+    assert!(is_cut_off(&["register", "lock"]));
+    assert!(!is_cut_off(&["register", "lock", "last"]));
+    assert!(!is_cut_off(&["lock"]));
+}
+
+#[test]
 fn a_verdict_says_what_it_does_not_cover() {
     let failed = "0 :invoke :write 1\n0 :fail :write 1 :timeout\n0 :invoke :read nil\n0 :ok :read ";
     let rows = ["invoke :write 1", "ok :write 1", "invoke :read nil", "ok :read 1"]

@@ -6,7 +6,7 @@
 
 use std::{collections::VecDeque, fmt::Display, sync::Arc, time::Duration};
 
-use quorate_check::history::{Action, Found, Nanos, Operation};
+use quorate_check::history::{Action, FINAL_READS, Found, Nanos, Operation};
 use quorate_types::Level;
 use rand::{SeedableRng, rngs::SmallRng};
 use tokio::time::{Instant, sleep_until};
@@ -105,6 +105,15 @@ impl Driver {
 
     /// Runs and records an operation. Returns the answer if it is `ok`.
     pub async fn run(&mut self, part: Part, request: Request<'_>) -> Option<Answer> {
+        self.run_in(part.name(), request).await
+    }
+
+    /// Like [`Driver::run`], for a read at the end of the run.
+    pub async fn read_finally(&mut self, key: &str) -> Option<Answer> {
+        self.run_in(FINAL_READS, Request::Read { key }).await
+    }
+
+    async fn run_in(&mut self, part: &str, request: Request<'_>) -> Option<Answer> {
         if self.is_killed() || self.fleet.aborted.is_cancelled() {
             return None;
         }
@@ -125,7 +134,7 @@ impl Driver {
             index,
             process: self.process,
             session: self.session,
-            part: Some(part.name().into()),
+            part: Some(part.into()),
             call,
             ret,
             action: action(request, answer.as_ref(), call, ret)?,

@@ -6,7 +6,7 @@ use quorate_check::history::{Operation, Text};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{Fleet, driver::Driver, protocol::Request};
+use super::{Fleet, driver::Driver};
 use crate::torture::{Part, recorder::Recorder, summary::Convergence};
 
 impl Fleet {
@@ -22,9 +22,9 @@ impl Fleet {
         };
 
         let mut driver = Driver::new(self.clone(), instance, recorder.clone(), CancellationToken::new());
-        for (part, key) in &keys {
+        for key in &keys {
             let deadline = Instant::now() + self.program.timeout;
-            while driver.run(*part, Request::Read { key }).await.is_none() {
+            while driver.read_finally(key).await.is_none() {
                 if Instant::now() >= deadline || self.aborted.is_cancelled() {
                     return Convergence::Unverified(format!(
                         "the final read of {key} kept failing: let the end of each --fault restore the store"
@@ -38,12 +38,12 @@ impl Fleet {
 }
 
 /// Returns the keys that may have been written. A client that only takes locks need not be able to read.
-fn written_keys(operations: &[Operation]) -> BTreeSet<(Part, Text)> {
+fn written_keys(operations: &[Operation]) -> BTreeSet<Text> {
     let mut keys = BTreeSet::new();
     for operation in operations {
-        let part = operation.part.as_deref().and_then(|name| name.parse().ok());
-        if let Some(part) = part.filter(|part| *part != Part::Lock) {
-            keys.extend(operation.written_keys().into_iter().map(|key| (part, key.clone())));
+        let part = operation.part.as_deref().and_then(|name| name.parse::<Part>().ok());
+        if part.is_some_and(|part| part != Part::Lock) {
+            keys.extend(operation.written_keys().into_iter().cloned());
         }
     }
     keys

@@ -35,7 +35,7 @@ use self::{
     watches::End,
 };
 use super::{Store, etcd::EtcdClient, monitor::Monitor, recorder::Recorder};
-use quorate_check::history::{Action, Operation, Text, text};
+use quorate_check::history::{Action, FINAL_READS, Operation, Text, text};
 use quorate_client::{ClientBuilder, Credentials, TlsFiles, env::Net};
 use quorate_types::{Delete, Error, KeyRange, Level};
 
@@ -324,7 +324,7 @@ impl Workload {
             let keys = context.client.list(keys).await?.into_iter().map(|kv| text(&kv.key));
             prefixes.extend(keys.filter_map(|key| prefix_of(&key)));
         }
-        let mut actor = Actor::new("last", context);
+        let mut actor = Actor::new(FINAL_READS, context);
         for prefix in prefixes {
             actor.range_with_retries(&prefix).await?;
         }
