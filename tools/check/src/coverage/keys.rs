@@ -34,13 +34,13 @@ pub fn count(history: &History, findings: &mut Findings) {
     }
     count_repeated_reads(history, &writes, coverage);
 
-    let last_reads = last_reads(history, &writes);
+    let reads = Reads::new(history);
     for (guarantee, is_threat) in
         [(Guarantee::Crashes, is_crash as fn(&Fault) -> bool), (Guarantee::Durability, is_power_cut)]
     {
         let faults = history.faults.iter().filter(|fault| fault.landed && is_threat(fault));
         let times: Vec<Nanos> = faults.map(|fault| fault.from).collect();
-        coverage.add(guarantee, survivors(&writes, &last_reads, &times));
+        coverage.add(guarantee, survivors(&writes, &reads, &times));
     }
 }
 
@@ -200,35 +200,49 @@ fn is_power_cut(fault: &Fault) -> bool {
     fault.name() == "power-cut"
 }
 
-/// Returns when the last linearizable read of each key began.
-fn last_reads<'a>(history: &'a History, writes: &Writes<'a>) -> HashMap<&'a str, Nanos> {
-    let (mut keys, mut prefixes) = (HashMap::new(), HashMap::new());
-    for read in history.operations.iter().filter(|read| effect::is_read(read) && is_strict(read)) {
-        if let Action::Range { prefix, .. } = &read.action {
-            prefixes.insert(&**prefix, read.call);
-        } else {
-            effect::keys(&read.action, |key| {
-                keys.insert(&**key, read.call);
-            });
-        }
-    }
-
-    for (prefix, call) in prefixes {
-        for (key, _) in writes.with_prefix(prefix) {
-            let last = keys.entry(*key).or_default();
-            *last = call.max(*last);
-        }
-    }
-    keys
+/// When the linearizable reads of each key and of each prefix began, in ascending order.
+#[derive(Default)]
+struct Reads<'a> {
+    of_key: HashMap<&'a str, Vec<Nanos>>,
+    of_prefix: HashMap<&'a str, Vec<Nanos>>,
 }
 
-/// Counts the writes that were the last of their key at one of the `times`, if the key was read afterwards.
-fn survivors(writes: &Writes<'_>, last_reads: &HashMap<&str, Nanos>, times: &[Nanos]) -> u64 {
+impl<'a> Reads<'a> {
+    fn new(history: &'a History) -> Reads<'a> {
+        let mut reads = Reads::default();
+        for read in history.operations.iter().filter(|read| effect::is_read(read) && is_strict(read)) {
+            if let Action::Range { prefix, .. } = &read.action {
+                reads.of_prefix.entry(prefix).or_default().push(read.call);
+            } else {
+                effect::keys(&read.action, |key| reads.of_key.entry(key).or_default().push(read.call));
+            }
+        }
+
+        for calls in reads.of_key.values_mut().chain(reads.of_prefix.values_mut()) {
+            calls.sort_unstable();
+        }
+        reads
+    }
+
+    /// Returns when the first read that covers `key` began after `time`.
+    fn first_after(&self, key: &str, time: Nanos) -> Option<Nanos> {
+        let ranges = (0..=key.len()).filter_map(|end| self.of_prefix.get(key.get(..end)?));
+        let first = |calls: &Vec<Nanos>| calls.get(calls.partition_point(|call| *call <= time)).copied();
+        ranges.chain(self.of_key.get(key)).filter_map(first).min()
+    }
+}
+
+/// Counts the writes that were the last of their key at one of the `times`, and were read before the next write.
+fn survivors(writes: &Writes<'_>, reads: &Reads<'_>, times: &[Nanos]) -> u64 {
     let mut count = 0;
-    for (key, read) in last_reads {
-        let threatened = times.iter().filter(|time| *time < read);
-        let last = threatened.filter_map(|time| last_before(writes.of(key), *time));
-        let mut indices: Vec<u64> = last.map(|write| write.index).collect();
+    for (key, writes) in &writes.0 {
+        let survivor = |time: &Nanos| {
+            let (earlier, later) = writes.split_at(writes.partition_point(|write| write.ret < *time));
+            let (write, read) = (earlier.last()?, reads.first_after(key, *time)?);
+            later.first().is_none_or(|next| read < next.call).then_some(write.index)
+        };
+
+        let mut indices: Vec<u64> = times.iter().filter_map(survivor).collect();
         indices.dedup();
         count += indices.len() as u64;
     }

@@ -68,6 +68,13 @@ fn a_condition_is_tested_only_by_another_clients_write() {
 }
 
 #[test]
+fn a_write_that_is_overwritten_before_any_read_tests_no_crash() {
+    let kill = (0, r#""kind":"kill","landed":true"#);
+    assert_eq!(chances(Guarantee::Crashes, &[(1, WRITE_1), kill, (2, READ_1), (1, WRITE_2)]), 1);
+    assert_eq!(chances(Guarantee::Crashes, &[(1, WRITE_1), kill, (1, WRITE_2), (2, READ_2)]), 0);
+}
+
+#[test]
 fn a_kill_tests_crashes_but_not_durability() {
     let kill = (0, r#""kind":"kill","landed":true"#);
     assert_eq!(chances(Guarantee::Crashes, &[(1, WRITE_1), kill, (2, READ_1)]), 1);
