@@ -32,7 +32,7 @@ use super::{
     monitor::Monitor,
     nemesis::{Drill, FaultInjector, Menu, Nemesis, Plan, SharedCluster, Special, disturbed_requests},
     recorder::{LiveStats, Recorder, Tally},
-    summary::{Conclusion, Convergence, Summary, coverage},
+    summary::{Conclusion, Convergence, Summary, coverage, shortfalls},
     workload::{Followers, Workload, compact_regularly},
 };
 
@@ -230,6 +230,7 @@ async fn run_phases(
     let mut conclusion = Conclusion::new(summary, fleet.as_deref(), findings.coverage().clone());
     conclusion.disturbed = disturbed_requests(history);
     conclusion.replayed = replayed;
+    conclusion.falls_short = !shortfalls(options, history, &live).is_empty();
     conclusion
         .write(&options.out.join("summary.json"))
         .map_err(TortureError::io("cannot write the summary"))?;

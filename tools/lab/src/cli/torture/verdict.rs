@@ -44,7 +44,7 @@ fn print_verdict(conclusion: &Conclusion, out: &mut dyn Write) -> io::Result<()>
             writeln!(out, "not checked: {what}")?;
         }
     }
-    if summary.verdict == Outcome::Void && summary.reasons.iter().any(|reason| reason.starts_with("too ")) {
+    if summary.verdict == Outcome::Void && conclusion.falls_short {
         writeln!(
             out,
             "if this machine is busy or slow, stop other work, use a release build, or pass a longer --duration"

@@ -137,6 +137,9 @@ pub(crate) struct Conclusion {
     pub disturbed: BTreeMap<&'static str, u64>,
     /// The random requests that were checked outside the history.
     pub replayed: u64,
+    /// Whether the run has any [`shortfalls`].
+    #[serde(skip)]
+    pub falls_short: bool,
 }
 
 impl Conclusion {
@@ -152,6 +155,7 @@ impl Conclusion {
             chances,
             disturbed: BTreeMap::new(),
             replayed: 0,
+            falls_short: false,
         }
     }
 
@@ -259,6 +263,19 @@ impl Summary {
 
 /// Returns the reasons why the run is void, if any.
 fn void_reasons(options: &Options, history: &History, live: &LiveStats) -> Vec<String> {
+    let mut reasons = shortfalls(options, history, live);
+
+    let succeeded = history.operations.iter().filter(|operation| operation.is_ok());
+    let active: BTreeSet<&str> = succeeded.filter_map(|operation| operation.part.as_deref()).collect();
+    // Watches record deliveries, not operations.
+    let parts = options.parts.iter().map(|part| part.name()).filter(|part| *part != "watch");
+    let idle = parts.filter(|part| !active.contains(part));
+    reasons.extend(idle.map(|part| format!("no operation in the {part} workload succeeded")));
+    reasons
+}
+
+/// Returns the reasons for a void run that a busy machine can cause.
+pub fn shortfalls(options: &Options, history: &History, live: &LiveStats) -> Vec<String> {
     let mut reasons = Vec::new();
     let ok_min = options.duration.as_secs() * OPERATIONS_PER_SECOND_MIN;
     let is_traffic = |operation: &&Operation| {
@@ -276,13 +293,6 @@ fn void_reasons(options: &Options, history: &History, live: &LiveStats) -> Vec<S
     if has_own_members && has_faults && live.landed * 2 < live.faults.max(1) {
         reasons.push(format!("too few faults had an effect: {} of {}", live.landed, live.faults));
     }
-
-    let succeeded = history.operations.iter().filter(|operation| operation.is_ok());
-    let active: BTreeSet<&str> = succeeded.filter_map(|operation| operation.part.as_deref()).collect();
-    // Watches record deliveries, not operations.
-    let parts = options.parts.iter().map(|part| part.name()).filter(|part| *part != "watch");
-    let idle = parts.filter(|part| !active.contains(part));
-    reasons.extend(idle.map(|part| format!("no operation in the {part} workload succeeded")));
     reasons
 }
 
