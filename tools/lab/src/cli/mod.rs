@@ -88,6 +88,7 @@ Nemeses (--nemesis, comma-separated; `all` selects everything except clock-beyon
   kill kill-all restart rolling-restart pause partition one-way slow drop reset client clock
   disk-full corrupt compact hostile members lost-answer power-cut compact-kill defrag-kill cut-off
   bandwidth and wipe run alone: a large write must succeed, and a wiped member must refuse to start
+  disk-hang, disk-slow and starve run alone too: the other members must go on serving
   clock-beyond exceeds the clock drift that leases assume; its violations are excused
 Workloads (--workload, comma-separated, or `all`):
   register cas txn append set counter lock lease watch election
@@ -99,10 +100,8 @@ With --store etcd, the members are etcd's and the clients use its API. `all` the
 clock, disk-full, corrupt, hostile, members, bandwidth and wipe, and says so.
 
 With --store other, you start any store, --client reaches it, and --fault breaks it. --endpoints is \
-optional, and is only passed on to the client.
-
-With --store other, the only nemeses are client-pause and client-kill, and --endpoints is only passed on to the \
-client.
+optional, and is only passed on to the client. The only nemeses are client-pause and client-kill. A --fault that \
+shows no effect is `not checked`, because the store may have hidden it.
 
 Examples:
   quorate torture --duration 60s --seed 7 --out run7
