@@ -313,15 +313,18 @@ pub(super) fn log_error(request_id: &str, error: &Error) {
     }
 }
 
-/// Returns whether the request itself caused the error: it was invalid, or sent to the wrong member. Overload
-/// and timeout errors also count as refusals, because logging each one would add to the overload.
+/// Returns whether the request itself caused the error, or is likely to be sent again. Clients repeat their calls for as
+/// long as an outage or an overload lasts, so a line for each would fill the disk.
 fn is_refusal(error: &Error) -> bool {
+    if error.retryable() {
+        return true;
+    }
+
     matches!(
         error,
         Error::Invalid(_)
             | Error::TooLarge { .. }
             | Error::Compacted { .. }
-            | Error::FutureRevision { .. }
             | Error::KeyNotFound(_)
             | Error::MemberNotFound(_)
             | Error::LeaseNotFound(_)
@@ -329,11 +332,7 @@ fn is_refusal(error: &Error) -> bool {
             | Error::SessionExpired(_)
             | Error::SessionSeq { .. }
             | Error::LockLost { .. }
-            | Error::NotLeader { .. }
-            | Error::WrongRoute { .. }
-            | Error::TooStale { .. }
             | Error::WaitTimeout { .. }
-            | Error::Overloaded { .. }
             | Error::Deadline { maybe_committed: false, .. }
     )
 }
@@ -552,6 +551,14 @@ pub(super) mod tests {
             matches!(&received[..], [Err(status)] if status.message().contains("the lock")),
             "{received:?}"
         );
+    }
+
+    #[test]
+    fn a_member_that_is_cut_off_logs_only_the_calls_that_may_have_had_an_effect() {
+        let refusals =
+            [Error::NoLeader, Error::NoQuorum, Error::NotReady("it is cut off".into()), Error::LeaseExpired];
+        assert!(refusals.iter().all(is_refusal));
+        assert!(!is_refusal(&Error::UnknownOutcome("the leader was lost".into())));
     }
 
     #[tokio::test(start_paused = true)]
