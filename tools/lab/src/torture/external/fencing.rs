@@ -14,7 +14,7 @@ use std::{
 
 use bytes::Bytes;
 use quorate_check::coverage::Guarantee;
-use quorate_types::{Compare, CompareTarget, KeyRange, Level, Op, Operator, Range, Revision, Txn};
+use quorate_types::{Compare, CompareTarget, KeyRange, KeyValue, Level, Op, Operator, Range, Revision, Txn};
 use rand::RngExt;
 use rustix::process::Signal;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -106,11 +106,23 @@ async fn move_lock(fleet: &Fleet, lock: &str, token: u64) -> Option<()> {
     Some(())
 }
 
-/// Returns the lock's key that was created at revision `token`.
 async fn find_holders_key(fleet: &Fleet, lock: &str, token: u64) -> Option<Bytes> {
     let keys = fleet.store.as_ref()?.list(KeyRange::prefix(lock.to_owned())).await.ok()?;
-    let is_own = |rest: &[u8]| !rest.first().is_some_and(u8::is_ascii_digit);
-    Some(keys.into_iter().find(|kv| kv.create_revision == token && is_own(&kv.key[lock.len()..]))?.key)
+    holders_key(keys, lock, token)
+}
+
+/// Returns the lock's key that was created at revision `token`, unless it waits behind another.
+///
+/// Users of etcd's Go client often take the revision at which their wait ended as their token. A waiter can have joined
+/// the queue at that revision, and deleting its key would not move the lock.
+fn holders_key(mut keys: Vec<KeyValue>, lock: &str, token: u64) -> Option<Bytes> {
+    let is_of_other_lock = |kv: &KeyValue| kv.key.get(lock.len()).is_some_and(u8::is_ascii_digit);
+    keys.retain(|kv| !is_of_other_lock(kv));
+
+    if keys.iter().any(|kv| kv.lease != 0 && kv.create_revision < token) {
+        return None;
+    }
+    Some(keys.into_iter().find(|kv| kv.create_revision == token)?.key)
 }
 
 /// Returns the revision of the deletion, or `None` if the key was gone or the outcome is unknown.
@@ -123,4 +135,25 @@ async fn delete_holders_key(fleet: &Fleet, key: Bytes, token: u64) -> Option<Rev
     let txn = Txn { compares: vec![is_same], then_ops: vec![Op::delete(key)], else_ops: Vec::new() };
     let answer = fleet.store.as_ref()?.txn(txn).await.ok()?;
     answer.result.succeeded.then_some(answer.header.revision)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_waiters_key_is_not_taken_for_the_holders() {
+        let pair = |(key, create_revision): (&'static str, u64)| KeyValue {
+            key: key.into(),
+            value: Bytes::new(),
+            create_revision,
+            mod_revision: create_revision,
+            version: 1,
+            lease: 1,
+        };
+        let keys = [("lock/4/holder", 130), ("lock/4/waiter", 142), ("lock/41/holder", 7)].map(pair);
+
+        assert_eq!(holders_key(keys.to_vec(), "lock/4", 130), Some("lock/4/holder".into()));
+        assert_eq!(holders_key(keys.to_vec(), "lock/4", 142), None);
+    }
 }
