@@ -6,6 +6,7 @@
 mod conflicts_and_probes;
 mod jobs_and_owners;
 mod lab;
+mod listings_and_updates;
 mod losses_and_scopes;
 mod node;
 mod replicas_and_mirrors;
