@@ -1,14 +1,18 @@
 """Lists the public names of the package, one fact per line.
 
-`make record-release` runs `public_names.py DIRECTORY` on a release's `crates/python`, which need not be built.
+`make record-release` runs `public_names.py DIRECTORY` on a release's `crates/python`, which need not be built. It
+fails if that package would break a program that was written against an earlier release.
 """
 
 import inspect
 import pkgutil
 import sys
 from importlib import import_module
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Literal, get_args, get_origin
+
+RELEASED = Path(__file__).resolve().parents[3] / "tests/it/compatibility/names/python.txt"
 
 # The special methods that programs use through syntax or built-in functions.
 PROTOCOLS = {f"__{name}__" for name in ("enter", "exit", "aenter", "aexit", "iter", "next", "aiter", "anext", "bool")}
@@ -80,6 +84,21 @@ def of_parameters(name, function):
             yield f"{name} requires {each.name}"
 
 
+def released_names():
+    return set(RELEASED.read_text().splitlines())
+
+
+def missing_names(found):
+    """Returns the released names that `found` lacks. A required parameter may become optional."""
+    return sorted(name for name in released_names() - found if " requires " not in name)
+
+
+def new_requirements(found):
+    """Returns the parameters that released functions did not require, but require in `found`."""
+    released = released_names()
+    return sorted(name for name in found - released if " requires " in name and name.split()[0] in released)
+
+
 class Extension:
     """Replaces the compiled module, which has no public names. Each attribute is a type that annotations can use."""
 
@@ -92,4 +111,8 @@ class Extension:
 if __name__ == "__main__":
     sys.path.insert(0, sys.argv[1])
     sys.modules["quorate._native"] = Extension()
-    print(*sorted(public_names(import_module("quorate._fixture"))), sep="\n")
+    names = public_names(import_module("quorate._fixture"))
+
+    if breaks := missing_names(names) + new_requirements(names):
+        sys.exit("missing, or newly required:\n" + "\n".join(breaks))
+    print(*sorted(names), sep="\n")

@@ -38,7 +38,10 @@ async fn record_a_release() {
     let release = Release(variable("QUORATE_RELEASE"));
     let [program, source] =
         ["QUORATE_OLD_BIN", "QUORATE_OLD_SOURCE"].map(|name| PathBuf::from(variable(name)));
-    fs::create_dir_all(release.file("")).unwrap();
+
+    // The names come first, so that a release that lacks one leaves no files.
+    names::record(&release, &program, &source).await;
+
     for set in [WAL, SLED] {
         record_one_member(&release, &program, set).await;
     }
@@ -52,7 +55,6 @@ async fn record_a_release() {
     if release.has_replicas() {
         super::replicas::record(&release, &program).await;
     }
-    names::record(&release, &program, &source).await;
 }
 
 async fn record_one_member(release: &Release, program: &Path, set: DataSet) {

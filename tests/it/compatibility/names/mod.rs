@@ -1,9 +1,8 @@
 //! The names that programs and scripts depend on may only grow: commands, flags, variables, configuration
 //! keys, RPCs, protobuf fields, HTTP routes, JSON fields, metrics and Cargo features.
 //!
-//! `names.txt` lists those of a release, one per line. `superseded.txt`, if there is one, lists the names that
-//! a later release has already replaced with others that cannot coexist with them. `python.txt` lists the names
-//! of the Python package, which `crates/python/tests/test_compatibility.py` checks.
+//! `names.txt` lists the released names, one per line. `python.txt` lists those of the Python package, which
+//! `crates/python/tests/test_compatibility.py` checks. Each release replaces both lists, and must contain them.
 
 mod features;
 mod help;
@@ -22,7 +21,11 @@ use crate::support::{
 
 type Names = BTreeSet<String>;
 
-/// Writes `names.txt`, `python.txt` and `config.toml` for a release, given its program and its source.
+const NAMES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/compatibility/names/names.txt");
+const PYTHON_NAMES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/compatibility/names/python.txt");
+
+/// Writes `names.txt`, `python.txt` and `config.toml` for a release, given its program and its source. If a released
+/// name has vanished, this panics and writes nothing.
 pub async fn record(release: &Release, program: &Path, source: &Path) {
     let cluster = start(program).await;
     let mut names = help::names(program);
@@ -32,20 +35,21 @@ pub async fn record(release: &Release, program: &Path, source: &Path) {
     names.extend(http::routes(&cluster, http::paths_in(source)).await);
     names.extend(http::metrics(&cluster).await);
     names.extend(openapi::names(&cluster).await);
-    fs::write(release.file("names.txt"), names.into_iter().map(|name| name + "\n").collect::<String>())
-        .unwrap();
+    let list = next_list(names);
 
-    let package = source.join("crates/python");
-    if package.exists() {
-        let mut list = Command::new("python3");
-        list.arg("-B").arg(Path::new(ROOT).join("crates/python/tests/public_names.py")).arg(package);
-        fs::write(release.file("python.txt"), cli::finish(list).expect(0).stdout).unwrap();
-    }
+    let mut python = Command::new("python3");
+    python.arg("-B").arg(Path::new(ROOT).join("crates/python/tests/public_names.py"));
+    python.arg(source.join("crates/python"));
+    let python_list = cli::finish(python).expect(0).stdout;
+
+    fs::write(NAMES, list).unwrap();
+    fs::write(PYTHON_NAMES, python_list).unwrap();
 
     let mut print = cli::isolated(Command::new(program));
     print.args(["serve", "--print-config", "--id", "1", "--data-dir", "data", "--member", "1=a:1,a:2"]);
     // This setting is printed only if it is set.
     print.args(["--peer-dial", "1=b:1"]).env("QUORATE_CLIENT_BYTES_MAX", "64MiB");
+    fs::create_dir_all(release.file("")).unwrap();
     fs::write(release.file("config.toml"), cli::finish(print).expect(0).stdout).unwrap();
 }
 
@@ -56,16 +60,19 @@ async fn start(program: &Path) -> Cluster {
     cluster
 }
 
-/// Returns the names of all releases that begin with one of `kinds`.
+/// Returns the text that replaces `names.txt`. Panics if it would lack a released name.
+fn next_list(names: Names) -> String {
+    assert_none_missing(&all_released(), &names);
+    names.into_iter().map(|name| name + "\n").collect()
+}
+
+fn all_released() -> Names {
+    fs::read_to_string(NAMES).unwrap().lines().map(str::to_owned).collect()
+}
+
+/// Returns the released names that begin with one of `kinds`.
 fn released(kinds: &[&str]) -> Names {
-    let mut names = Names::new();
-    for release in Release::all() {
-        let superseded = fs::read_to_string(release.file("superseded.txt")).unwrap_or_default();
-        let all = fs::read_to_string(release.file("names.txt")).unwrap();
-        names.extend(
-            all.lines().filter(|name| !superseded.lines().any(|line| line == *name)).map(str::to_owned),
-        );
-    }
+    let mut names = all_released();
     names.retain(|name| kinds.iter().any(|kind| name.split(' ').next() == Some(kind)));
     for kind in kinds {
         assert!(names.iter().any(|name| name.starts_with(kind)), "no {kind} is recorded");
@@ -74,8 +81,20 @@ fn released(kinds: &[&str]) -> Names {
 }
 
 fn assert_kept(kinds: &[&str], found: &Names) {
-    let missing: Vec<_> = released(kinds).difference(found).cloned().collect();
+    assert_none_missing(&released(kinds), found);
+}
+
+fn assert_none_missing(released: &Names, found: &Names) {
+    let missing: Vec<_> = released.difference(found).cloned().collect();
     assert!(missing.is_empty(), "released, but missing now:\n{}", missing.join("\n"));
+}
+
+#[test]
+#[should_panic(expected = "released, but missing now:\nroute /readyz")]
+fn a_release_that_lacks_a_name_is_not_recorded() {
+    let mut names = all_released();
+    names.remove("route /readyz");
+    next_list(names);
 }
 
 #[test]
