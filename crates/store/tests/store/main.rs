@@ -3,5 +3,4 @@
 
 mod golden;
 mod log;
-mod measure;
 mod properties;

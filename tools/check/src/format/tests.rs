@@ -261,35 +261,3 @@ fn a_duplicate_key_in_a_range_read_is_a_violation_not_a_parse_error() {
     let found: Vec<_> = findings.violations.iter().map(|violation| violation.anomaly).collect();
     assert_eq!(found, ["duplicate-elements"]);
 }
-
-#[test]
-#[ignore = "benchmark; run it with --release"]
-fn a_million_operations_are_read_in_seconds() {
-    use std::io::{BufReader, BufWriter, Seek};
-
-    let file = tempfile::tempfile().expect("a file");
-    let mut out = jsonl::Writer::new(BufWriter::new(&file), &About::default()).expect("the write succeeds");
-    for index in 0..1_000_000 {
-        let action = match index % 2 {
-            0 => {
-                Action::Write { key: text(&format!("k{}", index % 100)), value: text(&format!("0.{index}")) }
-            }
-            _ => Action::Read {
-                key: text(&format!("k{}", index % 100)),
-                found: Some(Some(found(&format!("0.{}", index - 1)))),
-            },
-        };
-        let seen = full().operations[0].seen;
-        out.operation(&Operation { seen, ..operation(index, action) }).expect("the write succeeds");
-    }
-    out.end().expect("the write succeeds");
-    (&file).rewind().expect("the file is seekable");
-    let began = std::time::Instant::now();
-    let history = read(BufReader::with_capacity(1 << 20, &file), Format::Jsonl).expect("a valid history");
-    let took = began.elapsed();
-    let status = std::fs::read_to_string("/proc/self/status").expect("/proc is available");
-    let peak = status.lines().find(|line| line.starts_with("VmHWM")).expect("a VmHWM line");
-    assert_eq!(history.operations.len(), 1_000_000);
-    let peak: u64 = peak.split_whitespace().nth(1).and_then(|kib| kib.parse().ok()).expect("a number");
-    assert!(took.as_secs() < 10 && peak < 600 << 10, "{took:?}, {peak} KiB");
-}

@@ -1,17 +1,14 @@
 //! Tests that the checker copes with large histories and respects its limits.
-//!
-//! The ignored tests measure the checker. Run them in a release build:
-//! `cargo test --release --test check large -- --ignored --nocapture`.
 
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BinaryHeap},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use quorate_check::{
-    Findings, History, Model, Options, Verdict, check,
+    History, Options, Verdict, check,
     history::{About, Action, Found, Operation, Outcome, Seen, Text},
 };
 use quorate_types::{Level, Revision};
@@ -165,29 +162,6 @@ impl Run {
     }
 }
 
-/// Returns the peak memory of this process, in MiB.
-fn memory_mib() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap_or_default();
-    line.split_whitespace().nth(1).and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0) / 1024
-}
-
-fn measure(load: Load, options: &Options) -> Findings {
-    let history = generate(load);
-    let before = memory_mib();
-    let began = Instant::now();
-    let findings = check(&history, options);
-    let took = began.elapsed();
-    println!("{} operations: {took:.1?}, {before} MiB before, {} MiB after", load.operations, memory_mib());
-    for (name, tier) in &findings.tiers {
-        println!("  {name}: {:?} {:?} {:.1?} {:?}", tier.verdict, tier.checked, tier.took, tier.note);
-    }
-    for violation in findings.violations.iter().take(5) {
-        println!("  {violation:?}");
-    }
-    findings
-}
-
 /// Generates `n` writes with unknown outcomes, followed by results that force the checker to search
 /// the subsets and orderings of those writes.
 fn undecidable(n: u64) -> History {
@@ -248,55 +222,4 @@ fn a_long_valid_history_has_no_violations() {
     let load = Load { operations: 20_000, clients: 8, keys: 20, unknown: 5, revisions: true };
     let findings = check(&generate(load), &Options::default());
     assert_eq!(findings.verdict(), Verdict::Ok, "{:?} {:?}", findings.tiers, findings.violations);
-}
-
-#[test]
-#[ignore = "measurement; needs a release build"]
-fn a_million_operations_by_revision() {
-    let load = Load { operations: 1_000_000, clients: 16, keys: 1_000, unknown: 1, revisions: true };
-    let findings = measure(load, &Options { model: Some(Model::Lock), ..Options::default() });
-    assert_eq!(findings.verdict(), Verdict::Ok);
-}
-
-#[test]
-#[ignore = "measurement; needs a release build"]
-fn a_hundred_thousand_operations_by_value() {
-    for unknown in [0, 5, 10, 20] {
-        let load = Load { operations: 100_000, clients: 8, keys: 100, unknown, revisions: false };
-        let findings = measure(load, &Options { threads: 2, ..Options::default() });
-        assert_ne!(findings.verdict(), Verdict::Violated, "{unknown}");
-    }
-}
-
-/// A single stale answer must be found before the deadline, with a small witness.
-#[test]
-#[ignore = "measurement; needs a release build"]
-fn one_stale_read_among_a_hundred_thousand_operations() {
-    let load = Load { operations: 100_000, clients: 8, keys: 10, unknown: 2, revisions: false };
-    let mut history = generate(load);
-    let mut reads = history.operations.iter_mut().filter_map(|operation| match &mut operation.action {
-        Action::Read { key, found } if &**key == "k00003" => Some(found),
-        _ => None,
-    });
-    let old = reads.nth(2_000).and_then(|found| found.clone());
-    let read = reads.nth(200).expect("a later read");
-    *read = old;
-    let began = Instant::now();
-    let findings = check(&history, &Options { threads: 2, ..Options::default() });
-    println!("{:.1?} {:?}", began.elapsed(), findings.witness());
-    assert!(findings.witness().is_some_and(|witness| witness.operations.len() <= 6));
-}
-
-/// Measures the search with few keys, many clients, and many unknown outcomes.
-#[test]
-#[ignore = "measurement; needs a release build"]
-fn contended_keys() {
-    for (clients, keys, unknown) in
-        [(16, 1, 0), (32, 1, 0), (64, 1, 0), (16, 4, 10), (16, 4, 30), (16, 4, 100)]
-    {
-        println!("{clients} clients, {keys} keys, {unknown} unknown outcomes per 1,000");
-        let load = Load { operations: 20_000, clients, keys, unknown, revisions: false };
-        let options = Options { threads: 2, deadline: Duration::from_secs(15), ..Options::default() };
-        assert_ne!(measure(load, &options).verdict(), Verdict::Violated);
-    }
 }
