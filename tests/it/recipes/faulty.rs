@@ -1,8 +1,9 @@
 //! A node that can behave like a faulty remote member: it delays grants, refuses reads as if it
-//! were shutting down, refuses watches, lags, compacts, and loses the answers to writes. It also records its
-//! clients' calls, and counts the keys that they read.
+//! were shutting down, refuses watches, stalls leases, lags, compacts, and loses the answers to writes. It also
+//! records its clients' calls, and counts the keys that they read.
 
 use std::{
+    future::pending,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -31,6 +32,7 @@ struct Faults {
     grant_delay: Mutex<Duration>,
     shutting_down: AtomicBool,
     watches_full: AtomicBool,
+    leases_stalled: AtomicBool,
     lagging: AtomicBool,
     compacting: AtomicBool,
     /// How many revisions a new watch delivers before it stalls.
@@ -78,6 +80,17 @@ impl Faulty {
     /// Makes the node refuse new watches.
     pub fn set_watches_full(&self, full: bool) {
         self.faults.watches_full.store(full, Ordering::SeqCst);
+    }
+
+    /// Makes new keep-alives and revocations hang forever, as behind a broken link.
+    pub fn set_leases_stalled(&self, stalled: bool) {
+        self.faults.leases_stalled.store(stalled, Ordering::SeqCst);
+    }
+
+    async fn hang_if_leases_stall(&self) {
+        if self.faults.leases_stalled.load(Ordering::SeqCst) {
+            pending::<()>().await;
+        }
     }
 
     /// Makes reads that need no quorum find nothing, as on a member that is far behind.
@@ -186,10 +199,12 @@ impl LeaseApi for Faulty {
     }
 
     async fn revoke(&self, lease: LeaseId, how: CallOptions) -> Result<WriteAnswer<Revoked>, Error> {
+        self.hang_if_leases_stall().await;
         self.serve("revoke").revoke(lease, how).await
     }
 
     async fn keep_alive(&self, lease: LeaseId, how: CallOptions) -> Result<KeptAlive, Error> {
+        self.hang_if_leases_stall().await;
         self.serve("keep_alive").keep_alive(lease, how).await
     }
 

@@ -6,8 +6,8 @@ use quorate_client::api::{KvApi, LeaseApi};
 use quorate_client::recipes::{LockOptions, Recipes};
 use quorate_types::{CallOptions, Error, Grant, LockMode, LockProgress, Put};
 
-use super::fixture::Nodes;
-use crate::support::{NEVER, SOON, eventually, stalled_leases::StalledLeases};
+use super::{faulty::Faulty, fixture::Nodes};
+use crate::support::{NEVER, SOON, eventually};
 
 fn options(name: &str, ttl_ms: u64) -> LockOptions {
     LockOptions { ttl: Duration::from_millis(ttl_ms), ..LockOptions::new(name.to_owned()) }
@@ -47,10 +47,10 @@ async fn a_lock_is_held_until_its_guard_is_released_or_dropped() {
 #[tokio::test]
 async fn a_holder_without_keep_alives_reports_the_loss_before_its_lease_expires() {
     let nodes = Nodes::on_idle_time().await;
-    let store = StalledLeases::new(nodes.node(0));
+    let store = Faulty::new(nodes.node(0));
     // The holder is notified when 5% of the TTL remains, which leaves 200 ms for the checks below.
     let guard = store.lock_with(options("stalled", 4000)).await.expect("the lock");
-    store.set_stalled(true);
+    store.set_leases_stalled(true);
     let began = tokio::time::Instant::now();
     tokio::time::timeout(SOON, guard.lost().cancelled()).await.expect("the holder is notified");
     assert!(!guard.is_held() && guard.remaining().is_zero());
@@ -64,7 +64,7 @@ async fn a_holder_without_keep_alives_reports_the_loss_before_its_lease_expires(
     let owner_key = guard.owner_key().clone();
     assert_eq!(refused.map(drop), Err(Error::LockLost { owner_key, token, current_token: next.token() }));
     assert!(next.token() > token);
-    store.set_stalled(false);
+    store.set_leases_stalled(false);
     assert!(!guard.is_held(), "a lock that was reported lost must stay lost");
     let released = guard.release().await;
     assert!(matches!(released, Err(Error::LockLost { .. })), "{released:?}");

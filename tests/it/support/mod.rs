@@ -13,7 +13,6 @@ pub mod needs;
 pub mod node;
 pub mod ports;
 pub mod repository;
-pub mod stalled_leases;
 pub mod volume;
 
 use std::{
