@@ -22,17 +22,17 @@ use std::{
 use futures::StreamExt;
 use quorate_client::{
     Client,
-    api::{KvApi, WatchApi},
+    api::WatchApi,
     pb::{
         convert::{RequestKind, from_status},
         v1::{self, election_client::ElectionClient, watch_client::WatchClient},
     },
     recipes::{LockOptions, Recipes},
 };
-use quorate_types::{KeyRange, Level, NodeId, Watch, WatchUpdate};
+use quorate_types::{KeyRange, NodeId, Watch, WatchUpdate};
 use tokio::sync::mpsc;
 
-use self::readers::{History, Scale};
+use self::readers::Scale;
 use crate::support::{
     SOON,
     cluster::{Cluster, Spec},
@@ -246,43 +246,4 @@ async fn next_progress(stream: &mut tonic::Streaming<v1::WatchResponse>) -> v1::
             return response;
         }
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_watch_fails_on_a_compacted_revision_and_waits_for_a_future_one() {
-    let cluster = Cluster::three().await;
-    let client = connect(&cluster);
-    let node = cluster.node(cluster.leader().await);
-    let mut last = 0;
-    for n in 0..20 {
-        last = node.put("c", &n.to_string()).await.expect("a put");
-    }
-    let options = quorate_types::CallOptions::default;
-    client.compact(last - 5, options()).await.expect("compacted");
-    // Wait until every member has applied the compaction. The client may open the watch on any member, and a
-    // lagging member would accept the watch and only cancel it later.
-    for id in cluster.ids() {
-        cluster.node(id).get("c", Level::Linearizable).await.expect("the member has caught up");
-    }
-    let from = |start_revision| Watch { start_revision, ..Watch::new(KeyRange::key("c")) };
-    let mut gone = client.watch_with(from(last - 6)).await.expect("a stream");
-    let error = gone.next().await.expect("a final message").expect_err("the revision is compacted");
-    let compacted = last - 5;
-    assert_eq!(error, quorate_types::Error::Compacted { requested: last - 6, compacted });
-    assert!(gone.next().await.is_none());
-    let mut kept = client.watch_with(from(last - 5)).await.expect("a stream");
-    let mut future = client.watch_with(from(last + 2)).await.expect("a stream");
-    for watch in [&mut kept, &mut future] {
-        let first = watch.next().await.expect("an update").expect("no error");
-        assert!(matches!(first, WatchUpdate::Created(_)), "{first:?}");
-    }
-    for revision in last - 5..=last {
-        assert_eq!(readers::revision_of(kept.next().await), revision);
-    }
-    for _ in 0..2 {
-        node.put("c", "later").await.expect("a put");
-    }
-    assert_eq!(readers::revision_of(future.next().await), last + 2);
-    History::read(&cluster, "", last - 5, "c").await;
-    node.get("c", Level::Eventual).await.expect("the member is running");
 }

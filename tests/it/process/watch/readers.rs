@@ -193,14 +193,6 @@ async fn receive_until(stream: &mut WatchStream, end: &str, member: &AtomicU64) 
     panic!("a watch ended before {end}");
 }
 
-/// The revision of an update. Panics if the update has no events.
-pub fn revision_of(update: Option<Result<WatchUpdate, Error>>) -> Revision {
-    match update {
-        Some(Ok(WatchUpdate::Events { header, .. })) => header.revision,
-        other => panic!("no events: {other:?}"),
-    }
-}
-
 /// All events under a prefix, read by a watch that starts in the past.
 pub struct History(Events);
 
