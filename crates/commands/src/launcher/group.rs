@@ -25,13 +25,18 @@ impl Group {
     /// Fails if the shell that leads it cannot be started.
     pub fn create() -> io::Result<Group> {
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", LEADER]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        shell.args(["-c", LEADER]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
         Ok(Group { leader: shell.process_group(0).spawn()? })
     }
 
     /// The id of the group.
     pub fn id(&self) -> u32 {
         self.leader.id()
+    }
+
+    /// Returns an input for another process, which ends once the group has been killed. Only the first call gets it.
+    pub fn take_lifeline(&mut self) -> Option<Stdio> {
+        self.leader.stdout.take().map(Stdio::from)
     }
 
     /// Sends a signal to all processes of the group.

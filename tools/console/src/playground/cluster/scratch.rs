@@ -16,11 +16,9 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-const PREFIX: &str = "quorate-playground-";
+use quorate_commands::launcher::Group;
 
-/// Kills its own process group at the end of its input. The kernel sends SIGHUP to a group that is orphaned while
-/// one of its processes is paused.
-const KILLER: &str = "trap '' HUP INT TERM; read -r _; kill -s KILL 0";
+const PREFIX: &str = "quorate-playground-";
 
 /// Deletes a directory at the end of its input. A dying member can still create a file during the first attempt.
 const SWEEPER: &str = r#"trap '' HUP INT TERM; read -r _; rm -rf -- "$1" || { sleep 1; rm -rf -- "$1"; }"#;
@@ -28,8 +26,9 @@ const SWEEPER: &str = r#"trap '' HUP INT TERM; read -r _; rm -rf -- "$1" || { sl
 /// The members' directory and process group. Dropping it kills the group and deletes the directory.
 pub struct Scratch {
     dir: PathBuf,
-    killer: Child,
-    sweeper: Child,
+    // The fields are dropped in this order, because the sweeper waits for the end of the group.
+    group: Group,
+    _sweeper: Sweeper,
     _lock: File,
 }
 
@@ -45,10 +44,10 @@ impl Scratch {
         let lock = File::open(&dir)?;
         lock.lock()?;
         delete_abandoned(parent, lock.metadata()?.uid());
-        let mut killer = shell(KILLER).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let killer_output = killer.stdout.take().map_or_else(Stdio::null, Stdio::from);
-        let sweeper = shell(SWEEPER).arg(&dir).stdin(killer_output).stdout(Stdio::null()).spawn()?;
-        Ok(Scratch { dir, killer, sweeper, _lock: lock })
+
+        let mut group = Group::create()?;
+        let sweeper = Sweeper::start(&dir, &mut group)?;
+        Ok(Scratch { dir, group, _sweeper: sweeper, _lock: lock })
     }
 
     pub fn dir(&self) -> &Path {
@@ -57,23 +56,29 @@ impl Scratch {
 
     /// The id of the process group that the members must join.
     pub fn group(&self) -> u32 {
-        self.killer.id()
+        self.group.id()
     }
 }
 
-impl Drop for Scratch {
+/// The shell that deletes a directory after a group has been killed. Dropping it waits for that.
+struct Sweeper(Child);
+
+impl Sweeper {
+    fn start(dir: &Path, group: &mut Group) -> io::Result<Sweeper> {
+        let lifeline = group.take_lifeline().expect("a group has one sweeper");
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", SWEEPER, "quorate-playground"]).arg(dir);
+        shell.stdin(lifeline).stdout(Stdio::null()).stderr(Stdio::null());
+
+        // The signals of a terminal do not reach a process group of its own.
+        shell.process_group(0).spawn().map(Sweeper)
+    }
+}
+
+impl Drop for Sweeper {
     fn drop(&mut self) {
-        // `wait` closes the shell's input.
-        let _ = self.killer.wait();
-        let _ = self.sweeper.wait();
+        let _ = self.0.wait();
     }
-}
-
-/// Prepares a shell in a process group of its own, which the signals of a terminal do not reach.
-fn shell(script: &str) -> Command {
-    let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", script, "quorate-playground"]).stderr(Stdio::null()).process_group(0);
-    shell
 }
 
 fn delete_abandoned(parent: &Path, user: u32) {
