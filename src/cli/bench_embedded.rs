@@ -15,7 +15,7 @@ use quorate_types::{Error, Level};
 use serde::Serialize;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::{node::Node, testing::Cluster};
+use crate::{Config, node::Node, testing::Cluster};
 
 const READ_KEY: &str = "bench/read";
 const WRITTEN_KEY: &str = "bench/written";
@@ -96,9 +96,18 @@ pub(super) async fn run(
     Ok(ExitCode::SUCCESS)
 }
 
+/// Starts three members with the timeouts of production, which decide how long a lease lasts.
+async fn start_cluster(local_reads: bool) -> Result<Cluster, Error> {
+    Cluster::start_with(3, |config| {
+        config.election_timeout_max = Config::default().election_timeout_max;
+        config.local_reads = local_reads;
+    })
+    .await
+}
+
 async fn measure(run: &EmbeddedRun) -> Result<Report, Error> {
-    let plain = Cluster::start(3).await?;
-    let local = Cluster::start_with(3, |config| config.local_reads = true).await?;
+    let plain = start_cluster(false).await?;
+    let local = start_cluster(true).await?;
     let leaders = [local.leader().await?, plain.leader().await?];
     let follower = local.node(leaders[0].id() % 3 + 1);
     let value = vec![b'v'; run.value_bytes];

@@ -53,6 +53,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The members run on threads of their own, so a test that blocks its runtime does not disturb them. Dropping the
 /// cluster stops them, frees the ports, and removes the directory.
 ///
+/// [`Config::election_timeout_max`] is one second, so that a busy machine does not cost the leader its quorum. Replacing
+/// an isolated leader therefore takes one to two seconds. [`start_with`](Self::start_with) can set another value.
+///
 /// Methods that take an id panic if the cluster has no such member.
 ///
 /// ```
@@ -307,7 +310,6 @@ async fn with_timeout<T>(what: &str, future: impl Future<Output = Result<T, Erro
     timeout(TIMEOUT, future).await.map_err(|_| Error::deadline(what))?
 }
 
-/// Describes a failure of the operating system.
 /// Names the cause if the caller's clock is paused. Its timeouts then pass at once, while the members need real time.
 fn blame_paused_clock(error: Error) -> Error {
     let before = Instant::now();
@@ -320,6 +322,7 @@ fn blame_paused_clock(error: Error) -> Error {
     )
 }
 
+/// Describes a failure of the operating system.
 fn failed(to: &str) -> impl Fn(io::Error) -> Error {
     move |error| Error::Invalid(format!("the test cluster cannot {to}: {error}"))
 }

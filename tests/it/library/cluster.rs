@@ -57,6 +57,21 @@ async fn an_isolated_leader_is_replaced_and_catches_up_once_healed() -> Result<(
 }
 
 #[tokio::test]
+async fn a_leader_is_not_replaced_within_a_stall_of_a_second() -> Result<(), Error> {
+    let cluster = Cluster::start(3).await?;
+
+    // A quorum hears from the leader after this moment, so a slow machine can only lengthen the measured time.
+    let began = Instant::now();
+    let read = cluster.node(1).get("a").at(Level::Log).timeout(SOON).await?;
+    let stalled = read.evidence.leader_id.expect("a leader");
+    cluster.isolate(stalled);
+
+    assert_ne!(cluster.leader().await?.id(), stalled);
+    assert!(began.elapsed() >= Duration::from_secs(1), "replaced after {:?}", began.elapsed());
+    Ok(())
+}
+
+#[tokio::test]
 async fn waiting_until_ready_does_not_use_up_the_retries_of_a_client() -> Result<(), Error> {
     let mut cluster = start(1).await?;
     let client = ClientBuilder::new(cluster.endpoints()).retry_budget(2).timeout(SOON).build()?;
