@@ -1,5 +1,8 @@
 //! Tests [`RequestService`] and the translation of tonic's errors over a real connection to a stub service.
 
+#[path = "../../../tests/it/support/idle_time.rs"]
+mod idle_time;
+
 use std::{future, time::Duration};
 
 use quorate_common::pb::{
@@ -120,6 +123,7 @@ async fn the_request_id_reaches_the_handler_and_is_echoed_in_the_response() {
 
 #[tokio::test]
 async fn the_member_answers_before_tonics_timeout() {
+    idle_time::start();
     for timeout in ["400m", "500000u"] {
         let status = send(hash_at(NEVER_ANSWERED), &[("grpc-timeout", timeout)]).await.expect_err("too late");
         assert_eq!(status.code(), Code::DeadlineExceeded, "{timeout}");

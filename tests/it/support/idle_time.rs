@@ -1,5 +1,7 @@
 //! A clock that advances only while the test's runtime is idle, for tests in which a short time must not run out.
 //! Slow code and a stalled process take no time on it. Waiting for another thread or process does.
+//!
+//! The unit tests of `crates/node` and `crates/api` include this file too.
 
 use std::{sync::Arc, time::Duration};
 

@@ -156,16 +156,10 @@ async fn a_leader_with_a_full_disk_transfers_leadership() {
     until("writes succeed", &leader, Result::is_ok).await;
 }
 
-/// Sets an election timeout that a busy machine does not reach, so that only a handover changes the leader.
-fn stable_leader(config: &mut Config) {
-    config.election_timeout_min = Duration::from_secs(2);
-    config.election_timeout_max = Duration::from_secs(4);
-}
-
 /// Regression: the leader never handed over, so it never rewrote its state, and writes were refused forever.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_frees_its_space_while_a_follower_is_down() {
-    let cluster = Cluster::start(3, stable_leader).await;
+    let cluster = Cluster::start(3, |_| ()).await;
     let (leader, others) = cluster.roles().await;
     stop_silently(&others[0]).await;
     let is_needed = || !leader.inner.peers.can_follow_successor(&leader.inner.leadership.voters(), false);
@@ -184,7 +178,7 @@ async fn a_leader_frees_its_space_while_a_follower_is_down() {
 
 /// Starts three members that all have `free` space. Returns once the followers have reported it.
 async fn equally_full(free: FreeSpace) -> (Cluster, Node) {
-    let cluster = Cluster::start(3, stable_leader).await;
+    let cluster = Cluster::start(3, |_| ()).await;
     let (leader, others) = cluster.roles().await;
     for follower in &others {
         cluster.disks[&follower.id()].set_free(free);

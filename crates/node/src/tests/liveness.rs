@@ -13,12 +13,12 @@ fn free_addr() -> String {
 /// The configuration of a new member that joins through `peer`.
 fn joining(cluster: &Cluster, name: &str, peer: &Node) -> Config {
     let (data_dir, join) = (cluster.dir.path().join(name), vec![peer.config().advertised().peer]);
-    Config { data_dir, join, advertise_peer: free_addr(), ..Config::default() }
+    Config { data_dir, join, advertise_peer: free_addr(), ..patient() }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_leader_campaigns_again_if_its_successor_does_not_take_over() {
-    let cluster = Cluster::start(3, |_| ()).await;
+    let cluster = Cluster::on_idle_time(short_timeouts).await;
     let (leader, others) = cluster.roles().await;
     let term = leader.inner.leadership.term();
     stop_silently(&others[0]).await;
@@ -32,20 +32,10 @@ async fn a_leader_campaigns_again_if_its_successor_does_not_take_over() {
 }
 
 /// Unlike a stopped successor, this one raises the term.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_leader_campaigns_again_if_its_successors_vote_requests_are_lost() {
-    for _ in 0..20 {
-        if is_reelected_after_a_muted_campaign().await {
-            return;
-        }
-    }
-    panic!("the successor's requests were never lost");
-}
-
-/// Returns false if the successor wins. It shows its new term before it sends its requests, so the link can heal too early.
-async fn is_reelected_after_a_muted_campaign() -> bool {
     let (_listener, silent) = silent_peer().await;
-    let cluster = Cluster::start(3, |_| ()).await;
+    let cluster = Cluster::on_idle_time(short_timeouts).await;
     let (leader, others) = cluster.roles().await;
     let (successor, term) = (&others[0].inner, leader.inner.leadership.term());
     stop_silently(&others[1]).await;
@@ -53,21 +43,20 @@ async fn is_reelected_after_a_muted_campaign() -> bool {
     leader.inner.leadership.transfer_to(others[0].id(), tokio::time::Instant::now()).await.unwrap();
     eventually("the successor campaigns", || (successor.leadership.term() > term).then_some(())).await;
 
-    // A member votes only for a candidate that it can reach.
+    // The successor shows its new term before it sends its requests. This time passes only once it has nothing left to do.
     successor.leadership.postpone_campaign(SOON);
+    tokio::time::sleep(leader.config().heartbeat).await;
+
+    // A member votes only for a candidate that it can reach.
     successor.members.use_announced(leader.id(), leader.config().advertised().peer);
     let outcome = || {
         successor.leadership.postpone_campaign(SOON);
         let is_reelected = leader.inner.leadership.leads() && leader.inner.leadership.term() > term + 1;
         (is_reelected || successor.leadership.leads()).then_some(is_reelected)
     };
-    let is_reelected = eventually("a member wins an election", outcome).await;
+    assert!(eventually("a member wins an election", outcome).await, "the successor's requests were not lost");
 
     fill(&leader, 1).await;
-    for node in [&leader, &others[0]] {
-        stop_silently(node).await;
-    }
-    is_reelected
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,7 +18,7 @@ use quorate_raft::{
     peer_clients::ReadIndexStream, service::ReadIndexHandler, types::Peer, wire::ReadIndexRequest,
 };
 use quorate_store::{
-    log::{OpenError, Owner, RaftLog},
+    log::{Kind, OpenError, Owner, RaftLog},
     state::Operation,
     storage::Generations,
 };
@@ -30,6 +30,8 @@ mod auth;
 mod backup;
 mod disk;
 mod identity;
+#[path = "../../../../tests/it/support/idle_time.rs"]
+mod idle_time;
 mod index;
 mod leased_txn;
 mod liveness;
@@ -72,6 +74,17 @@ impl Stores for TestDisk {
     }
 }
 
+/// Settings with which calls, shutdowns and the leader survive a stall of seconds.
+fn patient() -> Config {
+    Config {
+        default_timeout: SOON,
+        shutdown_timeout: SOON,
+        election_timeout_min: Duration::from_secs(2),
+        election_timeout_max: Duration::from_secs(4),
+        ..Config::default()
+    }
+}
+
 fn short_timeouts(config: &mut Config) {
     config.heartbeat = Duration::from_millis(50);
     config.election_timeout_min = Duration::from_millis(200);
@@ -87,20 +100,32 @@ fn no_elections(config: &mut Config) {
 impl Cluster {
     /// Starts `count` members, and waits until they are ready.
     async fn start(count: u64, change: impl Fn(&mut Config)) -> Cluster {
+        Cluster::start_in(Env::real(), count, change).await
+    }
+
+    /// Starts three members on [`idle_time`], with logs in memory, for a test in which only a fault may use up a timeout.
+    async fn on_idle_time(timeouts: fn(&mut Config)) -> Cluster {
+        Cluster::start_in(idle_time::start(), 3, |config| {
+            config.log_store = Kind::Memory;
+            timeouts(config);
+        })
+        .await
+    }
+
+    async fn start_in(env: Env, count: u64, change: impl Fn(&mut Config)) -> Cluster {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let addr = |id| (id, MemberAddr { peer: ports::free_addr().expect("a port"), client: String::new() });
         let members: BTreeMap<_, _> = (1..=count).map(addr).collect();
         let config = |id: &NodeId| {
             let data_dir = dir.path().join(id.to_string());
-            let mut config = Config { id: *id, data_dir, members: members.clone(), ..Config::default() };
-            (config.default_timeout, config.shutdown_timeout) = (SOON, SOON);
+            let mut config = Config { id: *id, data_dir, members: members.clone(), ..patient() };
             change(&mut config);
             config
         };
         let disk = |id: &NodeId| (*id, Arc::new(TestDisk(Mutex::new(FreeSpace::UNLIMITED))));
         let disks: BTreeMap<_, _> = members.keys().map(disk).collect();
         let start = |(id, disk): (_, &Arc<TestDisk>)| {
-            Node::start_on(disk.clone(), Env::real(), config(id), Default::default())
+            Node::start_on(disk.clone(), env.clone(), config(id), Default::default())
         };
         let nodes = futures::future::try_join_all(disks.iter().map(start)).await.expect("a new cluster");
         // The founder's first campaign can come before its peers run, and its next only after an election timeout.
@@ -213,7 +238,7 @@ impl io::Write for Captured {
 
 #[tokio::test]
 async fn without_a_leader_a_call_retries_once_per_heartbeat() {
-    let cluster = Cluster::start(3, short_timeouts).await;
+    let cluster = Cluster::on_idle_time(short_timeouts).await;
     let (leader, others) = cluster.roles().await;
     // The survivor is not notified, so it still follows the old leader.
     for stopped in [&leader, &others[0]] {
@@ -249,10 +274,10 @@ async fn silent_peer() -> (tokio::net::TcpListener, Peer) {
     (listener, Peer { peer_addr, ..Peer::default() })
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_request_to_a_silent_leader_ends_when_the_leader_changes() {
     let (_listener, silent) = silent_peer().await;
-    let cluster = Cluster::start(3, no_elections).await;
+    let cluster = Cluster::on_idle_time(no_elections).await;
     let (leader, others) = cluster.roles().await;
     let (reader, successor) = (&others[0], &others[1]);
     // The reader still receives the leader's heartbeats, but no answer to its own request.
@@ -272,10 +297,10 @@ async fn a_request_to_a_silent_leader_ends_when_the_leader_changes() {
     assert_eq!(ended.expect("an answer before the election timeout"), Err(Error::NoLeader));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_request_to_a_silent_leader_times_out() {
     let (_listener, silent) = silent_peer().await;
-    let cluster = Cluster::start(3, short_timeouts).await;
+    let cluster = Cluster::on_idle_time(short_timeouts).await;
     let (leader, others) = cluster.roles().await;
     let mut stream = ReadIndexStream::default();
     others[0].inner.members.use_announced(leader.id(), silent.peer_addr.clone());
@@ -284,9 +309,9 @@ async fn a_request_to_a_silent_leader_times_out() {
     drop(cluster.dir);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_leader_that_fails_gives_up_leadership() {
-    let cluster = Cluster::start(3, short_timeouts).await;
+    let cluster = Cluster::on_idle_time(short_timeouts).await;
     let (leader, others) = cluster.roles().await;
     leader.inner.base.lifecycle.fail("a test");
     assert_eq!(leader.failed().await, "a test");
