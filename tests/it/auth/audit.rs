@@ -10,7 +10,7 @@ use super::{
     fixture::{Fixture, key},
     wire::Caller,
 };
-use crate::support::{SOON, eventually, ports};
+use crate::support::{SOON, embedded, eventually, ports};
 
 /// Makes one call of each kind, and returns the lines that follow those of the fixture.
 async fn lines(audit_writes: bool) -> Vec<Value> {
@@ -121,14 +121,14 @@ async fn a_member_that_joins_leaves_a_line() {
     let first = Config {
         advertise_peer: ports::free_addr(),
         audit_log: path.clone(),
-        ..Config::standalone(dir.path().join("1"))
+        ..embedded::patient(Config::standalone(dir.path().join("1")))
     };
     let (join, advertise_peer) = (vec![first.advertise_peer.clone()], ports::free_addr());
     let second = Config {
         join,
         advertise_peer: advertise_peer.clone(),
         data_dir: dir.path().join("2"),
-        ..Config::default()
+        ..embedded::patient(Config::default())
     };
     let members = [Node::start(first).await.unwrap(), Node::start(second).await.unwrap()];
     let line = eventually("the line is written", SOON, async || {

@@ -76,7 +76,7 @@ async fn tokens_and_their_streams_end_with_the_signing_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_key_of_a_removed_member_signs_no_more_tokens_but_running_clients_go_on() {
-    let cluster = embedded::start_with(3, embedded::stable_leader).await.unwrap();
+    let cluster = embedded::start(3).await.unwrap();
     let nobody = Caller::anonymous(&cluster.endpoints()[0]);
     cluster.client().ready().timeout(SOON).await.unwrap();
     enable(&nobody).await;

@@ -1,10 +1,12 @@
 //! Tests that a revision can be compacted exactly once, as in etcd.
 
 use futures::future::join_all;
-use quorate::testing::Cluster;
 use serde_json::json;
 
-use crate::{api::server, support::http};
+use crate::{
+    api::server,
+    support::{embedded, http},
+};
 
 /// Returns whether the compaction succeeded. The only other outcome is that the revision is already compacted.
 async fn compact(address: &str, revision: u64) -> bool {
@@ -26,10 +28,10 @@ async fn the_first_revision_can_be_compacted_until_a_later_one_is() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_one_of_several_concurrent_compactions_succeeds() {
-    let cluster = Cluster::start(3).await.unwrap();
+    let cluster = embedded::start(3).await.unwrap();
     let addresses = cluster.endpoints();
     for _ in 0..5 {
-        let revision = cluster.client().put("key", "value").await.unwrap().header.revision;
+        let revision = embedded::client(&cluster).put("key", "value").await.unwrap().header.revision;
         let compactions = addresses.iter().cycle().take(6).map(|address| compact(address, revision));
         let succeeded = join_all(compactions).await;
         assert_eq!(succeeded.iter().filter(|succeeded| **succeeded).count(), 1, "{succeeded:?}");

@@ -1,13 +1,15 @@
 //! The JSON gateway over HTTP/1.1.
 
-use quorate::Client;
 use serde_json::Value;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines},
     net::TcpStream,
 };
 
-use crate::api::server::{self, Member};
+use crate::{
+    api::server::{self, Member},
+    support::embedded,
+};
 
 /// Sends a request and returns the connection, from which the caller reads the response.
 async fn send(member: &Member, request: &str, body: &str) -> BufReader<TcpStream> {
@@ -31,7 +33,7 @@ async fn next(lines: &mut Lines<BufReader<TcpStream>>) -> String {
 
 /// Writes `count` 1 MB values under the key prefix `a`.
 async fn put_megabytes(member: &Member, count: usize) {
-    let client = Client::connect([&member.address]).expect("an endpoint");
+    let client = embedded::connect([&member.address]);
     for number in 0..count {
         client.put(format!("a{number}"), vec![7; 1_000_000]).await.expect("a write");
     }

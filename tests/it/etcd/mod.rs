@@ -16,12 +16,13 @@ mod wire;
 use std::{fs, path::Path};
 
 use prost_reflect::{DynamicMessage, MethodDescriptor};
-use quorate::{Client, Limits};
+use quorate::Limits;
 use quorate_etcd_proto::etcdserverpb::RangeStreamResponse;
 use tonic::{Status, client::Grpc, transport::Channel};
 
 use self::text::{Codec, Names, pool};
 use super::api::server::{self, Member};
+use crate::support::embedded;
 
 /// Sends a message whose type is known only from its descriptor.
 async fn call(
@@ -156,7 +157,7 @@ async fn a_stream_with_a_sort_target_but_no_order_is_sorted() {
 async fn a_large_range_is_served_within_a_small_memory_budget() {
     let limits = Limits { client_bytes_max: Some(16 << 20), range_pairs_max: 2, ..Limits::default() };
     let (member, names) = (server::start_with(limits).await, Names::default());
-    let client = Client::connect([&member.address]).expect("an endpoint");
+    let client = embedded::connect([&member.address]);
     for key in ["a", "b", "c"] {
         client.put(key, "small").await.expect("a write");
     }

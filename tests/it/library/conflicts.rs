@@ -12,7 +12,7 @@ use quorate_client::env::{BoxIo, Env, Listener, Net, Tcp};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-use crate::support::{SOON, eventually, ports};
+use crate::support::{SOON, embedded, eventually, ports};
 
 const SERVICE: &str = "app.test:7501";
 
@@ -48,7 +48,7 @@ impl Net for Names {
 }
 
 async fn start(config: Config, names: &Arc<Names>) -> Result<Node, Error> {
-    let config = Config { default_timeout: SOON, shutdown_timeout: SOON, ..config };
+    let config = embedded::patient(config);
     Node::start_on(Arc::new(Disks), Env::real().with_net(names.clone()), config).await
 }
 

@@ -6,14 +6,17 @@ use std::{
 };
 
 use futures::{
-    TryStreamExt,
+    FutureExt, TryStreamExt,
     future::{join_all, try_join_all},
 };
 use quorate::{Bytes, Error, KeyRange, Store, testing::Cluster};
-use tokio::time::timeout;
+use tokio::time::{advance, sleep, timeout};
 
 use super::start;
-use crate::support::{SOON, embedded, with_quorum};
+use crate::{
+    recipes::faulty::Faulty,
+    support::{SOON, embedded, members::Members, with_quorum},
+};
 
 /// Works with a `Node` and with a `Client`.
 async fn increment(store: &impl Store) -> Result<usize, Error> {
@@ -101,39 +104,42 @@ async fn updates_of_one_key_through_one_handle_do_not_conflict() -> Result<(), E
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn one_slow_attempt_does_not_end_an_update() -> Result<(), Error> {
-    let cluster = embedded::start_with(1, embedded::memory_log).await?;
-    let node = cluster.node(1);
+    let cluster = Members::alone_on_idle_time().await;
+    let store = Faulty::new(cluster.node(1));
 
     // As during an election, the first attempt uses more than half of the time, and then loses.
-    let change = |old: Option<Bytes>| {
-        old.unwrap_or_else(|| {
-            std::thread::sleep(Duration::from_millis(3200));
-            let theirs = node.put("key", "theirs").into_future();
-            tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(theirs)).unwrap();
-            "mine".into()
-        })
+    store.delay_reads(Duration::from_millis(3200));
+    let mine = store.update("key", |old| old.unwrap_or("mine".into())).timeout(Duration::from_secs(6));
+    let theirs = async {
+        sleep(Duration::from_secs(1)).await;
+        store.delay_reads(Duration::ZERO);
+        cluster.node(1).put("key", "theirs").await
     };
 
-    assert_eq!(node.update("key", change).timeout(Duration::from_secs(6)).await?.result, "theirs");
+    let (updated, _) = tokio::try_join!(mine.into_future(), theirs)?;
+    assert_eq!(updated.result, "theirs");
+    assert_eq!(store.take_calls(), ["range", "txn", "range", "txn"]);
     Ok(())
 }
 
 #[tokio::test]
 async fn a_burst_that_outlasts_its_timeout_stays_in_order_and_blames_its_own_queue() -> Result<(), Error> {
-    let (cluster, runs) = (embedded::start_with(1, embedded::memory_log).await?, AtomicU64::new(0));
+    let cluster = Members::alone_on_idle_time().await;
+    let runs = AtomicU64::new(0);
     let node = cluster.node(1);
     let slow = |_| {
         runs.fetch_add(1, Relaxed);
-        std::thread::sleep(Duration::from_millis(20));
+        // The first poll moves the clock.
+        advance(Duration::from_millis(20)).now_or_never();
         ""
     };
     let burst = (0..400).map(|_| node.update("counter", slow).timeout(Duration::from_secs(4)).into_future());
     let errors = Vec::from_iter(join_all(burst).await.into_iter().filter_map(Result::err));
     let queued =
         errors.iter().filter(|error| error.to_string().contains("in this handle's own queue")).count();
-    // On a slow machine, the last update that gets its turn can run out of time too.
+    // The last update that gets its turn can run out of time too.
     assert!(queued >= 200 && errors.len() <= queued + 1, "{errors:?}");
     assert!(runs.load(Relaxed) <= 400 - queued as u64, "a closure has run twice");
     Ok(())

@@ -41,7 +41,7 @@ async fn a_shutdown_hands_over_the_election_and_leaves_every_queue() -> Result<(
 
 #[tokio::test]
 async fn a_shutdown_releases_only_the_locks_that_their_holders_drop() -> Result<(), Error> {
-    let cluster = embedded::start_with(3, embedded::stable_leader).await?;
+    let cluster = start(3).await?;
     let (node, client) = (cluster.node(1), embedded::client(&cluster));
     let (dropped, kept) = (node.lock("dropped").ttl(NEVER).await?, node.lock("kept").ttl(NEVER).await?);
     tokio::spawn(async move { dropped.lost().cancelled().await });
@@ -55,11 +55,7 @@ async fn a_shutdown_releases_only_the_locks_that_their_holders_drop() -> Result<
 #[tokio::test]
 async fn a_cancelled_start_or_shutdown_leaves_nothing_behind() -> Result<(), Error> {
     let (dir, peers) = (tempfile::tempdir().unwrap(), [free_addr(), free_addr()]);
-    let config = |own: &String| Config {
-        default_timeout: SOON,
-        shutdown_timeout: SOON,
-        ..Config::replica(dir.path().join(own), own, &peers)
-    };
+    let config = |own: &String| embedded::patient(Config::replica(dir.path().join(own), own, &peers));
     let listens = async || TcpStream::connect(&peers[0]).await.map_err(|error| error.to_string());
     tokio::select! {
         started = Node::start(config(&peers[0])) => panic!("the other replica is missing: {started:?}"),
@@ -121,11 +117,8 @@ async fn a_start_waits_neither_for_a_running_member_nor_for_other_data() -> Resu
 #[tokio::test]
 async fn a_start_that_is_cancelled_after_its_admission_is_resumed_under_the_same_id() -> Result<(), Error> {
     let (dir, peers) = (tempfile::tempdir().unwrap(), [free_addr(), free_addr()]);
-    let config = |own: &String, peers: &[String]| Config {
-        default_timeout: SOON,
-        shutdown_timeout: SOON,
-        ..Config::replica(dir.path().join(own), own, peers)
-    };
+    let config =
+        |own: &String, peers: &[String]| embedded::patient(Config::replica(dir.path().join(own), own, peers));
     let alone = Node::start(config(&peers[0], &peers[..1])).await?;
     alone.ready().await?;
     alone.shutdown().await?;

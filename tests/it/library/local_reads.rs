@@ -9,11 +9,7 @@ use crate::support::{SOON, embedded, eventually};
 
 /// Starts three members. Those with one of these ids read locally, with leases that outlast the stalls of a busy machine.
 async fn start(local: &[u64]) -> Result<Cluster, Error> {
-    embedded::start_with(3, |config| {
-        embedded::stable_leader(config);
-        config.local_reads = local.contains(&config.id);
-    })
-    .await
+    embedded::start_with(3, |config| config.local_reads = local.contains(&config.id)).await
 }
 
 /// Returns the value of the first read that the member answers from its own lease.

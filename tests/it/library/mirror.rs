@@ -98,7 +98,7 @@ async fn sync_returns_every_acknowledged_write_without_waiting_for_a_regular_rep
 /// `tests/sim/round_trips.rs` bounds the time of a client's sync.
 #[tokio::test]
 async fn sync_returns_every_acknowledged_write_to_a_client() -> Result<(), Error> {
-    let cluster = embedded::start_with(3, embedded::stable_leader).await?;
+    let cluster = embedded::start(3).await?;
     syncs_with_every_write(embedded::client(&cluster), &cluster.leader().await?).await
 }
 

@@ -108,8 +108,7 @@ async fn a_registered_key_comes_back_until_it_is_ended() -> Result<(), Error> {
 #[tokio::test]
 async fn standalone_members_share_a_machine_and_end_with_their_scope() -> Result<(), AnyError> {
     let dir = tempfile::tempdir()?;
-    let open =
-        |name| Node::start(Config { default_timeout: SOON, ..Config::standalone(dir.path().join(name)) });
+    let open = |name| Node::start(embedded::patient(Config::standalone(dir.path().join(name))));
     let (first, second) = (open("first").await?.scoped(), open("second").await?.scoped());
     second.put("key", "value").await?;
     assert!(second.is_leader());
@@ -132,7 +131,7 @@ async fn first_change(mut updates: WatchStream) -> Result<u64, Error> {
 
 #[tokio::test]
 async fn a_watch_starts_after_the_callers_own_writes() -> Result<(), Error> {
-    let cluster = embedded::start_with(3, embedded::stable_leader).await?;
+    let cluster = start(3).await?;
     let follower = cluster.node(cluster.leader().await?.id() % 3 + 1);
     for _ in 0..30 {
         follower.put("flag", "old").await?;

@@ -60,7 +60,7 @@ async fn assert_alive(node: &Node, keys: &[(String, LeaseId)]) -> Result<(), Err
 /// The delays span the leader's interval between two expiries, so puts arrive before, during and after one.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_put_on_a_vacated_lease_is_refused_or_lives_for_the_time_to_live() -> Result<(), Error> {
-    let mut cluster = embedded::start_with(3, embedded::stable_leader).await?;
+    let mut cluster = embedded::start(3).await?;
     let (nodes, mut acknowledged) = (cluster.nodes(), Vec::new());
     for round in 0..8 {
         let put = |n: u64| move_in(&nodes[n as usize % 3], round * 30 + n, Duration::from_millis(n * 2));

@@ -42,7 +42,7 @@ async fn bursts_beyond_the_limits_wait_on_the_leader_and_on_followers() -> Resul
 async fn large_writes_enter_the_log_a_few_at_a_time() -> Result<(), Error> {
     // The member shares this test's only thread, so no put can finish before the last one has begun.
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(Config { default_timeout: SOON, ..Config::standalone(dir.path()) }).await?;
+    let node = Node::start(embedded::patient(Config::standalone(dir.path()))).await?;
     node.put("ready", "").await?;
 
     let large = try_join_all((0..8).map(|_| node.put("large", vec![0; 300_000]).into_future()));

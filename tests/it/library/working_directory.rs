@@ -4,7 +4,7 @@ use std::{env, fs, path::Path, process::Command, thread, time::Duration};
 
 use quorate::{ClientBuilder, Config, MemberAddr, Node, TlsFiles};
 
-use crate::support::{SOON, cli, eventually, ports};
+use crate::support::{SOON, cli, embedded, eventually, ports};
 
 /// Set in the child process that runs a test.
 const IS_CHILD: &str = "IS_CHILD_OF_TEST";
@@ -43,7 +43,7 @@ fn relative_settings() -> (Config, ClientBuilder) {
         audit_log: "audit.log".into(),
         backup_to: "backups".into(),
         backup_every: Duration::from_secs(1),
-        ..Config::standalone("data")
+        ..embedded::patient(Config::standalone("data"))
     };
     (config, ClientBuilder::new([addr.client]).timeout(SOON).tls(TlsFiles { ca, cert, key }))
 }

@@ -9,14 +9,16 @@ use quorate::{
 
 use super::start;
 use crate::{
-    node_and_client::member::{WATCHES_MAX, assert_refused, error, next, options, soon},
-    support::{A_WHILE, SOON, eventually},
+    node_and_client::member::{LONG, WATCHES_MAX, assert_refused, error, next, options, soon},
+    support::{A_WHILE, SOON, eventually, idle_time},
 };
 
 #[tokio::test]
 async fn a_lock_excludes_others_and_guards_writes_until_it_is_released() -> Result<(), Error> {
+    // A caller that gives up has only a short time to leave the queue.
+    idle_time::start();
     let (store, _member) = start().await;
-    let held = store.lock("job").value("first").await?;
+    let held = store.lock("job").ttl(LONG).value("first").await?;
     store.put("a", "1").guarded(&held).await?;
     assert!(store.try_lock(LockOptions::new("job")).await?.is_none());
     let impatient = store.lock("job").wait(A_WHILE);

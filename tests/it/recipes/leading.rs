@@ -9,7 +9,6 @@ use std::{
 use quorate::{
     CallOptions, Error,
     recipes::{LockOptions, Recipes, Tenure, lock},
-    testing::Cluster,
 };
 use quorate_client::api::Api;
 use tokio::{sync::mpsc, task::yield_now, time::timeout};
@@ -19,7 +18,8 @@ use super::fixture::LONG;
 use crate::support::{A_WHILE, SOON, embedded, eventually};
 
 const NAME: &str = "boss";
-const SHORT: Duration = Duration::from_secs(2);
+/// A time to live that a test lets run out. A candidate on a busy machine must be able to win within it.
+const SHORT: Duration = Duration::from_secs(4);
 
 fn options(ttl: Duration) -> LockOptions {
     LockOptions { ttl, ..LockOptions::new(NAME) }
@@ -105,11 +105,11 @@ async fn dropping_the_loop_resigns_although_its_tenure_is_kept() -> Result<(), E
 
 #[tokio::test]
 async fn the_work_of_an_isolated_leader_is_dropped_before_the_next_one_starts() -> Result<(), Error> {
-    let cluster = Cluster::start(3).await?;
+    let cluster = embedded::start(3).await?;
     let mut isolated = Candidate::start(cluster.node(1), SHORT);
     let (_, dropped) = isolated.elected().await;
     cluster.isolate(1);
-    let mut next = Candidate::start(cluster.node(2), SHORT);
+    let mut next = Candidate::start(cluster.node(2), LONG);
     let (successor, _) = next.elected().await;
     assert!(dropped.is_cancelled());
     cluster.heal(1);
@@ -120,7 +120,7 @@ async fn the_work_of_an_isolated_leader_is_dropped_before_the_next_one_starts() 
 
 #[tokio::test]
 async fn a_campaign_outlasts_a_cluster_without_a_quorum() -> Result<(), Error> {
-    let cluster = Cluster::start_with(3, |config| {
+    let cluster = embedded::start_with(3, |config| {
         embedded::memory_log(config);
         config.default_timeout = Duration::from_secs(1);
     })

@@ -16,25 +16,44 @@ pub async fn start(size: usize) -> Result<Cluster, Error> {
 
 pub async fn start_with(size: usize, mut configure: impl FnMut(&mut Config)) -> Result<Cluster, Error> {
     Cluster::start_with(size, |config| {
-        (config.default_timeout, config.shutdown_timeout) = (SOON, SOON);
+        *config = patient(config.clone());
+        if size > 1 {
+            few_heartbeats(config);
+        }
         configure(config);
     })
     .await
 }
 
+/// Lets calls, shutdowns and the leader survive a stall of seconds. Replacing an isolated leader takes 3 to 6 seconds.
+pub fn patient(config: Config) -> Config {
+    Config {
+        default_timeout: SOON,
+        shutdown_timeout: SOON,
+        election_timeout_max: Duration::from_secs(3),
+        ..config
+    }
+}
+
 /// Configures the only member of a cluster.
 pub fn alone(dir: &Path, peer: &str) -> Config {
     let members = [(1, MemberAddr { peer: peer.to_owned(), client: String::new() })].into();
-    Config { members, default_timeout: SOON, shutdown_timeout: SOON, ..Config::standalone(dir) }
+    patient(Config { members, ..Config::standalone(dir) })
 }
 
 pub fn client(cluster: &Cluster) -> Client {
-    ClientBuilder::new(cluster.endpoints()).timeout(SOON).build().expect("a client")
+    connect(cluster.endpoints())
 }
 
-/// Lets the leader of a [`Cluster`] survive a stall of seconds. The first election can take as long.
-pub fn stable_leader(config: &mut Config) {
-    config.election_timeout_max = Duration::from_secs(3);
+pub fn connect(endpoints: impl IntoIterator<Item = impl Into<String>>) -> Client {
+    ClientBuilder::new(endpoints).timeout(SOON).build().expect("a client")
+}
+
+/// With the defaults, a few idle clusters in an unoptimized build use all the CPU time that a busy machine leaves.
+fn few_heartbeats(config: &mut Config) {
+    config.heartbeat = Duration::from_millis(200);
+    config.election_timeout_min = config.heartbeat * 3;
+    config.staleness_interval = config.heartbeat * 2;
 }
 
 /// Makes the leader change only by a handover. The first leader must come from [`elect`].

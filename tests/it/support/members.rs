@@ -27,6 +27,11 @@ impl Members {
         Members::bootstrap(idle_time::start(), 3, change).await.elected().await
     }
 
+    /// Like [`Members::on_idle_time`], with one member whose log is in memory.
+    pub async fn alone_on_idle_time() -> Members {
+        Members::bootstrap(idle_time::start(), 1, embedded::memory_log).await.elected().await
+    }
+
     pub async fn start_ready(count: u64, change: impl Fn(&mut Config)) -> Members {
         Members::bootstrap(Env::real(), count, change).await.elected().await
     }
