@@ -77,8 +77,8 @@ wheel: compiler ## Build the Python package in target/dist: make wheel [PROFILE=
 	@$(WHEEL)
 
 ##@ Develop
-.PHONY: test test-all check lint check-macos fix proto deps compiler
-.PHONY: all-tiers checked real-time-tests
+.PHONY: test test-ci test-long test-all check lint fix proto deps compiler
+.PHONY: lint-rust lint-others all-tiers ci-tier long-tier checked real-time-tests long-sim long-slow long-real-time-tests
 
 # Runs a command, and then lists the checks and tests that it has skipped.
 LIST_SKIPS := scripts/skips.sh
@@ -86,35 +86,60 @@ LIST_SKIPS := scripts/skips.sh
 STAGE := scripts/stage.sh
 # Makes two targets at once, so that one can use the cores that the other leaves idle.
 BOTH = $(MAKE) --no-print-directory --assume-old=deps --keep-going -j2
+# Makes targets one after the other, also within BOTH.
+IN_TURN = MAKEFLAGS= $(MAKE) --no-print-directory --assume-old=deps --keep-going
+# The planted bugs that CI tries: one in a client's writes, one in its locks, and one in a store's disk.
+CI_PLANTED := retry-write no-fencing no-fsync
 
 test: compiler ## Run the fast tests, which need only Rust and a C compiler
 	@$(LIST_SKIPS) $(STAGE) scripts/test/rust.sh fast
 
-test-all: deps ## Run the fast and slow Rust tests, the simulator, and the tests of Python, the browser, hosts and planted bugs
-	@$(LIST_SKIPS) $(MAKE) --no-print-directory all-tiers
+test-ci: deps ## Run the tests that each change must pass: all but the long tier
+	@$(LIST_SKIPS) $(IN_TURN) ci-tier
 
-all-tiers:
+test-long: deps ## Run the long tier: more seeds, the largest tests, all deliberate bugs, and the check for macOS
+	@$(LIST_SKIPS) $(IN_TURN) long-tier
+
+test-all: deps ## Run both test-ci and test-long
+	@$(LIST_SKIPS) $(IN_TURN) all-tiers
+
+all-tiers: ci-tier long-tier
+
+ci-tier:
 	@$(BOTH) test checked
 	@$(BOTH) test-sim real-time-tests
+
+long-tier: checked
+	@$(BOTH) long-sim long-real-time-tests check-macos
 
 checked:
 	@CARGO_TERM_QUIET=true $(STAGE) nice -n 19 scripts/build.sh checked >/dev/null
 
 real-time-tests:
-	@MAKEFLAGS= $(MAKE) --no-print-directory --assume-old=deps --keep-going test-browser test-python test-hosts test-planted test-slow
+	@$(IN_TURN) test-browser test-python test-hosts test-planted test-slow BUGS='$(CI_PLANTED)'
+
+long-sim:
+	@$(STAGE) scripts/test/rust.sh long-sim
+
+long-real-time-tests:
+	@$(IN_TURN) test-planted long-slow
+
+long-slow:
+	@$(STAGE) scripts/test/rust.sh long-slow
 
 check: deps ## Run all format checks, linters and type checkers
-	@$(LIST_SKIPS) $(BOTH) lint check-macos
+	@$(LIST_SKIPS) $(BOTH) lint
 
-lint:
+lint: lint-rust lint-others
+
+lint-rust:
 	$(STAGE) scripts/check/rust.sh
+
+lint-others:
 	$(STAGE) scripts/check/scripts.sh
 	$(STAGE) scripts/test/python.sh check
 	$(STAGE) scripts/test/browser.sh check
 	$(STAGE) scripts/check/deploy.sh
-
-check-macos: compiler ## Type-check the library and the binary for macOS
-	@$(STAGE) nice scripts/check/macos.sh
 
 fix: ## Format the code, and apply the fixes that clippy suggests
 	$(CARGO) clippy --locked --workspace --all-targets --fix --allow-dirty --allow-staged
@@ -130,12 +155,12 @@ compiler:
 	@scripts/deps.sh --build
 
 ##+ Run one suite of test-all
-.PHONY: test-slow test-sim test-python test-browser test-hosts test-planted
+.PHONY: test-slow test-sim test-python test-browser test-hosts test-planted check-macos
 
-test-slow: deps ## Run the slow Rust tests, mostly on real processes
+test-slow: deps ## Run the slow Rust tests, mostly on real processes, without the long tier
 	@$(LIST_SKIPS) $(STAGE) scripts/test/rust.sh slow
 
-test-sim: deps ## Run the tests of the model and the simulator
+test-sim: deps ## Run the tests of the model and the simulator, without the long tier
 	@$(STAGE) scripts/test/rust.sh sim
 
 test-python: deps ## Run the tests of the Python package: make test-python [ARGS='-k fork']
@@ -147,8 +172,11 @@ test-browser: deps ## Test the console and the playground in Chromium
 test-hosts: deps ## Run a few of the cases of `make hosts`; needs root
 	@$(LIST_SKIPS) $(STAGE) scripts/test/hosts.sh --short
 
-test-planted: deps ## Check that torture finds each planted bug; one needs root
-	@$(LIST_SKIPS) $(STAGE) scripts/test/track-record.sh --short
+test-planted: deps ## Check that torture finds each planted bug; one needs root: make test-planted [BUGS=read-cache]
+	@$(LIST_SKIPS) $(STAGE) scripts/test/track-record.sh --short $(BUGS)
+
+check-macos: compiler ## Type-check the library and the binary for macOS
+	@$(STAGE) nice scripts/check/macos.sh
 
 ##+ Test under faults
 .PHONY: sim sweep mutants model torture track-record hosts chaos powercut
@@ -285,7 +313,8 @@ install-test: compiler ## Install and embed the last commit; needs root: make in
 deploy-test: $(if $(QUORATE_BIN),,build) ## Test with systemd and Docker in an emulator; needs root: make deploy-test [QUORATE_BIN=PROGRAM] [ARGS=compose]
 	@scripts/test/guest/run.sh $(ARGS)
 
-record-release: deps $(OLD)/Cargo.toml $(QUORATE_OLD_BIN) ## Record the data and the names of a release for the tests: make record-release FROM=COMMIT
+record-release: deps $(OLD)/Cargo.toml $(QUORATE_OLD_BIN) ## Run the long tier, and record the data and names of a release: make record-release FROM=COMMIT
+	@REQUIRE_ALL=1 $(IN_TURN) test-long
 	QUORATE_RELEASE=$(FROM) QUORATE_OLD_SOURCE="$(abspath $(OLD))" QUORATE_OLD_BIN="$(abspath $(QUORATE_OLD_BIN))" \
 		$(CARGO) test --locked --test it -- --ignored --nocapture record_a_release
 

@@ -26,7 +26,7 @@ jobs:
     container:
       image: rust:1-bookworm
       options: --privileged --init
-    timeout-minutes: 90
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@v5
       - run: git config --global --add safe.directory "$PWD"
@@ -37,6 +37,9 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - uses: Swatinem/rust-cache@v2
       - run: .ci/run
+      - name: The long tier, each night and for each release
+        if: ${{ !cancelled() && (github.event_name == 'schedule' || github.ref_type == 'tag') }}
+        run: REQUIRE_ALL=1 make test-long
       # The cache would keep only some of the tools' files.
       - run: rm -rf target/tools
 

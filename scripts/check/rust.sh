@@ -8,7 +8,7 @@ $CARGO fmt --all -- --check
 $CARGO clippy --locked --workspace --all-targets --features cloud,otlp -- -D warnings
 # The simulator is not among all targets, because `cargo test` leaves it out.
 $CARGO clippy --locked --workspace --test sim --features cloud,otlp -- -D warnings
-$CARGO clippy --locked --no-default-features --lib -- -D warnings
+$CARGO clippy --locked --package quorate --no-default-features --lib -- -D warnings
 # With an example among the targets, Cargo selects the same features as for clippy, and reuses the checked dependencies.
 RUSTDOCFLAGS="-D warnings" $CARGO doc --locked --keep-going --no-deps --workspace --lib --example embedded --features cloud,otlp
 

@@ -1,16 +1,20 @@
 #!/bin/sh
-# Runs one tier of the Rust tests (docs/testing.md).
-#   scripts/test/rust.sh fast    all but the simulator and the tests in tests/slow.txt
-#   scripts/test/rust.sh slow    the tests in tests/slow.txt, the examples in the documentation, and embedding.sh
+# Runs one part of the Rust tests (docs/testing.md).
+#   scripts/test/rust.sh fast       all but the simulator and the tests in tests/slow.txt
+#   scripts/test/rust.sh slow       the tests in tests/slow.txt, the examples in the documentation, and embedding.sh
+#   scripts/test/rust.sh sim        what only computes: the model, the simulator and the checker's tests
+#   scripts/test/rust.sh long-slow  the tests in tests/long.txt, which `slow` leaves out
+#   scripts/test/rust.sh long-sim   the simulator's tests named `long_tier::…`, which `sim` leaves out
 # With JITTER_MS=N, the fast and slow tests run with random delays of up to N ms (scripts/test/jitter.c).
-#   scripts/test/rust.sh sim     what only computes: the model, the simulator and the checker's tests
 # shellcheck disable=SC2046,SC2086 # CARGO and the lists of names are split into words
 set -eu
 cd "$(dirname "$0")/../.."
 . scripts/lib.sh
 
 cores=$(getconf _NPROCESSORS_ONLN)
-slow_names() { grep '^[^#]' tests/slow.txt; }
+# These print the test runner's arguments that select, or skip, the list `slow` or `long`.
+only() { grep '^[^#]' "tests/$1.txt"; }
+without() { only "$1" | sed 's/^/--skip /'; }
 has_nextest() { $CARGO nextest --version >/dev/null 2>&1; }
 
 # Runs tests with Cargo alone. Most of them wait rather than compute, so there are more threads than cores.
@@ -31,7 +35,7 @@ fast() {
     trap 'exit 130' INT TERM HUP
     {
         result=ok
-        cargo_test --tests -- --quiet --skip smoke:: $(slow_names | sed 's/^/--skip /') || result=FAILED
+        cargo_test --tests -- --quiet --skip smoke:: $(without slow) || result=FAILED
         # The tests on real processes come last, and are listed by name.
         cargo_test --test it -- smoke:: || result=FAILED
         echo $result >"$work/result"
@@ -43,35 +47,46 @@ fast() {
     [ "$result" = ok ]
 }
 
-slow() {
+# real_time FILTER…: runs tests that start the optimized binary.
+real_time() {
     QUORATE_TEST_BIN=${QUORATE_TEST_BIN:-$(scripts/build.sh checked)}
     export QUORATE_TEST_BIN
-    $CARGO test --locked --doc -- --quiet
-    scripts/test/embedding.sh
     add_jitter
     if has_nextest; then
         # The checker's tests run with the simulator's, where they are optimized.
-        $CARGO nextest run --locked --test-threads $((cores + 2)) --filterset 'not binary(check)' $(slow_names)
+        $CARGO nextest run --locked --test-threads $((cores + 2)) --filterset 'not binary(check)' -- "$@"
     else
         # This also builds the examples, which tests run.
         $CARGO test --locked --no-run
-        $CARGO test --locked --no-fail-fast --tests -- --test-threads 1 $(slow_names)
+        $CARGO test --locked --no-fail-fast --tests -- --test-threads 1 "$@"
     fi
 }
 
-# Simulated time does not depend on the machine, so these can give way to the tests that run beside them.
+# simulated FILTER…: simulated time does not depend on the machine, so these give way to the tests beside them.
+simulated() {
+    if has_nextest; then
+        nice -n 19 $CARGO nextest run --locked --cargo-profile checked --test sim --test check --show-progress counter -- "$@"
+    else
+        nice -n 19 $CARGO test --locked --profile checked --test sim -- "$@"
+    fi
+}
+
+slow() {
+    $CARGO test --locked --doc -- --quiet
+    scripts/test/embedding.sh
+    real_time $(only slow) $(without long)
+}
+
 sim() {
     nice -n 19 $CARGO test --locked --profile checked --package quorate-model -- --quiet
-    if has_nextest; then
-        nice -n 19 $CARGO nextest run --locked --cargo-profile checked --test sim --test check --show-progress counter
-    else
-        nice -n 19 $CARGO test --locked --profile checked --test sim
-    fi
+    simulated --skip long_tier::
 }
 
 case "${1:-}" in
     fast) fast ;;
     slow) slow ;;
     sim) sim ;;
-    *) fail "usage: $0 fast | slow | sim" ;;
+    long-slow) real_time $(only long) ;;
+    long-sim) simulated long_tier:: ;;
+    *) fail "usage: $0 fast | slow | sim | long-slow | long-sim" ;;
 esac

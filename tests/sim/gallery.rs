@@ -5,6 +5,7 @@
 
 use std::{
     collections::BTreeSet,
+    ops::RangeInclusive,
     process::ExitCode,
     time::{Duration, Instant},
 };
@@ -15,6 +16,7 @@ use quorate_types::mutant::Mutant;
 use crate::{
     run::{Report, Setup, remember_panics, run},
     scenarios::{self, Scenario, Twin},
+    suite::LONG,
     workload::Parts,
 };
 
@@ -90,6 +92,18 @@ const ALL: [Mutant; 66] = [
 
 /// Number of seeds for each scenario.
 const SCENARIO_SEEDS: u64 = 10;
+
+/// How many of those seeds run for every change. The others are in the long tier.
+const QUICK_SEEDS: u64 = 2;
+
+/// The bugs that are tried for every change. They show that the checks of reads, locks, watches and writes can fail.
+const QUICK_MUTANTS: [Mutant; 5] = [
+    Mutant::ReadWithoutRound,
+    Mutant::StaleFollower,
+    Mutant::GuardIgnored,
+    Mutant::WatchGap,
+    Mutant::AcknowledgedBeforeDurable,
+];
 
 /// Maximum number of random seeds per bug.
 const RANDOM_SEEDS: u64 = 60;
@@ -222,18 +236,20 @@ fn all() -> Vec<MutantCase> {
 /// find, and a check that no bug lacks a test.
 pub fn tests() -> Vec<Trial> {
     let mut tests = Vec::new();
-    for scenario in scenarios::all() {
-        tests.push(Trial::test(format!("scenario::{}", scenario.name), move || survives(&scenario)));
+    for (tier, seeds) in [("", 1..=QUICK_SEEDS), (LONG, QUICK_SEEDS + 1..=SCENARIO_SEEDS)] {
+        for scenario in scenarios::all() {
+            let name = format!("{tier}scenario::{}", scenario.name);
+            let seeds = seeds.clone();
+            tests.push(Trial::test(name, move || survives(&scenario, seeds)));
+        }
     }
-    for scenario in scenarios::all() {
-        let name = format!("unprotected::{}", scenario.name);
-        let case = MutantCase::scripted(scenario);
-        tests.extend(case.map(|case| Trial::test(name, move || case.must_catch())));
-    }
-    for case in random_cases() {
-        let name = format!("unprotected::{} ({})", name_of(case.twin.mutant), case.by);
+
+    for case in all() {
+        let tier = if QUICK_MUTANTS.contains(&case.twin.mutant) { "" } else { LONG };
+        let name = format!("{tier}unprotected::{} ({})", name_of(case.twin.mutant), case.by);
         tests.push(Trial::test(name, move || case.must_catch()));
     }
+
     tests.push(Trial::test("every_mutant_has_a_test", every_mutant_has_a_test));
     tests
 }
@@ -242,8 +258,8 @@ fn random_cases() -> impl Iterator<Item = MutantCase> {
     RANDOM.map(MutantCase::random).into_iter().chain(REPLICAS.map(MutantCase::replicas))
 }
 
-fn survives(scenario: &Scenario) -> Result<(), Failed> {
-    for seed in 1..=SCENARIO_SEEDS {
+fn survives(scenario: &Scenario, seeds: RangeInclusive<u64>) -> Result<(), Failed> {
+    for seed in seeds {
         let report = scenario.play(seed, true);
         if !report.violations.is_empty() {
             return Err(format!("{} with seed {seed}: {:#?}", scenario.name, report.violations).into());

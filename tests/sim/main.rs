@@ -16,7 +16,7 @@
 //! recorded history. `scenarios` are scripted runs for known hazards. `gallery` tests that each
 //! known bug is caught. `run` executes one seed, and `sweep` executes many. `replicas`
 //! simulates members that manage their membership themselves. `sizing` measures latencies, and
-//! `round_trips` bounds them under load. `failover` bounds the pauses after a fault.
+//! `round_trips` bounds them under load. `failover` bounds the pauses after a fault. `suite` lists the tests.
 #![allow(clippy::unwrap_used)]
 
 #[cfg(not(tokio_unstable))]
@@ -31,6 +31,7 @@ mod round_trips;
 mod run;
 mod scenarios;
 mod sizing;
+mod suite;
 mod sweep;
 mod tool;
 mod workload;

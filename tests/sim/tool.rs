@@ -1,15 +1,15 @@
-//! The command line, and the list of tests.
+//! The command line.
 
 use std::{process::ExitCode, time::Instant};
 
 use clap::{Parser, Subcommand};
-use libtest_mimic::{Arguments, Failed, Trial};
+use libtest_mimic::Arguments;
 use rustix::process::nice;
 
 use crate::{
-    failover, gallery, round_trips,
+    failover, gallery,
     run::{Report, Setup, remember_panics, run},
-    scenarios, sizing,
+    scenarios, sizing, suite,
     sweep::Sweep,
     workload::Parts,
     world::{DURING, LocalReads},
@@ -145,7 +145,7 @@ pub fn main() -> ExitCode {
     // Simulations cannot run concurrently in one process. Runners that start a process per test can
     // still run several tests at once.
     arguments.test_threads = Some(1);
-    libtest_mimic::run(&arguments, tests()).exit_code()
+    libtest_mimic::run(&arguments, suite::tests()).exit_code()
 }
 
 fn setup(one: &One) -> Result<Setup, String> {
@@ -242,110 +242,5 @@ fn show(setup: &Setup, report: &Report, cells: bool, began: Instant) {
     match report.violations.as_slice() {
         [] => println!("held"),
         violations => violations.iter().for_each(|violation| println!("VIOLATED {violation}")),
-    }
-}
-
-/// Number of seeds in the fixed set, and how many of them one test runs.
-const SEEDS: u64 = 60;
-const SEEDS_PER_TEST: u64 = 10;
-/// Number of seeds that check progress.
-const PROGRESS_SEEDS: u64 = 2 * SEEDS_PER_TEST;
-
-/// Number of seeds with replicas. In about a quarter of them, the operator makes mistakes.
-const REPLICA_SEEDS: u64 = 4 * SEEDS_PER_TEST;
-
-/// Number of seeds with clocks beyond the allowed drift.
-const WILD_SEEDS: u64 = 15;
-
-/// The seeds that are repeated to check that they are deterministic. Each feature that depends on the seed is on in
-/// at least one of them.
-const REPEATED: [u64; 6] = [7, 8, 9, 10, 11, 12];
-
-fn tests() -> Vec<Trial> {
-    let mut tests = Vec::new();
-    for first in (1..=SEEDS).step_by(SEEDS_PER_TEST as usize) {
-        let seeds = first..first + SEEDS_PER_TEST;
-        let name = format!("seeds_{first:03}_to_{:03}", seeds.end - 1);
-        tests.push(Trial::test(name, move || seeds.clone().try_for_each(|seed| held(&Setup::of(seed)))));
-    }
-    for first in (1..=PROGRESS_SEEDS).step_by(SEEDS_PER_TEST as usize) {
-        let mut setups = (first..first + SEEDS_PER_TEST).map(|seed| Setup::of(seed).for_progress());
-        tests.push(Trial::test(format!("progress_{first:03}"), move || {
-            setups.try_for_each(|setup| held(&setup))
-        }));
-    }
-    for first in (1..=REPLICA_SEEDS).step_by(SEEDS_PER_TEST as usize) {
-        let mut setups =
-            (first..first + SEEDS_PER_TEST).map(|seed| Setup { replicas: true, ..Setup::of(seed) });
-        tests.push(Trial::test(format!("replicas_{first:03}"), move || {
-            setups.try_for_each(|setup| held(&setup))
-        }));
-    }
-    tests.push(Trial::test("wild_clocks", || {
-        (1..=WILD_SEEDS).try_for_each(|seed| held(&Setup { clocks: false, ..Setup::of(seed) }))
-    }));
-    tests.push(Trial::test("corpus", || corpus().into_iter().try_for_each(|setup| held(&setup))));
-    tests.push(Trial::test("repeats", || REPEATED.into_iter().try_for_each(repeats)));
-    tests.extend(round_trips::tests());
-    tests.extend(failover::tests());
-    tests.extend(gallery::tests());
-    tests
-}
-
-/// Seeds that once failed. Each line is `SEED MEMBERS SECONDS # reason`. A lone seed runs as with
-/// `--progress --local-reads all`.
-fn corpus() -> Vec<Setup> {
-    let lines = include_str!("corpus.txt").lines().map(|line| line.split('#').next().unwrap_or_default());
-    let numbers =
-        lines.map(|line| line.split_whitespace().filter_map(|word| word.parse().ok()).collect::<Vec<u64>>());
-    let setup = |numbers: Vec<u64>| match numbers[..] {
-        [seed, nodes, seconds] => Some(Setup { nodes, seconds, ..Setup::of(seed) }),
-        [seed] => Some(Setup { local_reads: LocalReads::All, ..Setup::of(seed) }.for_progress()),
-        _ => None,
-    };
-    numbers.filter_map(setup).collect()
-}
-
-/// The hashes of the timeline and of the network traffic.
-type Hashes = (u64, u64);
-
-/// Checks that a seed gives the same run twice in this process, and once more in another.
-fn repeats(seed: u64) -> Result<(), Failed> {
-    let (first, second, other) = (again(seed)?, again(seed)?, in_subprocess(seed)?);
-    if first == second && first == other {
-        return Ok(());
-    }
-    let hashes = format!("{first:x?} and {second:x?} in this process, {other:x?} in another");
-    Err(format!("seed {seed} is not deterministic: hashes {hashes}").into())
-}
-
-fn repeated(seed: u64) -> Setup {
-    Setup { wire: true, seconds: 10, ..Setup::of(seed) }
-}
-
-fn again(seed: u64) -> Result<Hashes, Failed> {
-    let report = run(&repeated(seed));
-    Ok((report.hash, report.wire.0))
-}
-
-fn in_subprocess(seed: u64) -> Result<Hashes, Failed> {
-    let seconds = repeated(seed).seconds.to_string();
-    let mut command = std::process::Command::new(std::env::current_exe()?);
-    let output =
-        command.args(["run", "--wire", "--seconds", &seconds, "--seed", &seed.to_string()]).output()?;
-    let output = String::from_utf8_lossy(&output.stdout).into_owned();
-    let hash = |word: &str| {
-        let line = output.lines().find_map(|line| line.strip_prefix(word)?.split([' ', ',']).next());
-        line.and_then(|hash| u64::from_str_radix(hash, 16).ok()).ok_or_else(|| Failed::from(output.clone()))
-    };
-    Ok((hash("trace ")?, hash("wire ")?))
-}
-
-/// Fails if a simulation reports a violation.
-fn held(setup: &Setup) -> Result<(), Failed> {
-    let report = run(setup);
-    match report.violations.is_empty() {
-        true => Ok(()),
-        false => Err(format!("seed {}: {:#?}", setup.seed, report.violations).into()),
     }
 }

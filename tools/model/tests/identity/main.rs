@@ -2,7 +2,7 @@
 //!
 //! The processes run the decision of `quorate-identity`, which real members run too. `world` is the state, `process`,
 //! `calls` and `raft` are what the replicas do, and `mistakes` and `advice` what the operator does. The searches in
-//! `large` run in `make model`, and the others in `make test-all`.
+//! `large` run in `make model`, and the others in `make test-sim`.
 
 mod advice;
 mod calls;

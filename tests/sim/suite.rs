@@ -1,0 +1,125 @@
+//! The list of tests, and which of them are in the long tier (docs/testing.md).
+
+use std::ops::RangeInclusive;
+
+use libtest_mimic::{Failed, Trial};
+
+use crate::{
+    failover, gallery, round_trips,
+    run::{Setup, run},
+    world::LocalReads,
+};
+
+/// Begins the name of each test of the long tier, as scripts/test/rust.sh expects.
+pub const LONG: &str = "long_tier::";
+
+/// A check that runs once for each of some fixed seeds.
+struct Series {
+    name: &'static str,
+    seeds: RangeInclusive<u64>,
+    /// The seeds that run for every change. The others are in the long tier.
+    quick: &'static [u64],
+    check: fn(u64) -> Result<(), Failed>,
+}
+
+const SERIES: [Series; 5] = [
+    // Each feature that `Setup::of` chooses is on for at least one of the seeds 7 to 10.
+    Series { name: "plain", seeds: 1..=60, quick: &[7, 8, 9, 10], check: |seed| held(&Setup::of(seed)) },
+    Series {
+        name: "progress",
+        seeds: 1..=20,
+        quick: &[1, 2, 4],
+        check: |seed| held(&Setup::of(seed).for_progress()),
+    },
+    // The operator makes mistakes with the seeds 3 and 6, and seed 5 ends in a disaster.
+    Series {
+        name: "replicas",
+        seeds: 1..=40,
+        quick: &[3, 4, 5, 6],
+        check: |seed| held(&Setup { replicas: true, ..Setup::of(seed) }),
+    },
+    Series {
+        name: "wild_clocks",
+        seeds: 1..=15,
+        quick: &[1, 2],
+        check: |seed| held(&Setup { clocks: false, ..Setup::of(seed) }),
+    },
+    Series { name: "repeats", seeds: 7..=12, quick: &[8, 9], check: repeats },
+];
+
+impl Series {
+    fn tests(self) -> impl Iterator<Item = Trial> {
+        let Series { name, seeds, quick, check } = self;
+        seeds.map(move |seed| {
+            let tier = if quick.contains(&seed) { "" } else { LONG };
+            Trial::test(format!("{tier}{name}::seed_{seed:02}"), move || check(seed))
+        })
+    }
+}
+
+pub fn tests() -> Vec<Trial> {
+    let mut tests: Vec<_> = SERIES.into_iter().flat_map(Series::tests).collect();
+    tests.push(Trial::test("corpus", || corpus().into_iter().try_for_each(|setup| held(&setup))));
+    tests.extend(round_trips::tests());
+    tests.extend(failover::tests());
+    tests.extend(gallery::tests());
+    tests
+}
+
+/// Seeds that once failed. Each line is `SEED MEMBERS SECONDS # reason`. A lone seed runs as with
+/// `--progress --local-reads all`.
+fn corpus() -> Vec<Setup> {
+    let lines = include_str!("corpus.txt").lines().map(|line| line.split('#').next().unwrap_or_default());
+    let numbers =
+        lines.map(|line| line.split_whitespace().filter_map(|word| word.parse().ok()).collect::<Vec<u64>>());
+    let setup = |numbers: Vec<u64>| match numbers[..] {
+        [seed, nodes, seconds] => Some(Setup { nodes, seconds, ..Setup::of(seed) }),
+        [seed] => Some(Setup { local_reads: LocalReads::All, ..Setup::of(seed) }.for_progress()),
+        _ => None,
+    };
+    numbers.filter_map(setup).collect()
+}
+
+/// The hashes of the timeline and of the network traffic.
+type Hashes = (u64, u64);
+
+/// Checks that a seed gives the same run twice in this process, and once more in another.
+fn repeats(seed: u64) -> Result<(), Failed> {
+    let (first, second, other) = (again(seed)?, again(seed)?, in_subprocess(seed)?);
+    if first == second && first == other {
+        return Ok(());
+    }
+    let hashes = format!("{first:x?} and {second:x?} in this process, {other:x?} in another");
+    Err(format!("seed {seed} is not deterministic: hashes {hashes}").into())
+}
+
+fn repeated(seed: u64) -> Setup {
+    Setup { wire: true, seconds: 10, ..Setup::of(seed) }
+}
+
+fn again(seed: u64) -> Result<Hashes, Failed> {
+    let report = run(&repeated(seed));
+    Ok((report.hash, report.wire.0))
+}
+
+fn in_subprocess(seed: u64) -> Result<Hashes, Failed> {
+    let seconds = repeated(seed).seconds.to_string();
+    let mut command = std::process::Command::new(std::env::current_exe()?);
+    let output =
+        command.args(["run", "--wire", "--seconds", &seconds, "--seed", &seed.to_string()]).output()?;
+    let output = String::from_utf8_lossy(&output.stdout).into_owned();
+    let hash = |word: &str| {
+        let line = output.lines().find_map(|line| line.strip_prefix(word)?.split([' ', ',']).next());
+        line.and_then(|hash| u64::from_str_radix(hash, 16).ok()).ok_or_else(|| Failed::from(output.clone()))
+    };
+    Ok((hash("trace ")?, hash("wire ")?))
+}
+
+/// Fails if a simulation reports a violation.
+fn held(setup: &Setup) -> Result<(), Failed> {
+    let report = run(setup);
+    match report.violations.is_empty() {
+        true => Ok(()),
+        false => Err(format!("seed {}: {:#?}", setup.seed, report.violations).into()),
+    }
+}
