@@ -36,8 +36,8 @@ fast() {
     {
         result=ok
         cargo_test --tests -- --quiet --skip smoke:: $(without slow) || result=FAILED
-        # The tests on real processes come last, and are listed by name.
-        cargo_test --test it -- smoke:: || result=FAILED
+        # The tests on real processes come last, one at a time, and are listed by name.
+        cargo_test --test it -- --test-threads 1 smoke:: || result=FAILED
         echo $result >"$work/result"
     } | tee "$work/log"
     result=$(cat "$work/result")

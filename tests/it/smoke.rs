@@ -1,4 +1,8 @@
-//! What the README promises, on real processes. These are the only process tests that `make test` runs.
+//! What the README promises. These are the only process tests that `make test` runs. It runs them one at a time,
+//! because they use the deadlines of production.
+
+#[path = "../../examples/embedded.rs"]
+mod example;
 
 use quorate::{ClientBuilder, Error, Level};
 
@@ -84,4 +88,9 @@ fn a_history_with_killed_members_passes_the_checker_and_a_stale_read_does_not() 
     assert!(run["faults_landed"].as_u64() > Some(0), "{run:#}");
     cli::run(&["check", dir.path().join("history.jsonl").to_str().unwrap()]).expect(0);
     cli::run(&["check", "tools/check/tests/histories/stale-read.jsonl"]).expect(1);
+}
+
+#[test]
+fn the_embedded_example_runs() {
+    example::main().expect("the example");
 }

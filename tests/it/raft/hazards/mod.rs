@@ -7,7 +7,6 @@
 
 mod config;
 mod elections;
-mod embedded;
 mod fixture;
 mod forged;
 mod handover;
