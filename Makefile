@@ -79,6 +79,7 @@ wheel: compiler ## Build the Python package in target/dist: make wheel [PROFILE=
 ##@ Develop
 .PHONY: test test-ci test-long test-all check lint fix proto deps compiler
 .PHONY: lint-rust lint-others all-tiers ci-tier long-tier checked real-time-tests long-sim long-slow long-real-time-tests
+.PHONY: check-and-test check-in-background
 
 # Runs a command, and then lists the checks and tests that it has skipped.
 LIST_SKIPS := scripts/skips.sh
@@ -103,6 +104,14 @@ test-long: deps ## Run the long tier: more seeds, the largest tests, all deliber
 test-all: deps ## Run both test-ci and test-long
 	@$(LIST_SKIPS) $(IN_TURN) all-tiers
 
+# For `.ci/run`. The linters use the CPU time that the tests leave while they wait for timeouts.
+check-and-test: deps
+	@$(LIST_SKIPS) $(BOTH) check-in-background test-ci
+
+# Cargo locks its target directory, so the tests would have to wait for a shared one.
+check-in-background:
+	@nice -n 19 env CARGO_TARGET_DIR="$(TARGET)/check" $(IN_TURN) check
+
 all-tiers: ci-tier long-tier
 
 ci-tier:
@@ -113,7 +122,7 @@ long-tier: checked
 	@$(BOTH) long-sim long-real-time-tests check-macos
 
 checked:
-	@CARGO_TERM_QUIET=true $(STAGE) nice -n 19 scripts/build.sh checked >/dev/null
+	@CARGO_TERM_QUIET=true $(STAGE) nice scripts/build.sh checked >/dev/null
 
 real-time-tests:
 	@$(IN_TURN) test-browser test-python test-hosts test-planted test-slow BUGS='$(CI_PLANTED)'
