@@ -321,3 +321,8 @@ fn a_run_that_cannot_mount_plans_no_full_disk() {
     let faults = history(dir.path()).faults;
     assert!(!faults.is_empty() && faults.iter().all(|fault| fault.kind != FaultKind::DiskFull), "{faults:?}");
 }
+
+#[test]
+fn a_history_with_killed_members_passes_the_checker_and_a_stale_read_does_not() {
+    crate::smoke::check_a_history_with_kills(3);
+}
