@@ -88,7 +88,7 @@ STAGE := scripts/stage.sh
 # Makes two targets at once, so that one can use the cores that the other leaves idle.
 BOTH = $(MAKE) --no-print-directory --assume-old=deps --keep-going -j2
 # Makes targets one after the other, also within BOTH.
-IN_TURN = MAKEFLAGS= $(MAKE) --no-print-directory --assume-old=deps --keep-going
+IN_TURN = env MAKEFLAGS= $(MAKE) --no-print-directory --assume-old=deps --keep-going
 # The planted bugs that CI tries: one in a client's writes, one in its locks, and one in a store's disk.
 CI_PLANTED := retry-write no-fencing no-fsync
 
@@ -131,7 +131,7 @@ long-sim:
 	@$(STAGE) scripts/test/rust.sh long-sim
 
 long-real-time-tests:
-	@$(IN_TURN) test-planted long-slow
+	@$(IN_TURN) test-planted long-slow BUGS=
 
 long-slow:
 	@$(STAGE) scripts/test/rust.sh long-slow
@@ -323,6 +323,8 @@ deploy-test: $(if $(QUORATE_BIN),,build) ## Test with systemd and Docker in an e
 	@scripts/test/guest/run.sh $(ARGS)
 
 record-release: deps $(OLD)/Cargo.toml $(QUORATE_OLD_BIN) ## Run the long tier, and record the data and names of a release: make record-release FROM=COMMIT
+	@git diff --quiet $(FROM) -- bin crates proto src tools || \
+		{ echo "error: the long tier must test $(FROM), but this checkout has other sources: check out that commit" >&2; exit 1; }
 	@REQUIRE_ALL=1 $(IN_TURN) test-long
 	QUORATE_RELEASE=$(FROM) QUORATE_OLD_SOURCE="$(abspath $(OLD))" QUORATE_OLD_BIN="$(abspath $(QUORATE_OLD_BIN))" \
 		$(CARGO) test --locked --test it -- --ignored --nocapture record_a_release
