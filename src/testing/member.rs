@@ -5,7 +5,6 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
 use quorate_client::env::{Env, blocking};
@@ -14,15 +13,11 @@ use quorate_node::Disks;
 use quorate_types::Error;
 
 use super::{
-    failed,
+    busy, failed,
     network::{Link, MemberNet},
     port::Port,
 };
 use crate::{node::Node, server::Server};
-
-/// A leader refuses calls once its followers take longer than this to answer. Unoptimized members on a busy machine
-/// miss the default. A failover takes up to twice this long, and must stay well within a call's default timeout.
-const ELECTION_TIMEOUT_MAX: Duration = Duration::from_secs(1);
 
 /// What a member keeps across restarts.
 pub(super) struct MemberSetup {
@@ -49,15 +44,12 @@ impl MemberSetup {
         let members: BTreeMap<_, _> = (1..).zip(ports.iter().map(addrs)).collect();
         let links: BTreeMap<_, Arc<Link>> =
             members.values().map(|addr| (addr.peer.clone(), Arc::default())).collect();
+
+        let election_timeout_max = busy::election_timeout_max(size);
         let setup = |(id, (peer_port, client_port)): (u64, (Port, Port))| {
             let data_dir = dir.join(format!("member-{id}"));
-            let given = Config {
-                id,
-                data_dir,
-                members: members.clone(),
-                election_timeout_max: ELECTION_TIMEOUT_MAX,
-                ..Config::default()
-            };
+            let given =
+                Config { id, data_dir, members: members.clone(), election_timeout_max, ..Config::default() };
             let mut config = given.clone();
             configure(&mut config);
             check_placement(&given, &config)?;

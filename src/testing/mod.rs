@@ -13,6 +13,7 @@
 //! ```
 
 mod background;
+mod busy;
 mod member;
 mod network;
 mod port;
@@ -53,8 +54,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The members run on threads of their own, so a test that blocks its runtime does not disturb them. Dropping the
 /// cluster stops them, frees the ports, and removes the directory.
 ///
-/// [`Config::election_timeout_max`] is one second, so that a busy machine does not cost the leader its quorum. Replacing
-/// an isolated leader therefore takes one to two seconds. [`start_with`](Self::start_with) can set another value.
+/// If the machine is busy when the cluster starts, [`Config::election_timeout_max`] is one second, so that the leader keeps
+/// its quorum. A failover then takes one to two seconds. A value that you set in [`start_with`](Self::start_with) always applies.
 ///
 /// Methods that take an id panic if the cluster has no such member.
 ///

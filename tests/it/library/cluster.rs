@@ -3,10 +3,13 @@
 use std::{
     io::ErrorKind,
     net::TcpStream,
+    thread,
     time::{Duration, Instant},
 };
 
 use quorate::{ClientBuilder, Error, Level, testing::Cluster};
+use rustix::thread::{CpuSet, sched_getcpu, sched_setaffinity};
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::start;
 use crate::{
@@ -56,9 +59,24 @@ async fn an_isolated_leader_is_replaced_and_catches_up_once_healed() -> Result<(
     Ok(())
 }
 
+/// Confines this thread to one core, which it shares with busy loops until the result is dropped.
+fn crowd_this_thread() -> DropGuard {
+    let mut core = CpuSet::new();
+    core.set(sched_getcpu());
+    sched_setaffinity(None, &core).expect("the thread may use its own core");
+
+    let over = CancellationToken::new();
+    for _ in 0..16 {
+        let over = over.child_token();
+        thread::spawn(move || while !over.is_cancelled() {});
+    }
+    over.drop_guard()
+}
+
 #[tokio::test]
-async fn a_leader_is_not_replaced_within_a_stall_of_a_second() -> Result<(), Error> {
-    let cluster = Cluster::start(3).await?;
+async fn on_a_busy_machine_a_leader_outlasts_a_stall_of_a_second() -> Result<(), Error> {
+    let mut crowd = Some(crowd_this_thread());
+    let cluster = Cluster::start_with(3, |_| drop(crowd.take())).await?;
 
     // A quorum hears from the leader after this moment, so a slow machine can only lengthen the measured time.
     let began = Instant::now();
