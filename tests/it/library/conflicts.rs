@@ -12,7 +12,7 @@ use quorate_client::env::{BoxIo, Env, Listener, Net, Tcp};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-use crate::support::{SOON, embedded, eventually, ports};
+use crate::support::{SOON, eventually, idle_time, ports};
 
 const SERVICE: &str = "app.test:7501";
 
@@ -47,9 +47,10 @@ impl Net for Names {
     }
 }
 
-async fn start(config: Config, names: &Arc<Names>) -> Result<Node, Error> {
-    let config = embedded::patient(config);
-    Node::start_on(Arc::new(Disks), Env::real().with_net(names.clone()), config).await
+async fn start(config: Config, env: &Env) -> Result<Node, Error> {
+    // The election timeout keeps its default, because the time that a slow peer may take follows from it.
+    let config = Config { default_timeout: SOON, shutdown_timeout: SOON, ..config };
+    Node::start_on(Arc::new(Disks), env.clone(), config).await
 }
 
 fn behind_the_service(dir: &TempDir) -> Config {
@@ -59,7 +60,8 @@ fn behind_the_service(dir: &TempDir) -> Config {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_has_one_holder_at_most_once_a_shared_name_resolves() {
     let (names, dirs) = (Arc::new(Names::default()), [(); 2].map(|()| tempfile::tempdir().unwrap()));
-    let nodes = try_join_all(dirs.iter().map(|dir| start(behind_the_service(dir), &names))).await.unwrap();
+    let env = Env::real().with_net(names.clone());
+    let nodes = try_join_all(dirs.iter().map(|dir| start(behind_the_service(dir), &env))).await.unwrap();
     let mut guards = Vec::new();
     for node in &nodes {
         node.ready().await.unwrap();
@@ -88,13 +90,14 @@ async fn a_lock_has_one_holder_at_most_once_a_shared_name_resolves() {
     node.shutdown().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn replicas_meet_although_a_new_connection_takes_longer_than_a_second() {
     let names = Arc::new(Names { delay: Duration::from_millis(550), ..Names::default() });
+    let env = idle_time::start().with_net(names);
     let (dirs, peers) =
         ([(); 2].map(|()| tempfile::tempdir().unwrap()), [(); 2].map(|()| ports::free_addr()));
     let starting =
-        dirs.iter().zip(&peers).map(|(dir, own)| start(Config::replica(dir.path(), own, &peers), &names));
+        dirs.iter().zip(&peers).map(|(dir, own)| start(Config::replica(dir.path(), own, &peers), &env));
     let nodes = timeout(SOON * 2, try_join_all(starting)).await.expect("a cluster").unwrap();
     nodes[1].ready().await.unwrap();
     try_join_all(nodes.iter().map(Node::shutdown)).await.unwrap();

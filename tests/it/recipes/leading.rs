@@ -7,8 +7,9 @@ use std::{
 };
 
 use quorate::{
-    CallOptions, Error,
+    CallOptions, Error, NodeId,
     recipes::{LockOptions, Recipes, Tenure, lock},
+    testing::Cluster,
 };
 use quorate_client::api::Api;
 use tokio::{sync::mpsc, task::yield_now, time::timeout};
@@ -106,16 +107,25 @@ async fn dropping_the_loop_resigns_although_its_tenure_is_kept() -> Result<(), E
 #[tokio::test]
 async fn the_work_of_an_isolated_leader_is_dropped_before_the_next_one_starts() -> Result<(), Error> {
     let cluster = embedded::start(3).await?;
-    let mut isolated = Candidate::start(cluster.node(1), SHORT);
+    isolate_a_working_candidate(&cluster, cluster.leader().await?.id()).await;
+
+    // A failover delays the successor, and could hide work that ends late. Isolating a follower causes none.
+    isolate_a_working_candidate(&cluster, cluster.leader().await?.id() % 3 + 1).await;
+    Ok(())
+}
+
+async fn isolate_a_working_candidate(cluster: &Cluster, member: NodeId) {
+    let mut isolated = Candidate::start(cluster.node(member), SHORT);
     let (_, dropped) = isolated.elected().await;
-    cluster.isolate(1);
-    let mut next = Candidate::start(cluster.node(2), LONG);
+
+    cluster.isolate(member);
+    let mut next = Candidate::start(cluster.node(member % 3 + 1), LONG);
     let (successor, _) = next.elected().await;
     assert!(dropped.is_cancelled());
-    cluster.heal(1);
+
+    cluster.heal(member);
     drop(next);
     while isolated.elected().await.0.token() < successor.token() {}
-    Ok(())
 }
 
 #[tokio::test]
