@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate::{CallOptions, Config, Grant, LeaseApi, LeaseId, Node};
 
-use crate::support::{SOON, http, ports};
+use crate::support::{embedded, http, ports};
 
 /// Founds a cluster, and returns the ids of its first leases: the program's own, and an etcd client's.
 async fn first_ids(peer: &str) -> [LeaseId; 2] {
@@ -13,9 +13,7 @@ async fn first_ids(peer: &str) -> [LeaseId; 2] {
     let config = Config {
         advertise_peer: peer.to_owned(),
         advertise_client: client.clone(),
-        default_timeout: SOON,
-        shutdown_timeout: SOON,
-        ..Config::standalone(dir.path())
+        ..embedded::patient(Config::standalone(dir.path()))
     };
     let node = Node::start(config).await.unwrap();
 

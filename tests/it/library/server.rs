@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 
 use crate::{
     node_and_client::member::{pairs, soon},
-    support::{SOON, eventually, http, ports},
+    support::{SOON, embedded, eventually, http, ports},
 };
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
@@ -18,7 +18,7 @@ type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 /// Starts a single member that is ready. `client` may be empty.
 async fn start(dir: &Path, client: &str) -> Outcome<Node> {
     let members = [(1, MemberAddr { peer: ports::free_addr(), client: client.into() })].into();
-    let config = Config { members, default_timeout: SOON, shutdown_timeout: SOON, ..Config::standalone(dir) };
+    let config = embedded::patient(Config { members, ..Config::standalone(dir) });
     let node = Node::start(config).await?;
     soon(node.ready()).await?;
     Ok(node)

@@ -197,10 +197,9 @@ async fn receive_until(stream: &mut WatchStream, end: &str, member: &AtomicU64) 
 pub struct History(Events);
 
 impl History {
-    /// Reads the events for the keys with this prefix, from revision `from` until the key `end`
-    /// appears.
-    pub async fn read(cluster: &Cluster, prefix: &str, from: Revision, end: &str) -> History {
-        let mut stream = open_watch(&connect(cluster), prefix, from).await;
+    /// Reads the events for the keys with this prefix, from the first revision until the key `end` appears.
+    async fn read(cluster: &Cluster, prefix: &str, end: &str) -> History {
+        let mut stream = open_watch(&connect(cluster), prefix, 1).await;
         let unused = AtomicU64::new(0);
         let receiving = receive_until(&mut stream, end, &unused);
         let events = tokio::time::timeout(Duration::from_secs(300), receiving).await.expect("the history");
@@ -234,7 +233,7 @@ impl Readers {
             put_all(&client, &[format!("{}{END}", prefix(reader))]).await.expect("a put");
         }
         put_all(&client, std::slice::from_ref(&last)).await.expect("a put");
-        let history = History::read(cluster, "w/", 1, &last).await;
+        let history = History::read(cluster, "w/", &last).await;
         let stored: BTreeMap<&String, Revision> =
             history.0.iter().flat_map(|(revision, keys)| keys.iter().map(|key| (key, *revision))).collect();
         for (key, revision) in &written.keys {
