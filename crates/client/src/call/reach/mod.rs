@@ -4,7 +4,11 @@
 
 mod decision;
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{
+    future::{pending, ready},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::{StreamExt, stream};
 use quorate_types::Error;
@@ -99,20 +103,41 @@ impl Client {
             let _ = timeout(patience, self.identify(&first, token)).await;
         }
 
+        let found = timeout(patience, self.dial_leader(attempts, token)).await;
+        let Ok(Some(leader)) = found else { return Ok(first) };
+
+        attempts.tried.remove(&first.address);
+        attempts.tried.insert(leader.address.clone());
+        Ok(leader)
+    }
+
+    /// Returns the first connection that leads to the known leader.
+    async fn dial_leader(&self, attempts: &Attempts, token: Option<&Token>) -> Option<Arc<Connection>> {
+        let dial = |address: String| async move {
+            let connection = self.dial(&address, token).outcome.await.ok()?;
+            if self.view().endpoint(&address).member.is_none() {
+                self.identify(&connection, token).await.ok()?;
+            }
+            self.view().of_leader().any(|it| it.address == address).then_some(connection)
+        };
+
+        let dials = stream::FuturesUnordered::from_iter(self.ways_to_leader(attempts).into_iter().map(dial));
+        dials.filter_map(ready).next().await
+    }
+
+    /// Returns the leader's addresses. One that is only advertised may be out of reach, so the endpoints whose members are
+    /// still unknown then count too.
+    fn ways_to_leader(&self, attempts: &Attempts) -> Vec<String> {
+        let view = self.view();
+        let is_only_advertised = view.of_leader().any(Endpoint::is_advertised);
+        let unknown = view.listed().filter(|it| is_only_advertised && it.member.is_none());
+
         let is_promising = |it: &&Endpoint| {
             !it.state.last_failed()
                 && !it.state.is_avoided(Instant::now())
                 && !attempts.busy.contains(&it.address)
         };
-        let leader = self.view().of_leader().find(is_promising).map(|it| it.address.clone());
-        let Some(leader) = leader else { return Ok(first) };
-
-        let dialled = timeout(patience, self.dial(&leader, token).outcome).await;
-        let Ok(Ok(connection)) = dialled else { return Ok(first) };
-
-        attempts.tried.remove(&first.address);
-        attempts.tried.insert(leader);
-        Ok(connection)
+        view.of_leader().chain(unknown).filter(is_promising).map(|it| it.address.clone()).collect()
     }
 
     /// Whether a call is sent together with the identity check of its connection. That saves a round trip for the first

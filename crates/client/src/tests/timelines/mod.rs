@@ -13,6 +13,7 @@
 //! | `error a=REASON …` | Makes a member answer puts and gets with an error, or stop that with `none`. |
 //! | `leader a [in_ms=N]` | Elects a leader, now or later. Until then, the members have none. |
 //! | `client a b … [timeout_ms=N]` | Creates a client with these endpoints. The default timeout is 4 s. |
+//! | `client a b … port=2` | Creates a client that cannot reach the advertised addresses. |
 //! | `put [timeout_ms=N]`, `get` | Makes a call that can be retried. Times count from its start. |
 //! | `put no_session`, `put large`, `get eventual`, `get lease`, `get prefix`, `get follower` | Makes another kind of call. |
 //! | `put … times=N [callers=N]`, and the same with `get` | Makes many calls, and only counts the events. |
@@ -202,11 +203,16 @@ impl Cluster for FakeMember {
     }
 }
 
-struct FakeNet(Arc<Mutex<World>>);
+struct FakeNet {
+    world: Arc<Mutex<World>>,
+    /// The only port that the client can reach. The members advertise `:1`.
+    port: String,
+}
 
 impl Net for FakeNet {
     fn dial(&self, addr: String) -> BoxFuture<'static, io::Result<BoxIo>> {
-        Box::pin(FakeMember { name: addr.replace(":1", ""), world: self.0.clone() }.accept())
+        let Some(name) = addr.strip_suffix(&self.port) else { return Box::pin(pending()) };
+        Box::pin(FakeMember { name: name.into(), world: self.world.clone() }.accept())
     }
 
     fn listen(&self, _: String) -> BoxFuture<'static, io::Result<Listener>> {
@@ -294,8 +300,10 @@ impl Timeline {
     fn create_client(&mut self, command: &Command) -> ScriptResult<()> {
         let mut args = command.consume_args();
         let timeout = millis(args.take_key("timeout_ms").unwrap_or("4000"))?;
-        let endpoints = std::iter::from_fn(|| args.next_pos()).map(|name| format!("{name}:1"));
-        let env = Env::new(Arc::new(SystemClock), Arc::new(FakeNet(self.world.clone())), Arc::new(|| 0));
+        let port = format!(":{}", args.take_key("port").unwrap_or("1"));
+        let endpoints = std::iter::from_fn(|| args.next_pos()).map(|name| format!("{name}{port}"));
+        let net = FakeNet { world: self.world.clone(), port: port.clone() };
+        let env = Env::new(Arc::new(SystemClock), Arc::new(net), Arc::new(|| 0));
         self.client = Some(ClientBuilder::new(endpoints).timeout(timeout).sessions(false).env(env).build()?);
         Ok(())
     }
