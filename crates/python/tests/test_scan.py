@@ -3,6 +3,7 @@ from support import in_loop
 
 import quorate
 from quorate import Prefix
+from quorate.testing import Cluster
 
 
 def fill(store, count):
@@ -30,6 +31,14 @@ def test_a_scan_that_is_cut_short_raises(node):
     node.close()
     with pytest.raises(quorate.Closed, match="incomplete"):
         list(scan)
+
+
+def test_scans_that_nobody_reads_stall_no_other_call():
+    with Cluster() as cluster, cluster.connect(timeout=30) as client:
+        keys = fill(client, 48)
+        unread = [client.scan(Prefix("big/")) for _ in range(12)]
+        for scan in unread:
+            assert len([client.put("progress", kv.key) for kv in scan]) == len(keys)
 
 
 @in_loop

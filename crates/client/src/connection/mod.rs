@@ -41,6 +41,10 @@ type Probe = BoxFuture<'static, Result<v1::MembersResponse, Status>>;
 /// A read from the socket of at least this size is a part of a large response. It is less than a full packet.
 const LARGE_READ_BYTES: usize = 1024;
 
+/// The largest window that HTTP/2 allows. Unread bytes count against it, so a few streams that are read slowly would fill a
+/// small one, and no other answer could arrive. Each stream's own window bounds its memory.
+const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
+
 /// Members hold their refusals for older clients, which send only tonic's name.
 const USER_AGENT: &str = "quorate";
 
@@ -74,7 +78,8 @@ impl Connection {
             ready(io.take().ok_or("the connection was closed"))
         });
         let endpoint = endpoint(address)?.user_agent(USER_AGENT).expect("the name is a valid header value");
-        let channel = net.with_keepalive(endpoint).connect_with_connector(once).await;
+        let endpoint = net.with_keepalive(endpoint).initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        let channel = endpoint.connect_with_connector(once).await;
         Ok(Connection {
             channel: channel.map_err(|error| not_connected(address, root_cause(&error)))?,
             pipeline: Arc::new(Pipeline::new(address.to_owned())),
