@@ -58,10 +58,7 @@ use std::{
 };
 
 use parking_lot::{Mutex, MutexGuard};
-use tokio::{
-    sync::{Mutex as AsyncMutex, Notify},
-    time::Instant,
-};
+use tokio::{sync::Notify, time::Instant};
 
 pub use self::call::retry::unreachable;
 #[doc(hidden)]
@@ -100,8 +97,9 @@ const ENDPOINTS_MAX: usize = 64;
 
 /// A client for one cluster. Clones are cheap and share connections, session, token and retry budget.
 ///
-/// Calls need a tokio runtime. Dropping the future of a call cancels it, but a write may still be
-/// applied. A call that shares a stream ([`ClientBuilder::pipeline_above`]) continues on the member
+/// Calls need a tokio runtime. A call begins when it is first polled, and then goes on by itself.
+/// Dropping its future cancels it, but a write that was sent may still be applied.
+/// A call that shares a stream ([`ClientBuilder::pipeline_above`]) continues on the member
 /// until its deadline.
 ///
 /// ```no_run
@@ -129,7 +127,8 @@ struct Inner {
     update_turns: Turns,
     /// The stream that all watches share. Locked while a stream is being opened, so that concurrent watches open only
     /// one.
-    watch_stream: AsyncMutex<SharedStream>,
+    #[expect(clippy::disallowed_types, reason = "a watch subscribes in a task")]
+    watch_stream: tokio::sync::Mutex<SharedStream>,
     /// Counts the `KvApi` calls in flight: each holds a clone.
     kv_calls: Arc<()>,
     view: Mutex<ClusterView>,
@@ -335,7 +334,7 @@ impl ClientBuilder {
             sessions: Sessions::default(),
             uploads: Uploads::default(),
             update_turns: Turns::default(),
-            watch_stream: AsyncMutex::default(),
+            watch_stream: Default::default(),
             kv_calls: Arc::default(),
             has_several_endpoints: unique.len() > 1,
             found_silent: Arc::default(),

@@ -13,4 +13,6 @@ pub mod log_limit;
 #[doc(hidden)]
 pub mod paths;
 pub mod pb;
+#[doc(hidden)]
+pub mod task;
 pub mod tls;

@@ -4,8 +4,8 @@ use std::any::Any;
 
 use futures::future::BoxFuture;
 use prost::Message;
+use quorate_common::task::in_task;
 use quorate_types::Error;
-use tokio::task::coop::cooperative;
 use tonic::{Request, Response, Status};
 
 use super::plan::Plan;
@@ -83,18 +83,20 @@ impl Client {
     {
         self.run_at(plan, endpoint, &Typed { message: || message.clone(), send }).await.map(typed)
     }
-}
 
-/// Boxes the future of a public call, so that the call is compiled only in this crate.
-///
-/// An `async fn` is compiled again in every crate that awaits it, along with tonic's
-/// request path. The function that calls `boxed` must therefore be neither `async` nor generic over a type.
-///
-/// The call counts against the task's cooperative budget, so a loop of calls that fail at once still yields.
-pub(crate) fn boxed<'a, T>(
-    call: impl Future<Output = Result<T, Error>> + Send + 'a,
-) -> BoxFuture<'a, Result<T, Error>> {
-    Box::pin(cooperative(call))
+    /// Makes a public call, which goes on while its caller does not poll it.
+    ///
+    /// The future is boxed, so that the call is compiled only in this crate. An `async fn` is compiled again in every crate
+    /// that awaits it, along with tonic's request path. So the calling function must be neither `async` nor generic.
+    pub(crate) fn in_task<T: Send + 'static, F>(
+        &self,
+        call: impl FnOnce(Client) -> F,
+    ) -> BoxFuture<'static, Result<T, Error>>
+    where
+        F: Future<Output = Result<T, Error>> + Send + 'static,
+    {
+        in_task(Box::pin(call(self.clone())))
+    }
 }
 
 fn typed<A: 'static>(answer: AnyAnswer) -> A {

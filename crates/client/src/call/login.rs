@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use quorate_types::{CallOptions, Error, Refusal, Route, Secret};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{erased::boxed, retry, retry::Kind};
+use super::{retry, retry::Kind};
 use crate::{
     Client,
     connection::{
@@ -188,8 +188,8 @@ impl Client {
     /// # Errors
     /// [`Refusal::LoginFailed`]; `Overloaded` after too many attempts; the errors of a read.
     pub fn token(&self) -> BoxFuture<'_, Result<Option<Secret>, Error>> {
-        boxed(async move {
-            let token = self.token_by(Instant::now() + self.login_time()).await?;
+        self.in_task(|client| async move {
+            let token = client.token_by(Instant::now() + client.login_time()).await?;
             Ok(token.as_ref().and_then(Token::secret))
         })
     }
@@ -255,7 +255,7 @@ impl Client {
     /// Logs in and records the outcome. The future is boxed because it is recursive: a login is a call, and calls
     /// start logins.
     fn run_login(self) -> BoxFuture<'static, Result<Token, Error>> {
-        boxed(async move {
+        Box::pin(async move {
             let Tokens::Renewed(account) = &self.inner.tokens else {
                 return Err(Refusal::NoCredentials.into());
             };

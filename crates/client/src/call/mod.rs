@@ -24,11 +24,7 @@ use quorate_types::{CallOptions, Consistency, Error, Level, NodeId, Route};
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::metadata::AsciiMetadataValue;
 
-pub(crate) use self::{
-    attempts::Attempts,
-    erased::{Answered, boxed},
-    plan::Plan,
-};
+pub(crate) use self::{attempts::Attempts, erased::Answered, plan::Plan};
 use self::{
     erased::{AnyAnswer, Rpc},
     failure::AttemptError,

@@ -11,12 +11,12 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_types::{CallOptions, Error, LeaseId, Route, SESSION_RESPONSES_MAX, SessionSeq};
 use tokio::{
-    sync::{Mutex as AsyncMutex, Notify},
+    sync::Notify,
     time::{Instant, sleep, timeout_at},
 };
 use tracing::debug;
 
-use super::{erased::boxed, retry::Kind};
+use super::retry::Kind;
 use crate::{
     Client,
     api::LeaseApi,
@@ -52,7 +52,8 @@ pub trait SessionOwner: LeaseApi + Sized + Send + Sync + 'static {
 
 /// An owner's current session. It is locked while one is being opened, so that concurrent writes open only one.
 #[derive(Default)]
-pub struct Sessions(AsyncMutex<Option<Arc<Session>>>);
+#[expect(clippy::disallowed_types, reason = "each write runs in a task")]
+pub struct Sessions(tokio::sync::Mutex<Option<Arc<Session>>>);
 
 struct Session {
     id: LeaseId,
@@ -201,11 +202,11 @@ impl Sessions {
 
 impl SessionOwner for Client {
     fn open_session(&self, deadline: Instant) -> BoxFuture<'_, Result<LeaseId, Error>> {
-        boxed(self.request_open(deadline))
+        Box::pin(self.request_open(deadline))
     }
 
     fn end_session(&self, id: LeaseId, options: CallOptions) -> BoxFuture<'_, Result<(), Error>> {
-        boxed(self.request_close(id, options))
+        Box::pin(self.request_close(id, options))
     }
 
     fn upgrader(&self) -> impl Fn() -> Option<Self> + Send + 'static {
@@ -251,12 +252,12 @@ impl Client {
     /// # Errors
     /// The same as for a write. On failure, the session expires within a minute.
     pub fn close_session(&self) -> BoxFuture<'_, Result<(), Error>> {
-        boxed(async move {
-            let session = self.inner.sessions.0.lock().await.take();
+        self.in_task(move |client| async move {
+            let session = client.inner.sessions.0.lock().await.take();
             let Some(session) = session.filter(|session| session.is_usable()) else { return Ok(()) };
 
             session.end();
-            match self.request_close(session.id, CallOptions::default()).await {
+            match client.request_close(session.id, CallOptions::default()).await {
                 Ok(()) | Err(Error::LeaseNotFound(_)) => Ok(()),
                 Err(error) => Err(error),
             }

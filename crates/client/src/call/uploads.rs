@@ -8,8 +8,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use quorate_types::Error;
 use tokio::{
-    sync::{Mutex as AsyncMutex, Notify},
-    time::{Instant, sleep_until},
+    sync::Notify,
+    time::{Instant, timeout_at},
 };
 
 /// Writes up to this size, such as those of locks, never wait. A burst of them shares one stream, whose window bounds it.
@@ -27,7 +27,8 @@ const BOUND_BYTES_MAX: usize = 4 << 20;
 /// The large writes of one client, or of a program that embeds a member.
 pub struct Uploads {
     /// Held by the first waiting write. The mutex is fair.
-    first: AsyncMutex<()>,
+    #[expect(clippy::disallowed_types, reason = "each write runs in a task")]
+    first: tokio::sync::Mutex<()>,
     state: Mutex<State>,
     ended: Notify,
 }
@@ -36,8 +37,6 @@ struct State {
     bytes: usize,
     /// A write of any size may begin while `bytes` is below this.
     bound: usize,
-    /// When the last write began.
-    moved_at: Instant,
     /// How long the last acknowledged write took.
     took: Duration,
 }
@@ -53,9 +52,8 @@ pub struct Upload<'a> {
 
 impl Default for Uploads {
     fn default() -> Uploads {
-        let state =
-            State { bytes: 0, bound: BOUND_BYTES_MIN, moved_at: Instant::now(), took: Duration::ZERO };
-        Uploads { first: AsyncMutex::default(), state: Mutex::new(state), ended: Notify::new() }
+        let state = State { bytes: 0, bound: BOUND_BYTES_MIN, took: Duration::ZERO };
+        Uploads { first: Default::default(), state: Mutex::new(state), ended: Notify::new() }
     }
 }
 
@@ -83,12 +81,7 @@ impl Uploads {
             }
             first
         };
-        let _first = tokio::select! {
-            biased;
-            first = room => Some(first),
-            () = sleep_until(deadline) => return None,
-            () = self.stalled_for(half_time) => None,
-        };
+        let _first = timeout_at(deadline, room).await.ok()?;
 
         // Without this check, a lasting overload would send every write just before its deadline, and none would finish. An
         // attempt may get only half of the time that is left.
@@ -99,21 +92,12 @@ impl Uploads {
         }
 
         state.bytes += bytes;
-        state.moved_at = now;
         Some(Upload { uploads: self, bytes, load: state.bytes, began: now })
     }
 
     fn is_full(&self) -> bool {
         let state = self.state.lock();
         state.bytes >= state.bound
-    }
-
-    /// Resolves once no write has begun for `time`. The program may have stopped polling the writes that are ahead.
-    async fn stalled_for(&self, time: Duration) {
-        let stalled_at = || self.state.lock().moved_at + time;
-        while Instant::now() < stalled_at() {
-            sleep_until(stalled_at()).await;
-        }
     }
 }
 
@@ -139,7 +123,7 @@ impl Drop for Upload<'_> {
 #[cfg(test)]
 mod tests {
     use futures::{FutureExt, future::join_all};
-    use tokio::time::sleep;
+    use tokio::{sync::Semaphore, time::sleep};
 
     use super::*;
 
@@ -148,12 +132,12 @@ mod tests {
     /// Starts 400 writes of 50 kB over one link, with a round trip of 100 ms. Returns the time in flight of those that were sent.
     async fn burst(bytes_per_second: u32, timeout: Duration) -> Vec<Duration> {
         let uploads = Uploads::default();
-        let link = AsyncMutex::new(());
+        let link = Semaphore::new(1);
         let deadline = Instant::now() + timeout;
 
         let write = async |_| {
             let upload = uploads.admit(50_000, deadline).await.ok()??;
-            let sending = link.lock().await;
+            let sending = link.acquire().await;
             sleep(SECOND * 50_000 / bytes_per_second).await;
             drop(sending);
             sleep(SECOND / 10).await;
@@ -185,13 +169,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_forgotten_write_delays_no_small_write_and_fails_no_large_one() {
+    async fn a_write_at_the_bound_delays_only_large_ones() {
         let uploads = Uploads::default();
         let deadline = Instant::now() + 5 * SECOND;
-        let _forgotten = uploads.admit(BOUND_BYTES_MAX, deadline).await;
+        let ahead = uploads.admit(BOUND_BYTES_MAX, deadline).await;
 
         assert!(uploads.admit(100, deadline).now_or_never().is_some());
         assert!(uploads.admit(50_000, deadline).now_or_never().is_none());
+        drop(ahead);
         assert!(uploads.admit(50_000, deadline).await.is_ok());
     }
 }

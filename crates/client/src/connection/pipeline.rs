@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use quorate_types::{ClusterId, Error};
 use tokio::{
-    sync::{Mutex as AsyncMutex, mpsc, oneshot},
+    sync::{mpsc, oneshot},
     time::{Instant, sleep},
 };
 use tokio_util::task::AbortOnDropHandle;
@@ -164,7 +164,8 @@ impl Transport {
 pub(crate) struct Pipeline {
     address: String,
     /// The open stream. Locked while a stream is being opened, so that concurrent calls open only one.
-    stream: AsyncMutex<Option<PipelineStream>>,
+    #[expect(clippy::disallowed_types, reason = "each call runs in a task")]
+    stream: tokio::sync::Mutex<Option<PipelineStream>>,
     /// Whether the member has turned out not to implement `Kv.Pipeline`.
     is_unsupported: AtomicBool,
 }
@@ -186,7 +187,7 @@ type AnswerSender = oneshot::Sender<Result<Answer, Status>>;
 
 impl Pipeline {
     pub fn new(address: String) -> Pipeline {
-        Pipeline { address, stream: AsyncMutex::default(), is_unsupported: AtomicBool::new(false) }
+        Pipeline { address, stream: Default::default(), is_unsupported: AtomicBool::new(false) }
     }
 
     /// Returns the queue of the open stream, opening a stream if necessary. Returns `None` if the member does

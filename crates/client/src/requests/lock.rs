@@ -4,7 +4,6 @@ use std::{future::pending, marker::PhantomData, time::Duration};
 
 use bytes::Bytes;
 use quorate_types::{Error, LockMode, WorkError};
-use tokio::sync::Mutex;
 
 use super::answer::Answer;
 use crate::{
@@ -198,7 +197,8 @@ impl<A: Api> ElectRequest<'_, A> {
         work: impl AsyncFnMut(Tenure<A>) -> Result<T, E>,
     ) -> Result<Option<T>, E> {
         // The loop's futures cannot borrow from its closure, so they borrow `work` through a mutex. Only one exists at a time.
-        let work = &Mutex::new(work);
+        #[expect(clippy::disallowed_types, reason = "only this call uses it")]
+        let work = &tokio::sync::Mutex::new(work);
         candidate::lead(self.api, self.lock, stop, |tenure| async move { (*work.lock().await)(tenure).await })
             .await
     }

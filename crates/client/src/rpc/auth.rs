@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status, metadata::MetadataValue, transport::Chann
 use crate::{
     Client,
     api::{AsyncResult, AuthApi},
-    call::{boxed, pace::Work, retry::Kind},
+    call::{pace::Work, retry::Kind},
     connection::{pipeline::Transport, services},
     pb::{
         convert::{self, answer},
@@ -21,27 +21,27 @@ use crate::{
 
 impl AuthApi for Client {
     fn change_auth(&self, change: AuthChange, options: CallOptions) -> impl AsyncResult<()> {
-        boxed(async move {
+        self.in_task(move |client| async move {
             match &change {
                 AuthChange::DeclareUser { user, password } => {
-                    self.declare_user(user, password.as_ref(), options).await?
+                    client.declare_user(user, password.as_ref(), options).await?
                 }
-                AuthChange::RotateSigningKey => self.rotate_signing_key(options).await?,
-                _ => self.send_change(&change, options).await?,
+                AuthChange::RotateSigningKey => client.rotate_signing_key(options).await?,
+                _ => client.send_change(&change, options).await?,
             }
             if let AuthChange::SetPassword { user, password }
             | AuthChange::DeclareUser { user, password: Some(password) } = &change
             {
-                self.inner.tokens.learn_password(user, password);
+                client.inner.tokens.learn_password(user, password);
             }
             Ok(())
         })
     }
 
     fn auth_status(&self, options: CallOptions) -> impl AsyncResult<AuthStatus> {
-        boxed(async move {
+        self.in_task(move |client| async move {
             let send = |channel, request| async move { services::auth(channel).status(request).await };
-            let status = self.read_auth(v1::AuthStatusRequest {}, options, send, |all| &all.header).await?;
+            let status = client.read_auth(v1::AuthStatusRequest {}, options, send, |all| &all.header).await?;
             let user = Some(status.user).filter(|user| !user.is_empty());
             Ok(AuthStatus::new(status.enabled, status.auth_revision, user))
         })
@@ -49,36 +49,36 @@ impl AuthApi for Client {
 
     fn user(&self, name: &str, options: CallOptions) -> impl AsyncResult<User> {
         let name = name.to_owned();
-        boxed(async move {
+        self.in_task(move |client| async move {
             let send = |channel, request| async move { services::auth(channel).get_user(request).await };
             let request = v1::GetUserRequest { user: name.clone() };
-            let user = self.read_auth(request, options, send, |all| &all.header).await?;
+            let user = client.read_auth(request, options, send, |all| &all.header).await?;
             Ok(User::new(name, user.roles, user.has_password))
         })
     }
 
     fn users(&self, options: CallOptions) -> impl AsyncResult<Vec<String>> {
-        boxed(async move {
+        self.in_task(move |client| async move {
             let send = |channel, request| async move { services::auth(channel).list_users(request).await };
-            Ok(self.read_auth(v1::ListUsersRequest {}, options, send, |all| &all.header).await?.users)
+            Ok(client.read_auth(v1::ListUsersRequest {}, options, send, |all| &all.header).await?.users)
         })
     }
 
     fn role(&self, name: &str, options: CallOptions) -> impl AsyncResult<Role> {
         let name = name.to_owned();
-        boxed(async move {
+        self.in_task(move |client| async move {
             let send = |channel, request| async move { services::auth(channel).get_role(request).await };
             let request = v1::GetRoleRequest { role: name.clone() };
-            let role = self.read_auth(request, options, send, |all| &all.header).await?;
+            let role = client.read_auth(request, options, send, |all| &all.header).await?;
             let permissions = convert::all(role.permissions).map_err(unreadable)?;
             Ok(Role::new(name, permissions))
         })
     }
 
     fn roles(&self, options: CallOptions) -> impl AsyncResult<Vec<String>> {
-        boxed(async move {
+        self.in_task(move |client| async move {
             let send = |channel, request| async move { services::auth(channel).list_roles(request).await };
-            Ok(self.read_auth(v1::ListRolesRequest {}, options, send, |all| &all.header).await?.roles)
+            Ok(client.read_auth(v1::ListRolesRequest {}, options, send, |all| &all.header).await?.roles)
         })
     }
 }
@@ -97,7 +97,7 @@ impl Client {
     /// # Errors
     /// `PermissionDenied` without the role `root`; the errors of a linearizable read.
     pub fn lease_owners(&self, options: CallOptions) -> impl AsyncResult<BTreeMap<LeaseId, LeaseOwner>> {
-        boxed(async move {
+        self.in_task(move |client| async move {
             let send = |channel, request| async move {
                 AuthAdminClient::new(channel).list_lease_owners(request).await
             };
@@ -106,7 +106,7 @@ impl Client {
             let (mut owners, mut next_after) = (BTreeMap::new(), Some(0));
             while let Some(after) = next_after {
                 let request = v1::ListLeaseOwnersRequest { after };
-                let page = self
+                let page = client
                     .read_auth(request, options.clone(), send, |all| &all.header)
                     .await
                     .map_err(if_older)?;

@@ -9,7 +9,6 @@ use quorate_types::{CallOptions, Consistency, Error, Evidence, Header};
 use super::scan::{read_first, without_deadline};
 use crate::{
     Client,
-    call::boxed,
     connection::pipeline::Transport,
     pb::v1::{self, maintenance_client::MaintenanceClient},
 };
@@ -73,17 +72,17 @@ impl Client {
         consistency: Consistency,
         options: CallOptions,
     ) -> BoxFuture<'_, Result<BackupAnswer, Error>> {
-        boxed(async move {
-            let chunk_timeout = options.timeout.unwrap_or(self.inner.settings.timeout);
-            let plan = self.plan_stream(consistency, options)?;
+        self.in_task(move |client| async move {
+            let chunk_timeout = options.timeout.unwrap_or(client.inner.settings.timeout);
+            let plan = client.plan_stream(consistency, options)?;
             let send = |to: Transport, request| async move {
                 read_first(MaintenanceClient::new(to.channel).backup(without_deadline(request)).await?).await
             };
             let request = || v1::BackupRequest { consistency: Some(consistency.into()) };
-            let answered = self.call(&plan, request, send).await?;
+            let answered = client.call(&plan, request, send).await?;
             let (first, rest) = answered.split_first("backup", chunk_timeout)?;
             let (header, evidence) =
-                self.begin_stream(&rest.endpoint, first.header, first.evidence, consistency.level)?;
+                client.begin_stream(&rest.endpoint, first.header, first.evidence, consistency.level)?;
             let parts = rest.into_chunks().map_ok(|part| part.data);
             Ok(BackupAnswer { header, evidence, parts: Box::pin(parts) })
         })

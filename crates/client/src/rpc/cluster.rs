@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use crate::{
     Client,
     call::{
-        Plan, boxed,
+        Plan,
         pace::Work,
         retry::Kind,
         routing::{Endpoint, Observation},
@@ -52,12 +52,12 @@ impl Client {
     /// # Errors
     /// Fails if no member answers within the deadline.
     pub fn members(&self, options: CallOptions) -> BoxFuture<'_, Result<v1::MembersResponse, Error>> {
-        boxed(async move {
-            let plan = self.plan(Kind::Read, Route::Any, options)?.doing(Work::Local);
+        self.in_task(move |client| async move {
+            let plan = client.plan(Kind::Read, Route::Any, options)?.doing(Work::Local);
             let send =
                 |to: Transport, request| async move { services::cluster(to.channel).members(request).await };
-            let answered = self.call(&plan, || v1::MembersRequest {}, send).await?;
-            self.learn_members(&answered.endpoint, &answered.message)?;
+            let answered = client.call(&plan, || v1::MembersRequest {}, send).await?;
+            client.learn_members(&answered.endpoint, &answered.message)?;
             Ok(answered.message)
         })
     }
@@ -82,7 +82,7 @@ impl Client {
         force: bool,
         options: CallOptions,
     ) -> BoxFuture<'_, Result<v1::ChangeMembersResponse, Error>> {
-        boxed(async move { Ok(self.change_members_noting_rejoin(change, force, options).await?.0) })
+        Box::pin(async move { Ok(self.change_members_noting_rejoin(change, force, options).await?.0) })
     }
 
     /// Like [`Client::change_members`]. Also returns the peer address of a removed replica that would join again.
@@ -93,8 +93,8 @@ impl Client {
         force: bool,
         options: CallOptions,
     ) -> BoxFuture<'_, Result<(v1::ChangeMembersResponse, Option<String>), Error>> {
-        boxed(async move {
-            let plan = self.plan(Kind::Write, Route::Leader, options)?;
+        self.in_task(move |client| async move {
+            let plan = client.plan(Kind::Write, Route::Leader, options)?;
             let request = v1::ChangeMembersRequest { change: Some(change.into()), force };
             let send = |to: Transport, request| async move {
                 let response = services::cluster(to.channel).change_members(request).await?;
@@ -102,7 +102,7 @@ impl Client {
                 let rejoins = rejoins.map(|address| String::from_utf8_lossy(&address).into_owned());
                 Ok(response.map(|changed| (changed, rejoins)))
             };
-            let answered = self.call(&plan, || request.clone(), send).await?;
+            let answered = client.call(&plan, || request.clone(), send).await?;
             Ok(answered.message)
         })
     }
@@ -129,22 +129,23 @@ impl Client {
         endpoint: &'a str,
         options: CallOptions,
     ) -> BoxFuture<'a, Result<v1::StatusResponse, Error>> {
-        boxed(async move {
-            let endpoint = &self.plain_address(endpoint)?;
-            let plan = self.plan(Kind::Read, Route::Any, options)?;
+        let endpoint = self.plain_address(endpoint);
+        self.in_task(move |client| async move {
+            let endpoint = &endpoint?;
+            let plan = client.plan(Kind::Read, Route::Any, options)?;
             let send = |to: Transport, mut request: tonic::Request<v1::StatusRequest>| async move {
                 // The cluster is compared below, once it is known whether the member serves.
                 request.metadata_mut().remove(CLUSTER_ID);
                 services::cluster(to.channel).status(request).await
             };
-            let status = self.call_member(&plan, endpoint, v1::StatusRequest {}, &send).await?;
+            let status = client.call_member(&plan, endpoint, v1::StatusRequest {}, &send).await?;
             if status.conflict.as_ref().is_some_and(|conflict| !conflict.is_serving) {
                 return Ok(status);
             }
 
             let header = status.header.clone().unwrap_or_default().into();
             let leader = Some(status.leader_id).filter(|id| *id != 0);
-            self.learn_from_read(endpoint, &header, leader)?;
+            client.learn_from_read(endpoint, &header, leader)?;
             Ok(status)
         })
     }
@@ -172,16 +173,17 @@ impl Client {
         revision: Revision,
         options: CallOptions,
     ) -> BoxFuture<'a, Result<v1::StateHashResponse, Error>> {
-        boxed(async move {
-            let endpoint = &self.plain_address(endpoint)?;
-            let plan = self.plan(Kind::Read, Route::Any, options)?;
+        let endpoint = self.plain_address(endpoint);
+        self.in_task(move |client| async move {
+            let endpoint = &endpoint?;
+            let plan = client.plan(Kind::Read, Route::Any, options)?;
             let send = |to: Transport, request| async move {
                 MaintenanceClient::new(to.channel).state_hash(request).await
             };
             let request = v1::StateHashRequest { revision };
-            let answer = self.call_member(&plan, endpoint, request, &send).await?;
+            let answer = client.call_member(&plan, endpoint, request, &send).await?;
             let cluster = answer.header.as_ref().map_or(0, |header| header.cluster_id);
-            self.view().learn_cluster(endpoint, cluster)?;
+            client.view().learn_cluster(endpoint, cluster)?;
             Ok(answer)
         })
     }

@@ -5,7 +5,6 @@ use quorate_types::{CallOptions, Error, WriteAnswer};
 
 use crate::{
     Client,
-    call::boxed,
     connection::pipeline::Transport,
     pb::{
         convert::answer,
@@ -20,11 +19,11 @@ impl Client {
     /// The same as for a transaction; `ChangeRefused` until `quorate upgrade` has raised an older log format.
     #[doc(hidden)]
     pub fn import(&self, import: ImportRequest) -> BoxFuture<'_, Result<WriteAnswer<()>, Error>> {
-        boxed(async move {
+        self.in_task(move |client| async move {
             let send = |to: Transport, request| async move {
                 MaintenanceClient::new(to.channel).import(request).await
             };
-            self.write(CallOptions::default(), &import, send, answer::import).await
+            client.write(CallOptions::default(), &import, send, answer::import).await
         })
     }
 }

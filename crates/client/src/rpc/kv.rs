@@ -13,7 +13,7 @@ use super::write::WriteMessage;
 use crate::{
     Client,
     api::{AsyncResult, KvApi},
-    call::{boxed, retry::Kind},
+    call::retry::Kind,
     connection::{
         pipeline::{Pipelined, Transport},
         services,
@@ -32,39 +32,39 @@ impl KvApi for Client {
         consistency: Consistency,
         options: CallOptions,
     ) -> impl AsyncResult<RangeAnswer> {
-        boxed(async move {
+        self.in_task(move |client| async move {
             let is_current = consistency.level == Level::Linearizable && range.revision == 0;
             let is_eventual = consistency.level == Level::Eventual && range.revision == 0;
             let request =
                 v1::RangeRequest { query: Some(range.into()), consistency: Some(consistency.into()) };
 
-            let mut plan = self.plan_read(consistency, request.is_large(), options)?;
+            let mut plan = client.plan_read(consistency, request.is_large(), options)?;
             // Scripts test a member with a single read, and give it as the only endpoint.
-            plan.keeps_to_endpoints = plan.route == Route::Any && self.view().cluster().is_none();
+            plan.keeps_to_endpoints = plan.route == Route::Any && client.view().cluster().is_none();
 
-            let seen = self.view().revision();
-            let in_flight = self.kv_call_started();
+            let seen = client.view().revision();
+            let in_flight = client.kv_call_started();
             let send = |to: Transport, request| {
-                let oldest = if is_eventual && to.is_hedge { self.view().eventual_revision() } else { 0 };
+                let oldest = if is_eventual && to.is_hedge { client.view().eventual_revision() } else { 0 };
                 to.send(request, in_flight.pipelined).map(move |response| not_before(oldest, response?))
             };
-            let answered = self.call(&plan, || request.clone(), send).await?;
+            let answered = client.call(&plan, || request.clone(), send).await?;
             let answer = answer::range(answered.message, consistency.level)?;
-            self.learn_from_read(&answered.endpoint, &answer.header, answer.evidence.leader_id)?;
+            client.learn_from_read(&answered.endpoint, &answer.header, answer.evidence.leader_id)?;
             if is_eventual {
-                self.view().learn_eventual_revision(answer.header.revision);
+                client.view().learn_eventual_revision(answer.header.revision);
             }
             if is_current && answer.header.revision < seen {
-                self.view().roll_back(answer.header.revision);
+                client.view().roll_back(answer.header.revision);
             }
             Ok(answer)
         })
     }
 
     fn put_with(&self, put: Put, options: CallOptions) -> impl AsyncResult<WriteAnswer<Option<KeyValue>>> {
-        boxed(async move {
+        self.in_task(move |client| async move {
             let request = v1::PutRequest::from(put);
-            self.write_kv(options, &request, answer::put).await
+            client.write_kv(options, &request, answer::put).await
         })
     }
 
@@ -73,46 +73,46 @@ impl KvApi for Client {
         delete: Delete,
         options: CallOptions,
     ) -> impl AsyncResult<WriteAnswer<DeleteResult>> {
-        boxed(async move {
+        self.in_task(move |client| async move {
             let request = v1::DeleteRequest::from(delete);
-            self.write_kv(options, &request, answer::delete).await
+            client.write_kv(options, &request, answer::delete).await
         })
     }
 
     fn txn_with(&self, txn: Txn, options: CallOptions) -> impl AsyncResult<WriteAnswer<TxnResult>> {
-        boxed(async move {
+        self.in_task(move |client| async move {
             let is_write = !txn.is_read_only() || !options.guards.is_empty() || options.session.is_some();
             let request = v1::TxnRequest { txn: Some(txn.into()), write_options: None };
             if is_write {
-                return self.write_kv(options, &request, answer::txn).await;
+                return client.write_kv(options, &request, answer::txn).await;
             }
             // This is a read: it needs no session, and any member can serve it.
-            let plan = self.plan_read(Consistency::default(), true, options)?;
-            let in_flight = self.kv_call_started();
+            let plan = client.plan_read(Consistency::default(), true, options)?;
+            let in_flight = client.kv_call_started();
             let send = |to: Transport, request| to.send(request, in_flight.pipelined);
-            let answered = self.call(&plan, || request.clone(), send).await?;
+            let answered = client.call(&plan, || request.clone(), send).await?;
             let answer = answer::txn(answered.message)?;
-            self.learn_term(&answered.endpoint, &answer.header)?;
+            client.learn_term(&answered.endpoint, &answer.header)?;
             Ok(answer)
         })
     }
 
     fn compact(&self, revision: Revision, options: CallOptions) -> impl AsyncResult<WriteAnswer<()>> {
-        boxed(async move {
+        self.in_task(move |client| async move {
             let send =
                 |to: Transport, request| async move { services::kv(to.channel).compact(request).await };
             let request = v1::CompactRequest { revision, write_options: convert::write_options(&options) };
             if !options.guards.is_empty() {
-                return self.write(options, &request, send, answer::compact).await;
+                return client.write(options, &request, send, answer::compact).await;
             }
             // Do not open a session: compacting twice is harmless, and a cluster that is low on disk space
             // would refuse to create one.
-            let mut plan = self.plan(Kind::IdempotentWrite, Route::Leader, options)?;
+            let mut plan = client.plan(Kind::IdempotentWrite, Route::Leader, options)?;
             // A copy could be refused because the first attempt has succeeded.
             plan.may_hedge = false;
-            let answered = self.call(&plan, || request.clone(), send).await?;
+            let answered = client.call(&plan, || request.clone(), send).await?;
             let answer = answer::compact(answered.message)?;
-            self.learn_term(&answered.endpoint, &answer.header)?;
+            client.learn_term(&answered.endpoint, &answer.header)?;
             Ok(answer)
         })
     }
@@ -138,10 +138,10 @@ impl Client {
         txn: Txn,
         options: CallOptions,
     ) -> impl AsyncResult<WriteAnswer<TxnResult>> {
-        boxed(async move {
+        self.in_task(move |client| async move {
             let txn = v1::TxnRequest { txn: Some(txn.into()), write_options: None };
             let request = v1::LeasedTxnRequest { grant: Some(grant.into()), txn: Some(txn) };
-            self.write(options, &request, send_grant_and_txn, answer::txn).await
+            client.write(options, &request, send_grant_and_txn, answer::txn).await
         })
     }
 

@@ -10,7 +10,7 @@ use tonic::{Response, Status};
 use crate::{
     Client,
     api::{AsyncResult, LeaseApi},
-    call::{boxed, pace::Work, retry::Kind},
+    call::{pace::Work, retry::Kind},
     connection::{pipeline::Transport, services},
     pb::{
         convert::{self, error, lease},
@@ -20,7 +20,7 @@ use crate::{
 
 impl LeaseApi for Client {
     fn grant(&self, grant: Grant, options: CallOptions) -> impl AsyncResult<WriteAnswer<Granted>> {
-        boxed(async move {
+        self.in_task(move |client| async move {
             if grant.session {
                 return Err(Error::Invalid(
                     "a client opens its own session automatically; use an embedded node to open others"
@@ -30,30 +30,30 @@ impl LeaseApi for Client {
             let send =
                 |to: Transport, request| async move { services::lease(to.channel).grant(request).await };
             let message = v1::LeaseGrantRequest::from(grant);
-            self.write(options, &message, send, lease::granted).await
+            client.write(options, &message, send, lease::granted).await
         })
     }
 
     fn revoke(&self, id: LeaseId, options: CallOptions) -> impl AsyncResult<WriteAnswer<Revoked>> {
-        boxed(async move {
+        self.in_task(move |client| async move {
             let send =
                 |to: Transport, request| async move { services::lease(to.channel).revoke(request).await };
             let message = v1::LeaseRevokeRequest { id, write_options: None };
-            self.write(options, &message, send, lease::revoked).await
+            client.write(options, &message, send, lease::revoked).await
         })
     }
 
     fn keep_alive(&self, id: LeaseId, options: CallOptions) -> impl AsyncResult<KeptAlive> {
-        boxed(async move {
-            let plan = self.plan(Kind::Read, Route::Leader, options)?.urgent().doing(Work::Renewal);
+        self.in_task(move |client| async move {
+            let plan = client.plan(Kind::Read, Route::Leader, options)?.urgent().doing(Work::Renewal);
             let send = |to: Transport, request: tonic::Request<v1::LeaseKeepAliveRequest>| async move {
                 let (metadata, extensions, message) = request.into_parts();
                 let one = tonic::Request::from_parts(metadata, extensions, stream::iter([message]));
                 first(services::lease(to.channel).keep_alive(one).await?.into_inner()).await
             };
-            let answered = self.call(&plan, || v1::LeaseKeepAliveRequest { id }, send).await?;
+            let answered = client.call(&plan, || v1::LeaseKeepAliveRequest { id }, send).await?;
             let kept = lease::kept_alive(answered.message)?;
-            self.learn_term(&answered.endpoint, &kept.header)?;
+            client.learn_term(&answered.endpoint, &kept.header)?;
             Ok(kept)
         })
     }
@@ -64,9 +64,9 @@ impl LeaseApi for Client {
         keys_after: Option<Bytes>,
         options: CallOptions,
     ) -> impl AsyncResult<LeaseInfo> {
-        boxed(async move {
+        self.in_task(move |client| async move {
             let work = if keys_after.is_some() { Work::Scan } else { Work::Quorum };
-            let plan = self.plan(Kind::Read, Route::Any, options)?.doing(work);
+            let plan = client.plan(Kind::Read, Route::Any, options)?.doing(work);
             let send = |to: Transport, request| async move {
                 services::lease(to.channel).time_to_live(request).await
             };
@@ -75,21 +75,21 @@ impl LeaseApi for Client {
                 keys: keys_after.is_some(),
                 keys_after: keys_after.clone().unwrap_or_default(),
             };
-            let answered = self.call(&plan, message, send).await?;
+            let answered = client.call(&plan, message, send).await?;
             let info = lease::lease_info(answered.message)?;
-            self.learn_term(&answered.endpoint, &info.header)?;
+            client.learn_term(&answered.endpoint, &info.header)?;
             Ok(info)
         })
     }
 
     fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> impl AsyncResult<LeaseList> {
-        boxed(async move {
-            let plan = self.plan(Kind::Read, Route::Any, options)?.doing(Work::Scan);
+        self.in_task(move |client| async move {
+            let plan = client.plan(Kind::Read, Route::Any, options)?.doing(Work::Scan);
             let send =
                 |to: Transport, request| async move { services::lease(to.channel).list(request).await };
-            let answered = self.call(&plan, || v1::LeaseListRequest { after, limit }, send).await?;
+            let answered = client.call(&plan, || v1::LeaseListRequest { after, limit }, send).await?;
             let list = lease::lease_list(answered.message)?;
-            self.learn_term(&answered.endpoint, &list.header)?;
+            client.learn_term(&answered.endpoint, &list.header)?;
             Ok(list)
         })
     }

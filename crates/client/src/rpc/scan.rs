@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     Client,
-    call::{Answered, Plan, boxed},
+    call::{Answered, Plan},
     connection::{pipeline::Transport, services},
     pb::{
         convert::{self, RequestKind, answer},
@@ -77,9 +77,9 @@ impl Client {
         consistency: Consistency,
         options: CallOptions,
     ) -> BoxFuture<'_, Result<ScanAnswer, Error>> {
-        boxed(async move {
-            let chunk_timeout = options.timeout.unwrap_or(self.inner.settings.timeout);
-            let plan = self.plan_stream(consistency, options)?;
+        self.in_task(move |client| async move {
+            let chunk_timeout = options.timeout.unwrap_or(client.inner.settings.timeout);
+            let plan = client.plan_stream(consistency, options)?;
             let Scan { keys, revision, keys_only } = scan;
             let request = v1::ScanRequest {
                 keys: Some(keys.into()),
@@ -90,10 +90,10 @@ impl Client {
             let send = |to: Transport, request| async move {
                 read_first(services::kv(to.channel).scan(without_deadline(request)).await?).await
             };
-            let answered = self.call(&plan, || request.clone(), send).await?;
+            let answered = client.call(&plan, || request.clone(), send).await?;
             let (first, rest) = answered.split_first("scan", chunk_timeout)?;
             let (header, evidence) =
-                self.begin_stream(&rest.endpoint, first.header, first.evidence, consistency.level)?;
+                client.begin_stream(&rest.endpoint, first.header, first.evidence, consistency.level)?;
             // The message with the header is not a chunk, unless it has pairs.
             let chunks = stream::iter((!first.kvs.is_empty()).then(|| Ok(pairs(first.kvs))));
             let chunks = chunks.chain(rest.into_chunks().map_ok(|chunk| pairs(chunk.kvs)));

@@ -127,6 +127,24 @@ async fn a_held_back_call_moves_to_another_member_and_later_calls_follow_it() {
     assert_eq!(member.received().len(), 3);
 }
 
+#[tokio::test]
+async fn calls_that_are_not_polled_keep_no_slot_of_a_tripped_breaker() {
+    use_idle_time();
+    let (proxy, is_open) = holding_proxy(Member::start(1, []).await.1).await;
+    let client = ClientBuilder::new([proxy]).retry_budget(0).build().expect("a client");
+    let read = || client.range_with(range(), Level::Linearizable.into(), within(60_000));
+    read().await.expect("an answer");
+
+    is_open.send_replace(false);
+    let silence = Duration::from_millis(100);
+    timeout(silence, join_all((0..20).map(|_| read()))).await.expect_err("no answer");
+    let mut parked = join_all((0..20).map(|_| read()));
+    timeout(silence, &mut parked).await.expect_err("no answer");
+
+    is_open.send_replace(true);
+    read().await.expect("a slot");
+}
+
 /// Starts a proxy that accepts one connection. It holds back the member's answers while the returned switch is
 /// off.
 async fn holding_proxy(member: String) -> (String, watch::Sender<bool>) {

@@ -26,7 +26,7 @@ use tokio::sync::Notify;
 
 use self::resume::ResumingWatch;
 pub(super) use self::stream::SharedStream;
-use super::{Client, call::boxed};
+use super::Client;
 use crate::api::{AsyncResult, WatchApi, WatchStream, started_watch};
 
 impl WatchApi for Client {
@@ -42,8 +42,8 @@ impl Client {
         watch: Watch,
         prompt: Arc<Notify>,
     ) -> BoxFuture<'_, Result<WatchStream, Error>> {
-        boxed(async move {
-            let mut watch = ResumingWatch::new(self.clone(), watch, prompt);
+        self.in_task(move |client| async move {
+            let mut watch = ResumingWatch::new(client, watch, prompt);
             let first = watch.start().await;
             started_watch(first, watch.into_stream())
         })

@@ -112,7 +112,9 @@ impl ResumingWatch {
             ..self.watch.clone()
         };
         let create = v1::WatchCreate { fragment: true, ..watch.into() };
-        self.client.watch_stream().await?.subscribe(create).await
+        self.client
+            .in_task(|client| async move { client.watch_stream().await?.subscribe(create).await })
+            .await
     }
 
     /// Drops the subscription and backs off, unless the watch can resume immediately.
