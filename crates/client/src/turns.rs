@@ -25,10 +25,11 @@ struct Queues {
 }
 
 struct Queue {
-    /// The updates by ticket. The first one runs, and each other one waits to be notified.
-    updates: BTreeMap<u64, Arc<Notify>>,
-    /// When the first update got its turn.
+    /// The ticket of the update that has the turn.
+    running: u64,
+    /// When it got the turn.
     moved_at: Instant,
+    waiting: BTreeMap<u64, Arc<Notify>>,
 }
 
 /// An update's position in the queue of a key. Dropping it leaves the queue.
@@ -36,53 +37,50 @@ pub(crate) struct Turn<'a> {
     turns: &'a Turns,
     key: Bytes,
     ticket: u64,
-    is_first: Arc<Notify>,
+    news: Arc<Notify>,
 }
 
 impl Turns {
-    /// Joins the queue of a key.
+    /// Draws a ticket for the queue of a key.
     pub(crate) fn join(&self, key: Bytes) -> Turn<'_> {
-        let (mut queues, is_first) = (self.0.lock(), Arc::new(Notify::new()));
+        let mut queues = self.0.lock();
         queues.last_ticket += 1;
-        let ticket = queues.last_ticket;
-        let empty = || Queue { updates: BTreeMap::new(), moved_at: Instant::now() };
-        queues.by_key.entry(key.clone()).or_insert_with(empty).updates.insert(ticket, is_first.clone());
-        Turn { turns: self, key, ticket, is_first }
+        Turn { turns: self, key, ticket: queues.last_ticket, news: Arc::default() }
     }
 }
 
 impl Queue {
-    fn first_ticket(&self) -> Option<u64> {
-        self.updates.keys().next().copied()
-    }
-
-    /// Removes the first update, and gives the next one its turn.
-    fn advance(&mut self) {
-        self.updates.pop_first();
-        self.moved_at = Instant::now();
-        if let Some(next) = self.updates.values().next() {
-            next.notify_one();
-        }
+    fn new(running: u64) -> Queue {
+        Queue { running, moved_at: Instant::now(), waiting: BTreeMap::new() }
     }
 }
 
 impl Turn<'_> {
-    /// Waits until the updates ahead in the queue have finished. An update that has been first in the queue for
-    /// `stalled_after` is skipped, because its task may have stopped polling it.
+    /// Waits until the updates ahead in the queue have finished, or one has had its turn for `stalled_after`. An update runs
+    /// its closure in its caller, which may have stopped polling it.
     pub async fn wait(&self, stalled_after: Duration) {
         while let Some(check_at) = self.next_check(stalled_after) {
-            let _ = timeout_at(check_at, self.is_first.notified()).await;
+            let _ = timeout_at(check_at, self.news.notified()).await;
         }
     }
 
-    /// Returns when the update ahead will count as stalled, or `None` if this update may run.
+    /// Returns when the running update will count as stalled, or `None` if this update may run.
     fn next_check(&self, stalled_after: Duration) -> Option<Instant> {
         let mut queues = self.turns.0.lock();
-        let queue = queues.by_key.get_mut(&self.key)?;
-        if queue.first_ticket()? < self.ticket && queue.moved_at.elapsed() >= stalled_after {
-            queue.advance();
+        let queue = queues.by_key.entry(self.key.clone()).or_insert_with(|| Queue::new(self.ticket));
+        if queue.running == self.ticket {
+            return None;
         }
-        (queue.first_ticket()? < self.ticket).then(|| queue.moved_at + stalled_after)
+
+        // The waiting updates may have stalled too, so the queue begins anew. Those that are still polled return to it.
+        if queue.moved_at.elapsed() >= stalled_after {
+            queue.waiting.values().for_each(|news| news.notify_one());
+            *queue = Queue::new(self.ticket);
+            return None;
+        }
+
+        queue.waiting.insert(self.ticket, self.news.clone());
+        Some(queue.moved_at + stalled_after)
     }
 }
 
@@ -90,12 +88,14 @@ impl Drop for Turn<'_> {
     fn drop(&mut self) {
         let mut queues = self.turns.0.lock();
         let Some(queue) = queues.by_key.get_mut(&self.key) else { return };
-        if queue.first_ticket() == Some(self.ticket) {
-            queue.advance();
+
+        if queue.running != self.ticket {
+            queue.waiting.remove(&self.ticket);
+        } else if let Some((next, news)) = queue.waiting.pop_first() {
+            queue.running = next;
+            queue.moved_at = Instant::now();
+            news.notify_one();
         } else {
-            queue.updates.remove(&self.ticket);
-        }
-        if queue.updates.is_empty() {
             queues.by_key.remove(&self.key);
         }
     }
@@ -123,7 +123,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_stalled_update_loses_its_turn_to_the_next_one_only() {
         let (turns, began) = (Turns::default(), Instant::now());
-        let _stalled = turns.join("a".into());
+        let stalled = turns.join("a".into());
+        stalled.wait(PATIENCE).await;
         let update = async |_| {
             let turn = turns.join("a".into());
             turn.wait(PATIENCE).await;
