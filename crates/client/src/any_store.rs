@@ -58,6 +58,7 @@ pub(crate) trait DynStore: Send + Sync {
     fn effective_timeout(&self, timeout: Option<Duration>) -> Duration;
     fn holders(&self) -> Option<&Holders>;
     fn update_turns(&self) -> Option<&Turns>;
+    fn wait_for_rivals(&self, key: &Bytes) -> Option<BoxFuture<'static, ()>>;
     fn unbound(&self) -> Option<AnyStore>;
     fn confirm_ready(&self) -> bool;
 
@@ -144,6 +145,10 @@ impl<A: Api> DynStore for Erased<A> {
 
     fn update_turns(&self) -> Option<&Turns> {
         self.0.update_turns()
+    }
+
+    fn wait_for_rivals(&self, key: &Bytes) -> Option<BoxFuture<'static, ()>> {
+        self.0.wait_for_rivals(key)
     }
 
     fn unbound(&self) -> Option<AnyStore> {

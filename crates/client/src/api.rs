@@ -4,7 +4,7 @@
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, StreamExt, future::BoxFuture, stream};
 use quorate_types::{
     AuthChange, AuthStatus, CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Granted, KeptAlive,
     KeyValue, LeaseId, LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Role, Txn,
@@ -349,6 +349,12 @@ pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
     /// The queues in which this handle's updates of one key wait for each other.
     #[doc(hidden)]
     fn update_turns(&self) -> Option<&Turns> {
+        None
+    }
+
+    /// Returns a wait for the other writers that keep losing at `key`, if this store knows of any.
+    #[doc(hidden)]
+    fn wait_for_rivals(&self, _key: &Bytes) -> Option<BoxFuture<'static, ()>> {
         None
     }
 

@@ -23,7 +23,7 @@ use quorate_raft::{
     space::DiskSpace,
     state_machine::{Applier, CommitSink},
 };
-use quorate_store::state::{Committed, Compactor, StateReader, View};
+use quorate_store::state::{Command, Committed, Compactor, Outcome, StateReader, View};
 use quorate_telemetry::stages::{Stage, Stages};
 use quorate_types::{Error, mutant::Mutant};
 use quorate_watch::Hub;
@@ -35,6 +35,7 @@ use crate::{
     base::Base,
     data_dir::{crash_recovery::RecoveredState, identity_file::IdentityFile},
     deadlines::Deadlines,
+    rivals::Rivals,
     ticker::Ticker,
 };
 
@@ -63,6 +64,7 @@ pub struct Handles {
     pub applying: Stopwatch,
     pub deadlines: Arc<Deadlines>,
     pub positions: Arc<Positions>,
+    pub rivals: Arc<Rivals>,
     pub watches: Hub,
     pub auth_changed: Arc<Notify>,
 }
@@ -95,6 +97,7 @@ impl Handles {
             watches: Hub::new(state.clone(), config.limits.watches_max),
             deadlines: Arc::default(),
             positions: Arc::default(),
+            rivals: Arc::default(),
             auth_changed: Arc::default(),
         };
         publisher.positions.record(&state.view());
@@ -138,6 +141,7 @@ impl Handles {
             applying: applier.batches(),
             deadlines: publisher.deadlines,
             positions: publisher.positions,
+            rivals: publisher.rivals,
             watches: publisher.watches,
             auth_changed: publisher.auth_changed,
             base,
@@ -171,6 +175,7 @@ struct Publisher {
     env: Env,
     deadlines: Arc<Deadlines>,
     positions: Arc<Positions>,
+    rivals: Arc<Rivals>,
     watches: Hub,
     /// Notified when the users or roles may have changed.
     auth_changed: Arc<Notify>,
@@ -178,6 +183,10 @@ struct Publisher {
 }
 
 impl CommitSink for Publisher {
+    fn applied(&self, command: &Command, outcome: &Outcome) {
+        self.rivals.observe(command, outcome);
+    }
+
     fn committed(&self, committed: Committed, view: &View, began: Instant) {
         if !committed.leases.is_empty() {
             self.deadlines.update(&committed.leases, self.deadlines.clock.wake(self.env.now()));

@@ -96,6 +96,7 @@ mod peer_port;
 mod peers;
 mod read;
 mod requests;
+mod rivals;
 mod room;
 mod shutdown;
 mod simulation;
@@ -111,6 +112,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use quorate_audit::{AuditLog, AuditedCall};
 use quorate_client::{
@@ -168,7 +170,7 @@ use self::{
     admission::Admission, applied::ApplyProgress, auth::Tokens, backup::Backups, base::Base, call::Call,
     data_dir::identity_file::IdentityFile, divergence::Comparison, health::Monitor,
     identity::guard::IdentityGuard, leader::LeaderTracker, leases::Leases, lock_calls::LockCalls,
-    login::Logins, members::MembershipChanges, read::Reads, room::Room, write::Writes,
+    login::Logins, members::MembershipChanges, read::Reads, rivals::Rivals, room::Room, write::Writes,
 };
 pub use quorate_identity::{Conflict, ConflictCause};
 pub use quorate_raft::format::LOG_FORMAT;
@@ -227,6 +229,7 @@ struct Inner {
     uploads: Uploads,
     holders: Arc<Holders>,
     update_turns: Turns,
+    rivals: Arc<Rivals>,
 
     logins: Logins,
     /// The tokens from logins on any member that clients have presented here.
@@ -379,6 +382,10 @@ impl Api for Node {
 
     fn update_turns(&self) -> Option<&Turns> {
         Some(&self.inner.update_turns)
+    }
+
+    fn wait_for_rivals(&self, key: &Bytes) -> Option<BoxFuture<'static, ()>> {
+        self.inner.rivals.wait_for(key)
     }
 
     fn watch_prompted(&self, watch: Watch, prompt: Arc<Notify>) -> impl AsyncResult<WatchStream> {

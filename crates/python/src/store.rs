@@ -333,6 +333,12 @@ impl Store {
         Ok(timeout.as_secs_f64())
     }
 
+    /// Returns a wait for the other writers that keep losing at `key`, if there are any.
+    fn wait_for_rivals(&self, key: Arg<Bytes>) -> PyResult<Option<Call>> {
+        let (worker, Backend::Member(node)) = self.backend()? else { return Ok(None) };
+        Ok(worker.within(|| node.wait_for_rivals(&key.0)).map(|wait| worker.read(wait.map(Ok).boxed())))
+    }
+
     fn ready(&self, timeout: Arg<Option<Duration>>) -> PyResult<Call> {
         request!(self, read, |api| api.ready().timeout(timeout.0.unwrap_or(Duration::MAX)).await)
     }

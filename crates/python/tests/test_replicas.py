@@ -41,6 +41,18 @@ def members_when(node, condition):
     return members
 
 
+def test_every_replica_gets_its_turn_at_a_busy_key(nodes):
+    def count_updates(node):
+        own = 1
+        while int(node.update("busy", lambda old: str(int(old or 0) + 1)).value) < 600:
+            own += 1
+        return own
+
+    with ThreadPoolExecutor(3) as pool:
+        counts = list(pool.map(count_updates, nodes))
+    assert min(counts) * 20 >= sum(counts) == int(nodes[0].get("busy").value), counts
+
+
 def test_a_replica_replaces_its_lost_disk(nodes, start, peers, tmp_path):
     nodes[0].put("key", "value")
     nodes[2].close()

@@ -95,7 +95,7 @@ impl Rewrite {
             }
             let mut batch = self.machine.begin();
             for entry in entries {
-                apply_entry(&self.members, &mut batch, entry)?;
+                apply_entry(&self.members, &mut batch, &entry)?;
             }
             self.machine.commit(batch).map_err(io::Error::other)?;
         }

@@ -25,7 +25,8 @@ use parking_lot::Mutex;
 use quorate_common::env::blocking;
 use quorate_store::{
     state::{
-        ApplyBatch, Committed, Operation, PinnedSnapshot, RetiredState, StateMachine, StateReader, View,
+        ApplyBatch, Command, Committed, Operation, Outcome, PinnedSnapshot, RetiredState, StateMachine,
+        StateReader, View,
     },
     storage::Generations,
 };
@@ -80,6 +81,9 @@ struct Writer {
 /// Receives the changes of each commit, in order. The methods run on the apply path, so they must
 /// be short and must not block.
 pub trait CommitSink: Send + Sync + 'static {
+    /// Called for each command, before its batch is committed.
+    fn applied(&self, _command: &Command, _outcome: &Outcome) {}
+
     /// Called after a batch of entries is committed. `view` is the new position of the state, and `began`
     /// is when the applier started on the batch.
     fn committed(&self, committed: Committed, view: &View, began: Instant);
@@ -258,7 +262,11 @@ impl Writer {
                 command_bytes += proposal.size();
             }
 
-            let response = apply_entry(&self.members, &mut batch, entry)?;
+            let response = apply_entry(&self.members, &mut batch, &entry)?;
+            if let (EntryPayload::Normal(proposal), Response::Applied(applied)) = (&entry.payload, &response)
+            {
+                self.sink.applied(proposal.command(), &applied.outcome);
+            }
             if let Some(responder) = responder {
                 responses.push((responder, response));
             }
@@ -283,18 +291,18 @@ impl Writer {
 }
 
 /// Applies one entry.
-pub fn apply_entry(members: &Members, batch: &mut ApplyBatch, entry: Entry) -> io::Result<Response> {
+pub fn apply_entry(members: &Members, batch: &mut ApplyBatch, entry: &Entry) -> io::Result<Response> {
     let at = log_id(entry.log_id);
     let rules = members.rules().ok_or_else(|| io::Error::other(CodecError::Newer("log format")))?;
     batch.set_rules(rules);
 
-    let applied = match entry.payload {
+    let applied = match &entry.payload {
         EntryPayload::Blank => batch.apply_blank(at).map(|()| Response::Internal),
         EntryPayload::Membership(membership) => {
             if members.ids().iter().any(|id| membership.get_node(id).is_none()) {
                 batch.member_removed();
             }
-            let bytes = codec::encode_membership(&membership, members.update(&membership));
+            let bytes = codec::encode_membership(membership, members.update(membership));
             batch.apply_membership(at, bytes).map(|()| Response::Internal)
         }
         EntryPayload::Normal(proposal) => batch.apply(at, proposal.command()).map(Response::Applied),

@@ -51,7 +51,7 @@ pub fn replay(entries: &[LedgerEntry]) -> Result<Replayed, String> {
         let decoded = codec::from_record(record).map_err(|e| e.to_string())?;
         match &decoded.payload {
             EntryPayload::Blank | EntryPayload::Membership(_) => {
-                apply_entry(&members, &mut batch, decoded).map_err(|e| e.to_string())?;
+                apply_entry(&members, &mut batch, &decoded).map_err(|e| e.to_string())?;
             }
             EntryPayload::Normal(proposal) => {
                 let command = proposal.command().clone();

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use quorate_types::{
     CallOptions, Compare, Error, KeyRange, KeyValue, LeaseId, Level, Op, OpResult, Put, Range, Revision, Txn,
     TxnResult, WriteAnswer, error::printable,
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::{any_store::AnyStore, call::retry::WRITE_TIME_MIN, requests::steps::Steps, turns::Turn};
 
 /// After repeated conflicts, a pause lasts up to 2 to this power times as long as an attempt. Longer pauses would
-/// starve a writer that has lost, because the winner does not pause at all.
+/// starve a writer that has lost, because a winning client does not pause at all.
 const DOUBLINGS_MAX: u32 = 3;
 
 /// The longest pause after a conflict.
@@ -92,7 +92,7 @@ impl<'a> Update<'a> {
         Ok(keys)
     }
 
-    /// Waits for this handle's earlier updates of the keys.
+    /// Waits for this handle's earlier updates of the keys, and then for other writers that keep losing at them.
     fn wait_for_turns(&self) -> BoxFuture<'_, Result<Vec<Turn<'a>>, Error>> {
         Box::pin(async move {
             // All updates take their keys in the same order, so no two wait for each other.
@@ -103,17 +103,24 @@ impl<'a> Update<'a> {
             let time = self.steps.left();
             let reserved = (time / 10).max(WRITE_TIME_MIN).min(time / 2);
             let until = Instant::now() + time - reserved;
+            let half_time = Instant::now() + time / 2;
 
             let mut held = Vec::new();
             for key in keys {
                 let turn = turns.join(key.clone());
-                if timeout_at(until, turn.wait((time / 2).max(STALL_MIN))).await.is_err() {
+                let waited = timeout_at(until, turn.wait((time / 2).max(STALL_MIN))).await;
+                if waited.is_err() || (!time.is_zero() && self.steps.left().is_zero()) {
                     let key = printable(key);
                     return Err(Error::deadline(format!(
                         "earlier updates of key {key} in this handle's own queue"
                     )));
                 }
                 held.push(turn);
+            }
+
+            let rivals = Vec::from_iter(self.keys.iter().filter_map(|key| self.api.wait_for_rivals(key)));
+            if !rivals.is_empty() {
+                let _ = timeout_at(half_time, join_all(rivals)).await;
             }
             Ok(held)
         })
