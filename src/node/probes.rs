@@ -35,13 +35,13 @@ impl Node {
     /// # }
     /// ```
     pub async fn readyz(&self) -> Verdict {
-        self.judge(quorate_api::readyz(&self.for_apis())).await
+        self.judge(self.for_apis().in_task(|node| async move { quorate_api::readyz(&node).await })).await
     }
 
     /// Whether this member runs, by the checks of `/livez`. They do not depend on other members, so restart the process
     /// if they keep failing.
     pub async fn livez(&self) -> Verdict {
-        self.judge(quorate_api::livez(&self.for_apis())).await
+        self.judge(self.for_apis().in_task(|node| async move { quorate_api::livez(&node).await })).await
     }
 
     async fn judge(&self, checks: impl Future<Output = (bool, String)>) -> Verdict {

@@ -1,10 +1,13 @@
 //! The traits that [`Node`] shares with the client.
+//!
+//! Each call runs in a task. A read starts its own if it needs one, and a watch holds nothing that others need.
 // A method that kept its default would bypass the member's own version.
 #![warn(clippy::missing_trait_methods)]
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use quorate_client::{
     ScanAnswer,
     api::{Api, AsyncResult, AuthApi, KvApi, LeaseApi, WatchApi, WatchStream},
@@ -32,7 +35,7 @@ impl KvApi for Node {
     }
 
     fn put_with(&self, put: Put, options: CallOptions) -> impl AsyncResult<WriteAnswer<Option<KeyValue>>> {
-        self.inner.put_with(put, options)
+        self.inner.in_task(move |node| async move { node.put_with(put, options).await })
     }
 
     fn delete_with(
@@ -40,29 +43,29 @@ impl KvApi for Node {
         delete: Delete,
         options: CallOptions,
     ) -> impl AsyncResult<WriteAnswer<DeleteResult>> {
-        self.inner.delete_with(delete, options)
+        self.inner.in_task(move |node| async move { node.delete_with(delete, options).await })
     }
 
     fn txn_with(&self, txn: Txn, options: CallOptions) -> impl AsyncResult<WriteAnswer<TxnResult>> {
-        self.inner.txn_with(txn, options)
+        self.inner.in_task(move |node| async move { node.txn_with(txn, options).await })
     }
 
     fn compact(&self, revision: Revision, options: CallOptions) -> impl AsyncResult<WriteAnswer<()>> {
-        self.inner.compact(revision, options)
+        self.inner.in_task(move |node| async move { node.compact(revision, options).await })
     }
 }
 
 impl LeaseApi for Node {
     fn grant(&self, grant: Grant, options: CallOptions) -> impl AsyncResult<WriteAnswer<Granted>> {
-        self.inner.grant(grant, options)
+        self.inner.in_task(move |node| async move { node.grant(grant, options).await })
     }
 
     fn revoke(&self, lease: LeaseId, options: CallOptions) -> impl AsyncResult<WriteAnswer<Revoked>> {
-        self.inner.revoke(lease, options)
+        self.inner.in_task(move |node| async move { node.revoke(lease, options).await })
     }
 
     fn keep_alive(&self, lease: LeaseId, options: CallOptions) -> impl AsyncResult<KeptAlive> {
-        self.inner.keep_alive(lease, options)
+        self.inner.in_task(move |node| async move { node.keep_alive(lease, options).await })
     }
 
     fn time_to_live(
@@ -71,37 +74,39 @@ impl LeaseApi for Node {
         keys_after: Option<Bytes>,
         options: CallOptions,
     ) -> impl AsyncResult<LeaseInfo> {
-        self.inner.time_to_live(lease, keys_after, options)
+        self.inner.in_task(move |node| async move { node.time_to_live(lease, keys_after, options).await })
     }
 
     fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> impl AsyncResult<LeaseList> {
-        self.inner.leases(after, limit, options)
+        self.inner.in_task(move |node| async move { node.leases(after, limit, options).await })
     }
 }
 
 impl AuthApi for Node {
     fn change_auth(&self, change: AuthChange, options: CallOptions) -> impl AsyncResult<()> {
-        self.inner.change_auth(change, options)
+        self.inner.in_task(move |node| async move { node.change_auth(change, options).await })
     }
 
     fn auth_status(&self, options: CallOptions) -> impl AsyncResult<AuthStatus> {
-        self.inner.auth_status(options)
+        self.inner.in_task(move |node| async move { node.auth_status(options).await })
     }
 
     fn user(&self, name: &str, options: CallOptions) -> impl AsyncResult<User> {
-        self.inner.user(name, options)
+        let name = name.to_owned();
+        self.inner.in_task(move |node| async move { node.user(&name, options).await })
     }
 
     fn users(&self, options: CallOptions) -> impl AsyncResult<Vec<String>> {
-        self.inner.users(options)
+        self.inner.in_task(move |node| async move { node.users(options).await })
     }
 
     fn role(&self, name: &str, options: CallOptions) -> impl AsyncResult<Role> {
-        self.inner.role(name, options)
+        let name = name.to_owned();
+        self.inner.in_task(move |node| async move { node.role(&name, options).await })
     }
 
     fn roles(&self, options: CallOptions) -> impl AsyncResult<Vec<String>> {
-        self.inner.roles(options)
+        self.inner.in_task(move |node| async move { node.roles(options).await })
     }
 }
 
@@ -152,6 +157,10 @@ impl Api for Node {
         self.inner.update_turns()
     }
 
+    fn wait_for_rivals(&self, key: &Bytes) -> Option<BoxFuture<'static, ()>> {
+        self.inner.wait_for_rivals(key)
+    }
+
     fn unbound(&self) -> Option<Node> {
         None
     }
@@ -165,7 +174,7 @@ impl Api for Node {
     }
 
     fn leased_txn(&self, grant: Grant, txn: Txn) -> impl AsyncResult<WriteAnswer<TxnResult>> {
-        self.inner.leased_txn(grant, txn)
+        self.inner.in_task(move |node| async move { node.leased_txn(grant, txn).await })
     }
 
     fn leased_txn_within(
@@ -174,6 +183,6 @@ impl Api for Node {
         txn: Txn,
         timeout: Option<Duration>,
     ) -> impl AsyncResult<WriteAnswer<TxnResult>> {
-        self.inner.leased_txn_within(grant, txn, timeout)
+        self.inner.in_task(move |node| async move { node.leased_txn_within(grant, txn, timeout).await })
     }
 }

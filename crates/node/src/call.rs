@@ -118,6 +118,11 @@ impl Call {
         }
     }
 
+    /// Whether this is a call of the embedding program, which has no other member to turn to.
+    pub fn outlasts_outages(&self) -> bool {
+        self.origin == Origin::Program && self.queues_until.is_some()
+    }
+
     /// The time until the deadline.
     pub fn left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())

@@ -6,7 +6,7 @@ use futures::{
     FutureExt,
     future::{poll_fn, try_join, try_join_all},
 };
-use quorate::{AuthApi, Config, Error, LeaseApi, Level, Node, Op};
+use quorate::{AuthApi, Config, Error, KeyRange, LeaseApi, Level, Node, Op};
 use tokio::{
     task::{coop::consume_budget, yield_now},
     time::{sleep, timeout},
@@ -14,7 +14,7 @@ use tokio::{
 
 use crate::{
     node_and_client::member::{LONG, grant, options},
-    support::{SOON, embedded, eventually},
+    support::{SOON, embedded, eventually, members::Members},
 };
 
 #[tokio::test]
@@ -85,6 +85,55 @@ async fn reads_outlast_an_outage_and_probes_report_it() -> Result<(), Error> {
         heal,
     )?;
     Ok(())
+}
+
+#[tokio::test]
+async fn weak_reads_do_not_queue_behind_those_that_wait_for_a_leader() -> Result<(), Error> {
+    let mut members = Members::on_idle_time(|config| {
+        embedded::memory_log(config);
+        config.limits.inflight_reads_max = 4;
+    })
+    .await;
+    members.stop(2).await;
+    members.stop(1).await;
+    let node = members.node(3);
+
+    let strong = [Level::Linearizable, Level::Lease, Level::Log].repeat(8);
+    let strong = try_join_all(strong.into_iter().map(|level| node.get("a").at(level).into_future()));
+    let of_leases = try_join_all((1..8).map(|lease| node.time_to_live(lease, None, options())));
+    let weak = async {
+        let time = Duration::from_millis(500);
+        sleep(time).await;
+        node.get("a").at(Level::Eventual).timeout(time).await?;
+        node.range(KeyRange::all()).at(Level::Eventual).timeout(time).await
+    };
+
+    tokio::select! {
+        ended = try_join(strong, of_leases) => panic!("there is no quorum: {ended:?}"),
+        weak = weak => weak.map(drop),
+    }
+}
+
+#[tokio::test]
+async fn a_read_that_waits_for_a_leader_does_not_poll() {
+    let mut members = Members::on_idle_time(embedded::memory_log).await;
+    members.stop(2).await;
+    members.stop(1).await;
+
+    let node = members.node(3).clone();
+    let polls = tokio::spawn(async move {
+        let mut read = node.get("a").timeout(node.config().heartbeat * 40).into_future();
+        let mut polls = 0;
+        let counted = poll_fn(|cx| {
+            polls += 1;
+            read.poll_unpin(cx)
+        });
+        counted.await.expect_err("there is no quorum");
+        polls
+    });
+
+    let polls = polls.await.unwrap();
+    assert!(polls < 10, "{polls}");
 }
 
 #[tokio::test]

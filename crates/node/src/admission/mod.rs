@@ -176,9 +176,9 @@ impl Admission {
         self.writes.admit_or_queue(call)
     }
 
-    /// Admits a lease renewal regardless of the limit. Otherwise, load from other clients could cost this
+    /// Admits a read regardless of the limit. A lease renewal needs that, or load from other clients could cost this
     /// client its locks.
-    pub fn keep_alive(&self, call: &Call) -> Result<Permit, Error> {
+    pub fn urgent_read(&self, call: &Call) -> Result<Permit, Error> {
         self.reads.admit(call, true)
     }
 
@@ -392,6 +392,6 @@ mod tests {
         let admission = Admission::new(&limits);
         let _read = admission.read(&call(1)).expect("the first request is admitted");
         assert!(admission.read(&call(1)).is_err());
-        assert!(admission.keep_alive(&call(1)).is_ok());
+        assert!(admission.urgent_read(&call(1)).is_ok());
     }
 }

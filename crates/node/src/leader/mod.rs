@@ -118,6 +118,15 @@ impl LeaderSearch<'_> {
     pub async fn retry(&mut self, error: Error) -> Result<(), Error> {
         debug!(request_id = self.call.request_id, %error, "waiting for a leader");
         self.changes.next(self.give_up).await;
+        self.check_time(error)
+    }
+
+    pub fn ends_at(&self) -> Instant {
+        self.give_up
+    }
+
+    /// Returns `error` if the search has timed out.
+    pub fn check_time(&self, error: Error) -> Result<(), Error> {
         if Instant::now() < self.give_up { Ok(()) } else { Err(error) }
     }
 }

@@ -21,10 +21,7 @@ impl Reads {
     ) -> Result<(RangeResult, View), Error> {
         call.check_time("the read to start")?;
         if self.state.is_cheap(range) {
-            return self
-                .state
-                .range(range, &self.base.config.limits)
-                .map_err(|error| self.base.unreadable(error));
+            return self.read_at_once(range);
         }
         let queue = if range.keys.single().is_some() { ReadQueue::Point } else { ReadQueue::Large };
         let (range, limits) = (range.clone(), self.base.config.limits.clone());
@@ -33,6 +30,11 @@ impl Reads {
             state.cancellable_range(&range, &limits, is_cancelled)
         }))
         .await
+    }
+
+    /// Reads a [cheap](StateReader::is_cheap) range on this thread.
+    pub fn read_at_once(&self, range: &Range) -> Result<(RangeResult, View), Error> {
+        self.state.range(range, &self.base.config.limits).map_err(|error| self.base.unreadable(error))
     }
 
     /// Runs `read` on a blocking thread when it is the client's turn. Its second argument tells it whether the

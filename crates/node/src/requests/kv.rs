@@ -2,7 +2,7 @@
 //! log (`write`).
 
 use quorate_client::api::{AsyncResult, KvApi};
-use quorate_store::state::{self, Need, Operation, Outcome};
+use quorate_store::state::{Operation, Outcome};
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, KeyValue, Put, Range, RangeAnswer, Revision, Txn,
     TxnResult, WriteAnswer,
@@ -21,23 +21,13 @@ impl KvApi for Node {
         consistency: Consistency,
         options: CallOptions,
     ) -> impl AsyncResult<RangeAnswer> {
-        boxed(async move {
-            let node = &self.inner;
-            let mut call = self.enter(options).await?;
-            state::validate_range(&range, self.limits())?;
-            self.authorize(Need::Read(&range.keys), call.deadline).await?;
-
-            // Prove first, then read: the state only moves forward, so it is at least as new as the proof requires.
-            let (permit, proof) = self.admit_and_prove(consistency, &mut call).await?;
-            let (result, view) = node.reads.read_range(&range, &permit, &call).await?;
-
-            // The entries that were applied meanwhile may have revoked the permission.
-            self.check(Need::Read(&range.keys))?;
-
-            let at_revision = range.revision != 0;
-            let evidence = node.reads.evidence(proof, &view, at_revision, &call);
-            Ok(RangeAnswer { header: node.header(call.request_id, &view), result, evidence })
-        })
+        if !self.waits {
+            boxed(self.read_range(range, consistency, options))
+        } else if range.keys.single().is_some() {
+            boxed(self.get_for_program(range, consistency, options))
+        } else {
+            self.in_task(move |node| async move { node.read_range(range, consistency, options).await })
+        }
     }
 
     fn put_with(&self, put: Put, options: CallOptions) -> impl AsyncResult<WriteAnswer<Option<KeyValue>>> {

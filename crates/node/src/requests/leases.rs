@@ -61,7 +61,7 @@ impl LeaseApi for Node {
         boxed(async move {
             let node = &self.inner;
             let mut call = self.enter(options).await?;
-            let _permit = node.admission.read_or_queue(&mut call).await?;
+            let _permit = self.held_for_leader(node.admission.read_or_queue(&mut call).await?);
             node.leadership.check_is_fit_to_read(&call)?;
 
             // Only the leader knows the remaining time.
@@ -134,7 +134,7 @@ impl Node {
             // Wait for other renewals first, so that the wait holds no permit.
             node.leases.gather_renewals(self.origin).await;
 
-            let permit = node.admission.keep_alive(&call)?;
+            let permit = self.held_for_leader(node.admission.urgent_read(&call)?);
             let request = LeaseRequest { lease, renew: true };
             let LeaseTime { read_index, remaining } = self.lease_time(request, &call).await?;
 

@@ -1,8 +1,12 @@
 //! Gathers reads into batches.
 
+use quorate_common::task::in_task;
 use quorate_types::{Error, LogId};
 use tokio::{
-    sync::{mpsc, oneshot},
+    sync::{
+        mpsc::{self, error::TrySendError},
+        oneshot,
+    },
     task::yield_now,
 };
 
@@ -39,7 +43,11 @@ impl Batcher {
     pub async fn join(&self, request_id: &str) -> Result<LogId, Error> {
         let (read_index, confirmed) = oneshot::channel();
         let read = WaitingRead { request_id: request_id.to_owned(), read_index };
-        self.0.send(read).await.map_err(|_| Error::ShuttingDown)?;
+        if let Err(TrySendError::Full(read)) = self.0.try_send(read) {
+            // A free place is kept for the first waiter, and the embedding program may have stopped polling it.
+            let joining = self.0.clone();
+            in_task(Box::pin(async move { drop(joining.send(read).await) })).await;
+        }
         confirmed.await.unwrap_or(Err(Error::ShuttingDown))
     }
 }

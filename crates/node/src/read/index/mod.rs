@@ -73,13 +73,20 @@ impl Reads {
                 return Err(self.leadership.outage_error());
             };
 
-            match answer {
-                Err(error @ (Error::NotLeader { .. } | Error::NoLeader)) => match search.retry(error).await {
-                    // The deadline has passed, so let the next attempt fail with `Deadline`.
-                    Err(_) if call.left().is_zero() => {}
-                    retried => retried?,
-                },
+            let error = match answer {
+                Err(error @ (Error::NotLeader { .. } | Error::NoLeader)) => error,
                 confirmed => return confirmed.map(|id| id.index),
+            };
+            let retried = if call.outlasts_outages() {
+                Box::pin(self.await_end_of_outage(search.ends_at())).await;
+                search.check_time(error)
+            } else {
+                search.retry(error).await
+            };
+
+            // If the deadline has passed, let the next attempt fail with `Deadline`.
+            if !call.left().is_zero() {
+                retried?;
             }
         }
     }

@@ -1,0 +1,45 @@
+//! In an outage, one task looks for a leader on behalf of all waiting reads of the embedding program.
+
+use std::{convert::Infallible, sync::Arc};
+
+use quorate_types::Error;
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, timeout_at},
+};
+
+use super::Reads;
+
+#[derive(Default)]
+pub(super) struct Scout {
+    wanted: Notify,
+    /// Signalled when another attempt is worthwhile. Each waiting read has a receiver.
+    news: watch::Sender<()>,
+}
+
+impl Reads {
+    /// Waits until a quorum has confirmed a leader, this member stops serving, or the time is `until`.
+    pub async fn await_end_of_outage(&self, until: Instant) {
+        let mut news = self.scout.news.subscribe();
+        self.scout.wanted.notify_one();
+
+        let stopping = self.base.lifecycle.stopping();
+        let _ = timeout_at(until, stopping.run_until_cancelled(news.changed())).await;
+    }
+}
+
+pub async fn look_for_leader(reads: Arc<Reads>) -> Infallible {
+    let mut changes = reads.leadership.changes();
+    loop {
+        while reads.scout.news.is_closed() {
+            reads.scout.wanted.notified().await;
+        }
+        changes.next(Instant::now() + reads.base.config.heartbeat).await;
+
+        let confirmed = reads.join_next_batch("").await;
+        let is_outage = matches!(confirmed, Err(Error::NoLeader | Error::NoQuorum | Error::NotLeader { .. }));
+        if !is_outage || reads.admission.is_closed() {
+            reads.scout.news.send_replace(());
+        }
+    }
+}
