@@ -1,5 +1,6 @@
 //! What a program that embeds Quorate uses beside the requests, and requests of several steps under faults.
 
+mod busy_key;
 mod cluster;
 mod conflicts;
 mod exactly_once;
@@ -9,6 +10,7 @@ mod lease_ids;
 mod lifecycle;
 mod local_reads;
 mod mirror;
+mod parked;
 mod private;
 mod programs;
 mod server;

@@ -36,7 +36,7 @@ impl Members {
         Members::bootstrap(Env::real(), count, change).await.elected().await
     }
 
-    async fn elected(self) -> Members {
+    pub async fn elected(self) -> Members {
         embedded::elect(self.node(1)).await;
         for node in self.nodes.values() {
             self.ready(node.id()).await;
