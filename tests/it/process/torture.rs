@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeSet,
     fs,
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     process::Stdio,
     thread,
@@ -287,6 +288,36 @@ fn a_cluster_serves_while_a_member_is_sick() {
     let (done, answer, _) = torture(&[&arguments[..], &["--duration", "35s", "--seed", "3"]].concat());
     done.expect(0);
     assert!(answer["faults_by_kind"]["disk-hang"][1].as_u64() >= Some(1), "{answer:#}");
+}
+
+/// Falls silent when its disk is filled, and exits only after the space is back.
+const SLOW_TO_EXIT: &str = r#"#!/bin/sh
+[ "$1" = serve ] || exec "$REAL" "$@"
+for word; do [ "$previous" != --data-dir ] || data=$word; previous=$word; done
+setpriv --pdeathsig KILL "$REAL" "$@" &
+until [ -e "$data/ballast" ]; do sleep 0.1; done
+while [ -e "$data/ballast" ]; do sleep 0.05; done
+sleep 0.5
+exit 3"#;
+
+#[test]
+fn a_member_that_exits_just_after_its_disk_was_full_has_not_crashed() {
+    needs::require!(
+        tool("setpriv"),
+        probed("root, to mount a disk", "unshare --mount mount -t tmpfs tmpfs /mnt")
+    );
+    let dir = tempfile::tempdir().unwrap();
+    let member = dir.path().join("member");
+    fs::write(&member, SLOW_TO_EXIT).unwrap();
+    fs::set_permissions(&member, fs::Permissions::from_mode(0o755)).unwrap();
+
+    let mut torture = cli::command();
+    torture
+        .args("torture --nemesis disk-full --workload register --rate 50 --duration 12s --seed 1".split(' '));
+    torture.arg("--program").arg(&member).arg("--out").arg(dir.path().join("run")).env("REAL", cli::binary());
+    let said = cli::finish(torture).stdout;
+    assert!(said.contains("disk-full") && !said.contains("exited on its own"), "{said}");
+    assert!(!said.contains("VIOLATED"), "{said}");
 }
 
 #[test]

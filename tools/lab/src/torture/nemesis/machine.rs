@@ -10,6 +10,7 @@ use std::{
 
 use quorate_types::NodeId;
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+use tokio::time::sleep;
 
 use super::{FaultInjector, Injected, Nemesis, PlannedFault, plan::Target};
 use crate::torture::{TortureError, cluster::Cluster};
@@ -21,6 +22,9 @@ const SKEW_WITHIN_BOUND: f64 = 0.02;
 /// A disk with less free space than this counts as full. [`FaultInjector::fill_disk`] always leaves less than
 /// this free.
 const FULL_BELOW_BYTES: u64 = 8 << 20;
+
+/// A member whose log has failed can report that it is ready for up to a second.
+const REACTION_TIME: Duration = Duration::from_millis(1500);
 
 impl FaultInjector {
     /// Skews a clock for the duration of the fault.
@@ -81,6 +85,7 @@ impl FaultInjector {
         }
         drop(cluster);
         self.start(nodes).await;
+        self.outlast_reaction(id).await;
         Injected::new(format!("member {id}'s disk has only {} MiB free", left_bytes >> 20), nodes, landed)
     }
 
@@ -102,7 +107,17 @@ impl FaultInjector {
             self.start(nodes).await;
             what.push_str("; the member refused to start, and its files were restored");
         }
+        self.outlast_reaction(id).await;
         Injected::new(what, nodes, landed)
+    }
+
+    /// Waits until a member has reacted to a fault of its disk, and restarts it if it exits. The fault excuses that exit only
+    /// while it lasts.
+    async fn outlast_reaction(&self, id: NodeId) {
+        sleep(REACTION_TIME).await;
+        if !self.wait_ready(id).await {
+            self.start(&[id]).await;
+        }
     }
 
     /// Damages one of a member's files at random. Returns a description.

@@ -70,7 +70,7 @@ impl FaultInjector {
 
     /// Waits until a member is ready. Returns false if it exits or takes too long. Does not keep
     /// the cluster locked, so that other faults can happen during the wait.
-    async fn wait_ready(&self, id: NodeId) -> bool {
+    pub(super) async fn wait_ready(&self, id: NodeId) -> bool {
         let monitor = self.cluster.lock().await.monitor().clone();
         let deadline = Instant::now() + READY_TIMEOUT;
         while Instant::now() < deadline {

@@ -107,24 +107,36 @@ impl RecordedWatch {
     }
 
     fn receive(&mut self, actor: &Actor, update: WatchUpdate) {
-        let (node, kind) = match update {
-            WatchUpdate::Created(header) => {
-                self.is_confirmed = true;
-                if self.next == 0 {
-                    self.next = header.revision + 1;
-                }
-                (header.member_id, DeliveryKind::Opened { from: self.next })
-            }
+        match update {
+            WatchUpdate::Created(header) => self.confirm(actor, header.member_id, header.revision + 1),
             WatchUpdate::Events { header, events } => {
+                // Events name their watch, so they confirm it if they overtake the confirmation.
+                let first = events.first().map_or(header.revision, |event| event.kv.mod_revision);
+                self.confirm(actor, header.member_id, first);
+
                 self.next = header.revision + 1;
-                (header.member_id, DeliveryKind::Events(events.into_iter().map(event).collect()))
+                let events = events.into_iter().map(event).collect();
+                self.record(actor, header.member_id, DeliveryKind::Events(events));
             }
+            // etcd reports the progress of a whole stream, which says nothing about a watch that it has not confirmed.
+            WatchUpdate::Progress(_) if !self.is_confirmed => {}
             WatchUpdate::Progress(header) => {
                 self.next = self.next.max(header.revision + 1);
-                (header.member_id, DeliveryKind::Progress { revision: header.revision })
+                self.record(actor, header.member_id, DeliveryKind::Progress { revision: header.revision });
             }
-        };
-        self.record(actor, node, kind);
+        }
+    }
+
+    /// Records the start of the latest stream, once. A watch that asked for no revision begins at `current`.
+    fn confirm(&mut self, actor: &Actor, node: u64, current: Revision) {
+        if std::mem::replace(&mut self.is_confirmed, true) {
+            return;
+        }
+
+        if self.next == 0 {
+            self.next = current;
+        }
+        self.record(actor, node, DeliveryKind::Opened { from: self.next });
     }
 
     fn record(&self, actor: &Actor, node: u64, kind: DeliveryKind) {
@@ -144,5 +156,58 @@ fn event(event: WatchEvent) -> Event {
         // A missing `prev_kv` is ambiguous: the key may be new, or its previous value may have been
         // compacted.
         previous: prev_kv.map(|kv| Some(text(&kv.value))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use quorate_check::history::About;
+    use quorate_client::Client;
+    use quorate_types::{Header, KeyValue};
+    use rand::{SeedableRng, rngs::SmallRng};
+
+    use super::*;
+    use crate::torture::{
+        recorder::Recorder,
+        workload::{actor::Context, client::StoreClient},
+    };
+
+    /// Returns what is recorded of a watch from revision 5.
+    fn recorded(updates: Vec<WatchUpdate>) -> Vec<DeliveryKind> {
+        let dir = tempfile::tempdir().unwrap();
+        let recorder = Arc::new(Recorder::create(&dir.path().join("history"), About::default()).unwrap());
+        let context = Context {
+            client: StoreClient::Quorate(Client::connect(["127.0.0.1:1"]).unwrap()),
+            recorder: recorder.clone(),
+            rng: SmallRng::seed_from_u64(1),
+            interval: Duration::ZERO,
+            stop: Default::default(),
+            tag: "tag".into(),
+        };
+        let actor = Actor::new("watch", context);
+
+        let mut watch = RecordedWatch { next: 5, ..RecordedWatch::new(&actor, Part::Register) };
+        updates.into_iter().for_each(|update| watch.receive(&actor, update));
+        drop(actor);
+
+        let history = Arc::into_inner(recorder).unwrap().finish().unwrap();
+        history.deliveries.into_iter().map(|delivery| delivery.kind).collect()
+    }
+
+    #[tokio::test]
+    async fn an_answer_that_overtakes_the_confirmation_does_not_move_the_start() {
+        let at = |revision| Header { revision, ..Header::default() };
+        let (created, opened) = (WatchUpdate::Created(at(4)), DeliveryKind::Opened { from: 5 });
+
+        let updates = vec![WatchUpdate::Progress(at(9)), created.clone(), WatchUpdate::Progress(at(6))];
+        assert_eq!(recorded(updates), [opened.clone(), DeliveryKind::Progress { revision: 6 }]);
+
+        let (key, value) = Default::default();
+        let kv = KeyValue { key, value, create_revision: 7, mod_revision: 7, version: 1, lease: 0 };
+        let change = WatchEvent { deleted: false, kv, prev_kv: None };
+        let updates = vec![WatchUpdate::Events { header: at(7), events: vec![change.clone()] }, created];
+        assert_eq!(recorded(updates), [opened, DeliveryKind::Events(vec![event(change)])]);
     }
 }
