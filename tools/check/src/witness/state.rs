@@ -160,7 +160,7 @@ impl Claim<'_> {
             }
             Claim::Found(found) => format!("{:?}", found.value),
             Claim::Value(text) => format!("{text:?}"),
-            Claim::List(list) => format!("{list:?}"),
+            Claim::List(list) => format!("{:?}", list.join(" ")),
             Claim::Modified(revision) => format!("a change at revision {revision}"),
         }
     }

@@ -235,7 +235,8 @@ impl Monitor {
                     if revisions.values().all(|revision| *revision >= target) {
                         return Ok(target);
                     }
-                    format!("the target is revision {target}, but the members are at {revisions:?}")
+                    let each = revisions.iter().map(|(id, revision)| format!("member {id} is at {revision}"));
+                    format!("the target is revision {target}, but {}", Vec::from_iter(each).join(", "))
                 }
                 Err(why) => why,
             };

@@ -45,7 +45,8 @@ impl EtcdClient {
         match compacted.len() {
             1 => Ok(states),
             _ => {
-                Err(Error::NotReady(format!("the members have compacted different revisions: {compacted:?}")))
+                let revisions = Vec::from_iter(compacted.iter().map(i64::to_string)).join(", ");
+                Err(Error::NotReady(format!("the members have compacted different revisions: {revisions}")))
             }
         }
     }

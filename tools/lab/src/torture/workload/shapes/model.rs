@@ -3,13 +3,13 @@
 use std::{
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet},
-    fmt::Debug,
+    fmt::Display,
 };
 
 use bytes::Bytes;
 use quorate_types::{
     Compare, CompareTarget, Delete, DeleteResult, KeyRange, KeyValue, LeaseId, Op, OpResult, Operator, Put,
-    Range, RangeResult, Revision, SortBy, Txn, TxnResult,
+    Range, RangeResult, Revision, SortBy, Txn, TxnResult, error::printable,
 };
 
 /// Says how an answer is wrong.
@@ -56,7 +56,7 @@ impl Model {
             lease: put.lease,
         };
         let old = self.pairs.insert(put.key.clone(), new);
-        same("prev_kv", answer, old.as_ref().filter(|_| put.prev_kv))
+        same_pair("prev_kv", answer, old.as_ref().filter(|_| put.prev_kv))
     }
 
     fn delete(&mut self, delete: &Delete, answer: &DeleteResult) -> Judgement {
@@ -152,12 +152,34 @@ fn order(range: &Range, one: &KeyValue, other: &KeyValue) -> Ordering {
 
 fn same_pairs(answered: &[KeyValue], expected: &[KeyValue]) -> Judgement {
     same("the number of keys", answered.len(), expected.len())?;
-    answered.iter().zip(expected).try_for_each(|(answered, expected)| same("a key", answered, expected))
+    let mut pairs = answered.iter().zip(expected);
+    pairs.try_for_each(|(answered, expected)| same_pair("a key", Some(answered), Some(expected)))
 }
 
-fn same<T: PartialEq + Debug>(field: &str, answered: T, expected: T) -> Judgement {
+fn same_pair(field: &str, answered: Option<&KeyValue>, expected: Option<&KeyValue>) -> Judgement {
     if answered == expected {
         return Ok(());
     }
-    Err(format!("returned {answered:?} for {field}, but the requests before it lead to {expected:?}"))
+    Err(mismatch(field, describe(answered), describe(expected)))
+}
+
+fn same<T: PartialEq + Display>(field: &str, answered: T, expected: T) -> Judgement {
+    if answered == expected {
+        return Ok(());
+    }
+    Err(mismatch(field, answered, expected))
+}
+
+fn mismatch(field: &str, answered: impl Display, expected: impl Display) -> String {
+    format!("returned {answered} for {field}, but the requests before it lead to {expected}")
+}
+
+fn describe(pair: Option<&KeyValue>) -> String {
+    let Some(KeyValue { key, value, create_revision, mod_revision, version, lease }) = pair else {
+        return "nothing".to_owned();
+    };
+    let (key, value) = (printable(key), printable(value));
+    format!(
+        "{key} = {value} (version {version}, created at revision {create_revision}, changed at {mod_revision}, lease {lease})"
+    )
 }
