@@ -37,7 +37,7 @@ pub struct Fault {
 }
 
 /// The faults that are special cases of their kinds. The description of such a fault begins with its name.
-const SPECIAL_CASES: [&str; 13] = [
+const SPECIAL_CASES: [&str; 14] = [
     "bandwidth",
     "catch-up",
     "client-kill",
@@ -48,6 +48,7 @@ const SPECIAL_CASES: [&str; 13] = [
     "disk-hang",
     "disk-slow",
     "lost-answer",
+    "partial",
     "power-cut",
     "starve",
     "wipe",

@@ -94,10 +94,20 @@ Workloads (--workload, comma-separated, or `all`):
   register cas txn append set counter lock lease watch election
 
 With --client, copies of your program take the place of the built-in clients, for the workloads register, \
-cas, set and lock. The nemeses client-pause and client-kill pause and kill the copies.
+cas, set and lock. The workload append runs only if you name it, and needs the request `txn`. \
+The nemeses client-pause and client-kill pause and kill the copies.
 
 With --store etcd, the members are etcd's and the clients use its API. `all` then skips counter, \
 clock, disk-full, corrupt, hostile, members, bandwidth and wipe, and says so.
+
+With --serve, any store is tested: each member is a copy of your command, on a test host of its own. That needs Linux, \
+util-linux and iproute2, but no root. The command runs again after each kill, and gets these variables:
+  TORTURE_ID          1, 2, …
+  TORTURE_ADDRESS     the IPv4 address of its host
+  TORTURE_ADDRESSES   those of all members, in order and separated by spaces
+  TORTURE_DIR         a directory for its data, which is empty at first
+Each member gets its turn at the nemeses partition, partial (one link is cut), one-way, pause, kill and \
+restart. As root, power-cut is added. You can also name kill-all, rolling-restart and client.
 
 With --store other, you start any store, --client reaches it, and --fault breaks it. --endpoints is \
 optional, and is only passed on to the client. The only nemeses are client-pause and client-kill. A --fault that \
@@ -112,6 +122,8 @@ Examples:
   quorate torture --script clock --workload register --out clocks
   quorate torture --store etcd --program /usr/bin/etcd --out etcd
   quorate torture --client 'python3 client.py' --out mine
+  quorate torture --serve ./start-one-server.sh --port 4222 \\
+      --client 'python3 client.py' --out run
   quorate torture --store other --client ./my-client \\
       --workload register,cas,set --fault kill ./stop ./start --out other
   quorate torture --endpoints 10.0.0.1:7401,10.0.0.2:7401 \\

@@ -22,7 +22,8 @@
 //! - `external`: the user's own clients, which can replace those of `workload`.
 //! - `monitor`: status requests to each member, bypassing the faulty network.
 //! - `recorder`: the history, with one clock for all clients.
-//! - `run`: the phases of a run.
+//! - `quote`: the output of the user's programs, in messages.
+//! - `run`: the phases of a run. `testbed` is what they run on.
 //! - `summary`: the verdict, the counts, and what was not checked.
 //!
 //! The seed determines the plan of a run, but not its timing. To reproduce a failure exactly, use the
@@ -38,9 +39,11 @@ pub mod hostile;
 pub mod locker;
 mod monitor;
 mod nemesis;
+mod quote;
 mod recorder;
 mod run;
 mod summary;
+mod testbed;
 mod workload;
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
@@ -76,7 +79,7 @@ pub(crate) enum Store {
     #[default]
     Quorate,
     Etcd,
-    // Only the user's client can reach it, and only the user's commands can break it.
+    // Only the user's client can reach it.
     Other,
 }
 
@@ -131,11 +134,6 @@ pub struct Options {
 }
 
 impl Options {
-    /// Whether the run has a cluster of its own.
-    pub(crate) fn starts_members(&self, store: Store) -> bool {
-        self.endpoints.is_empty() && store != Store::Other
-    }
-
     /// Whether the run chooses faults at random, and `nemesis` is among the choices.
     fn may_draw(&self, nemesis: Nemesis) -> bool {
         self.script.is_none() && self.nemeses.contains(&nemesis)

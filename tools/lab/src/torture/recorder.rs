@@ -120,6 +120,11 @@ impl Recorder {
         Recorder { keeps_headers: false, ..self }
     }
 
+    /// Keeps the numbers up to `last` for the sessions of the user's clients.
+    pub fn reserving_sessions(self, last: u64) -> Recorder {
+        Recorder { next_process: AtomicU64::new(last + 1), ..self }
+    }
+
     /// The time since the run started, as a history timestamp.
     pub fn now(&self) -> Nanos {
         nanos(self.start.elapsed())

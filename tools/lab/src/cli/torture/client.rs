@@ -66,13 +66,17 @@ impl ClientArgs {
 
     /// Parses the names of `--workload`.
     pub fn parts(&self, names: &[String]) -> Result<Vec<Part>, Failure> {
-        let possible: &[Part] = if self.client.is_some() { &external::PARTS } else { &Part::ALL };
-        let parts = parse_names(names, possible)?;
+        if self.client.is_none() {
+            return parse_names(names, &Part::ALL);
+        }
+
+        let parts = parse_names(names, &external::PARTS)?;
+        let possible = [&external::PARTS[..], &external::OPTIONAL_PARTS].concat();
         match parts.iter().find(|part| !possible.contains(part)) {
             None => Ok(parts),
             Some(part) => Err(Failure::usage(format!(
                 "the workload {part} does not apply to --client: choose from {}",
-                external::PARTS.map(Part::name).join(", ")
+                Vec::from_iter(possible.into_iter().map(Part::name)).join(", ")
             ))),
         }
     }

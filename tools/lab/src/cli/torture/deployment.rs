@@ -1,4 +1,4 @@
-//! The options for a test of the user's own cluster.
+//! The options for a test of the user's own cluster or servers.
 
 use std::{path::Path, time::Duration};
 
@@ -7,17 +7,27 @@ use quorate_commands::Failure;
 
 use crate::{
     cli::duration_from,
-    torture::deployment::faults::{UserFault, UserFaults},
+    torture::{
+        cluster::ServerCommand,
+        deployment::faults::{UserFault, UserFaults},
+    },
 };
 
 #[derive(Debug, Args)]
 pub struct DeploymentArgs {
+    /// Test any store: a shell command that runs one server. Each of --nodes copies gets a test host of its own.
+    #[arg(long, value_name = "COMMAND", group = "own_faults", requires_all = ["port", "client"])]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    serve: Option<String>,
+    /// With --serve: the TCP port on which a server accepts clients.
+    #[arg(long, requires = "serve", value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    port: Option<u16>,
     /// With --endpoints or --store other: shell commands that start and end a fault. KIND is a label such as
     /// partition, kill, pause or slow. Several faults take turns.
-    #[arg(long, num_args = 3, value_names = ["KIND", "START", "END"])]
+    #[arg(long, group = "own_faults", num_args = 3, value_names = ["KIND", "START", "END"])]
     fault: Vec<String>,
-    /// How long each --fault lasts, and the pause after it.
-    #[arg(long, default_value = "5s", requires = "fault", value_name = "TIME")]
+    /// How long each --fault lasts, and the pause after it. With --serve: how long a partition, a pause or a kill lasts.
+    #[arg(long, default_value = "5s", requires = "own_faults", value_name = "TIME")]
     #[arg(value_parser = duration_from(Duration::from_millis(100)))]
     fault_time: Duration,
     /// Delete the run's keys at its end.
@@ -26,6 +36,10 @@ pub struct DeploymentArgs {
 }
 
 impl DeploymentArgs {
+    pub fn servers(&self) -> Option<ServerCommand> {
+        Some(ServerCommand { line: self.serve.clone()?, port: self.port?, fault_time: self.fault_time })
+    }
+
     pub fn faults(&self, starts_members: bool, out: &Path) -> Result<UserFaults, Failure> {
         if starts_members && !self.fault.is_empty() {
             return Err(Failure::usage(

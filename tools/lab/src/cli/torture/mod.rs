@@ -16,7 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use clap::Args;
+use clap::{Args, builder::ArgPredicate};
 use quorate_client::env::random;
 use quorate_commands::{
     Failure, GlobalArgs, OutputForm, exit_code, note, output, progress::Progress, signals::Signals,
@@ -31,14 +31,15 @@ use crate::torture::{
 
 #[derive(Debug, Args)]
 pub struct TortureArgs {
-    /// The store to test. `other` is any store that you run, and that --client reaches.
+    /// The store to test. `other` is any store that --client reaches, and is implied by --serve.
     #[arg(long, value_enum, default_value = "quorate", value_name = "STORE")]
+    #[arg(default_value_if("serve", ArgPredicate::IsPresent, "other"))]
     store: Store,
     /// The program that runs a member [default: this one, or etcd from the PATH]
     #[arg(long, value_name = "PATH")]
     program: Option<PathBuf>,
-    /// Number of members to start: 1, 3 or 5 [default: 3]
-    #[arg(long, value_parser = parse_nodes, value_name = "N")]
+    /// Number of members to start: 1, 3 or 5, and with --serve up to 9 [default: 3]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=9), value_name = "N")]
     pub nodes: Option<u64>,
     /// Implementation of the Raft log [default: wal]
     #[arg(long, value_name = "wal|sled", value_parser = ["wal", "sled"], hide_possible_values = true)]
@@ -50,14 +51,15 @@ pub struct TortureArgs {
     /// Seed for the faults and the clients' operations [default: random, and printed]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
-    /// Faults to inject [default: all; fewer with --client; none with --endpoints]
+    /// Faults to inject [default: all; fewer with --client or --serve; none with --endpoints]
     #[arg(long, value_delimiter = ',', value_name = "KIND")]
     pub nemesis: Vec<String>,
     /// Run a fixed sequence of faults instead of random ones.
     #[arg(long, value_enum, conflicts_with = "nemesis", value_name = "SCRIPT")]
     pub script: Option<Script>,
-    /// Operations that the clients run.
+    /// Operations that the clients run. With --serve, the default is register,cas,set.
     #[arg(long, default_value = "all", value_delimiter = ',', value_name = "PART")]
+    #[arg(default_value_if("serve", ArgPredicate::IsPresent, "register,cas,set"))]
     pub workload: Vec<String>,
     /// Target rate of operations per second.
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=100_000))]
@@ -78,14 +80,8 @@ pub struct TortureArgs {
     pub out: PathBuf,
 }
 
-fn parse_nodes(text: &str) -> Result<u64, String> {
-    match text {
-        "1" => Ok(1),
-        "3" => Ok(3),
-        "5" => Ok(5),
-        _ => Err("must be 1, 3 or 5".to_owned()),
-    }
-}
+/// The default of `--nemesis` with `--serve`.
+const SERVER_FAULTS: [&str; 7] = ["partition", "partial", "one-way", "pause", "kill", "restart", "power-cut"];
 
 /// Parses a list of names. The name "all" selects every element of `all`, and "none" selects nothing.
 fn parse_names<T: Copy + Ord + FromStr<Err = String>>(
@@ -143,8 +139,13 @@ impl TortureArgs {
         }
         let mut faults = self.fault_names(&endpoints, &parts);
         let client = self.client.program(&mut faults)?;
-        if self.store == Store::Other {
+        let servers = self.deployment.servers();
+        if servers.is_some() {
+            self.check_servers(global)?;
+        } else if self.store == Store::Other {
             self.check_other_store(&faults)?;
+        } else if self.nodes.is_some_and(|nodes| ![1, 3, 5].contains(&nodes)) {
+            return Err(Failure::usage("--nodes must be 1, 3 or 5"));
         }
         let (nemeses, specials, drills) = self.faults(&faults, &endpoints)?;
         let target = self.duration.as_secs() * (u64::from(self.rate) + self.client.extra_rate());
@@ -192,10 +193,11 @@ impl TortureArgs {
             log_store: self.log_store.clone(),
             credentials,
             client,
-            user_faults: self.deployment.faults(options.starts_members(self.store), &self.out)?,
+            servers,
             cleans_up: self.deployment.clean_up,
             ..Subject::default()
         };
+        subject.user_faults = self.deployment.faults(subject.starts_members(&options), &self.out)?;
         if self.store == Store::Etcd {
             let named = [&self.nemesis[..], &self.workload[..]].concat();
             etcd::restrict(&mut options, &mut subject, &named).map_err(Failure::usage)?;
@@ -211,35 +213,48 @@ impl TortureArgs {
         }
         if let Some(fault) = faults.iter().find(|name| *name != "none") {
             return Err(Failure::usage(format!(
-                "--nemesis {fault} does not apply to --store other: use --fault, client-pause or client-kill"
+                "--nemesis {fault} does not apply to --store other: use --fault, client-pause or client-kill, or let --serve \
+                 start the store"
             )));
         }
 
-        let flags = [
-            ("--program", self.program.is_some()),
-            ("--nodes", self.nodes.is_some()),
-            ("--script", self.script.is_some()),
-            ("--tls", self.tls),
-            ("--auth", self.auth),
-            ("--clean-up", self.deployment.clean_up),
-        ];
-        match flags.into_iter().find(|(_, is_given)| *is_given) {
-            Some((flag, _)) => {
+        match self.flag_for_known_stores().or(self.nodes.map(|_| "--nodes")) {
+            Some(flag) => {
                 Err(Failure::usage(format!("{flag} does not apply to --store other, which you run yourself")))
             }
             None => Ok(()),
         }
     }
 
+    fn check_servers(&self, global: &GlobalArgs) -> Result<(), Failure> {
+        if self.store != Store::Other {
+            return Err(Failure::usage("--serve tests a store through your --client: leave out --store"));
+        }
+        match self.flag_for_known_stores().or(global.endpoints_explicit.then_some("--endpoints")) {
+            Some(flag) => Err(Failure::usage(format!("{flag} cannot be combined with --serve"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns a given flag that applies only to Quorate or etcd.
+    fn flag_for_known_stores(&self) -> Option<&'static str> {
+        let flags = [
+            ("--program", self.program.is_some()),
+            ("--script", self.script.is_some()),
+            ("--tls", self.tls),
+            ("--auth", self.auth),
+            ("--clean-up", self.deployment.clean_up),
+        ];
+        flags.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))
+    }
+
     /// Returns the names in `--nemesis`, or its default.
     fn fault_names(&self, endpoints: &[String], parts: &[Part]) -> Vec<String> {
         if self.nemesis.is_empty() && self.store == Store::Other {
             let has_holders = self.client.is_given() && parts.contains(&Part::Lock);
-            return ClientFault::ALL
-                .iter()
-                .filter(|_| has_holders)
-                .map(|fault| fault.name().to_owned())
-                .collect();
+            let of_clients = ClientFault::ALL.map(ClientFault::name).into_iter().filter(|_| has_holders);
+            let of_servers = SERVER_FAULTS.into_iter().filter(|_| self.deployment.servers().is_some());
+            return of_clients.chain(of_servers).map(str::to_owned).collect();
         }
         if self.nemesis.is_empty() && endpoints.is_empty() && self.script.is_none() {
             return self.client.default_faults().iter().map(|name| (*name).to_owned()).collect();
@@ -277,7 +292,7 @@ pub(super) async fn torture(
     let progress = &Progress::new(PROGRESS_INTERVAL);
     let (started, last_phase) = (Instant::now(), Cell::new(None));
     let mut signals = Signals::all()?;
-    let starts_members = options.starts_members(subject.store);
+    let starts_members = subject.starts_members(&options);
     let has_revisions = subject.client.is_none();
     let on_progress = move |phase, live: &LiveStats| {
         if phase == Phase::Starting && !starts_members {

@@ -11,6 +11,18 @@ use crate::torture::{
 const NEED_PEERS: [Nemesis; 5] =
     [Nemesis::Partition, Nemesis::OneWay, Nemesis::Slow, Nemesis::Corrupt, Nemesis::Members];
 
+/// The faults that need to know nothing about a server.
+const OF_ANY_SERVER: [Nemesis; 8] = [
+    Nemesis::Kill,
+    Nemesis::KillAll,
+    Nemesis::Restart,
+    Nemesis::RollingRestart,
+    Nemesis::Pause,
+    Nemesis::Partition,
+    Nemesis::OneWay,
+    Nemesis::Client,
+];
+
 /// Fails if the user has `named` a fault that does not apply, or if no fault is left.
 pub(super) fn restrict(
     options: &mut Options,
@@ -23,6 +35,18 @@ pub(super) fn restrict(
         named.iter().find(is_refused).map_or(Ok(()), |name| Err(Failure::usage(format!("{name} {why}"))))
     };
 
+    if subject.servers.is_some() {
+        options.nemeses.retain(|nemesis| OF_ANY_SERVER.contains(nemesis));
+        subject.specials.retain(|special| matches!(special, Special::PowerCut | Special::Partial));
+        subject.drills.clear();
+        let possible = OF_ANY_SERVER.map(Nemesis::name).join(", ");
+        let why = format!("does not apply to --serve: choose from {possible}, partial, power-cut");
+        refuse_named(names(options, subject), &why)?;
+    }
+    if subject.servers.is_none() || options.nodes < 3 {
+        subject.specials.retain(|special| *special != Special::Partial);
+        refuse_named(names(options, subject), "needs --serve with three or more --nodes")?;
+    }
     if subject.store == Store::Quorate {
         subject.specials.retain(|special| *special != Special::CatchUp);
         let why = "applies only to etcd: Quorate's members already need a snapshot after a partition";
@@ -39,7 +63,9 @@ pub(super) fn restrict(
         options.nemeses.retain(|nemesis| !NEED_PEERS.contains(nemesis));
         subject.specials.retain(|special| *special != Special::CatchUp);
         subject.drills.clear();
-        refuse_named(names(options, subject), "needs --nodes 3 or 5")?;
+        let why =
+            if subject.servers.is_some() { "needs two or more --nodes" } else { "needs --nodes 3 or 5" };
+        refuse_named(names(options, subject), why)?;
     }
     leave_out_privileged(options, subject)
 }

@@ -62,14 +62,14 @@ impl Cluster {
 
     /// Returns the addresses that a member advertises. Clients learn only its proxy.
     fn advertised(&self, id: NodeId) -> Addrs {
-        Addrs::new(&self.members[&id].peer_addr, self.network.client_addr(id).unwrap_or_default())
+        Addrs::new(&self.members[&id].peer_addr, self.network().client_addr(id).unwrap_or_default())
     }
 
     /// Returns the proxies through which a member dials its peers. A member reads them only at its start, so
     /// they include the ids of future replacements.
     fn peer_dial_config(&self, from: NodeId) -> String {
-        let mut config = self.network.peer_dial_config(from);
-        if let Some(proxy) = self.network.peer_addr(from, REPLACEABLE) {
+        let mut config = self.network().peer_dial_config(from);
+        if let Some(proxy) = self.network().peer_addr(from, REPLACEABLE) {
             let future_ids = (self.members.len() as u64 + 1..).take(REPLACEMENTS_MAX);
             config.extend(future_ids.map(|id| format!("{id} = \"{proxy}\"\n")));
         }

@@ -12,7 +12,7 @@ impl Cluster {
         let member = &self.members[&id];
         let founders =
             self.members.iter().map(|(id, member)| format!("n{id}={}", peer_url(&member.peer_addr)));
-        let client_proxy = self.network.client_addr(id).unwrap_or_default();
+        let client_proxy = self.network().client_addr(id).unwrap_or_default();
         let mut command = Command::new(&self.spec.program);
         command.args(["--name", &format!("n{id}"), "--data-dir"]).arg(self.data_dir(id).join("etcd"));
         command.args(["--listen-client-urls", &format!("http://{}", member.client_addr)]);

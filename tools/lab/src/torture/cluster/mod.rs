@@ -1,12 +1,14 @@
 //! A cluster of real processes on loopback ports. Tests can kill, pause and restart the members,
-//! and disrupt the network between them.
+//! and disrupt the network between them. The user's own `servers` run on test `hosts` instead.
 
 mod certificates;
 mod command;
 mod disk;
 mod etcd;
+mod hosts;
 mod image;
 mod power;
+mod servers;
 mod socks;
 
 use std::{
@@ -19,18 +21,23 @@ use std::{
     time::Duration,
 };
 
+use futures::future::{Either, ready};
 use quorate_commands::launcher::{self, MemberDir};
 pub use quorate_commands::launcher::{Process, peak_mib, ports, proxy};
 
 pub use self::{certificates::Certificates, disk::SmallDisk};
-pub(crate) use self::{command::Admission, image::ImageDisk};
-use self::{proxy::Network, socks::Routers};
+pub(crate) use self::{command::Admission, hosts::Hosts, image::ImageDisk, servers::ServerCommand};
+use self::{proxy::Network, servers::Servers, socks::Routers};
 use super::{Store, TortureError, monitor::Monitor};
 use quorate_client::pb::v1::MemberRole;
 use quorate_types::NodeId;
+use rustix::process::Signal;
 
 /// How long a member has to become ready after it starts.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long the processes of a killed server may take to end.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The file from which a member reads its clock skew. It is in the member's directory.
 const CLOCK_FILE: &str = "clock";
@@ -81,14 +88,25 @@ struct Member {
 pub struct Cluster {
     spec: Spec,
     members: BTreeMap<NodeId, Member>,
-    network: Network,
-    /// How the members reach their proxies, if they are etcd's.
-    etcd_routers: Option<Routers>,
-    monitor: Monitor,
+    wiring: Wiring,
     /// How often [`REPLACEABLE`] has been replaced.
     replacements: usize,
     /// The process group of the members, unless they stay in that of this process.
     group: Option<u32>,
+}
+
+/// How the members are connected and observed.
+enum Wiring {
+    Proxies(Box<Proxied>),
+    Hosts(Servers),
+}
+
+/// The surroundings of Quorate's or etcd's members.
+struct Proxied {
+    network: Network,
+    /// How the members reach their proxies, if they are etcd's.
+    etcd_routers: Option<Routers>,
+    monitor: Monitor,
 }
 
 impl Cluster {
@@ -150,7 +168,8 @@ impl Cluster {
                 (Monitor::of_etcd(client_addrs, tls)?, Some(routers))
             }
         };
-        let mut cluster = Cluster { spec, members, network, etcd_routers, monitor, replacements: 0, group };
+        let wiring = Wiring::Proxies(Box::new(Proxied { network, etcd_routers, monitor }));
+        let mut cluster = Cluster { spec, members, wiring, replacements: 0, group };
         for id in 1..=founders {
             cluster.launch(id)?;
         }
@@ -165,7 +184,7 @@ impl Cluster {
         // An etcd that does not sync would otherwise forget its peers at the first power cut, and never serve the reads
         // that show which writes it has lost.
         if store == Store::Etcd {
-            cluster.ids().into_iter().try_for_each(|id| cluster.sync_disk(id))?;
+            cluster.sync_disks()?;
         }
         Ok(cluster)
     }
@@ -177,22 +196,44 @@ impl Cluster {
 
     /// The network between the members, and between clients and members.
     pub fn network(&self) -> &Network {
-        &self.network
+        &self.proxied().network
     }
 
     /// The monitor, which bypasses the proxies.
     pub fn monitor(&self) -> &Monitor {
-        &self.monitor
+        &self.proxied().monitor
+    }
+
+    fn proxied(&self) -> &Proxied {
+        match &self.wiring {
+            Wiring::Proxies(proxied) => proxied,
+            Wiring::Hosts(_) => unreachable!("the faults of the user's servers need no proxy and no monitor"),
+        }
+    }
+
+    /// Returns a check of whether a member is ready, which does not borrow the cluster.
+    pub(crate) fn check_ready(&self, id: NodeId) -> impl Future<Output = bool> + use<> {
+        match &self.wiring {
+            Wiring::Hosts(servers) => Either::Left(ready(servers.is_listening(id))),
+            Wiring::Proxies(proxied) => {
+                let monitor = proxied.monitor.clone();
+                Either::Right(async move { monitor.status(id).await.is_ok_and(|status| status.ready) })
+            }
+        }
     }
 
     /// Lets the monitor log in.
     pub(crate) fn log_in(&mut self, credentials: quorate_client::Credentials) -> Result<(), TortureError> {
-        Ok(self.monitor.log_in(credentials)?)
+        let Wiring::Proxies(proxied) = &mut self.wiring else { return Ok(()) };
+        Ok(proxied.monitor.log_in(credentials)?)
     }
 
-    /// The proxied client addresses.
+    /// The addresses at which the clients reach the members.
     pub fn endpoints(&self) -> Vec<String> {
-        let addr = |id: &NodeId| self.network.client_addr(*id).map(str::to_owned);
+        let addr = |id: &NodeId| match &self.wiring {
+            Wiring::Proxies(proxied) => proxied.network.client_addr(*id).map(str::to_owned),
+            Wiring::Hosts(servers) => Some(servers.endpoint(*id).to_string()),
+        };
         self.members.keys().filter_map(addr).collect()
     }
 
@@ -208,7 +249,11 @@ impl Cluster {
         member.disk.as_ref().or(image.map(ImageDisk::mounted))
     }
 
-    /// Makes all changes to a member's files so far survive a power cut.
+    /// Makes all changes to the members' files so far survive a power cut.
+    pub(crate) fn sync_disks(&self) -> Result<(), TortureError> {
+        self.ids().into_iter().try_for_each(|id| self.sync_disk(id))
+    }
+
     pub(crate) fn sync_disk(&self, id: NodeId) -> Result<(), TortureError> {
         if self.members.get(&id).is_none_or(|member| member.image.is_none()) {
             return Ok(());
@@ -279,9 +324,14 @@ impl Cluster {
         if self.is_alive(id) {
             return Ok(());
         }
-        let mut command = match &self.etcd_routers {
-            Some(routers) => self.etcd_command(id, routers),
-            None => self.command(id)?,
+        let mut command = match &self.wiring {
+            Wiring::Hosts(servers) => self
+                .server_command(id, servers)
+                .map_err(TortureError::io("cannot find a member's directory"))?,
+            Wiring::Proxies(proxied) => match &proxied.etcd_routers {
+                Some(routers) => self.etcd_command(id, routers),
+                None => self.command(id)?,
+            },
         };
         if let Some(group) = self.group {
             command.process_group(group.cast_signed());
@@ -327,7 +377,7 @@ impl Cluster {
     }
 
     async fn probe(&self, id: NodeId) -> Result<(), String> {
-        let status = self.monitor.status(id).await.map_err(|error| error.to_string())?;
+        let status = self.monitor().status(id).await.map_err(|error| error.to_string())?;
         if status.role() == MemberRole::RoleLearner && id <= self.spec.nodes {
             return Err("it is not a voter yet".into());
         }
@@ -340,7 +390,25 @@ impl Cluster {
     /// Fails if the signal cannot be sent.
     pub fn kill(&mut self, id: NodeId) -> Result<bool, TortureError> {
         let Some(mut process) = self.take_process(id) else { return Ok(false) };
-        process.kill().map_err(TortureError::io(&format!("cannot kill member {id}")))
+        if self.servers().is_none() {
+            return process.kill().map_err(TortureError::io(&format!("cannot kill member {id}")));
+        }
+
+        // The host's own exit shows that the server's ports and files are free.
+        let was_alive = self.signal(&process, Signal::KILL);
+        process.wait(EXIT_TIMEOUT);
+        Ok(was_alive)
+    }
+
+    /// Sends a signal to a member's process, or to all processes of a server. Returns whether the member was alive.
+    pub(crate) fn signal(&self, process: &Process, signal: Signal) -> bool {
+        if self.servers().is_some() {
+            return servers::signal_all(process, signal);
+        }
+
+        let was_alive = process.is_alive();
+        process.signal(signal);
+        was_alive
     }
 
     /// Removes a member's process from the cluster, so that the caller can stop it without locking
@@ -365,6 +433,7 @@ impl Cluster {
     /// Pauses a member (SIGSTOP). Returns whether the pause took effect.
     pub async fn pause(&self, id: NodeId) -> bool {
         match self.process(id) {
+            Some(process) if self.servers().is_some() => self.signal(process, Signal::STOP),
             Some(process) => process.pause().await,
             None => false,
         }
@@ -373,7 +442,7 @@ impl Cluster {
     /// Resumes a paused member.
     pub fn resume(&self, id: NodeId) {
         if let Some(process) = self.process(id) {
-            process.resume();
+            self.signal(process, Signal::CONT);
         }
     }
 

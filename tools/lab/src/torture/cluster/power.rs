@@ -24,7 +24,7 @@ impl Cluster {
         // Kill first, so that no member sees its disk fail. Do not wait for the exits, because a process finishes its
         // current sync before it exits.
         for process in &processes {
-            process.signal(Signal::KILL);
+            self.signal(process, Signal::KILL);
         }
         for disk in &disks {
             has_landed &= disk.stop().is_ok();

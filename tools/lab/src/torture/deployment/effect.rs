@@ -4,7 +4,10 @@
 //! An effect is a difference from the time just before the fault, in the members' status or in the clients' requests. A
 //! member that was down already therefore proves nothing. Of another store, only the requests are known.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures::future::join_all;
 use quorate_check::history::{Action, FaultKind, Nanos, Operation, nanos};
@@ -12,7 +15,7 @@ use quorate_client::pb::v1::StatusResponse;
 use quorate_types::{CallOptions, Level, NodeId};
 use tokio::time::{Instant, sleep};
 
-use crate::torture::{monitor::Monitor, nemesis::SLOW, recorder::Recorder};
+use crate::torture::{Part, monitor::Monitor, nemesis::SLOW, recorder::Recorder};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -30,6 +33,9 @@ const DELAY_MIN: Duration = Duration::from_millis(20);
 /// The number of answers that a quartile needs.
 const ANSWERS_MIN: usize = 8;
 
+/// A client counts as working before a fault if none of its requests suffered for this long.
+const JUST_BEFORE: Duration = Duration::from_secs(1);
+
 /// Observes a cluster during one fault.
 pub struct Observer<'a> {
     monitor: Option<&'a Monitor>,
@@ -38,6 +44,8 @@ pub struct Observer<'a> {
     from: Nanos,
     before: Sample,
     load_before: Load,
+    /// The clients of another store that worked just before the fault.
+    working: BTreeSet<u64>,
     /// The first effect in the members' status.
     effect: Option<String>,
 }
@@ -52,7 +60,10 @@ impl<'a> Observer<'a> {
     ) -> Self {
         let (before, from) = (Sample::take(monitor, kind).await, recorder.now());
         let load_before = Load::since(recorder, from.saturating_sub(nanos(quiet)), monitor.is_some());
-        Observer { monitor, recorder, kind, from, before, load_before, effect: None }
+        let just_before = from.saturating_sub(nanos(JUST_BEFORE));
+        let working =
+            if monitor.is_none() { recorder.since(just_before, working_clients) } else { BTreeSet::new() };
+        Observer { monitor, recorder, kind, from, before, load_before, working, effect: None }
     }
 
     /// Polls the members until `fault` has ended, and returns its output together with the effect, if any was seen.
@@ -70,7 +81,8 @@ impl<'a> Observer<'a> {
         }
         let in_load =
             || Load::since(self.recorder, self.from, self.monitor.is_some()).change_from(&self.load_before);
-        (output, self.effect.clone().or_else(in_load))
+        let in_client = || self.recorder.since(self.from, |during| stopped_client(&self.working, during));
+        (output, self.effect.clone().or_else(in_load).or_else(in_client))
     }
 
     /// Returns once the members' status shows an effect.
@@ -182,13 +194,49 @@ fn symptom(before: &StatusResponse, now: Option<&StatusResponse>, elapsed: Durat
     symptoms.into_iter().find_map(|(is_seen, what)| is_seen.then_some(what))
 }
 
+/// Returns whether a request has failed or was slow. A slow one counts because the client may have no timeout.
+fn has_suffered(operation: &Operation) -> bool {
+    match operation.action {
+        // These are refused in a healthy store too.
+        Action::Acquire { .. } => operation.is_unknown(),
+        Action::Renew { .. } | Action::Guarded { .. } | Action::Release { .. } | Action::Txn { .. } => {
+            operation.is_unknown() || is_slow(operation)
+        }
+        _ => !operation.is_ok() || is_slow(operation),
+    }
+}
+
+fn is_slow(operation: &Operation) -> bool {
+    operation.ret - operation.call >= nanos(SLOW)
+}
+
+/// Returns the sessions that have made requests on keys, of which none has suffered.
+pub fn working_clients(operations: &[Operation]) -> BTreeSet<u64> {
+    let on_keys = operations.iter().filter(|operation| operation.part.as_deref() != Some(Part::Lock.name()));
+    let (suffering, fine): (Vec<_>, Vec<_>) = on_keys.partition(|operation| has_suffered(operation));
+
+    let mut working: BTreeSet<u64> = fine.iter().map(|operation| operation.session).collect();
+    for operation in suffering {
+        working.remove(&operation.session);
+    }
+    working
+}
+
+/// Names one of the `working` clients that has stalled, or has failed several times in a row.
+fn stopped_client(working: &BTreeSet<u64>, operations: &[Operation]) -> Option<String> {
+    let has_stopped = |session: &&u64| {
+        let own = Vec::from_iter(operations.iter().filter(|operation| operation.session == **session));
+        let keeps_failing = own.windows(FAILURES_MIN).any(|row| row.iter().all(|one| has_suffered(one)));
+        keeps_failing || own.iter().any(|operation| is_slow(operation))
+    };
+    working.iter().find(has_stopped).map(|number| format!("client {number} stopped working"))
+}
+
 /// How the clients' reads and writes fared in a period.
 #[derive(Default)]
 struct Load {
     requests: usize,
     failures: usize,
-    /// Whether a request on keys was slow, if the members are not known. A fault may hold up a single client.
-    has_stall: bool,
     /// The sorted latencies of the answers, by member. Answers that name no member are under 0.
     latencies: BTreeMap<NodeId, Vec<Nanos>>,
 }
@@ -198,23 +246,10 @@ impl Load {
         recorder.since(from, if sees_members { Load::of } else { Load::of_other_store })
     }
 
-    /// Also counts requests on locks, and counts a slow request as failed, because the client may have no timeout.
+    /// Also counts requests on locks, and slow ones.
     fn of_other_store(operations: &[Operation]) -> Load {
-        let has_suffered = |operation: &&Operation| {
-            let is_slow = operation.ret - operation.call >= nanos(SLOW);
-            match operation.action {
-                Action::Acquire { .. } => operation.is_unknown(),
-                Action::Renew { .. } | Action::Guarded { .. } | Action::Release { .. } => {
-                    operation.is_unknown() || is_slow
-                }
-                _ => !operation.is_ok() || is_slow,
-            }
-        };
-        let failures = operations.iter().filter(has_suffered).count();
-
-        let on_keys = Load::of(operations);
-        let has_stall = on_keys.latencies.values().flatten().any(|latency| *latency >= nanos(SLOW));
-        Load { requests: operations.len(), failures, has_stall, ..on_keys }
+        let failures = operations.iter().filter(|operation| has_suffered(operation)).count();
+        Load { requests: operations.len(), failures, ..Load::of(operations) }
     }
 
     fn of(operations: &[Operation]) -> Load {
@@ -249,9 +284,6 @@ impl Load {
         {
             return Some(format!("{} of {} requests failed or stalled", self.failures, self.requests));
         }
-        if self.has_stall && !before.has_stall {
-            return Some("a request stalled".to_owned());
-        }
         self.latencies.keys().find_map(|member| {
             let (earlier, now) = (before.upper_quartile(*member)?, self.upper_quartile(*member)?);
             let [earlier_ms, now_ms] = [earlier, now].map(|nanos| nanos / 1_000_000);
@@ -263,6 +295,7 @@ impl Load {
 
 #[cfg(test)]
 mod tests {
+    use quorate_check::history::Outcome;
     use quorate_client::pb::v1::status_response::Lag;
 
     use super::*;
@@ -310,11 +343,36 @@ mod tests {
     }
 
     #[test]
+    fn a_fault_has_an_effect_if_a_client_that_worked_stops() {
+        // Each client's requests succeed (+), fail (-) or stall (~).
+        let requests = |clients: [&str; 2]| {
+            let outcomes =
+                (1..).zip(clients).flat_map(|(session, row)| row.chars().map(move |it| (session, it)));
+            Vec::from_iter(outcomes.map(|(session, outcome)| Operation {
+                index: 0,
+                process: 0,
+                session,
+                part: None,
+                call: 0,
+                ret: if outcome == '~' { nanos(SLOW) } else { 1 },
+                action: Action::Read { key: "a".into(), found: None },
+                outcome: if outcome == '-' { Outcome::Fail("no".into()) } else { Outcome::Ok },
+                level: None,
+                seen: None,
+            }))
+        };
+        let effect = |before, during| stopped_client(&working_clients(&requests(before)), &requests(during));
+
+        assert_eq!(effect(["+", "++"], ["+++", "+---"]).as_deref(), Some("client 2 stopped working"));
+        assert_eq!(effect(["+", "--"], ["~", "---"]).as_deref(), Some("client 1 stopped working"));
+        assert_eq!(effect(["+", "+-"], ["-+--+", "---~"]), None);
+    }
+
+    #[test]
     fn only_a_clear_rise_in_failures_or_latency_is_an_effect() {
         let load = |failures, latency_ms: u64| Load {
             requests: 100,
             failures,
-            has_stall: false,
             latencies: [(1, vec![latency_ms * 1_000_000; 50])].into(),
         };
         assert_eq!(load(40, 20).change_from(&load(30, 2)), None);

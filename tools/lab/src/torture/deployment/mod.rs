@@ -1,7 +1,7 @@
 //! Tests the user's own cluster. Its members may be behind a balancer, and only the user's commands can break it
 //! (`faults`). Such a fault counts only if its effect is seen (`effect`).
 
-mod effect;
+pub(super) mod effect;
 pub mod faults;
 
 use std::{collections::BTreeSet, time::Duration};
@@ -10,7 +10,7 @@ use futures::future::join_all;
 use quorate_types::Revision;
 use tokio::time::{Instant, sleep};
 
-use super::{monitor::Monitor, recorder::Recorder, summary::Convergence};
+use super::{monitor::Monitor, nemesis::names, recorder::Recorder, summary::Convergence};
 
 /// How long the end of a run waits for a member that does not answer.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
@@ -39,7 +39,8 @@ pub(super) async fn compare_members(monitor: &Monitor, recorder: &Recorder, limi
         Err(why) => Convergence::Unverified(why),
         Ok(_) if silent.is_empty() => Convergence::Converged,
         Ok(_) => Convergence::Unverified(format!(
-            "members {silent:?} answered at the start of the run, but not at its end"
+            "{} answered at the start of the run, but not at its end",
+            names(&silent)
         )),
     }
 }

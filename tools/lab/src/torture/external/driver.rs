@@ -6,7 +6,7 @@
 
 use std::{collections::VecDeque, fmt::Display, sync::Arc, time::Duration};
 
-use quorate_check::history::{Action, FINAL_READS, Found, Nanos, Operation};
+use quorate_check::history::{Action, Found, Nanos, Operation};
 use quorate_types::Level;
 use rand::{SeedableRng, rngs::SmallRng};
 use tokio::time::{Instant, sleep_until};
@@ -15,7 +15,8 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Fleet,
     instance::{Control, Instance, NoAnswer},
-    protocol::{Answer, Request},
+    lists,
+    protocol::{Answer, ListStep, Request},
 };
 use crate::torture::{Part, recorder::Recorder};
 
@@ -29,7 +30,6 @@ pub struct Driver {
     pub recorder: Arc<Recorder>,
     stop: CancellationToken,
     process: u64,
-    session: u64,
     /// The number of values that the driver has generated.
     values: u64,
     /// Whether any request has succeeded.
@@ -47,7 +47,7 @@ impl Driver {
     ) -> Driver {
         let rng =
             SmallRng::seed_from_u64(fleet.workload.seed ^ (instance.control.number as u64).rotate_left(32));
-        let (process, session) = (recorder.next_process(), recorder.next_process());
+        let process = recorder.next_process();
         Driver {
             fleet,
             rng,
@@ -55,7 +55,6 @@ impl Driver {
             recorder,
             stop,
             process,
-            session,
             values: 0,
             has_worked: false,
             last_operations: VecDeque::new(),
@@ -94,7 +93,7 @@ impl Driver {
     pub async fn revive(&mut self) -> bool {
         if self.is_killed() {
             let Some(instance) = self.fleet.launch(self.control().number).await else { return false };
-            (self.instance, self.session) = (instance, self.recorder.next_process());
+            self.instance = instance;
         }
         true
     }
@@ -108,9 +107,13 @@ impl Driver {
         self.run_in(part.name(), request).await
     }
 
-    /// Like [`Driver::run`], for a read at the end of the run.
-    pub async fn read_finally(&mut self, key: &str) -> Option<Answer> {
-        self.run_in(FINAL_READS, Request::Read { key }).await
+    /// Reads a key of the workload `part`, and records that under the name `recorded_as`.
+    pub async fn read(&mut self, part: Part, key: &str, recorded_as: &str) -> Option<Answer> {
+        if part == Part::Append {
+            let steps = &[ListStep::Read { key: key.to_owned() }];
+            return self.run_in(recorded_as, Request::Txn { steps }).await;
+        }
+        self.run_in(recorded_as, Request::Read { key }).await
     }
 
     async fn run_in(&mut self, part: &str, request: Request<'_>) -> Option<Answer> {
@@ -124,7 +127,7 @@ impl Driver {
         let outcome = match &answer {
             Ok(answer) => answer.outcome(&request),
             Err(NoAnswer::Killed) => request.unknown("the client was killed"),
-            Err(NoAnswer::Breach(_) | NoAnswer::SlowStart(_)) => {
+            Err(NoAnswer::Breach(_) | NoAnswer::FailedStart(_)) => {
                 request.unknown("the client broke the protocol")
             }
         };
@@ -133,7 +136,7 @@ impl Driver {
         self.record(Operation {
             index,
             process: self.process,
-            session: self.session,
+            session: self.control().number as u64,
             part: Some(part.into()),
             call,
             ret,
@@ -152,7 +155,6 @@ impl Driver {
         if operation.is_unknown() {
             self.process = self.recorder.next_process();
         }
-        self.fleet.sessions.lock().insert(self.session, self.control().number);
         self.has_worked |= operation.is_ok();
         if self.last_operations.len() == 2 {
             self.last_operations.pop_front();
@@ -184,6 +186,7 @@ fn action(request: Request, answer: Option<&Answer>, call: Nanos, ret: Nanos) ->
             let swapped = answer.and_then(|answer| answer.swapped);
             Action::Cas { key: key.into(), old: Some(old.into()), new: new.into(), swapped }
         }
+        Request::Txn { steps } => lists::action(steps, answer),
         Request::Acquire { lock, .. } => {
             // The grant may have expired on its way here, so the hold is empty until `held` extends it.
             let token = answer.and_then(|answer| answer.token);

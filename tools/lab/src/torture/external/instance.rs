@@ -1,8 +1,7 @@
 //! One process of the user's program, with the processes that it starts.
 
 use std::{
-    fs::File,
-    io::{self, Read, Seek, SeekFrom},
+    io,
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     pin::pin,
@@ -19,7 +18,8 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::protocol::{Answer, Request, printable};
+use super::protocol::{Answer, Request};
+use crate::torture::quote::{last_words, printable, text};
 
 /// The longest line that is read. Answers are short, so a longer line breaks the protocol.
 const LINE_BYTES_MAX: u64 = 64 << 10;
@@ -27,6 +27,8 @@ const LINE_BYTES_MAX: u64 = 64 << 10;
 const TICK: Duration = Duration::from_millis(100);
 /// After this time without an answer, a process may be hanging.
 const OVERDUE: Duration = Duration::from_secs(1);
+/// The pause before `start` is sent again.
+const START_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a process has to exit once its input or output is closed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -36,8 +38,8 @@ pub enum NoAnswer {
     Killed,
     /// The client has crashed, hangs, or has printed something else. Contains the message for the user.
     Breach(String),
-    /// The client was not ready in time, which violates nothing.
-    SlowStart(String),
+    /// The client has not become ready, which violates nothing.
+    FailedStart(String),
 }
 
 /// The part of an [`Instance`] that the nemesis shares. Dropping it kills the processes.
@@ -54,7 +56,8 @@ pub struct State {
     /// How often the process has been paused or resumed.
     pub interruptions: u64,
     pub is_killed: bool,
-    pub holds_lock: bool,
+    /// The lock that the client holds, and its token.
+    pub lock: Option<(String, u64)>,
     /// When the answer to the open request becomes overdue.
     pub due: Option<Instant>,
 }
@@ -85,6 +88,29 @@ impl Instance {
         })
     }
 
+    /// Repeats `start` until the client answers with `ok`. It may be waiting for the store.
+    pub async fn greet(&mut self, patience: Duration) -> Result<(), NoAnswer> {
+        let deadline = Instant::now() + patience;
+        loop {
+            let answer = self.ask(&Request::Start, patience).await.map_err(|failure| match failure {
+                NoAnswer::Breach(why) => NoAnswer::FailedStart(why),
+                other => other,
+            })?;
+            if answer.is_ok() {
+                return Ok(());
+            }
+
+            if Instant::now() >= deadline {
+                let (number, error) = (self.control.number, answer.error());
+                return Err(NoAnswer::FailedStart(format!(
+                    "client {number} still failed to start after {patience:?}: {error}. It must connect to \
+                     QUORATE_ENDPOINTS. If the store needs longer, raise --client-timeout"
+                )));
+            }
+            sleep(START_INTERVAL).await;
+        }
+    }
+
     /// Sends a request, and waits for its answer. Time in which the process is paused does not count.
     pub async fn ask(&mut self, request: &Request<'_>, patience: Duration) -> Result<Answer, NoAnswer> {
         self.requests += 1;
@@ -104,7 +130,7 @@ impl Instance {
                 ),
             },
             None if control.process.is_alive() && matches!(request, Request::Start) => {
-                return Err(NoAnswer::SlowStart(format!(
+                return Err(NoAnswer::FailedStart(format!(
                     "client {} did not start within {limit:?}: compile it first, flush each line, or raise --client-timeout",
                     control.number
                 )));
@@ -113,7 +139,7 @@ impl Instance {
                 "did not answer {asked}, within {limit:?}: flush each line, give each call a deadline, or raise \
                  --client-timeout"
             ),
-            _ => format!("{} before it answered {asked}{}", control.end().await, self.last_words()),
+            _ => format!("{} before it answered {asked}{}", control.end().await, last_words(&self.log)),
         };
         Err(control.blame(&what, &self.log))
     }
@@ -132,19 +158,6 @@ impl Instance {
             }
             tokio::task::yield_now().await;
         }
-    }
-
-    /// Quotes the last line of the log, if there is one.
-    fn last_words(&self) -> String {
-        let mut tail = Vec::new();
-        let _ = File::open(&self.log).and_then(|mut log| {
-            log.seek(SeekFrom::Start(log.metadata()?.len().saturating_sub(LINE_BYTES_MAX)))?;
-            log.take(LINE_BYTES_MAX).read_to_end(&mut tail)
-        });
-        text(&tail)
-            .lines()
-            .last()
-            .map_or(String::new(), |line| format!(". Its log ends with `{}`", printable(line)))
     }
 
     /// Closes the input, and gives the process a moment to exit. Fails if it exits with an error.
@@ -202,9 +215,4 @@ fn parse(line: &[u8], id: u64, request: &Request) -> Result<Answer, String> {
         return Err("it is not text in UTF-8".into());
     }
     Answer::parse(&text(line), id, request)
-}
-
-/// Decodes output, without a byte order mark and the white space around it.
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).trim_start_matches('\u{feff}').trim().to_owned()
 }

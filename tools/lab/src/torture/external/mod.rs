@@ -3,21 +3,24 @@
 //! - `protocol`: the lines that are exchanged, as `docs/torture-client.md` describes them.
 //! - `instance`: one process of the program.
 //! - `driver`: sends a client its operations, records them, and restarts it after it was killed.
-//! - `workload`: which operations are sent.
+//! - `workload`: which operations are sent. `lists` has the transactions.
 //! - `nemesis`: pauses and kills clients.
 //! - `fencing`: moves a lock between a holder's last look at it and its write.
 //! - `recovery`: requires each client to work after the faults.
-//! - `final_reads`: reads every key once more, if only the client can reach the store.
+//! - `final_reads`: reads every key once more that only the client can read.
 //! - `checks`: what is checked in addition to the usual tiers.
+//! - `causes`: who may be to blame for a violation.
 //!
 //! A run opens with lost answers, so that the client's error handling runs many times. After that, one fault affects
 //! the members at a time, and an outage lasts long enough for a lock to expire.
 
+mod causes;
 mod checks;
 mod driver;
 mod fencing;
 mod final_reads;
 mod instance;
+mod lists;
 mod nemesis;
 mod protocol;
 mod recovery;
@@ -27,7 +30,7 @@ use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
     process::Command,
-    sync::{Arc, OnceLock, Weak},
+    sync::{Arc, OnceLock, Weak, atomic::AtomicU64},
     time::Duration,
 };
 
@@ -43,15 +46,16 @@ use tokio_util::sync::CancellationToken;
 use self::{
     driver::Driver,
     instance::{Control, Instance, NoAnswer},
-    protocol::Request,
     workload::Role,
 };
 pub use self::{
-    nemesis::ClientFault,
-    workload::{PARTS, POLLS_PER_SECOND},
+    nemesis::{ClientFault, longest_pause},
+    workload::{OPTIONAL_PARTS, PARTS, POLLS_PER_SECOND},
 };
 use super::{
     Store,
+    cluster::Hosts,
+    quote::printable,
     recorder::Recorder,
     workload::{Workload, client::StoreClient},
 };
@@ -87,7 +91,7 @@ struct Breach {
     operation: Option<u64>,
 }
 
-/// All clients of a run. They are numbered from 1.
+/// All clients of a run. They are numbered from 1, and a client's number is also its session in the history.
 pub struct Fleet {
     program: Program,
     roles: Vec<Role>,
@@ -100,11 +104,13 @@ pub struct Fleet {
     locks: Mutex<LockCounts>,
     /// The run's own connection to the store, if it knows the API.
     store: Option<StoreClient>,
-    /// The client of each session in the history.
-    sessions: Mutex<BTreeMap<u64, usize>>,
+    /// The network in which the clients run, if the members are on test hosts.
+    hosts: Option<Arc<Hosts>>,
+    /// The number of transactions so far.
+    transactions: AtomicU64,
     /// The token of the latest grant of each lock.
     tokens: Mutex<BTreeMap<String, u64>>,
-    slow_start: OnceLock<String>,
+    failed_start: OnceLock<String>,
     breach: OnceLock<Breach>,
     /// Cancelled at the first breach, which ends the run.
     pub aborted: CancellationToken,
@@ -112,15 +118,22 @@ pub struct Fleet {
 
 impl Fleet {
     /// Starts the clients, and waits until all have answered or one has failed.
-    pub async fn start(program: &Program, workload: Workload, out: &Path) -> Result<Arc<Fleet>, Error> {
+    pub async fn start(
+        program: &Program,
+        workload: Workload,
+        hosts: Option<Arc<Hosts>>,
+        out: &Path,
+    ) -> Result<Arc<Fleet>, Error> {
+        let servers = if hosts.is_some() { workload.endpoints.len() } else { 0 };
         let fleet = Fleet {
             program: program.clone(),
-            roles: Role::all(&workload.parts, program.holders),
+            roles: Role::all(&workload.parts, program.holders, servers),
             store: (workload.store != Store::Other).then(|| workload.client(false, 0)).transpose()?,
             workload,
-            sessions: Mutex::default(),
+            hosts,
+            transactions: AtomicU64::new(0),
             tokens: Mutex::default(),
-            slow_start: OnceLock::new(),
+            failed_start: OnceLock::new(),
             out: out.to_owned(),
             started: Mutex::default(),
             running: Mutex::default(),
@@ -153,6 +166,20 @@ impl Fleet {
         self.program.ttl
     }
 
+    /// The number of the client that makes the final reads. No client has a higher one.
+    pub fn final_reader(&self) -> usize {
+        self.roles.len() + 1
+    }
+
+    /// Names the client of a session as the report's timeline does. The client may have moved on from its first server.
+    fn describe(&self, session: u64) -> Option<String> {
+        let number =
+            usize::try_from(session).ok().filter(|number| (1..=self.final_reader()).contains(number))?;
+        let server =
+            self.endpoints(number).first().map(|first| format!(", first server {}", printable(first)));
+        Some(format!("s{number} (client {number}{})", server.unwrap_or_default()))
+    }
+
     /// Returns `None` if no lock was acquired.
     pub fn lock_counts(&self) -> Option<LockCounts> {
         Some(*self.locks.lock()).filter(|counts| counts.acquired > 0)
@@ -162,9 +189,10 @@ impl Fleet {
     async fn launch(&self, number: usize) -> Option<Instance> {
         let launch = async {
             let dir = self.out.join(format!("client-{number}"));
-            let mut instance = Instance::start(number, self.command(number), &dir)
-                .map_err(|error| NoAnswer::Breach(format!("client {number} cannot be started: {error}")))?;
-            instance.ask(&Request::Start, self.program.timeout).await?;
+            let mut instance = Instance::start(number, self.command(number), &dir).map_err(|error| {
+                NoAnswer::FailedStart(format!("client {number} cannot be started: {error}"))
+            })?;
+            instance.greet(self.program.timeout).await?;
             self.running.lock().insert(number, Arc::downgrade(&instance.control));
             Ok(instance)
         };
@@ -174,7 +202,10 @@ impl Fleet {
 
     fn command(&self, number: usize) -> Command {
         let Workload { tls, credentials, .. } = &self.workload;
-        let mut command = Command::new("/bin/sh");
+        let mut command = match &self.hosts {
+            Some(hosts) => hosts.beside_clients("/bin/sh"),
+            None => Command::new("/bin/sh"),
+        };
         command.args(["-c", &self.program.command]).env("PYTHONUNBUFFERED", "1");
         launcher::connect_client(&mut command, &self.endpoints(number), tls.clone());
         for name in SECRET_VARIABLES.into_iter().chain(["QUORATE_USER"]) {
@@ -193,7 +224,7 @@ impl Fleet {
         endpoints.rotate_left((number - 1) % self.workload.endpoints.len().max(1));
         // A holder and its rival each lack another member. Otherwise the fault that costs the holder its lock would
         // also block the rival, and so hide that the lock is free.
-        if matches!(self.roles[number - 1], Role::Lock(_)) && endpoints.len() > 2 {
+        if matches!(self.roles.get(number - 1), Some(Role::Lock(_))) && endpoints.len() > 2 {
             endpoints.pop();
         }
         endpoints
@@ -204,7 +235,7 @@ impl Fleet {
         match failure {
             NoAnswer::Killed => return,
             NoAnswer::Breach(why) => drop(self.breach.set(Breach { why, operation })),
-            NoAnswer::SlowStart(why) => drop(self.slow_start.set(why)),
+            NoAnswer::FailedStart(why) => drop(self.failed_start.set(why)),
         }
         self.aborted.cancel();
     }

@@ -8,7 +8,7 @@ use std::{
 use quorate_check::history::{Fault, FaultKind};
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use rustix::process::Signal;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::{Fleet, instance::Control};
@@ -16,6 +16,14 @@ use crate::torture::{nemesis::outlasting, recorder::Recorder};
 
 /// The time before each fault.
 const GAP: Duration = Duration::from_millis(1500);
+
+/// How long a holder stays paused after its rival got the lock. Its driver sends it a request meanwhile.
+const WAKING_TIME: Duration = Duration::from_millis(100);
+
+/// Returns how long a paused holder waits for its rival. Some stores free a lock only after twice its `ttl`.
+pub fn longest_pause(ttl: Duration) -> Duration {
+    outlasting(ttl * 3)
+}
 
 /// A fault of a client, as chosen with `--nemesis`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,9 +58,7 @@ impl Fleet {
             let Some(client) = self.choose(prefers_holder, &mut rng) else { continue };
             let from = recorder.now();
             let (kind, verb, landed) = match fault {
-                ClientFault::Pause => {
-                    (FaultKind::Pause, "paused", client.pause(outlasting(self.ttl()), &heal).await)
-                }
+                ClientFault::Pause => (FaultKind::Pause, "paused", self.pause(&client, &heal).await),
                 ClientFault::Kill => (FaultKind::Kill, "killed", client.kill()),
             };
             let (what, to) = (format!("client {} {verb}", client.number), Some(recorder.now()));
@@ -67,23 +73,39 @@ impl Fleet {
         // A fault would hide that a client hangs.
         clients.retain(|client| client.state.lock().due.is_none_or(|due| Instant::now() < due));
         let holders: Vec<_> =
-            clients.iter().filter(|client| prefers_holder && client.state.lock().holds_lock).collect();
+            clients.iter().filter(|client| prefers_holder && client.state.lock().lock.is_some()).collect();
         holders.choose(rng).copied().or_else(|| clients.choose(rng)).cloned()
+    }
+
+    /// Pauses a client for longer than a lock lives, and a holder until its rival has the lock. Returns whether the process
+    /// was seen to be stopped.
+    async fn pause(&self, client: &Control, heal: &CancellationToken) -> bool {
+        let latest = Instant::now() + longest_pause(self.ttl());
+        client.interrupt(Signal::STOP, Some(latest + WAKING_TIME));
+
+        let has_lock = || {
+            let held = client.state.lock().lock.clone();
+            held.is_some_and(|(lock, token)| self.tokens.lock().get(&lock) == Some(&token))
+        };
+        let lasting = async {
+            sleep(outlasting(self.ttl())).await;
+            while has_lock() && Instant::now() < latest {
+                sleep(WAKING_TIME).await;
+            }
+        };
+        heal.run_until_cancelled(lasting).await;
+
+        client.state.lock().paused_until = Some(Instant::now() + WAKING_TIME);
+        sleep(WAKING_TIME).await;
+
+        let landed =
+            quorate_platform::Process::find(client.process.pid()).is_some_and(|found| found.is_stopped);
+        client.interrupt(Signal::CONT, None);
+        landed
     }
 }
 
 impl Control {
-    /// Returns whether the process was seen to be stopped.
-    async fn pause(&self, duration: Duration, heal: &CancellationToken) -> bool {
-        let until = Instant::now() + duration;
-        self.interrupt(Signal::STOP, Some(until));
-        heal.run_until_cancelled(sleep_until(until)).await;
-        let landed =
-            quorate_platform::Process::find(self.process.pid()).is_some_and(|found| found.is_stopped);
-        self.interrupt(Signal::CONT, None);
-        landed
-    }
-
     pub(super) fn interrupt(&self, signal: Signal, paused_until: Option<Instant>) {
         let mut state = self.state.lock();
         state.paused_until = paused_until;

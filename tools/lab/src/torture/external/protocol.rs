@@ -6,6 +6,8 @@ use quorate_check::history::Outcome;
 use quorate_types::json::number;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use crate::torture::quote::printable;
+
 /// A request. Times are in whole seconds, as etcd's leases need them.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(tag = "f", rename_all = "lowercase")]
@@ -14,10 +16,19 @@ pub enum Request<'a> {
     Read { key: &'a str },
     Write { key: &'a str, value: &'a str },
     Cas { key: &'a str, old: &'a str, new: &'a str },
+    Txn { steps: &'a [ListStep] },
     Acquire { lock: &'a str, ttl: u64, wait: u64 },
     Held { lock: &'a str, token: u64 },
     Guarded { lock: &'a str, token: u64, key: &'a str, value: &'a str },
     Release { lock: &'a str, token: u64 },
+}
+
+/// A step of a transaction. Each key is a list.
+#[derive(Clone, Debug, Serialize)]
+#[serde(tag = "f", rename_all = "lowercase")]
+pub enum ListStep {
+    Read { key: String },
+    Append { key: String, value: String },
 }
 
 impl Request<'_> {
@@ -43,9 +54,14 @@ impl Request<'_> {
     pub fn unknown(&self, why: &str) -> Outcome {
         match self {
             Request::Read { .. } | Request::Held { .. } => Outcome::Fail(why.into()),
+            Request::Txn { steps } if reads(steps) == steps.len() => Outcome::Fail(why.into()),
             _ => Outcome::Unknown(why.into()),
         }
     }
+}
+
+fn reads(steps: &[ListStep]) -> usize {
+    steps.iter().filter(|step| matches!(step, ListStep::Read { .. })).count()
 }
 
 /// An answer. If it is `ok`, it has the result that its request needs.
@@ -60,6 +76,9 @@ pub struct Answer {
     #[serde(default, deserialize_with = "nullable")]
     pub value: Option<Option<String>>,
     pub swapped: Option<bool>,
+    /// What each read of a transaction has found. `None` stands for an empty list.
+    #[serde(default)]
+    pub lists: Vec<Option<Vec<String>>>,
     #[serde(default, deserialize_with = "number")]
     pub token: Option<u64>,
     pub held: Option<bool>,
@@ -90,10 +109,12 @@ impl Answer {
             return Err(format!("its id must be {id}; answer each request once"));
         }
         let missing = match request {
-            Request::Start if !answer.is_ok() => return Err("the outcome of `start` must be `ok`".into()),
             _ if !answer.is_ok() => return Ok(answer),
             Request::Read { .. } if answer.value.is_none() => "`value`: a string, or null",
             Request::Cas { .. } if answer.swapped.is_none() => "`swapped`: true or false",
+            Request::Txn { steps } if answer.lists.len() != reads(steps) => {
+                "`lists`: one list of strings for each `read` step"
+            }
             Request::Acquire { .. } if answer.token.unwrap_or(0) == 0 => "`token`: a number above 0",
             Request::Held { .. } if answer.held.is_none() => "`held`: true or false",
             Request::Guarded { .. } if answer.done.is_none() => "`done`: true or false",
@@ -106,9 +127,14 @@ impl Answer {
         self.outcome == Reported::Ok
     }
 
+    pub fn error(&self) -> String {
+        let words = self.error.as_deref().unwrap_or("no reason given").split_whitespace();
+        printable(&Vec::from_iter(words).join(" "))
+    }
+
     /// Returns the outcome for the history.
     pub fn outcome(&self, request: &Request) -> Outcome {
-        let error = printable(self.error.as_deref().unwrap_or("no reason given"));
+        let error = self.error();
         match (self.outcome, request) {
             (Reported::Ok, Request::Held { .. }) if self.held == Some(false) => Outcome::Fail("lost".into()),
             (Reported::Ok, _) => Outcome::Ok,
@@ -116,14 +142,4 @@ impl Answer {
             (Reported::Info, _) => request.unknown(&error),
         }
     }
-}
-
-/// How much of a client's text a message quotes.
-const QUOTED_CHARS_MAX: usize = 200;
-
-/// Shortens a client's text, and escapes its control characters.
-pub fn printable(text: &str) -> String {
-    let mut chars = text.chars();
-    let start: String = chars.by_ref().take(QUOTED_CHARS_MAX).collect();
-    quorate_types::terminal::escape_line(&start) + chars.next().map_or("", |_| "…")
 }

@@ -52,7 +52,7 @@ pub async fn require(driver: &mut Driver, part: Part, key: &str) {
 
 async fn works(driver: &mut Driver, part: Part, key: &str) -> bool {
     if part != Part::Lock {
-        return driver.run(part, Request::Read { key }).await.is_some();
+        return driver.read(part, key, part.name()).await.is_some();
     }
     let ttl = driver.fleet.ttl().as_secs();
     let granted = driver.run(part, Request::Acquire { lock: key, ttl, wait: ttl }).await;

@@ -5,22 +5,25 @@
 
 use std::time::Duration;
 
-use quorate_check::coverage::Guarantee;
+use quorate_check::{coverage::Guarantee, history::nanos};
 use rand::{RngExt, seq::IndexedRandom};
 use tokio::time::Instant;
 
-use super::{driver::Driver, fencing, protocol::Request, recovery};
+use super::{driver::Driver, fencing, lists, protocol::Request, recovery};
 use crate::torture::Part;
 
-/// The workloads that the protocol can express.
+/// The workloads that `all` selects.
 pub const PARTS: [Part; 4] = [Part::Register, Part::Cas, Part::Set, Part::Lock];
+
+/// The workloads that run only if they are named, because a client need not know their requests.
+pub const OPTIONAL_PARTS: [Part; 1] = [Part::Append];
 
 /// How often a holder is asked whether it still holds its lock.
 pub const POLLS_PER_SECOND: u64 = 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(1000 / POLLS_PER_SECOND);
 
-/// The number of clients that work on keys.
-const KEY_CLIENTS: u32 = 4;
+/// The least number of clients that work on keys.
+const KEY_CLIENTS: usize = 4;
 /// The number of keys that `register` and `cas` each use at a time.
 const KEYS: u32 = 2;
 /// How often keys are rotated, in seconds.
@@ -38,11 +41,12 @@ pub enum Role {
 }
 
 impl Role {
-    /// Returns the role of each client.
-    pub fn all(parts: &[Part], holders: u16) -> Vec<Role> {
+    /// Returns the role of each client. Each of the `servers` is the first endpoint of a client that works on keys.
+    pub fn all(parts: &[Part], holders: u16, servers: usize) -> Vec<Role> {
         let (on_locks, on_keys): (Vec<Part>, Vec<Part>) = parts.iter().partition(|part| **part == Part::Lock);
         let locks = (1..=holders).filter(|_| !on_locks.is_empty()).flat_map(|lock| [lock; 2].map(Role::Lock));
-        let keys = (0..KEY_CLIENTS).filter(|_| !on_keys.is_empty()).map(|_| Role::Keys(on_keys.clone()));
+        let count = if on_keys.is_empty() { 0 } else { KEY_CLIENTS.max(servers) };
+        let keys = (0..count).map(|_| Role::Keys(on_keys.clone()));
         locks.chain(keys).collect()
     }
 
@@ -69,11 +73,21 @@ impl Role {
 
 async fn use_keys(driver: &mut Driver, parts: &[Part]) {
     // A turn usually has two operations.
-    let interval = Duration::from_secs(2) * KEY_CLIENTS / driver.fleet.workload.rate.max(1);
+    let clients = driver.fleet.roles.iter().filter(|role| matches!(role, Role::Keys(_))).count() as u32;
+    let interval = Duration::from_secs(2) * clients / driver.fleet.workload.rate.max(1);
     let mut turn = Instant::now();
     while driver.next_turn(turn).await {
         turn = Instant::now() + interval;
         let Some(&part) = parts.choose(&mut driver.rng) else { return };
+        if part == Part::Append {
+            // Only transactions that overlap can show an anomaly, so all clients begin them at the same moments.
+            let since_beat = driver.recorder.now() % nanos(interval / 2);
+            driver.sleep_until(Instant::now() + interval / 2 - Duration::from_nanos(since_beat)).await;
+            lists::transact(driver).await;
+            turn = Instant::now();
+            continue;
+        }
+
         let value = &driver.unique_value();
         let name =
             if part == Part::Set { value.clone() } else { driver.rng.random_range(0..KEYS).to_string() };
@@ -103,9 +117,9 @@ async fn use_lock(driver: &mut Driver, number: u16) {
     let Some(token) = driver.run(Part::Lock, acquire).await.and_then(|answer| answer.token) else { return };
 
     driver.fleet.tokens.lock().insert(lock.clone(), token);
-    driver.control().state.lock().holds_lock = true;
+    driver.control().state.lock().lock = Some((lock.clone(), token));
     let is_lost = hold(driver, Request::Held { lock, token }).await;
-    driver.control().state.lock().holds_lock = false;
+    driver.control().state.lock().lock = None;
     driver.recorder.chances(Guarantee::DeadHolders, u64::from(driver.is_killed()));
 
     let (key, value) = (&driver.key(Part::Lock, format_args!("data/{number}")), &driver.unique_value());
@@ -143,10 +157,7 @@ async fn hold(driver: &mut Driver, held: Request<'_>) -> bool {
     let end = Instant::now() + driver.fleet.ttl().mul_f64(ttls);
     loop {
         // A paused holder finds a new request when it wakes, as if it were about to use its lock.
-        let paused_until = driver.control().state.lock().paused_until;
-        if let Some(wakes) = paused_until {
-            driver.sleep_until(wakes - POLL_INTERVAL).await;
-        }
+        until_about_to_wake(driver).await;
         let asked = Instant::now();
         if driver.run(Part::Lock, held).await.is_some_and(|answer| answer.held == Some(false)) {
             return true;
@@ -155,4 +166,10 @@ async fn hold(driver: &mut Driver, held: Request<'_>) -> bool {
             return false;
         }
     }
+}
+
+/// Returns shortly before a paused client wakes. That time can move while it sleeps.
+async fn until_about_to_wake(driver: &Driver) {
+    let sleeps_on = || driver.control().state.lock().paused_until > Some(Instant::now() + POLL_INTERVAL);
+    while sleeps_on() && driver.sleep_until(Instant::now() + POLL_INTERVAL / 2).await {}
 }

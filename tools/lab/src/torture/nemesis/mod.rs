@@ -42,14 +42,16 @@ pub use self::{
     drill::Drill,
     impact::{SLOW, disturbed_requests},
     plan::{Menu, Plan, PlannedFault, Script, outlasting},
+    processes::names,
     special::Special,
 };
 use super::{
     TortureError,
-    cluster::{Cluster, proxy::CLIENTS},
+    cluster::{Cluster, Hosts, proxy::CLIENTS},
+    deployment::effect::working_clients,
     recorder::Recorder,
 };
-use quorate_check::history::{Fault, FaultKind, Nanos};
+use quorate_check::history::{Fault, FaultKind, Nanos, nanos};
 use quorate_types::NodeId;
 
 /// How long the clients' traffic is measured, to find the member that they use most.
@@ -213,6 +215,8 @@ pub struct FaultInjector {
     heal: CancellationToken,
     affected: Arc<Mutex<Affected>>,
     nodes: u64,
+    /// The test hosts, if the members are the user's servers.
+    hosts: Option<Arc<Hosts>>,
 }
 
 /// The members that are affected by current faults.
@@ -247,13 +251,14 @@ impl Injected {
 }
 
 impl FaultInjector {
-    pub fn new(
+    pub async fn new(
         cluster: SharedCluster,
         recorder: Arc<Recorder>,
         heal: CancellationToken,
         nodes: u64,
     ) -> FaultInjector {
-        FaultInjector { cluster, recorder, heal, affected: Arc::default(), nodes }
+        let hosts = cluster.lock().await.hosts();
+        FaultInjector { cluster, recorder, heal, affected: Arc::default(), nodes, hosts }
     }
 
     /// Takes faults from the plan and injects them, each at its time. Those that cannot begin by `last_start` stay in
@@ -262,8 +267,10 @@ impl FaultInjector {
         let mut faults = JoinSet::new();
         while let Some((planned, nodes)) = self.next_fault(plan, last_start).await {
             if let Some(recovery) = planned.recovery {
+                let working = self.working_clients();
                 self.inject(planned, nodes).await;
                 plan.postpone(self.recorder.elapsed() + recovery);
+                self.wait_for_clients(working, plan.patience).await;
             } else {
                 let injector = self.clone();
                 faults.spawn(async move { injector.inject(planned, nodes).await });
@@ -274,6 +281,20 @@ impl FaultInjector {
             if let Err(error) = ended {
                 self.recorder.warn(format!("fault injection failed: {error}"));
             }
+        }
+    }
+
+    /// Returns how many clients have worked throughout the last [`RECOVERY_TIME`].
+    fn working_clients(&self) -> usize {
+        let from = self.recorder.now().saturating_sub(nanos(RECOVERY_TIME));
+        self.recorder.since(from, working_clients).len()
+    }
+
+    /// Waits until `count` clients work, for at most `patience`. Only they can tell whether the user's servers have recovered.
+    async fn wait_for_clients(&self, count: usize, patience: Duration) {
+        let until = self.recorder.elapsed() + patience;
+        while self.working_clients() < count && self.recorder.elapsed() < until && !self.heal.is_cancelled() {
+            sleep(RETRY_INTERVAL).await;
         }
     }
 
@@ -307,7 +328,7 @@ impl FaultInjector {
     async fn inject(&self, planned: PlannedFault, nodes: Vec<NodeId>) {
         let from = self.recorder.now();
         let injected = match planned.special {
-            None => self.inject_plain(&planned, &nodes).await,
+            None | Some(Special::Partial) => self.inject_plain(&planned, &nodes).await,
             Some(Special::LostAnswer) => self.lose_answers(planned.duration).await,
             Some(Special::PowerCut) => self.cut_power(planned.duration, &nodes).await,
             Some(Special::CompactKill) => self.kill_in_compaction(&planned, nodes[0]).await,
@@ -344,6 +365,9 @@ impl FaultInjector {
 
     /// Returns the member that a target stands for at this moment.
     async fn aim(&self, target: Target) -> Option<NodeId> {
+        if let Target::Member(id) = target {
+            return Some(id);
+        }
         if target != Target::Busiest {
             let monitor = self.cluster.lock().await.monitor().clone();
             return target.resolve(monitor.leader().await.map(|(leader, _)| leader), self.nodes);
@@ -413,13 +437,22 @@ impl FaultInjector {
     }
 
     /// Reports members that exit on their own, until the task is cancelled. A member may exit
-    /// because its disk is full or its files are damaged, so those exits are not reported.
+    /// because its disk is full or its files are damaged, so those exits are not reported. The exit of one of the user's
+    /// servers may be due to its command, so it violates nothing.
     pub async fn report_crashes(&self) {
+        let mut reported = BTreeSet::new();
         loop {
             let crashed = self.cluster.lock().await.take_crashed();
             for (id, status) in crashed {
                 let cause = self.affected.lock().disabled.get(&id).copied();
-                if !matches!(cause, Some(Nemesis::DiskFull | Nemesis::Corrupt)) {
+                if self.hosts.is_some() {
+                    let exit = self.cluster.lock().await.describe_exit(id, &status);
+                    if reported.insert(id) {
+                        self.recorder.void(format!(
+                            "{exit}. After a kill, the command of --serve runs again on the same directory"
+                        ));
+                    }
+                } else if !matches!(cause, Some(Nemesis::DiskFull | Nemesis::Corrupt)) {
                     self.recorder
                         .crash(format!("member {id} exited on its own ({status}): see node-{id}/log"));
                 }
@@ -432,13 +465,21 @@ impl FaultInjector {
     pub async fn heal_all(&self) {
         let nodes = {
             let cluster = self.cluster.lock().await;
-            cluster.network().heal();
+            // A partition of test hosts always ends with its fault.
+            if self.hosts.is_none() {
+                cluster.network().heal();
+            }
             for id in cluster.ids() {
                 cluster.resume(id);
             }
             cluster.ids()
         };
         self.start(&nodes).await;
+
+        // What a server that never came back has lost cannot be seen.
+        for why in self.cluster.lock().await.deaf_servers() {
+            self.recorder.void(why);
+        }
     }
 
     /// Fails if a fault could not be undone.

@@ -5,8 +5,11 @@ use std::time::Duration;
 use quorate_types::NodeId;
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::SliceRandom};
 
-use super::{FaultInjector, Injected, Nemesis, PlannedFault, processes::names};
-use crate::torture::cluster::proxy::{CLIENTS, Direction, LinkFault, Network, Traffic};
+use super::{FaultInjector, Injected, Nemesis, PlannedFault, Special, processes::names};
+use crate::torture::cluster::{
+    Hosts,
+    proxy::{CLIENTS, Direction, LinkFault, Network, Traffic},
+};
 
 struct Disturbance {
     what: String,
@@ -23,6 +26,12 @@ impl FaultInjector {
         let members = cluster.ids().len() as u64;
         let Disturbance { what, directions, fault } =
             Disturbance::draw(planned, nodes[0], self.nodes, members);
+        if let Some(hosts) = &self.hosts {
+            drop(cluster);
+            let landed = self.drop_packets(hosts, &directions, planned.duration).await;
+            return Injected::new(what, nodes, landed);
+        }
+
         let before = cluster.network().traffic(&directions);
         let id = match fault {
             Some(fault) => Some(cluster.network().inject(directions.clone(), fault)),
@@ -39,6 +48,19 @@ impl FaultInjector {
             cluster.network().end(id);
         }
         Injected::new(what, nodes, landed)
+    }
+
+    /// Cuts links between test hosts for a while. Returns whether any packet was dropped.
+    async fn drop_packets(&self, hosts: &Hosts, directions: &[Direction], duration: Duration) -> bool {
+        let before = hosts.dropped_packets();
+        let cut = hosts.cut(directions).await;
+        self.wait(duration).await;
+        let landed = hosts.dropped_packets() > before;
+
+        if let Err(error) = cut.and(hosts.heal(directions).await) {
+            self.affected.lock().failure = Some(format!("cannot change the test hosts' network: {error}"));
+        }
+        landed
     }
 }
 
@@ -59,6 +81,14 @@ impl Disturbance {
         let client_links = Network::between(&[target], &[CLIENTS]);
         let name = format!("member {target}");
         match planned.nemesis {
+            _ if planned.special == Some(Special::Partial) => {
+                let next = target % nodes + 1;
+                Disturbance {
+                    what: format!("{name} and member {next} reach all members but each other"),
+                    directions: Network::between(&[target], &[next]),
+                    fault: Some(LinkFault::Cut),
+                }
+            }
             Nemesis::OneWay => {
                 let (is_outgoing, is_single) = (rng.random_bool(0.5), rng.random_bool(0.5));
                 let others = if is_single { &others[..1] } else { &others[..] };

@@ -1,6 +1,9 @@
 //! Plans: which faults happen when.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{HashMap, VecDeque},
+    time::Duration,
+};
 
 use quorate_types::NodeId;
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::SliceRandom};
@@ -36,6 +39,8 @@ pub enum Target {
     Follower(u64),
     /// The member to which the clients send the most at that moment.
     Busiest,
+    /// The member with this id.
+    Member(NodeId),
 }
 
 impl Target {
@@ -44,6 +49,7 @@ impl Target {
         match self {
             Target::Leader => leader,
             Target::Busiest => None,
+            Target::Member(id) => Some(id),
             Target::Follower(number) => {
                 let followers: Vec<NodeId> = (1..=nodes).filter(|id| Some(*id) != leader).collect();
                 followers.get(number as usize % followers.len().max(1)).copied().or(leader)
@@ -76,6 +82,8 @@ pub struct PlannedFault {
 pub struct Plan {
     /// The faults that have not begun.
     pub faults: VecDeque<PlannedFault>,
+    /// After a fault with a recovery, the next one waits this long at most for the clients to work again.
+    pub patience: Duration,
 }
 
 /// A fixed plan for a demonstration.
@@ -112,11 +120,13 @@ const CLOCK: [ScriptedFault; 6] = [
 pub(super) const QUIET_TIME: Duration = Duration::from_secs(3);
 
 /// The faults that leave a member's clients without answers, in the order in which [`Plan::for_clients`] uses them.
-const OUTAGES: [Kind; 5] = [
+const OUTAGES: [Kind; 7] = [
     (Nemesis::Client, Some(Special::CutOff)),
     (Nemesis::Pause, None),
     (Nemesis::Kill, None),
     (Nemesis::Client, None),
+    (Nemesis::Partition, Some(Special::Partial)),
+    (Nemesis::OneWay, None),
     (Nemesis::Partition, None),
 ];
 
@@ -166,6 +176,10 @@ impl PlannedFault {
 }
 
 impl Plan {
+    fn of(faults: Vec<PlannedFault>) -> Plan {
+        Plan { faults: faults.into(), patience: Duration::ZERO }
+    }
+
     /// Delays all faults alike, so that none starts before `time`.
     pub(super) fn postpone(&mut self, time: Duration) {
         let delay = self.faults.front().map_or(Duration::ZERO, |first| time.saturating_sub(first.start));
@@ -205,17 +219,17 @@ impl Plan {
             }
         }
         faults.retain(|fault| fault.start < run_duration);
-        Plan { faults: faults.into() }
+        Plan::of(faults)
     }
 
-    /// Generates a plan for testing clients. After the opening, outages that outlast a lock's `ttl` alternate with the
+    /// Generates a plan for testing clients. After the opening, outages that last for `outage_time` alternate with the
     /// other faults. These do not overlap, so a client that fails over can keep its lock.
-    pub fn for_clients(menu: &Menu, ttl: Duration, run_duration: Duration, seed: u64) -> Plan {
+    pub fn for_clients(menu: &Menu, outage_time: Duration, run_duration: Duration, seed: u64) -> Plan {
         let (mut rng, kinds) = (SmallRng::seed_from_u64(seed), menu.kinds());
         let mut others: Vec<Kind> = kinds.iter().copied().filter(|kind| !OUTAGES.contains(kind)).collect();
         others.shuffle(&mut rng);
         let outages = OUTAGES.iter().filter(|outage| kinds.contains(outage));
-        let mut outages = outages.map(|outage| (*outage, outlasting(ttl))).cycle();
+        let mut outages = outages.map(|outage| (*outage, outage_time)).cycle();
         let mut others = others.into_iter().map(|other| (other, DISTURBANCE_TIME)).cycle();
 
         let mut faults = opening_for_clients(menu);
@@ -227,7 +241,32 @@ impl Plan {
                 start += duration + RECOVERY_TIME;
             }
         }
-        Plan { faults: faults.into() }
+        Plan::of(faults)
+    }
+
+    /// Adapts a plan for clients to `count` servers whose leader is unknown. Each kind of fault goes to one server after
+    /// another, and the plan opens with a partition of each. A power cut hits all, so that none can restore the others' data.
+    pub fn in_turns(mut self, menu: &Menu, count: u64, fault_time: Duration) -> Plan {
+        if menu.nemeses.contains(&Nemesis::Partition) {
+            let partition = PlannedFault::new(Nemesis::Partition, None, fault_time);
+            let partition = PlannedFault { start: QUIET_TIME, recovery: Some(RECOVERY_TIME), ..partition };
+            for _ in 0..count {
+                // Each fault postpones those behind it until it has ended.
+                self.faults.push_front(partition.clone());
+            }
+        }
+
+        let mut turns: HashMap<&str, u64> = HashMap::new();
+        for fault in &mut self.faults {
+            let turn = turns.entry(fault.special.map_or(fault.nemesis.name(), Special::name)).or_default();
+            fault.target = Target::Member(*turn % count + 1);
+            *turn += 1;
+
+            if fault.special == Some(Special::PowerCut) {
+                fault.nemesis = Nemesis::KillAll;
+            }
+        }
+        Plan { patience: fault_time, ..self }
     }
 
     /// Returns the faults of a script, scaled to the duration of the run.
@@ -245,7 +284,7 @@ impl Plan {
             seed,
             recovery: None,
         };
-        Plan { faults: (0..).zip(faults).map(planned).collect() }
+        Plan::of((0..).zip(faults).map(planned).collect())
     }
 }
 
@@ -281,6 +320,20 @@ mod tests {
             let starts: Vec<_> = plan.faults.iter().map(|fault| fault.start.as_secs()).collect();
             assert_eq!(starts, [50, 73, 96, 119]);
         }
+    }
+
+    #[test]
+    fn each_server_gets_its_turn_at_each_fault_and_the_partitions_come_first() {
+        let menu = Menu { nemeses: vec![Nemesis::Kill, Nemesis::Partition], specials: Vec::new() };
+        let time = Duration::from_secs(5);
+        let plan = Plan::for_clients(&menu, time, time * 7, 1).in_turns(&menu, 3, time);
+
+        let turn =
+            |fault: &PlannedFault| format!("{} {}", fault.nemesis, fault.target.resolve(None, 3).unwrap());
+        assert_eq!(
+            Vec::from_iter(plan.faults.range(..8).map(turn)).join(", "),
+            "partition 1, partition 2, partition 3, kill 1, partition 1, kill 2, partition 2, kill 3"
+        );
     }
 
     #[test]

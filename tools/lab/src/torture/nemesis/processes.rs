@@ -17,6 +17,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 /// reports members that never become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(20);
 
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 impl FaultInjector {
     /// Kills members, and restarts them after `duration`.
     pub(super) async fn kill(&self, duration: Duration, nodes: &[NodeId]) -> Injected {
@@ -36,12 +38,30 @@ impl FaultInjector {
         for id in nodes {
             let process = self.cluster.lock().await.take_process(*id);
             landed &= match process {
+                Some(process) if self.hosts.is_some() => self.stop_server(process).await,
                 Some(mut process) => stop(&mut process).await,
                 None => false,
             };
             self.start(&[*id]).await;
         }
         Injected::new(format!("{} restarted", names(nodes)), nodes, landed)
+    }
+
+    /// Terminates all processes of a server, and kills those that take too long. Returns whether the server was running.
+    async fn stop_server(&self, host: Process) -> bool {
+        let was_alive = self.cluster.lock().await.signal(&host, Signal::TERM);
+
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        while host.is_alive() {
+            if Instant::now() >= deadline {
+                self.cluster.lock().await.signal(&host, Signal::KILL);
+            }
+            if Instant::now() >= deadline + STOP_TIMEOUT {
+                break;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        was_alive
     }
 
     /// Pauses members for the duration of the fault.
@@ -71,16 +91,16 @@ impl FaultInjector {
     /// Waits until a member is ready. Returns false if it exits or takes too long. Does not keep
     /// the cluster locked, so that other faults can happen during the wait.
     pub(super) async fn wait_ready(&self, id: NodeId) -> bool {
-        let monitor = self.cluster.lock().await.monitor().clone();
         let deadline = Instant::now() + READY_TIMEOUT;
         while Instant::now() < deadline {
-            if monitor.status(id).await.is_ok_and(|status| status.ready) {
+            let is_ready = self.cluster.lock().await.check_ready(id);
+            if is_ready.await {
                 return true;
             }
             if !self.cluster.lock().await.is_alive(id) {
                 return false;
             }
-            sleep(Duration::from_millis(50)).await;
+            sleep(POLL_INTERVAL).await;
         }
         false
     }
@@ -93,7 +113,7 @@ async fn stop(process: &mut Process) -> bool {
 }
 
 /// Formats ids for the report: `member 1` or `members 1, 2`.
-pub(super) fn names(nodes: &[NodeId]) -> String {
+pub fn names(nodes: &[NodeId]) -> String {
     match nodes {
         [] => "no member".to_owned(),
         [id] => format!("member {id}"),

@@ -18,16 +18,19 @@ pub enum Special {
     CatchUp,
     /// Cuts the clients off from all members.
     CutOff,
+    /// Cuts the link between two of the user's servers, which both still reach the others.
+    Partial,
 }
 
 impl Special {
-    pub const ALL: [Special; 6] = [
+    pub const ALL: [Special; 7] = [
         Special::LostAnswer,
         Special::PowerCut,
         Special::CompactKill,
         Special::DefragKill,
         Special::CatchUp,
         Special::CutOff,
+        Special::Partial,
     ];
 
     /// The name on the command line and in the summary.
@@ -39,6 +42,7 @@ impl Special {
             Special::DefragKill => "defrag-kill",
             Special::CatchUp => "catch-up",
             Special::CutOff => "cut-off",
+            Special::Partial => "partial",
         }
     }
 
@@ -48,7 +52,7 @@ impl Special {
         match self {
             Special::LostAnswer => Nemesis::Drop,
             Special::PowerCut | Special::CompactKill | Special::DefragKill => Nemesis::Kill,
-            Special::CatchUp => Nemesis::Partition,
+            Special::CatchUp | Special::Partial => Nemesis::Partition,
             Special::CutOff => Nemesis::Client,
         }
     }

@@ -1,12 +1,15 @@
 //! What a run knows about its coverage, beyond what the checker sees in the history.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use quorate_check::{
     Findings, History,
     coverage::{Coverage, Guarantee},
+    history::{Fault, FaultKind, nanos},
 };
 
 use super::levels;
-use crate::torture::{Nemesis, Options, Part, Special, Store, Subject, external, recorder::Tally};
+use crate::torture::{Nemesis, Options, Part, Store, Subject, external, recorder::Tally};
 
 const LONGER: &str = "pass a longer --duration";
 
@@ -47,7 +50,54 @@ pub fn complete(
             left_out.join(", ")
         ));
     }
-    coverage.advise(|guarantee| remedy(guarantee, &faults, options, subject));
+    list_partitions(coverage, history, &faults, options, subject);
+    if subject.servers.is_some() {
+        list_missed_turns(coverage, history, options);
+    }
+    coverage.advise(|guarantee| remedy(guarantee, history, &faults, options, subject));
+}
+
+/// Says so if no partition has had an effect. `faults` are those that the run could choose from.
+fn list_partitions(
+    coverage: &mut Coverage,
+    history: &History,
+    faults: &[&str],
+    options: &Options,
+    subject: &Subject,
+) {
+    let is_partition = |kind| matches!(kind, FaultKind::Partition | FaultKind::OneWay);
+    let partitions = Vec::from_iter(history.faults.iter().filter(|fault| is_partition(fault.kind)));
+    let is_own_fault = subject.user_faults.faults.iter().any(|fault| is_partition(fault.kind));
+    // The user's faults, and those that did not run, have their own lines.
+    let is_listed = is_own_fault || (partitions.is_empty() && faults.contains(&"partition"));
+    if is_listed || partitions.iter().any(|fault| fault.landed) {
+        return;
+    }
+
+    let advice = match subject.store {
+        _ if !partitions.is_empty() => {
+            "the members sent each other nothing; make sure that they form one cluster"
+        }
+        Store::Other if subject.servers.is_none() => "none ran; let --serve start the servers",
+        _ if !subject.starts_members(options) => "none ran; add a --fault of the kind partition",
+        _ if options.nodes == 1 => "there is only one member; if the store replicates, pass --nodes 3",
+        _ => "none ran; add partition to --nemesis",
+    };
+    coverage.omit(format!("partitions: {advice}"));
+}
+
+/// Lists the faults that some of the user's servers were spared. One of those may have been the leader.
+fn list_missed_turns(coverage: &mut Coverage, history: &History, options: &Options) {
+    let mut targets: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
+    for fault in history.faults.iter().filter(|fault| !fault.nodes.is_empty()) {
+        targets.entry(fault.name()).or_default().extend(&fault.nodes);
+    }
+
+    targets.retain(|_, members| (members.len() as u64) < options.nodes);
+    if !targets.is_empty() {
+        let names = Vec::from_iter(targets.into_keys()).join(", ");
+        coverage.omit(format!("the faults that did not reach every member: {names}; {LONGER}"));
+    }
 }
 
 /// Lists the guarantees that a workload could leave without any trace in the history, and the workloads that did not
@@ -71,13 +121,15 @@ fn list_workloads(coverage: &mut Coverage, options: &Options, subject: &Subject)
     }
     coverage.add(Guarantee::Durability, 0);
 
-    let possible: &[Part] = if subject.client.is_some() { &external::PARTS } else { &Part::ALL };
+    let of_client = [&external::PARTS[..], &external::OPTIONAL_PARTS].concat();
+    let possible: &[Part] = if subject.client.is_some() { &of_client } else { &Part::ALL };
     let applies = |part: &&Part| subject.store != Store::Etcd || **part != Part::Counter;
     let left_out = possible.iter().filter(applies).filter(|part| !options.parts.contains(part));
     let left_out: Vec<&str> = left_out.map(|part| part.name()).collect();
     if !left_out.is_empty() {
-        coverage
-            .omit(format!("the workloads that did not run: {}; add them to --workload", left_out.join(", ")));
+        let condition = if subject.client.is_some() { ", if your client answers their requests" } else { "" };
+        let names = left_out.join(", ");
+        coverage.omit(format!("the workloads that did not run: {names}; add them to --workload{condition}"));
     }
 }
 
@@ -85,9 +137,6 @@ fn list_workloads(coverage: &mut Coverage, options: &Options, subject: &Subject)
 fn restrict_to_client(coverage: &mut Coverage, options: &Options, subject: &Subject) {
     // The run's own leases are never left to expire, and the protocol does not require a fair lock.
     let mut removed = vec![Guarantee::LeaseExpiry, Guarantee::WaiterOrder];
-    if !subject.specials.contains(&Special::PowerCut) {
-        removed.push(Guarantee::Durability);
-    }
     if options.parts == [Part::Lock] {
         // Only the run itself has read keys.
         removed.extend([Guarantee::Linearizability, Guarantee::Crashes]);
@@ -127,22 +176,48 @@ fn chosen_faults(options: &Options, subject: &Subject) -> Vec<&'static str> {
 }
 
 /// Says how a guarantee can get a chance to fail. `faults` are those that the run could choose from.
-fn remedy(guarantee: Guarantee, faults: &[&str], options: &Options, subject: &Subject) -> String {
+fn remedy(
+    guarantee: Guarantee,
+    history: &History,
+    faults: &[&str],
+    options: &Options,
+    subject: &Subject,
+) -> String {
     let lacks = |part: &Part| !options.parts.contains(part);
     if let Some(part) = workloads_for(guarantee).iter().copied().find(lacks) {
         return format!("add {part} to --workload");
     }
+    if let (Guarantee::PausedHolders | Guarantee::Fencing, Some(client)) = (guarantee, &subject.client) {
+        let longest = external::longest_pause(client.ttl);
+        let is_longest = |fault: &Fault| fault.to.is_some_and(|to| to - fault.from >= nanos(longest));
+        if history.faults.iter().any(|fault| fault.name() == "client-pause" && is_longest(fault)) {
+            return format!(
+                "the store kept the lock of a paused holder for {longest:?}, so set --lock-ttl to the time after \
+                 which it frees a lock"
+            );
+        }
+    }
 
-    let is_users_store = !options.starts_members(subject.store);
+    let is_users_store = !subject.starts_members(options);
     let has_user_fault =
         |kind: Nemesis| subject.user_faults.faults.iter().any(|fault| fault.kind == kind.fault_kind());
+    let has_idle_kill = history.faults.iter().any(|fault| fault.name() == "kill" && !fault.landed);
     let fault = match guarantee {
+        Guarantee::Durability if is_users_store && subject.store == Store::Other => {
+            return "run as root, and let --serve start the servers".to_owned();
+        }
         Guarantee::Durability if is_users_store => return "run as root, without --endpoints".to_owned(),
         Guarantee::Durability if !faults.contains(&"power-cut") => {
             return "run as root, with the fault power-cut".to_owned();
         }
+        Guarantee::Durability | Guarantee::Crashes if options.parts == [Part::Lock] => {
+            return "add set to --workload".to_owned();
+        }
         Guarantee::Crashes | Guarantee::AtMostOnce if is_users_store && !has_user_fault(Nemesis::Kill) => {
             return "add a --fault of the kind kill".to_owned();
+        }
+        Guarantee::Crashes if is_users_store && has_idle_kill => {
+            return "make sure that the kill reaches a member that the clients use".to_owned();
         }
         Guarantee::WatchCompaction if is_users_store => return "add a --fault that compacts".to_owned(),
         Guarantee::Fencing if subject.store == Store::Other && !faults.contains(&"client-pause") => {

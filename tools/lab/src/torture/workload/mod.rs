@@ -319,6 +319,7 @@ impl Workload {
 
         // A listing alone would miss a prefix whose keys are all lost.
         let mut prefixes = recorder.since(0, written_prefixes);
+        prefixes.retain(|prefix| self.parts.iter().any(|part| prefix.starts_with(part.name())));
         for part in &self.parts {
             let keys = KeyRange::prefix(format!("{part}/{}/", self.tag));
             let keys = context.client.list(keys).await?.into_iter().map(|kv| text(&kv.key));

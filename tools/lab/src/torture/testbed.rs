@@ -1,0 +1,365 @@
+//! The cluster of a run, with its clients and its faults.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{FutureExt, future::BoxFuture};
+use quorate_client::{ClientBuilder, Credentials, TlsFiles, env::random};
+use quorate_commands::launcher::Group;
+use quorate_types::{Error, KeyRange, ROOT};
+use tokio::{
+    sync::Mutex,
+    task::{JoinError, JoinSet},
+    time::sleep,
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    CALL_TIMEOUT, Options, Part, Phase, Store, Subject, TortureError,
+    access::{self, GUEST, Revocations, Rotations, WORKER},
+    cluster::{Certificates, Cluster, Spec},
+    deployment::{compare_members, record_hashes},
+    external::Fleet,
+    monitor::Monitor,
+    nemesis::{Drill, FaultInjector, Menu, Nemesis, Plan, SharedCluster, Special, outlasting},
+    recorder::{LiveStats, Recorder},
+    summary::Convergence,
+    workload::{Followers, Workload, compact_regularly},
+};
+
+/// How often the leader is recorded and progress is reported.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long clients continue after all faults have ended.
+const HEALING_TIME: Duration = Duration::from_secs(3);
+
+/// Time limit for the members to reach the same revision.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The number of read replicas in runs with membership changes. They are occasionally promoted to
+/// voters.
+const REPLICAS: u64 = 2;
+
+/// The cluster under test.
+pub struct Testbed {
+    store: Store,
+    /// `None` for an existing cluster.
+    pub cluster: Option<SharedCluster>,
+    /// `None` for another store.
+    pub monitor: Option<Monitor>,
+    /// The client addresses.
+    endpoints: Vec<String>,
+    /// The clients' TLS files, or `None` for plaintext connections.
+    tls: Option<TlsFiles>,
+    /// The user of the workloads.
+    credentials: Option<Credentials>,
+    /// A random tag in every key, so that runs on the same cluster do not share keys.
+    pub tag: String,
+}
+
+impl Testbed {
+    /// Starts a cluster, or connects to the existing one.
+    pub async fn prepare(
+        options: &Options,
+        subject: &Subject,
+        drills: &[Drill],
+        group: &Group,
+    ) -> Result<Testbed, TortureError> {
+        let (store, credentials) = (subject.store, subject.credentials.clone());
+        let tag = format!("{:08x}", random() as u32);
+        if !subject.starts_members(options) {
+            let (endpoints, tls) = (options.endpoints.clone(), options.client_tls.clone());
+            let monitor = match store {
+                Store::Quorate => {
+                    Some(Monitor::discover_as(&endpoints, tls.clone(), credentials.clone()).await?)
+                }
+                Store::Etcd => Some(Monitor::discover_etcd(&endpoints, tls.clone()).await?),
+                Store::Other => None,
+            };
+            return Ok(Testbed { store, cluster: None, monitor, endpoints, tls, credentials, tag });
+        }
+        let certificates = match options.with_tls {
+            true => Some(Certificates::create(&options.program, options.out.join("certs"))?),
+            false => None,
+        };
+        let tls = certificates.as_ref().map(Certificates::for_clients);
+        let spec = Spec {
+            program: options.program.clone(),
+            nodes: options.nodes,
+            replicas: if options.may_draw(Nemesis::Members) { REPLICAS } else { 0 },
+            dir: options.out.clone(),
+            flags: subject.member_flags(),
+            certificates,
+            small_disks: options.may_draw(Nemesis::DiskFull),
+        };
+        let founders = if drills.contains(&Drill::Wipe) { 1 } else { options.nodes };
+        let can_lose_power = subject.specials.contains(&Special::PowerCut);
+        let mut cluster = match subject.servers.clone() {
+            Some(command) => Cluster::serve(spec, command, group.id(), can_lose_power).await?,
+            None => Cluster::found(spec, store, founders, Some(group.id()), can_lose_power).await?,
+        };
+        if subject.with_auth {
+            cluster.log_in(access::credentials(ROOT))?;
+            let keys: Vec<_> =
+                options.parts.iter().map(|part| KeyRange::prefix(format!("{part}/"))).collect();
+            access::enable(cluster.monitor().client(), &keys).await?;
+        }
+        let credentials = subject.with_auth.then(|| access::credentials(WORKER));
+        let monitor = subject.servers.is_none().then(|| cluster.monitor().clone());
+        let endpoints = cluster.endpoints();
+        Ok(Testbed {
+            store,
+            cluster: Some(Arc::new(Mutex::new(cluster))),
+            monitor,
+            endpoints,
+            tls,
+            credentials,
+            tag,
+        })
+    }
+
+    /// Starts the user's clients, if there are any.
+    pub async fn start_clients(
+        &self,
+        options: &Options,
+        subject: &Subject,
+    ) -> Result<Option<Arc<Fleet>>, TortureError> {
+        let Some(program) = &subject.client else { return Ok(None) };
+        let Some(cluster) = self.cluster.as_ref().filter(|_| subject.servers.is_some()) else {
+            return Ok(Some(Fleet::start(program, self.workload(options), None, &options.out).await?));
+        };
+
+        let cluster = cluster.lock().await;
+        let fleet = Fleet::start(program, self.workload(options), cluster.hosts(), &options.out).await?;
+        // A power cut must not undo the set-up, such as a configuration file or a table.
+        cluster.sync_disks()?;
+        Ok(Some(fleet))
+    }
+
+    /// Returns the checks of roles and secrets, if the run has enabled authentication itself.
+    fn access_checks(&self) -> Result<Option<(Revocations, Rotations)>, Error> {
+        if self.cluster.is_none() || self.credentials.is_none() {
+            return Ok(None);
+        }
+        let builder = ClientBuilder::new(self.endpoints.clone()).tls(self.tls.clone()).timeout(CALL_TIMEOUT);
+        let client = |user| builder.clone().credentials(access::credentials(user)).build();
+        Ok(Some((Revocations::new(client(ROOT)?, client(GUEST)?), Rotations::new(client(ROOT)?, builder))))
+    }
+
+    pub fn workload(&self, options: &Options) -> Workload {
+        Workload {
+            store: self.store,
+            parts: options.parts.clone(),
+            rate: options.rate,
+            seed: options.seed,
+            endpoints: self.endpoints.clone(),
+            tls: self.tls.clone(),
+            credentials: self.credentials.clone(),
+            tag: self.tag.clone(),
+        }
+    }
+
+    /// Runs the [`Phase::Faults`] and [`Phase::Healing`] phases. Returns the watches that are still running.
+    pub async fn inject_faults(
+        &self,
+        options: &Options,
+        subject: &Subject,
+        drills: &[Drill],
+        fleet: Option<&Arc<Fleet>>,
+        recorder: &Arc<Recorder>,
+        on_progress: &dyn Fn(Phase, &LiveStats),
+    ) -> Result<Followers, TortureError> {
+        let (stop, heal) = (CancellationToken::new(), CancellationToken::new());
+        let mut followers = Followers::default();
+        followers.end.distrusts_streams = self.cluster.is_none();
+        let aborted = fleet.map(|fleet| fleet.aborted.clone()).unwrap_or_default();
+        let mut tasks = fleet.map(|fleet| fleet.work(recorder, &stop)).unwrap_or_default();
+        if let Some(monitor) = &self.monitor {
+            if fleet.is_none() {
+                tasks = self.workload(options).start(monitor, recorder, &stop, &mut followers)?;
+            } else if options.parts.contains(&Part::Lock) {
+                self.workload(options).start_leases(&mut tasks, recorder, &stop)?;
+            }
+
+            let leaders = record_leaders(monitor.clone(), recorder.clone());
+            tasks.spawn(stop.clone().run_until_cancelled_owned(leaders).map(drop));
+            if options.parts.contains(&Part::Watch)
+                && options.may_draw(Nemesis::Compact)
+                && self.cluster.is_some()
+            {
+                // Compactions end with the faults, because the final hashes must cover the same revisions.
+                let compactions = compact_regularly(monitor.clone(), recorder.clone(), options.seed);
+                tasks.spawn(heal.clone().run_until_cancelled_owned(compactions).map(drop));
+            }
+        }
+
+        // The user's clients could not learn a new password.
+        if let Some((revocations, rotations)) = self.access_checks()?.filter(|_| fleet.is_none()) {
+            let (recorder, stop) = (|| recorder.clone(), || stop.clone());
+            tasks.spawn(check_rounds("revocation", revocations, |it| it.round().boxed(), recorder(), stop()));
+            tasks.spawn(check_rounds(
+                "change of secrets",
+                rotations,
+                |it| it.round().boxed(),
+                recorder(),
+                stop(),
+            ));
+        }
+
+        let injector = match self.cluster.clone() {
+            Some(cluster) => {
+                Some(FaultInjector::new(cluster, recorder.clone(), heal.clone(), options.nodes).await)
+            }
+            None => None,
+        };
+        let mut faults = JoinSet::new();
+        faults.spawn(subject.user_faults.clone().inject(
+            self.monitor.clone(),
+            recorder.clone(),
+            heal.clone(),
+        ));
+        if let Some(fleet) = fleet {
+            faults.spawn(fleet.clone().inject_faults(recorder.clone(), heal.clone()));
+        }
+        if let Some(injector) = injector.clone() {
+            let observer = injector.clone();
+            let crashes = async move { observer.report_crashes().await };
+            tasks.spawn(stop.clone().run_until_cancelled_owned(crashes).map(drop));
+            let menu = Menu { nemeses: options.nemeses.clone(), specials: subject.specials.clone() };
+            let plan = plan(&menu, options, subject);
+            let (drills, end, seed) = (drills.to_vec(), options.duration, options.seed);
+            let is_random = options.script.is_none() && fleet.is_none();
+            let opening = if is_random { menu } else { Menu::default() };
+            let weak_levels = options.weak_levels(self.store);
+            faults.spawn(async move {
+                injector.open(&opening, &weak_levels).await;
+                injector.run(plan, &drills, end, seed).await;
+            });
+        }
+
+        let phase = report_until(options.duration, recorder, |live| on_progress(Phase::Faults, live));
+        aborted.run_until_cancelled(subject.interrupted.run_until_cancelled(phase)).await;
+        heal.cancel();
+        join_all(faults).await?;
+        if let Some(injector) = &injector {
+            injector.check_undone()?;
+            injector.heal_all().await;
+        }
+
+        let end = recorder.elapsed() + HEALING_TIME;
+        let phase = report_until(end, recorder, |live| on_progress(Phase::Healing, live));
+        aborted.run_until_cancelled(subject.interrupted.run_until_cancelled(phase)).await;
+        stop.cancel();
+        join_all(tasks).await?;
+        Ok(followers)
+    }
+
+    /// Runs the [`Phase::Converging`] phase.
+    pub async fn converge(
+        &self,
+        options: &Options,
+        fleet: Option<&Arc<Fleet>>,
+        recorder: &Arc<Recorder>,
+    ) -> Convergence {
+        let mut convergence = Convergence::Converged;
+        if let Some(monitor) = &self.monitor {
+            let mut workload = self.workload(options);
+            workload.parts.retain(|part| fleet.is_none() || *part != Part::Append);
+            convergence = self.compare_and_read(monitor, &workload, recorder).await;
+        }
+
+        match fleet {
+            Some(fleet) if convergence == Convergence::Converged => fleet.final_reads(recorder).await,
+            _ => convergence,
+        }
+    }
+
+    /// Compares the members' states, and reads every key once more.
+    async fn compare_and_read(
+        &self,
+        monitor: &Monitor,
+        workload: &Workload,
+        recorder: &Arc<Recorder>,
+    ) -> Convergence {
+        let compared = match &self.cluster {
+            None => compare_members(monitor, recorder, CONVERGENCE_TIMEOUT).await,
+            Some(_) => match monitor.wait_converged(CONVERGENCE_TIMEOUT).await {
+                Ok(revision) => {
+                    let recorded = record_hashes(monitor, recorder, revision).await;
+                    recorded.map_or_else(Convergence::Unverified, |_| Convergence::Converged)
+                }
+                Err(why) => Convergence::Diverged(why),
+            },
+        };
+
+        // Even if one member is lost, the others must have every acknowledged write.
+        match (compared, workload.final_reads(recorder).await) {
+            (Convergence::Converged, Err(error)) => {
+                Convergence::Unverified(format!("the final reads failed: {error}"))
+            }
+            (compared, _) => compared,
+        }
+    }
+}
+
+/// Chooses the plan of the members' faults.
+fn plan(menu: &Menu, options: &Options, subject: &Subject) -> Plan {
+    let Options { duration, seed, .. } = *options;
+    if let Some(script) = options.script {
+        return Plan::scripted(script, duration);
+    }
+    let Some(client) = &subject.client else { return Plan::random(menu, duration, seed) };
+    let Some(servers) = &subject.servers else {
+        return Plan::for_clients(menu, outlasting(client.ttl), duration, seed);
+    };
+
+    let for_locks = if options.parts.contains(&Part::Lock) { outlasting(client.ttl) } else { Duration::ZERO };
+    let fault_time = servers.fault_time.max(for_locks);
+    Plan::for_clients(menu, fault_time, duration, seed).in_turns(menu, options.nodes, fault_time)
+}
+
+/// Waits for all tasks. A panic invalidates the run, because the history is incomplete.
+async fn join_all(mut tasks: JoinSet<()>) -> Result<(), TortureError> {
+    while let Some(ended) = tasks.join_next().await {
+        ended.map_err(panicked)?;
+    }
+    Ok(())
+}
+
+pub fn panicked(error: JoinError) -> TortureError {
+    TortureError::Broken(format!("a task failed during the run: {error}"))
+}
+
+async fn check_rounds<C>(
+    what: &str,
+    mut check: C,
+    round: fn(&mut C) -> BoxFuture<'_, Result<bool, String>>,
+    recorder: Arc<Recorder>,
+    stop: CancellationToken,
+) {
+    let mut is_shown = false;
+    while let Some(round) = stop.run_until_cancelled(round(&mut check)).await {
+        match round {
+            Ok(is_answered) => is_shown |= is_answered,
+            Err(violation) => return recorder.violation(violation),
+        }
+    }
+    if !is_shown {
+        recorder.warn(format!("no {what} was checked, because the cluster never answered a whole round"));
+    }
+}
+
+async fn record_leaders(monitor: Monitor, recorder: Arc<Recorder>) {
+    loop {
+        let (leader, term) = monitor.reported_leader().await.unwrap_or_default();
+        recorder.leader(leader, term);
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Reports progress until the run's elapsed time reaches `end`.
+async fn report_until(end: Duration, recorder: &Recorder, on_progress: impl Fn(&LiveStats)) {
+    while recorder.elapsed() < end {
+        on_progress(&recorder.live());
+        sleep(POLL_INTERVAL.min(end.saturating_sub(recorder.elapsed()))).await;
+    }
+}
