@@ -95,6 +95,16 @@ redis() {
     /usr/bin/python3 -c 'import redis' 2>/dev/null || system_package python3-redis || missing python3-redis
 }
 
+# Without this setting, Debian's package would create and start a server.
+postgresql() {
+    if ! ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1; then
+        { system_package postgresql-common &&
+            echo 'create_main_cluster = false' >>/etc/postgresql-common/createcluster.conf &&
+            system_package postgresql; } || missing postgresql
+    fi
+    /usr/bin/python3 -c 'import psycopg2' 2>/dev/null || system_package python3-psycopg2 || missing python3-psycopg2
+}
+
 other_tools() {
     for name in bash curl jq openssl; do system_tool $name $name; done
     system_tool "${CHROMIUM:-chromium}" chromium
@@ -103,6 +113,7 @@ other_tools() {
     has etcd || unpack etcd etcd-server || missing etcd
     has etcdctl || unpack etcdctl etcd-client || missing etcdctl
     redis
+    postgresql
     system_tool mkfs.ext4 e2fsprogs
     system_tool ip iproute2
     system_tool nft nftables

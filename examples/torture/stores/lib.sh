@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# What the scripts in this folder share. The store's files and the test's output go to a new directory, $WORK.
+# What the scripts in this folder share. The test's output and the servers' files go to a new directory, $WORK.
+# shellcheck disable=SC2016 # the test's shells expand the variables in its commands
 set -eu
 
 HERE=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -18,26 +19,15 @@ find_python() {
     return 1
 }
 
-# prepare COUNT: sets WORK, and PORTS to that many free ports. On exit, it ends each process that has a file $WORK/*.pid.
-prepare() {
+# serve SERVER CLIENT OPTION…: tests a store. SERVER is a function of the calling script that runs one server, and CLIENT
+# is a program in this folder, with its arguments.
+serve() {
     command -v "$QUORATE" >/dev/null || fail "quorate is missing: add it to the PATH, or set QUORATE_BIN"
     WORK=$(mktemp -d "${TMPDIR:-/tmp}/torture.XXXXXX")
-    export HERE PYTHON WORK
-    trap 'cat "$WORK"/*.pid 2>/dev/null | xargs kill -KILL 2>/dev/null || true' EXIT
+    # Under root, a server may run as a user of its own.
+    chmod a+x "$WORK"
 
-    # shellcheck disable=SC2034 # the scripts use it
-    read -ra PORTS < <("$PYTHON" -c "import socket
-servers = [socket.create_server(('127.0.0.1', 0)) for _ in range($1)]
-print(*(server.getsockname()[1] for server in servers))")
+    export HERE PYTHON
+    SERVER=$(declare -f "$1")$'\n'$1 exec "$QUORATE" torture --out "$WORK/run" \
+        --serve 'exec bash -euc "$SERVER"' --client "\"\$PYTHON\" \"\$HERE\"/$2" "${@:3}"
 }
-
-# await WHAT COMMAND…: repeats the command until it succeeds, for at most a minute.
-await() {
-    local deadline=$((SECONDS + 60))
-    until "${@:2}" >/dev/null 2>&1; do
-        [ $SECONDS -lt $deadline ] || fail "$1 did not start: see $WORK"
-        sleep 0.2
-    done
-}
-
-torture() { "$QUORATE" torture --store other --out "$WORK/run" "$@"; }

@@ -1,4 +1,4 @@
-"""A client of Redis for `quorate torture --store other`. With the argument `sentinel`, the endpoint is a Sentinel."""
+"""A client of Redis for `quorate torture`. With the argument `sentinel`, the endpoints are Sentinels."""
 
 import json
 import os
@@ -24,11 +24,12 @@ return 1"""
 
 class Client:
     def __init__(self) -> None:
-        host, port = os.environ["QUORATE_ENDPOINTS"].split(":")
+        host, port = os.environ["QUORATE_ENDPOINTS"].split(",")[0].split(":")
         # A retry could apply a write twice.
         options: dict[str, Any] = {"decode_responses": True, "socket_timeout": 15, "retry": Retry(NoBackoff(), 0)}
         if "sentinel" in sys.argv:
-            self.redis = Sentinel([(host, int(port))]).master_for("main", **options)
+            self.sentinel = Sentinel([(host, int(port))])
+            self.redis = self.sentinel.master_for("main", **options)
         else:
             self.redis = Redis(host, int(port), **options)
 
@@ -40,6 +41,9 @@ class Client:
         key, lock, token = request.get("key", ""), request.get("lock", ""), request.get("token", 0)
         sent = time.monotonic()
         match request["f"]:
+            case "start" if "sentinel" in sys.argv:
+                # This fails until the Sentinels have found each other, and the test then asks again.
+                self.sentinel.sentinels[0].execute_command("sentinel", "ckquorum", "main")
             case "read":
                 return {"value": self.redis.get(key)}
             case "write":

@@ -1,52 +1,29 @@
 #!/usr/bin/env bash
-# Starts three ZooKeeper servers on loopback, pauses each in turn, and stops them. Further options go to `quorate torture`.
+# Partitions, pauses and kills three ZooKeeper servers. Further options go to `quorate torture`.
 #   zookeeper.sh plain   tests plain reads
 #   zookeeper.sh sync    calls `sync` before each read
 # DURATION changes the length of the test, and ZOOKEEPER_CLASSPATH says where ZooKeeper is.
+# shellcheck disable=SC2317 # the test calls the function that runs a server
 # shellcheck source=examples/torture/stores/lib.sh
 . "$(dirname "$0")/lib.sh"
 
-classpath=${ZOOKEEPER_CLASSPATH:-/usr/share/java/zookeeper.jar}
+server() {
+    local id=0 address
+    cd "$TORTURE_DIR" || exit
+    echo "$TORTURE_ID" >myid
 
-# start ID
-start() {
-    mkdir "$WORK/$1"
-    echo "$1" >"$WORK/$1/myid"
-    cat >"$WORK/$1.cfg" <<EOF
-dataDir=$WORK/$1
-clientPortAddress=127.0.0.1
-clientPort=${PORTS[$1 - 1]}
-admin.enableServer=false
-tickTime=2000
-initLimit=10
-syncLimit=5
-server.1=127.0.0.1:${PORTS[3]}:${PORTS[6]}
-server.2=127.0.0.1:${PORTS[4]}:${PORTS[7]}
-server.3=127.0.0.1:${PORTS[5]}:${PORTS[8]}
-EOF
-    java -Xmx256m -XX:TieredStopAtLevel=1 -cp "$classpath" org.apache.zookeeper.server.quorum.QuorumPeerMain \
-        "$WORK/$1.cfg" >"$WORK/$1/log" 2>&1 &
-    echo $! >"$WORK/$1.pid"
-    disown
+    # A server gives its leader up after 2.5 s, which is well within a partition.
+    printf '%s\n' "dataDir=$TORTURE_DIR" clientPort=2181 admin.enableServer=false tickTime=500 initLimit=20 syncLimit=5 >zoo.cfg
+    for address in $TORTURE_ADDRESSES; do echo "server.$((id += 1))=$address:2888:3888"; done >>zoo.cfg
+
+    exec java -Xmx256m -XX:TieredStopAtLevel=1 -XX:-UsePerfData -cp "$ZOOKEEPER_CLASSPATH" \
+        org.apache.zookeeper.server.quorum.QuorumPeerMain ./zoo.cfg
 }
 
-# serves PORT
-serves() (exec 3<>"/dev/tcp/127.0.0.1/$1" && echo srvr >&3 && grep Mode: <&3)
-
 case ${1:-} in plain | sync) ;; *) fail "usage: $0 plain | sync [OPTION…]" ;; esac
-{ command -v java && [ -n "${ZOOKEEPER_CLASSPATH:-$(ls "$classpath")}" ] && find_python kazoo; } >/dev/null 2>&1 ||
+ZOOKEEPER_CLASSPATH=${ZOOKEEPER_CLASSPATH:-$(ls /usr/share/java/zookeeper.jar 2>/dev/null || true)}
+{ [ -n "$ZOOKEEPER_CLASSPATH" ] && command -v java >/dev/null && find_python kazoo; } ||
     fail "install ZooKeeper and its Python client: apt install zookeeper python3-kazoo"
-prepare 9
+export ZOOKEEPER_CLASSPATH
 
-for id in 1 2 3; do start $id; done
-faults=()
-for id in 1 2 3; do
-    await "server $id" serves "${PORTS[id - 1]}"
-    pid=$(cat "$WORK/$id.pid")
-    faults+=(--fault pause "kill -STOP $pid" "kill -CONT $pid")
-done
-
-# A short pause leaves a server in the cluster, but behind. At this rate, its client reads before it has caught up.
-torture --endpoints "127.0.0.1:${PORTS[0]},127.0.0.1:${PORTS[1]},127.0.0.1:${PORTS[2]}" \
-    --client "\"\$PYTHON\" \"\$HERE/zookeeper_client.py\" $1" --workload register \
-    --duration "${DURATION:-30s}" --rate 5000 --fault-time 1s "${faults[@]}" "${@:2}"
+serve server "zookeeper_client.py $1" --port 2181 --workload register --duration "${DURATION:-60s}" "${@:2}"

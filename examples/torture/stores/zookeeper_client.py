@@ -1,4 +1,4 @@
-"""A client of ZooKeeper for `quorate torture --store other`. With the argument `sync`, it syncs before each read."""
+"""A client of ZooKeeper for `quorate torture`. With the argument `sync`, it syncs before each read."""
 
 import json
 import os

@@ -71,6 +71,12 @@ pub fn su() -> bool {
 }
 
 #[must_use]
+pub fn test_hosts() -> bool {
+    let bridge = "PATH=$PATH:/usr/sbin unshare --user --map-root-user --net ip link add lan type bridge";
+    probed("iproute2, util-linux and user namespaces", bridge)
+}
+
+#[must_use]
 pub fn curl_with_http2() -> bool {
     probed("curl with HTTP/2", "curl --version | grep -w HTTP2")
 }

@@ -3,6 +3,7 @@
 mod libraries;
 mod other_store;
 mod protocol;
+mod servers;
 mod verdicts;
 
 use std::{fs, process::Command};

@@ -23,7 +23,15 @@ fn a_crash_names_the_request_and_the_last_words() {
     let crashed = run("echo out of luck >&2; exit 7", 1);
     crashed.says(&["exit status: 7", r#"line 2 of its input, {"id":2,"f":"read""#, "`out of luck`"]);
     crashed.reports("broken-client");
-    Run::new("./missing", "--nemesis none", 1).says(&["exit status: 127", "line 1 of its input"]);
+}
+
+#[test]
+fn a_client_that_cannot_start_violates_nothing() {
+    Run::new("./missing", "--nemesis none", 2).says(&["exit status: 127", "line 1 of its input"]);
+
+    let refuses = r#"while read -r _; do echo "{\"id\":$((id += 1)),\"outcome\":\"info\",\"error\":\"no table\"}"; done"#;
+    Run::new(refuses, "--nemesis none --client-timeout 2s", 2)
+        .says(&["still failed to start after 2s: no table"]);
 }
 
 #[test]
@@ -63,7 +71,7 @@ fn a_client_that_never_reaches_another_store_proves_nothing() {
 #[test]
 fn the_variables_let_a_client_connect_and_log_in() {
     let client = format!("'{}' put register/a 1 --timeout 15s >&2", cli::binary().display());
-    Run::new(&client, "--tls --auth --nemesis none", 1).says(&["Its log ends with `ok, revision"]);
+    Run::new(&client, "--tls --auth --nemesis none", 2).says(&["Its log ends with `ok, revision"]);
 }
 
 #[test]
@@ -77,6 +85,11 @@ fn options_that_do_not_fit_are_refused() {
         ("--store=other --client=true --clean-up", "--clean-up does not apply"),
         ("--store=other --client=true --log-store=sled", "only to members of Quorate"),
         ("--holders=3", "--client"),
+        ("--serve=true --client=true", "--port"),
+        ("--serve=true --port=1 --client=true --store=etcd", "leave out --store"),
+        ("--serve=true --port=1 --client=true --nemesis=clock", "clock does not apply to --serve"),
+        ("--serve=true --port=1 --client=true --endpoints=a:1", "cannot be combined with --serve"),
+        ("--nemesis=partial", "partial needs --serve"),
     ] {
         let arguments: Vec<_> = ["torture", "--out", "x"].into_iter().chain(options.split(' ')).collect();
         let refused = cli::run(&arguments).expect(2);

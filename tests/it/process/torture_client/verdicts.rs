@@ -66,7 +66,7 @@ fn a_holder_that_ignores_its_clock_and_its_guard_is_found() {
         &bugs,
         "--workload lock --holders 3 --lock-ttl 2s --nemesis client-pause --duration 13s",
     );
-    run.says(&["split-brain-lock", "both held", "(client ", "mutual exclusion"]);
+    run.says(&["split-brain-lock", "both held", "Seen by s", "(client ", "mutual exclusion"]);
     run.reports("split-brain-lock");
     run.says(&["wrote with token"]);
 }
