@@ -107,6 +107,19 @@ fn each_anomaly_is_reported_under_the_right_name() {
 }
 
 #[test]
+fn an_element_that_was_read_and_then_lost_is_no_phantom() {
+    let has_phantom = |lines: &str| {
+        let findings = crate::check(&history(lines), &Options::default());
+        assert_eq!(findings.verdict(), Verdict::Violated);
+        findings.violations.iter().any(|violation| violation.anomaly == "phantom-read")
+    };
+    let later = "2 20 25 ok x+2 \n 2 30 35 ok x+3 \n 3 40 45 ok x=23";
+
+    assert!(!has_phantom(&format!("0 0 5 ok x+1 \n 1 10 15 ok x=1 \n {later}")));
+    assert!(has_phantom(&format!("1 10 15 ok x=1 \n {later}")));
+}
+
+#[test]
 fn an_unknown_transaction_counts_as_committed_once_observed() {
     // The transaction was not observed, so it may have taken effect at any time, or never.
     assert_eq!(anomalies(&history("0 0 9 info x+1 \n 1 10 15 ok x= \n 2 20 25 ok x=")), [""; 0]);

@@ -8,7 +8,8 @@ use std::collections::{HashMap, HashSet};
 
 use super::op::{Op, Precondition, Slot, Update, ValueId, Values};
 
-/// The requirements that [`pin_appends`] added, as positions of operations with values. No client read these values.
+/// The requirements that rest on the longest read, as positions of operations with values: those that [`pin_appends`]
+/// added, and the reads of another order. The operation alone does not explain why they fail.
 pub type Inferred = HashSet<(u32, ValueId)>;
 
 /// Rewrites the appends to the lists that only grow. The operations have a valid order afterwards if and only if they
@@ -21,6 +22,14 @@ pub fn pin_appends<'a>(ops: &mut [Op<'a>], values: &mut Values<'a>) -> Inferred 
     }
 
     for op in ops {
+        op.precondition.values(&mut |value| {
+            let longest = lists.get(&values.slot(value));
+            if let Some(longest) = longest.filter(|longest| longest.has_other_order(value, values)) {
+                op.shown_by = Some(longest.reader);
+                inferred.insert((op.at, value));
+            }
+        });
+
         let mut starts = Vec::new();
         pin(&mut op.update, &lists, values, &mut starts);
         for (start, reader) in starts {
@@ -44,6 +53,17 @@ struct Longest<'a> {
     reader: u32,
     /// For each element, the part of the list before it.
     before: HashMap<&'a str, ValueId>,
+    /// All elements that were appended, also those that it lacks.
+    appended: HashSet<&'a str>,
+}
+
+impl<'a> Longest<'a> {
+    /// Returns whether `list` consists of appended elements, but is not the start of this read.
+    fn has_other_order(&self, list: ValueId, values: &Values<'a>) -> bool {
+        let Some((_, last)) = values.elements(list).next() else { return false };
+        self.before.get(last).copied() != values.pop(list, last)
+            && values.elements(list).all(|(_, element)| self.appended.contains(element))
+    }
 }
 
 /// Returns the lists that change only by appends of unique elements.
@@ -68,13 +88,15 @@ fn growing_lists<'a>(ops: &[Op<'a>], values: &Values<'a>) -> HashMap<Slot, Longe
             }
         });
     }
-    for (slot, _) in elements.into_iter().filter(|(slot, _)| !excluded.contains(slot)) {
-        lists.entry(slot).or_insert_with(|| Longest {
+    for (slot, element) in elements.into_iter().filter(|(slot, _)| !excluded.contains(slot)) {
+        let longest = lists.entry(slot).or_insert_with(|| Longest {
             value: slot,
             length: 0,
             reader: 0,
             before: HashMap::new(),
+            appended: HashSet::new(),
         });
+        longest.appended.insert(element);
     }
 
     for op in ops {
