@@ -153,7 +153,7 @@ within --wait, 3 if the lock was lost, the service is unhealthy or the cluster c
 
 Examples:
   quorate lock backup -- ./backup.sh
-  quorate lock nightly --once-per 1d -- ./report.sh
+  quorate lock nightly --once-per 1d --quiet -- ./report.sh
   quorate lock backup --wait 0s --busy-exit-code 75 -- ./backup.sh
   quorate lock backup --health pg_isready --health-external -- ./backup.sh
   quorate lock reports --permits 3 --ttl 30s -- ./report.sh

@@ -1,11 +1,14 @@
 //! The arguments of `lock` and `elect`, and of the helper processes that they start.
 
-use std::{ffi::OsString, num::NonZeroU32, time::Duration};
+use std::{ffi::OsString, fmt::Display, num::NonZeroU32, time::Duration};
 
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 
 use super::parsers::positive_duration;
-use crate::signals::{self, GRACE, Wanted};
+use crate::{
+    note,
+    signals::{self, GRACE, Wanted},
+};
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -75,6 +78,10 @@ pub struct HoldArgs {
     /// Pass these signals on to COMMAND, and keep the lock: HUP, QUIT, USR1, USR2 or WINCH.
     #[arg(long, value_parser = signals::forwardable, value_delimiter = ',', value_name = "SIGNAL,…")]
     pub forward_signal: Vec<Wanted>,
+    /// Leave out the notes of a run that goes well, such as waiting or skipping. Errors, warnings and the output of
+    /// COMMAND stay.
+    #[arg(long)]
+    pub quiet: bool,
     /// Command to run while holding the lock. Without one, print the key and token, and hold the
     /// lock until interrupted.
     #[arg(last = true, value_name = "COMMAND")]
@@ -84,6 +91,13 @@ pub struct HoldArgs {
 }
 
 impl HoldArgs {
+    /// Prints a note that --quiet leaves out.
+    pub(crate) fn remark(&self, message: impl Display) {
+        if !self.quiet {
+            note(message);
+        }
+    }
+
     /// The time between SIGTERM and SIGKILL while the lock can be renewed.
     pub fn time_to_exit(&self) -> Duration {
         self.kill_after.unwrap_or(self.grace.max(GRACE))

@@ -16,7 +16,7 @@ use quorate_types::{Error, LockProgress};
 use tokio::time::{Instant, timeout};
 
 use super::health::{HealthCheck, unhealthy};
-use crate::{Failure, note, signals::Signals};
+use crate::{Failure, args::HoldArgs, signals::Signals};
 
 /// The time in the queue after a health check has used up `--wait`. No time at all would mean a single attempt, whose calls
 /// take their whole timeout in an outage.
@@ -41,6 +41,7 @@ pub(super) struct Request<'a, 'h> {
     /// The check that must pass first.
     pub health: Option<&'a mut HealthCheck<'h>>,
     pub policy: Policy,
+    pub args: &'a HoldArgs,
 }
 
 impl Request<'_, '_> {
@@ -83,14 +84,14 @@ impl Request<'_, '_> {
     /// the service becomes unhealthy.
     async fn queue(&mut self, wait: Option<Duration>) -> Result<Option<LockGuard<Client>>, NotAcquired> {
         let options = LockOptions { wait, ..self.options.clone() };
-        let (mut signal, mut interruptions) = (None, Interruptions::default());
+        let mut signal = None;
         let stop = async {
             tokio::select! {
                 name = self.signals.next() => signal = Some(name),
                 () = unhealthy(self.health.as_deref_mut()) => {}
             }
         };
-        let report = |progress: Result<&LockProgress, &Error>| print_progress(progress, &mut interruptions);
+        let report = progress_printer(self.args);
         let miss = match acquire(self.client, options, self.policy, stop, report).await {
             Ok(guard) => return Ok(Some(guard)),
             Err(miss) => miss,
@@ -104,16 +105,17 @@ impl Request<'_, '_> {
     }
 }
 
-/// Prints the progress of a wait, and each interruption once.
-fn print_progress(progress: Result<&LockProgress, &Error>, interruptions: &mut Interruptions) {
-    match (progress, interruptions.is_change(progress)) {
+/// Returns a function that prints the progress of a wait, and each interruption once.
+pub(super) fn progress_printer(args: &HoldArgs) -> impl FnMut(Result<&LockProgress, &Error>) + Send {
+    let mut interruptions = Interruptions::default();
+    move |progress| match (progress, interruptions.is_change(progress)) {
         (Ok(LockProgress::Queued { position, .. }), true) => {
-            note(format_args!("the cluster responds again; waiting for the lock, {position} ahead"))
+            args.remark(format_args!("the cluster responds again; waiting for the lock, {position} ahead"))
         }
         (Ok(LockProgress::Queued { position, .. }), false) => {
-            note(format_args!("waiting for the lock, {position} ahead"))
+            args.remark(format_args!("waiting for the lock, {position} ahead"))
         }
-        (Err(error), true) => note(format_args!("{error}; trying again")),
+        (Err(error), true) => args.remark(format_args!("{error}; trying again")),
         (Ok(LockProgress::Granted(_)), _) | (Err(_), false) => {}
     }
 }

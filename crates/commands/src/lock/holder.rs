@@ -101,7 +101,7 @@ impl<'a> Holder<'a, '_> {
         if let Some(attempt) = &self.attempt
             && let Some(run) = attempt.done_already(&self.context.client, &mut self.options.wait).await?
         {
-            last_run::report_skip(attempt, &run);
+            last_run::report_skip(attempt, &run, self.args);
             return Ok(ExitCode::SUCCESS);
         }
         loop {
@@ -137,6 +137,7 @@ impl<'a> Holder<'a, '_> {
             policy: Policy { waits_for_cluster: self.campaigns_again(), queues_again: true },
             client: &self.context.client,
             options: &self.options,
+            args: self.args,
             signals: &mut self.signals,
             health: self.service.health.as_mut().filter(|health| health.is_external),
         }
@@ -158,13 +159,19 @@ impl<'a> Holder<'a, '_> {
             }
             (NotAcquired::Busy, Some(attempt)) => {
                 let is_covered =
-                    last_run::report_busy(&self.context.client, &self.options.name, attempt).await?;
+                    last_run::report_busy(&self.context.client, &self.options.name, attempt, self.args)
+                        .await?;
                 Ok(busy_code.filter(|code| *code != ExitCode::SUCCESS).unwrap_or(success_if(is_covered)))
             }
             (missed @ (NotAcquired::Busy | NotAcquired::Unanswered), _) => {
                 let holder =
                     if matches!(missed, NotAcquired::Busy) { self.describe_holder().await } else { None };
-                note(format_args!("timed out waiting for the lock{}", holder.unwrap_or_default()));
+                let message = format!("timed out waiting for the lock{}", holder.unwrap_or_default());
+                if busy_code == Some(ExitCode::SUCCESS) {
+                    self.args.remark(message);
+                } else {
+                    note(message);
+                }
                 Ok(busy_code.unwrap_or(ExitCode::FAILURE))
             }
         }
@@ -232,7 +239,7 @@ impl<'a> Holder<'a, '_> {
         let run = match attempt.is_due(&self.context.client).await? {
             Due::Yes(last) => attempt.start(&tenure, last).await?,
             Due::No(run) => {
-                last_run::report_skip(&attempt, &run);
+                last_run::report_skip(&attempt, &run, self.args);
                 return Ok(Exit::Code(0));
             }
         };

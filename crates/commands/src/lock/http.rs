@@ -24,7 +24,7 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{Failure, note};
+use crate::{Failure, args::HoldArgs};
 
 /// The most open connections, so that clients cannot use up the file descriptors that the lock needs. At the
 /// limit, the oldest connection is closed: a client that sends its request promptly is always answered.
@@ -47,14 +47,14 @@ pub(super) struct LeaderEndpoint {
 
 impl LeaderEndpoint {
     /// Listens on `address`, and starts answering with 503.
-    pub async fn bind(address: &str) -> Result<LeaderEndpoint, Failure> {
+    pub async fn bind(address: &str, args: &HoldArgs) -> Result<LeaderEndpoint, Failure> {
         let refused = |why| {
             Failure::usage(format!(
                 "cannot listen on {address}: {why}; give --http a free HOST:PORT of this machine"
             ))
         };
         let listener = TcpListener::bind(address).await.map_err(refused)?;
-        note(format_args!("answering on http://{}", listener.local_addr().map_err(refused)?));
+        args.remark(format_args!("answering on http://{}", listener.local_addr().map_err(refused)?));
         let announced = Announced::default();
         let server = AbortOnDropHandle::new(tokio::spawn(accept(listener, announced.clone())));
         Ok(LeaderEndpoint { announced, _server: server })

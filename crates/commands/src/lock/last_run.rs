@@ -15,7 +15,9 @@ use serde::Serialize;
 use tokio::time::sleep;
 
 use crate::{
-    Failure, note,
+    Failure,
+    args::HoldArgs,
+    note,
     output::{self, BytesField},
 };
 
@@ -103,12 +105,12 @@ fn is_shared(run: &LastRun) -> bool {
 }
 
 /// Says which success makes `attempt` needless, and warns if that may have been another job's.
-pub(super) fn report_skip(attempt: &JobAttempt, run: &LastRun) {
+pub(super) fn report_skip(attempt: &JobAttempt, run: &LastRun, args: &HoldArgs) {
     let Some(success) = attempt.success_in(run) else { return };
     let when = if attempt.owns(run) { line(run, false) } else { format!("due at {}", time(success.due())) };
-    note(format_args!("skipped: the command has already succeeded in this period ({when})"));
+    args.remark(format_args!("skipped: the command has already succeeded in this period ({when})"));
     if success.job.is_none() {
-        note("an earlier release has recorded that success, so it counts for every job of this lock");
+        args.remark("an earlier release has recorded that success, so it counts for every job of this lock");
     } else if attempt.is_other_command(success) {
         note("warning: that was a different command; if these are two jobs, give each its own --job NAME");
     }
@@ -120,13 +122,14 @@ pub(super) async fn report_busy(
     client: &Client,
     name: &Bytes,
     attempt: &JobAttempt,
+    args: &HoldArgs,
 ) -> Result<bool, Failure> {
     let queue = inspect(client, name, CallOptions::default()).await?.entries;
     let holder = queue.first().map(|holder| holder.kv.create_revision);
     for _ in 0..RECORD_READS_MAX {
         match attempt.is_due(client).await? {
             Due::No(run) => {
-                report_skip(attempt, &run);
+                report_skip(attempt, &run, args);
                 return Ok(true);
             }
             Due::Yes(Some(run))
@@ -142,7 +145,7 @@ pub(super) async fn report_busy(
                     let why = "the command has not run in this period, because that of an earlier period still holds the lock";
                     return Err(Failure::other(format!("{why} ({})", line(&run, true))));
                 }
-                note("skipped: another host is running the command");
+                args.remark("skipped: another host is running the command");
                 return Ok(true);
             }
             Due::Yes(_) => sleep(RECORD_READ_INTERVAL).await,

@@ -72,7 +72,7 @@ fn checksum(command: &[OsString]) -> u32 {
 pub(super) async fn elect(context: &mut Context<'_>, args: ElectArgs) -> Result<ExitCode, Failure> {
     let options = options(args.name, LockMode::Exclusive, args.value, &args.hold);
     let endpoint = match &args.http {
-        Some(address) => Some(LeaderEndpoint::bind(address).await?),
+        Some(address) => Some(LeaderEndpoint::bind(address, &args.hold).await?),
         None => None,
     };
     hold(context, options, args.hold, endpoint, None).await

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap,
     fs,
     process::Stdio,
+    thread,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -15,8 +16,10 @@ use super::{
     leftovers::Jobs,
 };
 use crate::support::{
+    SOON,
     cli::finish,
     cluster::{Cluster, signal},
+    eventually,
     load::connect,
     needs,
 };
@@ -43,6 +46,37 @@ async fn a_job_runs_again_until_it_has_succeeded() {
     assert_eq!((&last_run["state"], &last_run["value"]), (&"succeeded".into(), &"b".into()));
     jobs.cluster.cli(&["del", "job.last-run"]).expect(0);
     jobs.run(&ONCE, "exit 7").expect(7);
+}
+
+#[tokio::test]
+async fn quiet_leaves_out_only_the_notes_of_a_run_that_went_well() {
+    needs::require!(tool("bash"));
+    let (jobs, quiet) = (Jobs::new().await, [&ONCE[..], &["--quiet"]].concat());
+    assert_eq!(jobs.run(&quiet, "echo own >&2; exit 7").expect(7).stderr, "own\n");
+
+    let script = r#"echo > "$0"; while [ -e "$0" ]; do sleep 0.05; done"#;
+    let start = || {
+        let host = quorate(&jobs.cluster, &jobs.arguments(&quiet, script));
+        thread::spawn(|| finish(host))
+    };
+    let hosts = [start(), start()];
+    queue_of_job(&jobs, 2).await;
+    written_line(&jobs.file).await;
+    fs::remove_file(&jobs.file).unwrap();
+    for host in hosts {
+        assert_eq!(host.join().unwrap().expect(0).stderr, "");
+    }
+
+    assert_eq!(jobs.run(&quiet, script).expect(0).stderr, "");
+    assert!(jobs.run(&quiet, "true").expect(0).stderr.contains("warning: that was a different command"));
+}
+
+async fn queue_of_job(jobs: &Jobs, length: usize) {
+    eventually("the hosts are in the queue", SOON, async || {
+        let queue = inspect(jobs);
+        if queue.matches("exclusive").count() == length { Ok(()) } else { Err(queue) }
+    })
+    .await;
 }
 
 #[tokio::test]
