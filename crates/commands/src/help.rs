@@ -134,6 +134,9 @@ QUORATE_FENCING_TOKEN in its environment. If the lock is being lost, or if quora
 stopped, killed or told to terminate, COMMAND and all that it has started get SIGTERM. SIGKILL follows after \
 --kill-after, and before the lock expires. If the lock is revoked, they are killed at once.
 
+Without --wait, `lock` waits for a busy lock without a limit, but for a cluster that is down at the start only \
+until --timeout. With --once-per, it waits for such a cluster for up to an hour, and no wait lasts beyond the period.
+
 With --once-per, the first host that tries in a period runs COMMAND. The others wait for it, and then exit with 0 \
 without running COMMAND. If COMMAND fails or its host dies, the next host runs it. Jobs with different periods can \
 share a lock. If they have the same period, name each with --job.
@@ -165,6 +168,9 @@ pub(super) const ELECT: &str = "\
 An election is an exclusive lock whose holder is the leader and whose value can be observed. \
 COMMAND runs while this candidate is the leader. Signals, environment, health checks and exit codes are \
 described in `quorate lock --help`.
+
+Without --wait, `elect` waits for its turn without a limit. It waits for a cluster that is down at the start until \
+--timeout, and with --http without a limit.
 
 With --http, GET, HEAD and OPTIONS on any path return 200 while this candidate leads, and 503 \
 otherwise. After lost leadership, a cluster outage or a failed health check, `elect` campaigns again, and restarts \

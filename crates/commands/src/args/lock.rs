@@ -59,7 +59,8 @@ pub struct HoldArgs {
     /// How long the lock outlives a dead holder.
     #[arg(long, value_parser = super::parsers::duration, default_value = "10s", value_name = "TIME")]
     pub ttl: Duration,
-    /// How long to wait for the lock. 0s fails immediately if it is taken [default: no limit]
+    /// How long to wait for the lock, and for a cluster that is down. 0s tries once, for up to --timeout
+    /// [default: see below]
     #[arg(long, value_parser = super::parsers::duration, value_name = "TIME")]
     pub wait: Option<Duration>,
     /// Exit code if another client still holds the lock after --wait [default: 1]

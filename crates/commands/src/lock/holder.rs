@@ -17,7 +17,7 @@ use quorate_types::{CallOptions, Error, Guard, Held};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    acquire::{NotAcquired, Request},
+    acquire::{NotAcquired, Request, progress_printer},
     health::{HealthCheck, unhealthy},
     http::LeaderEndpoint,
     job::{
@@ -98,12 +98,22 @@ impl<'a> Holder<'a, '_> {
         // `self.signals` consumes a signal that arrives while the command is being stopped. This second listener
         // still sees that signal afterwards, so the process exits instead of campaigning again.
         let mut told_to_stop = Signals::all_but(&self.args.forward_signal)?;
-        if let Some(attempt) = &self.attempt
-            && let Some(run) = attempt.done_already(&self.context.client, &mut self.options.wait).await?
-        {
-            last_run::report_skip(attempt, &run, self.args);
-            return Ok(ExitCode::SUCCESS);
+        if let Some(attempt) = &self.attempt {
+            let check = attempt.done_already(
+                &self.context.client,
+                &mut self.options.wait,
+                progress_printer(self.args),
+            );
+            let done = tokio::select! {
+                done = check => done?,
+                signal = self.signals.next() => return self.report(NotAcquired::Interrupted(signal)).await,
+            };
+            if let Some(run) = done {
+                last_run::report_skip(attempt, &run, self.args);
+                return Ok(ExitCode::SUCCESS);
+            }
         }
+
         loop {
             let guard = match self.request().acquire().await {
                 Ok(guard) => guard,

@@ -3,11 +3,13 @@
 use std::{
     collections::BTreeMap,
     fs,
+    io::{BufRead, BufReader},
     process::Stdio,
     thread,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use quorate::recipes::once::YEAR;
 use rustix::process::Signal;
 use tokio::time::sleep;
 
@@ -46,6 +48,37 @@ async fn a_job_runs_again_until_it_has_succeeded() {
     assert_eq!((&last_run["state"], &last_run["value"]), (&"succeeded".into(), &"b".into()));
     jobs.cluster.cli(&["del", "job.last-run"]).expect(0);
     jobs.run(&ONCE, "exit 7").expect(7);
+}
+
+#[tokio::test]
+async fn a_job_outlasts_an_outage_at_its_start_but_not_its_period() {
+    needs::require!(tool("bash"));
+    let jobs = Jobs::new().await;
+    let client = quorate::ClientBuilder::new(jobs.cluster.endpoints())
+        .timeout(Duration::from_secs(2))
+        .build()
+        .unwrap();
+    jobs.cluster.pause(1);
+
+    let start = || {
+        let arguments = jobs.arguments(&[&ONCE[..], &["--timeout", "2s"]].concat(), r#"echo ran > "$0""#);
+        let mut host = Started(quorate(&jobs.cluster, &arguments).stderr(Stdio::piped()).spawn().unwrap());
+        let mut notes = BufReader::new(host.0.stderr.take().unwrap()).lines().map_while(Result::ok);
+        assert!(notes.any(|note| note.ends_with("trying again")));
+        host
+    };
+    let (mut patient, mut interrupted) = (start(), start());
+    signal(interrupted.0.id(), Signal::TERM);
+    assert_eq!(interrupted.exit_code(), Some(1));
+    jobs.run(&["lock", "often", "--once-per", "1s"], "true").expect(3);
+
+    let in_rust = client.lock("other").once_per(YEAR * 100, async |_| Ok::<_, quorate::Error>(7));
+    let outage = async {
+        sleep(Duration::from_secs(3)).await;
+        jobs.cluster.resume(1);
+    };
+    assert_eq!(tokio::join!(in_rust, outage).0, Ok(Some(7)));
+    assert_eq!((patient.exit_code(), jobs.written().as_str()), (Some(0), "ran\n"));
 }
 
 #[tokio::test]

@@ -16,15 +16,17 @@ use std::{future::Future, time::Duration};
 
 use bytes::Bytes;
 use chrono::{DateTime, FixedOffset, Local, TimeDelta};
-use quorate_types::{CallOptions, Error, KeyRange, Level, LockMode, Put, Range, error::printable};
+use quorate_types::{
+    CallOptions, Error, KeyRange, Level, LockMode, LockProgress, Put, Range, error::printable,
+};
 
 pub use self::period::{MONTH, YEAR};
 pub use self::record::{LastRun, RunState};
 #[doc(hidden)]
 pub use self::{job::Job, record::Success};
 use super::{
-    backoff::Backoff, leaving::call_timeout, lock::check_name, methods::Recipes, options::LockOptions,
-    tenure::Tenure,
+    acquire::log_interruptions, backoff::Backoff, leaving::call_timeout, lock::check_name, methods::Recipes,
+    options::LockOptions, tenure::Tenure,
 };
 use crate::{any_store::erase, api::Api};
 
@@ -33,6 +35,10 @@ const SKEW_MAX: TimeDelta = TimeDelta::minutes(15);
 
 /// An attempt that begins just before the end of its period may still wait this long for the lock.
 const WAIT_MIN: Duration = Duration::from_secs(2);
+
+/// How long an attempt without a time limit waits for a cluster that is down. A wrong address must give an error, and a
+/// nightly job must not start at noon.
+const OUTAGE_MAX: Duration = Duration::from_hours(1);
 
 /// What follows the lock's name in the key of the record. That key is not under `<name>/`, because etcd's clients wait
 /// for every key there.
@@ -175,7 +181,8 @@ impl JobAttempt {
     /// run if it has.
     ///
     /// Otherwise this shortens `wait` by the time that the check took, and so that it ends with the period. An outage
-    /// is no error while some of `wait` remains, because the caller checks again once it holds the lock.
+    /// is no error while some of `wait` remains, because the caller checks again once it holds the lock. Without a `wait`,
+    /// the check itself waits for the cluster, and gives `report` each error that it outlasts.
     ///
     /// # Errors
     /// Those of [`JobAttempt::is_due`].
@@ -183,10 +190,14 @@ impl JobAttempt {
         &self,
         api: &A,
         wait: &mut Option<Duration>,
+        report: impl FnMut(Result<&LockProgress, &Error>),
     ) -> Result<Option<LastRun>, Error> {
         let began = api.env().now();
         let timeout = call_timeout(&erase(api), wait.filter(|wait| !wait.is_zero()));
-        let due = self.is_due_within(api, timeout).await;
+        let due = match wait {
+            Some(_) => self.is_due_within(api, timeout).await,
+            None => self.is_due_after_outage(api, report).await,
+        };
 
         // Shorten the wait first, because an outage is an error only if no time remains.
         *wait = wait.map(|wait| wait.saturating_sub(api.env().now().since(began)));
@@ -200,6 +211,28 @@ impl JobAttempt {
 
         *wait = Some(self.time_left().min(wait.unwrap_or(Duration::MAX)));
         Ok(None)
+    }
+
+    /// Repeats [`JobAttempt::is_due`] during an outage, for at most [`OUTAGE_MAX`], and not beyond the period.
+    async fn is_due_after_outage<A: Api>(
+        &self,
+        api: &A,
+        mut report: impl FnMut(Result<&LockProgress, &Error>),
+    ) -> Result<Due, Error> {
+        let store = erase(api);
+        let deadline = api.env().now() + self.time_left().min(OUTAGE_MAX);
+        let time_left = || deadline.since(api.env().now());
+
+        let mut backoff = Backoff::default();
+        loop {
+            match self.is_due_within(api, call_timeout(&store, Some(time_left()))).await {
+                Err(error) if error.is_outage(api.fails_over()) && !time_left().is_zero() => {
+                    report(Err(&error));
+                    backoff.pause(&store, &error).await;
+                }
+                due => return due,
+            }
+        }
     }
 
     /// How much longer this attempt may start the job.
@@ -289,7 +322,7 @@ pub(crate) async fn run<A: Api, T, E: From<Error>, W: Future<Output = Result<T, 
     }
 
     // Check before taking the lock, so that a job that is done costs only a read.
-    if attempt.done_already(api, &mut options.wait).await?.is_some() {
+    if attempt.done_already(api, &mut options.wait, log_interruptions()).await?.is_some() {
         return Ok(None);
     }
 
