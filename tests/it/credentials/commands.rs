@@ -115,7 +115,7 @@ async fn a_holder_whose_password_is_replaced_learns_why_it_has_lost_its_lock() {
     let cluster = start().await;
     let script = "echo new | root user passwd app --new-password-file -; sleep 600";
     let done = hold(&cluster, APP, "lock app/lock --ttl 5s", script).expect(3);
-    assert!(done.stderr.contains("cannot renew the lock") && done.stderr.contains("password"), "{done:?}");
+    assert!(done.stderr.contains("could not be renewed") && done.stderr.contains("password"), "{done:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

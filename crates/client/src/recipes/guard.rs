@@ -143,6 +143,12 @@ impl<A: Api> LockGuard<A> {
         self.holding.lease.share().period.send_replace(period);
     }
 
+    /// Why the lock is lost or is running out, for a holder that stops before it is lost.
+    #[doc(hidden)]
+    pub fn trouble(&self) -> Loss {
+        self.holding.lease.share().trouble()
+    }
+
     /// Follows the holder's key from now on, for a holder that must notice even an early deletion at once.
     #[doc(hidden)]
     pub fn follow_key_now(&self) {

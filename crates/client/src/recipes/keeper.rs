@@ -292,6 +292,11 @@ impl SharedLease {
         self.trust.lock().loss.clone()
     }
 
+    /// Returns why the lease is lost, or why it is running out.
+    pub fn trouble(&self) -> Loss {
+        self.loss().unwrap_or_else(|| Loss::NotRenewed(self.renewal_error.borrow().clone()))
+    }
+
     /// Marks the lease as lost once the entry of `guard` is gone. It starts after a delay, so that a lock that is held
     /// only briefly costs no read and no watch.
     pub async fn follow_entry(self: Arc<Self>, guard: Guard) {

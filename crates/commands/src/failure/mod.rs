@@ -1,6 +1,6 @@
 //! Why a command failed, and its exit code.
 
-use std::io;
+use std::{fmt::Display, io};
 
 use quorate_types::{Error, Refusal};
 
@@ -47,9 +47,9 @@ impl Failure {
     }
 
     /// Reports that a lock was lost, or was about to expire, while a command relied on it.
-    pub(crate) fn lock_lost(error: &Error) -> Failure {
-        let message = format!("{error}; another client may have held it at the same time");
-        Failure { message, ..Failure::not_retryable(error) }
+    pub(crate) fn lock_lost(why: impl Display) -> Failure {
+        let message = format!("lock lost: {why}");
+        Failure { object: Some(ErrorObject::local("lock_lost", &message)), ..Failure::other(message) }
     }
 }
 

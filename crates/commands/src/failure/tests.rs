@@ -32,7 +32,7 @@ fn exit_codes_match_the_documentation() {
     }
     // A command that relied on the lock may have run concurrently with another holder, so the exit code is 3
     // (failure) rather than 1 (negative answer).
-    assert_eq!(Failure::lock_lost(&lost()).code, 3);
+    assert_eq!(Failure::lock_lost(lost()).code, 3);
     assert!(Failure::not_retryable(&lost()).object.is_some_and(|error| !error.retryable));
     assert!(row(3).contains("`lock_lost` from `lock` and `elect`"), "{}", row(3));
 }

@@ -1,7 +1,7 @@
 //! Holds a lock until the command exits or, without a command, until a signal arrives. With `--http`, acquires
 //! the lock again each time it is lost.
 
-use std::{io, process::ExitCode, time::Duration};
+use std::{convert::Infallible, future::pending, io, mem::take, process::ExitCode, time::Duration};
 
 use quorate_client::{
     Client,
@@ -13,7 +13,7 @@ use quorate_client::{
     },
 };
 use quorate_platform::CtrlC;
-use quorate_types::{CallOptions, Error, Guard, Held};
+use quorate_types::{CallOptions, Error, Held};
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -25,6 +25,7 @@ use super::{
         terminal::{Terminal, die_of_ctrl_c},
     },
     last_run,
+    loss::Ending,
 };
 use crate::{
     Context, Failure,
@@ -64,7 +65,16 @@ pub(super) async fn hold(
     // Handlers run in the order of their registration, so Ctrl-C is recorded before anything reacts to it.
     let mut ctrl_c = CtrlC::listen()?;
     let signals = Signals::all_but(&args.forward_signal)?;
-    let mut holder = Holder { context, options, args: &args, signals, service, attempt, took_ctrl_c: false };
+    let mut holder = Holder {
+        context,
+        options,
+        args: &args,
+        signals,
+        service,
+        attempt,
+        took_ctrl_c: false,
+        ending: Ending::default(),
+    };
     let outcome = holder.run().await;
     let took_ctrl_c = holder.took_ctrl_c;
     holder.close().await;
@@ -91,6 +101,7 @@ struct Holder<'a, 'c> {
     attempt: Option<JobAttempt>,
     /// Whether Ctrl-C has reached only the command.
     took_ctrl_c: bool,
+    ending: Ending,
 }
 
 impl<'a> Holder<'a, '_> {
@@ -205,24 +216,28 @@ impl<'a> Holder<'a, '_> {
     async fn hold(&mut self, guard: LockGuard<Client>) -> Result<End, Failure> {
         guard.renew_every(guard.ttl() / RENEWALS_PER_TTL);
         guard.follow_key_now();
-        let exit = match self.args.command.is_empty() {
-            true => self.hold_until_signal(&guard).await,
-            false => self.run_if_due(&guard).await,
+        let mut cause = None;
+        let noting_cause = async {
+            job::expiring(&guard).await;
+            cause = Some(guard.trouble());
+            pending::<Infallible>().await
         };
+        let exit = tokio::select! {
+            biased;
+            never = noting_cause => match never {},
+            exit = self.work(&guard) => exit,
+        };
+
         self.took_ctrl_c = matches!(exit, Ok(Exit::CtrlC));
-        let Guard { owner_key, fencing_token: token } = guard.guard();
+        let mut ending = take(&mut self.ending);
+        let has_run_out = matches!(exit, Ok(Exit::LockLost));
+        ending.cause = guard.loss().or(cause).or_else(|| has_run_out.then(|| guard.trouble()));
         let released = self.release(guard).await;
+
         Ok(match (exit?, released, &self.service.health) {
-            // The lock expired while the command ran, so another client may have held it too.
-            (_, Err(lost @ Error::LockLost { .. }), _) => End::Lost(Failure::lock_lost(&lost)),
+            (_, lost @ Err(Error::LockLost { .. }), _) => End::Lost(ending.failure(&lost)),
             (Exit::Unhealthy, _, Some(health)) => End::Lost(health.failure()),
-            (Exit::LockLost | Exit::Unhealthy, released, _) => {
-                // If the user may not release the lock, the renewals failed for the same reason.
-                if let Some(error) = released.err().filter(|error| error.refusal().is_some()) {
-                    note(format_args!("cannot renew the lock: {error}"));
-                }
-                End::Lost(Failure::lock_lost(&Error::LockLost { owner_key, token, current_token: 0 }))
-            }
+            (Exit::LockLost | Exit::Unhealthy, released, _) => End::Lost(ending.failure(&released)),
             (exit, released, _) => {
                 if let Err(error) = released {
                     note(format_args!("cannot release the lock, so it will expire: {error}"));
@@ -230,6 +245,13 @@ impl<'a> Holder<'a, '_> {
                 End::Finished(exit.code().map_or(ExitCode::FAILURE, ExitCode::from))
             }
         })
+    }
+
+    async fn work(&mut self, guard: &LockGuard<Client>) -> Result<Exit, Failure> {
+        if self.args.command.is_empty() {
+            return self.hold_until_signal(guard).await;
+        }
+        self.run_if_due(guard).await
     }
 
     async fn hold_until_signal(&mut self, guard: &LockGuard<Client>) -> Result<Exit, Failure> {
@@ -283,7 +305,9 @@ impl<'a> Holder<'a, '_> {
                 () = self.service.unhealthy(guard) => Interruption::Unhealthy,
             }
         };
-        job::run_locked(self.args, &self.context.global, guard, &mut self.signals, monitor).await
+        let exit = job::run_locked(self.args, &self.context.global, guard, &mut self.signals, monitor).await;
+        self.ending.note_exit(guard);
+        exit
     }
 
     /// After a first signal, the release gets a little more time. A second one abandons it at once.

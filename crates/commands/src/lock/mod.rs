@@ -1,7 +1,7 @@
 //! `lock`, `locks`, `elect` and `observe`.
 //!
 //! `acquire` waits for a lock, and `holder` holds it while `job` runs the command. `health` runs the checks
-//! of `--health`, `http` answers for `--http`, and `last_run` describes a run of `--once-per`.
+//! of `--health`, `http` answers for `--http`, `last_run` describes a run of `--once-per`, and `loss` a lost lock.
 
 mod acquire;
 pub mod health;
@@ -10,6 +10,7 @@ mod http;
 pub mod job;
 pub mod last_run;
 pub mod list;
+mod loss;
 
 use std::{
     ffi::{OsStr, OsString},

@@ -12,6 +12,7 @@ mod health;
 mod http;
 mod job;
 mod leftovers;
+mod losses;
 mod once;
 mod terminal;
 mod wire;

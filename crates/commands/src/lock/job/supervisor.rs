@@ -219,9 +219,7 @@ pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
     };
     // Printing can block, so it comes last.
     match (&job.kill_all().await[..], why) {
-        ([], Cause::HolderFailed) => {
-            note("sent SIGKILL to the command: the holder of its lock was killed or stopped")
-        }
+        ([], Cause::HolderFailed) => note("sent SIGKILL to the command: its lock is no longer being renewed"),
         ([], Cause::LockBroken) => note("sent SIGKILL to the command: the lock is lost"),
         (left, _) => note(format_args!("the lock is being lost, but {} cannot be ended", names(left))),
     }
