@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use quorate_client::{
     ScanAnswer,
+    abandoned::Abandoned,
     api::{Api, AsyncResult, AuthApi, KvApi, LeaseApi, WatchApi, WatchStream},
     env::Env,
     recipes::Holders,
@@ -151,6 +152,10 @@ impl Api for Node {
 
     fn holders(&self) -> Option<&Holders> {
         self.inner.holders()
+    }
+
+    fn abandoned_leases(&self) -> Option<&Abandoned> {
+        self.inner.abandoned_leases()
     }
 
     fn update_turns(&self) -> Option<&Turns> {

@@ -12,6 +12,7 @@ use quorate_types::{
 use tokio::sync::Notify;
 
 use crate::{
+    abandoned::Abandoned,
     api::{Api, WatchStream},
     env::Env,
     holders::Holders,
@@ -57,6 +58,7 @@ pub(crate) trait DynStore: Send + Sync {
     fn required_backoff(&self, retry_after: Duration) -> Duration;
     fn effective_timeout(&self, timeout: Option<Duration>) -> Duration;
     fn holders(&self) -> Option<&Holders>;
+    fn abandoned_leases(&self) -> Option<&Abandoned>;
     fn update_turns(&self) -> Option<&Turns>;
     fn wait_for_rivals(&self, key: &Bytes) -> Option<BoxFuture<'static, ()>>;
     fn unbound(&self) -> Option<AnyStore>;
@@ -141,6 +143,10 @@ impl<A: Api> DynStore for Erased<A> {
 
     fn holders(&self) -> Option<&Holders> {
         self.0.holders()
+    }
+
+    fn abandoned_leases(&self) -> Option<&Abandoned> {
+        self.0.abandoned_leases()
     }
 
     fn update_turns(&self) -> Option<&Turns> {

@@ -12,7 +12,7 @@ use quorate_types::{
 };
 use tokio::sync::Notify;
 
-use crate::{env::Env, holders::Holders, turns::Turns};
+use crate::{abandoned::Abandoned, env::Env, holders::Holders, turns::Turns};
 
 /// The timeout of a call, unless the call or the client sets another.
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -349,6 +349,12 @@ pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
     /// The queues in which this handle's updates of one key wait for each other.
     #[doc(hidden)]
     fn update_turns(&self) -> Option<&Turns> {
+        None
+    }
+
+    /// Returns the leases of locks that this store has failed to revoke.
+    #[doc(hidden)]
+    fn abandoned_leases(&self) -> Option<&Abandoned> {
         None
     }
 

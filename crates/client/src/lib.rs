@@ -38,6 +38,8 @@
 //!    from `quorate-common`, because members use them too.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+#[doc(hidden)]
+pub mod abandoned;
 mod any_store;
 pub mod api;
 mod call;
@@ -81,6 +83,7 @@ pub use quorate_common::{env, pb, tls};
 pub use quorate_types::*;
 
 use self::{
+    abandoned::Abandoned,
     api::DEFAULT_TIMEOUT,
     call::{login::Tokens, retry::RetryBudget, routing::ClusterView, session::Sessions, uploads::Uploads},
     env::{Env, Net},
@@ -125,6 +128,7 @@ struct Inner {
     sessions: Sessions,
     uploads: Uploads,
     update_turns: Turns,
+    abandoned: Abandoned,
     /// The stream that all watches share. Locked while a stream is being opened, so that concurrent watches open only
     /// one.
     #[expect(clippy::disallowed_types, reason = "a watch subscribes in a task")]
@@ -334,6 +338,7 @@ impl ClientBuilder {
             sessions: Sessions::default(),
             uploads: Uploads::default(),
             update_turns: Turns::default(),
+            abandoned: Abandoned::default(),
             watch_stream: Default::default(),
             kv_calls: Arc::default(),
             has_several_endpoints: unique.len() > 1,
@@ -402,6 +407,10 @@ impl api::Api for Client {
 
     fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
         timeout.unwrap_or(self.inner.settings.timeout)
+    }
+
+    fn abandoned_leases(&self) -> Option<&Abandoned> {
+        Some(&self.inner.abandoned)
     }
 
     fn update_turns(&self) -> Option<&Turns> {

@@ -116,6 +116,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use quorate_audit::{AuditLog, AuditedCall};
 use quorate_client::{
+    abandoned::Abandoned,
     api::{Api, AsyncResult, KvApi, LeaseApi, WatchStream},
     recipes::Holders,
     requests::Turns,
@@ -229,6 +230,7 @@ struct Inner {
     uploads: Uploads,
     holders: Arc<Holders>,
     update_turns: Turns,
+    abandoned: Abandoned,
     rivals: Arc<Rivals>,
 
     logins: Logins,
@@ -378,6 +380,10 @@ impl Api for Node {
 
     fn holders(&self) -> Option<&Holders> {
         Some(&*self.inner.holders).filter(|_| self.origin == Origin::Program)
+    }
+
+    fn abandoned_leases(&self) -> Option<&Abandoned> {
+        Some(&self.inner.abandoned)
     }
 
     fn update_turns(&self) -> Option<&Turns> {

@@ -1,6 +1,7 @@
 //! Locks and elections on three members in this process: order, exclusion, tokens, faults, and
 //! invalid use. `process::locks` covers real processes.
 
+mod abandoned;
 mod elections;
 mod faults;
 pub mod faulty;

@@ -18,7 +18,7 @@ pub const NODE: Layers = Layers(&[
 
 pub const CLIENT: Layers = Layers(&[
     // What every store has. The first three come from `quorate-common`.
-    ("", "env pb tls credentials holders turns api any_store"),
+    ("", "env pb tls credentials holders turns abandoned api any_store"),
     // What is built on any store.
     ("recipes/", "options loss backoff leaving queue own_key entry"),
     ("recipes/queue_watcher/", "wait mod"),

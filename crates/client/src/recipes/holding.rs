@@ -5,7 +5,7 @@ use quorate_types::{Acquire, CallOptions, Error, Held};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    keeper::OwnedLease,
+    keeper::{OwnedLease, revoke_abandoned},
     lock::{self, CleanUp},
     loss::{Loss, lock_lost},
     options::LockOptions,
@@ -23,8 +23,6 @@ pub(super) struct Holding {
 impl Holding {
     /// Starts to follow the key of a lock that was granted. [`OwnedLease::hold`] must have succeeded for `lease`.
     pub fn new(lease: OwnedLease, held: Held) -> Holding {
-        lease.share().owner_key.get_or_init(|| held.owner_key.clone());
-
         let task = tokio::spawn(lease.share().follow_entry(held.guard()));
         Holding { follower: AbortOnDropHandle::new(task), lease, held }
     }
@@ -33,7 +31,8 @@ impl Holding {
     pub fn if_free(api: &AnyStore, options: LockOptions) -> BoxFuture<'_, Result<Option<Holding>, Error>> {
         Box::pin(async move {
             let LockOptions { name, mode, ttl, value, .. } = options;
-            let lease = OwnedLease::grant(api, ttl, CallOptions::default()).await?;
+            revoke_abandoned(api, &name, None).await?;
+            let lease = OwnedLease::grant(api, ttl, CallOptions::default()).await?.for_lock(&name);
 
             let acquire = Acquire { name, session: lease.id(), mode, value };
             let (_, held) = lock::take_if_free(api, acquire, CleanUp::Lease, CallOptions::default()).await?;

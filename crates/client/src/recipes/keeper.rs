@@ -11,6 +11,8 @@
 //! them.
 
 use std::{
+    convert::Infallible,
+    future::pending,
     mem,
     sync::{Arc, OnceLock},
     time::Duration,
@@ -19,7 +21,7 @@ use std::{
 use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
-use quorate_types::{CallOptions, Error, Grant, Granted, Guard, LeaseId, LockKey, error::printable};
+use quorate_types::{CallOptions, Error, Grant, Granted, Guard, LeaseId, error::printable};
 use tokio::{
     runtime::Handle,
     sync::{Notify, watch},
@@ -61,7 +63,8 @@ const FOLLOW_DELAY_MAX: Duration = Duration::from_secs(2);
 /// How long a holder whose key is gone waits to learn whether its lease has ended too.
 const INVESTIGATION_TIME_MAX: Duration = Duration::from_millis(250);
 
-/// The number of attempts to revoke an unused lease. If all fail, the lease is left to expire.
+/// The number of attempts to revoke an unused lease. If all fail, the lease is left to expire, or to
+/// [`revoke_abandoned`].
 const REVOKE_ATTEMPTS: u32 = 3;
 
 /// A lease that is kept alive, and revoked when it is dropped. [`KeptLease`](super::KeptLease) is its public type.
@@ -79,8 +82,8 @@ pub(super) struct SharedLease {
     pub api: AnyStore,
     pub id: LeaseId,
     pub ttl: Duration,
-    /// The holder's key, if this is the lease of a lock.
-    pub owner_key: OnceLock<Bytes>,
+    /// The name of the lock, if this is the lease of one.
+    lock: OnceLock<Bytes>,
     /// Ends the delay of [`SharedLease::follow_entry`].
     pub follow_now: Notify,
     trust: Mutex<Trust>,
@@ -132,7 +135,7 @@ impl OwnedLease {
             api: api.clone(),
             id,
             ttl,
-            owner_key: OnceLock::new(),
+            lock: OnceLock::new(),
             follow_now: Notify::new(),
             trust: Mutex::new(trust),
             renewal_error: watch::Sender::new(None),
@@ -143,6 +146,12 @@ impl OwnedLease {
 
         let counted = api.holders().map(Holders::count_lease);
         OwnedLease { shared, runtime: Handle::current(), revoke_on_drop: true, tasks: None, counted }
+    }
+
+    /// Marks this as the lease of a holder or a waiter of the lock `name`.
+    pub fn for_lock(self, name: &Bytes) -> OwnedLease {
+        self.shared.lock.get_or_init(|| name.clone());
+        self
     }
 
     /// Starts the keep-alives of a lease that was requested at `sent`.
@@ -279,7 +288,7 @@ impl SharedLease {
         self.lost.cancel();
 
         if is_news && is_held && loss != Loss::ShuttingDown {
-            let lock = self.owner_key.get().and_then(LockKey::name_in).map(|name| printable(&name));
+            let lock = self.lock.get().map(|name| printable(name));
             tracing::warn!(lock = lock.map(tracing::field::display), lease = self.id, cause = %loss, "a lock or lease is lost");
         }
     }
@@ -409,9 +418,10 @@ async fn revoke(shared: Arc<SharedLease>, time_limit: Duration) -> bool {
     let pause = check_interval(shared.ttl);
 
     for _ in 0..REVOKE_ATTEMPTS {
-        match shared.api.revoke(shared.id, CallOptions::default()).await {
-            Ok(_) | Err(Error::LeaseNotFound(_)) => return true,
-            Err(error) => tracing::debug!(lease = shared.id, %error, "cannot revoke a lease"),
+        let Err(error) = revoke_once(&shared.api, shared.id, None).await else { return true };
+        tracing::debug!(lease = shared.id, %error, "cannot revoke a lease");
+        if let Some((abandoned, lock)) = shared.api.abandoned_leases().zip(shared.lock.get()) {
+            abandoned.add(lock, shared.id);
         }
 
         if began.elapsed() + pause > time_limit {
@@ -420,4 +430,46 @@ async fn revoke(shared: Arc<SharedLease>, time_limit: Duration) -> bool {
         sleep(pause).await;
     }
     false
+}
+
+/// Revokes the leases with which this handle has held or awaited `lock` before, if an outage has prevented that.
+///
+/// # Errors
+/// The outage goes on. After any other error, the lease is left to expire.
+pub(super) async fn revoke_abandoned(
+    api: &AnyStore,
+    lock: &Bytes,
+    timeout: Option<Duration>,
+) -> Result<(), Error> {
+    let Some(abandoned) = api.abandoned_leases() else { return Ok(()) };
+    while let Some(lease) = abandoned.first_of(lock) {
+        match revoke_once(api, lease, timeout).await {
+            Err(error) if error.is_outage(api.fails_over()) => return Err(error),
+            _ => abandoned.forget(lease),
+        }
+    }
+    Ok(())
+}
+
+/// Revokes the leases of `lock` that this handle abandons while one of its callers is in the queue.
+pub(super) async fn revoke_when_abandoned(api: &AnyStore, lock: &Bytes) -> Infallible {
+    let Some(abandoned) = api.abandoned_leases() else { return pending().await };
+    loop {
+        abandoned.wait_for(lock).await;
+        if revoke_abandoned(api, lock, None).await.is_err() {
+            sleep(CHECK_INTERVAL_MAX).await;
+        }
+    }
+}
+
+async fn revoke_once(api: &AnyStore, lease: LeaseId, timeout: Option<Duration>) -> Result<(), Error> {
+    match api.revoke(lease, CallOptions { timeout, ..CallOptions::default() }).await {
+        Ok(_) | Err(Error::LeaseNotFound(_)) => {}
+        Err(error) => return Err(error),
+    }
+
+    if let Some(abandoned) = api.abandoned_leases() {
+        abandoned.forget(lease);
+    }
+    Ok(())
 }

@@ -91,6 +91,7 @@ pub fn assemble(
         holders,
         uploads: Default::default(),
         update_turns: Default::default(),
+        abandoned: Default::default(),
         rivals: handles.rivals.clone(),
         logins: Default::default(),
         tokens: Default::default(),

@@ -12,7 +12,7 @@ use crate::{
     any_store::AnyStore,
     recipes::{
         entry::{OwnEntry, queue_is_empty},
-        keeper::OwnedLease,
+        keeper::{OwnedLease, revoke_abandoned},
         leaving::call_timeout,
         lock::{self, CleanUp},
         options::LockOptions,
@@ -55,16 +55,17 @@ pub(super) async fn arrive(
     let acquire = Acquire { name, session: id, mode, value };
     lock::check(&acquire, api.lock_permits_max())?;
 
-    let txn = joining(&acquire);
+    let timeout = call_timeout(api, time_left);
+    revoke_abandoned(api, &acquire.name, timeout).await?;
 
     // Take charge of the lease before the write, which may be applied even if this future is dropped. The cluster stores
     // the time to live in whole milliseconds.
     let sent = api.env().now();
     let stored_ttl = ttl - Duration::from_nanos((ttl.subsec_nanos() % 1_000_000).into());
-    let requested = lease.insert(OwnedLease::requested(api, Granted { id, ttl: stored_ttl }, sent));
+    let requested = OwnedLease::requested(api, Granted { id, ttl: stored_ttl }, sent);
+    let requested = lease.insert(requested.for_lock(&acquire.name));
 
-    let timeout = call_timeout(api, time_left);
-    match api.leased_txn_within(Grant { id, ttl, session: false }, txn, timeout).await {
+    match api.leased_txn_within(Grant { id, ttl, session: false }, joining(&acquire), timeout).await {
         Ok(answer) => {
             requested.start_renewals(sent);
             return Ok(Arrival { acquire, written: Some(answer) });
@@ -81,7 +82,7 @@ pub(super) async fn arrive(
     // The combined write was refused. Fall back to granting the lease and joining the queue in separate writes, which
     // every member supports, and which each report their own error.
     let granted = OwnedLease::grant(api, ttl, CallOptions { timeout, ..CallOptions::default() }).await?;
-    let session = lease.insert(granted).id();
+    let session = lease.insert(granted.for_lock(&acquire.name)).id();
     Ok(Arrival { acquire: Acquire { session, ..acquire }, written: None })
 }
 

@@ -32,7 +32,7 @@ use super::{
     backoff::Backoff,
     guard::LockGuard,
     holding::Holding,
-    keeper::OwnedLease,
+    keeper::{OwnedLease, revoke_when_abandoned},
     leaving::{LEAVING_TIME_MAX, leave},
     options::LockOptions,
     waiter::WaitingCall,
@@ -197,12 +197,13 @@ impl<E: Future<Output = (End, Instant)>> Wait<'_, E> {
         let Some((progress, waiter)) = self.read_queue(arrival, lease).await? else { return Ok(None) };
 
         // The queue is polled first, so that the first read is reported even if the wait has ended meanwhile.
-        let end = self.end.clone();
+        let (api, name, end) = (self.api, self.options.name.clone(), self.end.clone());
         tokio::select! {
             biased;
             held = self.wait_in_queue(waiter, progress, lease) => held.map(Some),
             () = lease.ended() => Err(Error::LeaseNotFound(lease.id())),
             _ = end => Ok(None),
+            never = revoke_when_abandoned(api, &name) => match never {},
         }
     }
 
