@@ -127,7 +127,7 @@ row() { printf '      %-22s %-18s %-16s %s\n' "$@"; }
 cut_off() {
     within 10 "member $1 to have the greeting" answers "$1" eventual hello
     cluster isolate "$1" >/dev/null || fail "member $1 could not be cut off"
-    within 20 "the majority to accept a write" put greeting goodbye
+    put greeting goodbye || fail "the majority refused a write"
 }
 
 heal() {

@@ -25,14 +25,12 @@ pub(super) async fn isolate(dir: &ClusterDir, target: Target) -> Result<LocalNod
     Ok(node)
 }
 
-/// Checks that an isolated node accepts no more writes, and that the others have a leader if they can elect one.
+/// Checks that an isolated node refuses writes at once, and that the others have a leader if they can elect one.
 async fn check_replaced(cluster: &LocalCluster, node: &LocalNode) -> Result<(), String> {
     match cluster.status(node).await {
         // Without a login, nothing more can be learned.
         Err(error) if error.refusal().is_some() => Ok(()),
-        Ok(status) if status.ready && status.leader_id == status.id => {
-            Err(format!("member {} still leads", node.id))
-        }
+        Ok(status) if status.leader_id != 0 => Err(format!("member {} still reports a leader", node.id)),
         _ if cluster.has_quorum() && cluster.leader().await.is_none() => Err("there is no leader".into()),
         _ => Ok(()),
     }

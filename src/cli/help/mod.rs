@@ -66,7 +66,7 @@ QUORATE_HEARTBEAT, except those that set the identity, addresses or certificates
 Exit codes: 0 success, 1 no such cluster, running member or leader, 2 usage error, 3 any other failure.
 
 The first `start` fixes the size, the ports, --log-store and --tls. Do not move the directory while the cluster \
-runs. `isolate` returns once the other members have a leader, if they form a quorum. `clean` keeps unrelated \
+runs. `isolate` returns once the member refuses writes, and the others have a leader if they form a quorum. `clean` keeps unrelated \
 files, and then also the certificates.
 
 Examples:

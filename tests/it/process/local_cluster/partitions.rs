@@ -32,6 +32,20 @@ fn a_started_cluster_can_be_cut_after_a_restart() {
 }
 
 #[test]
+fn an_isolated_follower_keeps_no_write_waiting() {
+    let place = Place::new();
+    place.start(&[]).expect(0);
+    let all = [1, 2, 3].map(|id| place.endpoint(id)).join(",");
+    cli::run(&["transfer-leader", "1", "--endpoints", &all, "--timeout", "30s"]).expect(0);
+
+    place.run(&["isolate", "3"]).expect(0);
+    let isolated_first = format!("{},{all}", place.endpoint(3));
+    let status = cli::run(&["status", "-o", "json", "--endpoints", &place.endpoint(3)]).stdout;
+    assert!(!status.contains(r#""leader_id": 1"#), "{status}");
+    cli::run(&["put", "key", "value", "--endpoints", &isolated_first, "--timeout", "30s"]).expect(0);
+}
+
+#[test]
 fn direct_links_cannot_be_cut() {
     let place = Place::new();
     place.start(&["--direct"]).expect(0);
