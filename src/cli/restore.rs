@@ -9,7 +9,7 @@ use std::{
 
 use quorate_client::env::blocking;
 use quorate_commands::{Failure, OutputForm, note, output};
-use quorate_node::{RestorePoint, RestoredCluster, restore_with_bump};
+use quorate_node::{JUMP, RestorePoint, RestoredCluster, restore_with_bump};
 use quorate_store::state::snapshot::ENDED_LEASE_TTL_MS;
 use quorate_types::input::unquote;
 
@@ -49,6 +49,7 @@ pub(super) async fn run(
     }
     note_unknown_ttls(&restored.keys_with_unknown_ttl);
     note_deleted_locks(&restored);
+    warn_of_repeats(restored.begins_with.revision, bump);
     super::owner::note_if_roots(&data_dir);
     if has_others {
         note("now start all members with `quorate serve`; the other members need empty data directories");
@@ -101,6 +102,28 @@ fn describe_point(restored: &RestoredCluster) -> String {
         count => format!("; {count} leases had ended since then, and were granted again"),
     };
     format!("restored the keys as of revision {restored_revision}{time}{leases}")
+}
+
+/// Warns if the clock cannot order this restore and the next one, or an earlier one of the same backup.
+fn warn_of_repeats(first_revision: u64, bump: Option<NonZeroU64>) {
+    let bump = bump.map_or(JUMP, NonZeroU64::get);
+    let without_bump = first_revision.saturating_sub(bump) + JUMP;
+    let highest = first_revision.max(without_bump);
+    if Duration::from_micros(highest) <= since_epoch(SystemTime::now()) {
+        return;
+    }
+
+    let safe_bump = bump.max(JUMP).saturating_add(JUMP);
+    let earlier = if bump < 2 * JUMP {
+        ". If this backup was restored before, start again with that option"
+    } else {
+        ""
+    };
+    note(format!(
+        "warning: until {}, the next restore can repeat this cluster's fencing tokens. To be safe, wait, or restore \
+         the same backup with --bump-revision {safe_bump}{earlier}",
+        time(highest.div_ceil(1_000_000) * 1000)
+    ));
 }
 
 fn note_unknown_ttls(keys: &[String]) {

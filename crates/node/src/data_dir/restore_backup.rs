@@ -47,7 +47,7 @@ use super::{
 
 /// The minimum gap between the backup's newest revision or log index and the new cluster's first one. It
 /// keeps the old and new numbers from overlapping even if the clock is wrong.
-const JUMP: u64 = 1_000_000_000;
+pub const JUMP: u64 = 1_000_000_000;
 
 /// The point in a backup's history to restore.
 #[derive(Clone, Copy, Debug)]

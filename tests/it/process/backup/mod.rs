@@ -101,6 +101,37 @@ async fn a_backup_taken_during_writes_bootstraps_a_new_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restore_whose_tokens_could_be_repeated_prints_a_safe_bump() {
+    let ((_dir, old), (_other_dir, new)) = (backup_file(), backup_file());
+    let alone = || Spec { members: 1, ..Spec::default() };
+    Cluster::start(alone()).await.cli(&["backup", "save", text(&old)]).expect(0);
+
+    // Returns the cluster, what `restore` has noted, and the revision of a write.
+    let restore = async |file, options: &[&str]| {
+        let mut cluster = Cluster::prepare(alone()).await;
+        let notes = cluster.restore_with(1, file, options).expect(0).stderr;
+        cluster.launch_all(&[]);
+        let client = quorate::Client::connect(cluster.endpoints()).expect("a client");
+        (cluster, notes, client.put("k", "v").timeout(SOON).await.expect("a put").header.revision)
+    };
+    let (restored, notes, _) = restore(&old, &[]).await;
+    assert!(!notes.contains("--bump-revision"), "{notes}");
+    restored.cli(&["backup", "save", text(&new)]).expect(0);
+
+    let (_, mut notes, mut previous) = restore(&new, &[]).await;
+    for _ in 0..2 {
+        let advice = notes.split("--bump-revision ").nth(1).expect("a warning");
+        let bump = String::from_iter(advice.chars().take_while(char::is_ascii_digit));
+
+        let (_, next_notes, revision) = restore(&new, &["--bump-revision", &bump]).await;
+        assert!(revision > previous + 1_000_000, "{revision} after {previous}: {notes}");
+        assert!(!next_notes.contains("start again"), "{next_notes}");
+        (notes, previous) = (next_notes, revision);
+    }
+    assert!(restore(&new, &["--bump-revision", "1000000"]).await.1.contains("start again"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_bump_keeps_revisions_short_and_rising_through_a_restore_and_a_recovery() {
     let put = async |cluster: &Cluster| {
         let client = quorate::Client::connect(cluster.endpoints()).expect("a client");
