@@ -1,6 +1,7 @@
 //! Locks and elections on real processes: hand-overs while members are killed, the
 //! command line, and the gRPC services.
 
+mod alerts;
 mod busy;
 pub mod calls;
 mod candidate;
