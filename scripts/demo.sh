@@ -168,6 +168,7 @@ compare_at_follower() {
     compare "follower, eventual" "$of_eventual" eventual "$follower" hello "$other"
 
     echo
+    say "A lease read relies on clocks that run at nearly the same rate. See it go stale: make playground, \"A slow clock\"."
     good "the stale answer says how old it may be"
     save_read "$follower" eventual || fail "an eventual read was refused"
     quote <"$WORK/read"
