@@ -26,10 +26,10 @@ Examples:
   quorate status --endpoints srv:_quorate._tcp.example.com";
 
 pub(super) const SERVE: &str = "\
-Without --id, --member or --join, starts a single-member cluster on 127.0.0.1, with its data in \
-./quorate-data.
+Without --peers, --id, --member or --join, starts a single-member cluster on 127.0.0.1, with its data in \
+./quorate-data. For a cluster, give each member the same --peers, and its own --advertise-peer.
 
-Every option under Configuration, TLS, Timing, Storage, Backups and Limits is also a field of the TOML \
+Every option under Configuration, TLS, Users, Timing, Storage, Backups, Monitoring and Limits is also a field of the TOML \
 file and a QUORATE_* variable. Precedence: options, variables, file, defaults. On SIGTERM or SIGINT the \
 member hands over leadership and stops; a second signal terminates it immediately.
 
@@ -44,6 +44,8 @@ a template, which lacks the member's own id, address or data directory.
 
 Examples:
   quorate serve
+  quorate serve --peers db1:7501,db2:7501,db3:7501 \\
+      --advertise-peer db1:7501 --advertise-client db1:7401
   quorate serve --id 1 --data-dir data/1 \\
       --member 1=10.0.0.1:7501,10.0.0.1:7401 \\
       --member 2=10.0.0.2:7501,10.0.0.2:7401 \\

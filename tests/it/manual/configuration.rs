@@ -14,19 +14,63 @@ use crate::support::repository::{report, root};
 
 const PAGE: &str = "docs/configuration.md";
 
+/// The settings whose default in `quorate serve` is a share of the memory.
+const BY_MEMORY: [&str; 3] = ["index_bytes_max", "value_cache_bytes", "limits.client_bytes_max"];
+
 #[test]
-fn every_key_has_its_flag_variable_and_default() {
+fn every_key_has_its_flag_and_variable() {
     let options = options_of_serve();
-    report(Table::read(PAGE, "key").compare(&settings::defaults(), |row, default| {
-        let Some(option) = options.values().find(|option| sets(option, &row.name)) else {
-            return vec![Some(row.finding("`quorate serve` has no flag for this key"))];
-        };
-        vec![
-            check_spellings(row, option),
-            check_default(row, default.as_ref()),
-            row.require_filled("meaning"),
-        ]
+    let check = |key: &String| match options.values().find(|option| sets(option, key)) {
+        Some(option) => check_spellings(key, option),
+        None => Some(format!("{key}: `quorate serve` has no flag for this key")),
+    };
+    report(settings::defaults().keys().filter_map(check).collect());
+}
+
+/// The limits have their table in docs/limits.md.
+#[test]
+fn every_key_has_its_default() {
+    let mut defaults = settings::defaults();
+    defaults.retain(|key, _| !key.starts_with("limits."));
+    report(Table::read(PAGE, "key").compare(&defaults, |row, default| {
+        vec![check_default(row, default.as_ref()), row.require_filled("meaning")]
     }));
+}
+
+#[test]
+fn the_help_has_the_defaults_of_the_code() {
+    let options = options_of_serve();
+    let findings = settings::defaults().into_iter().filter_map(|(key, actual)| {
+        let option = options.values().find(|option| sets(option, &key))?;
+        let stated = default(option);
+        let is_right = match (&stated, &actual) {
+            _ if BY_MEMORY.contains(&key.as_str()) => true,
+            (stated, Some(_)) => *stated == actual,
+            (Some(Quantity::Number(number)), None) => *number == 0.0,
+            (stated, None) => !matches!(stated, Some(Quantity::Time(_))),
+        };
+        (!is_right)
+            .then(|| format!("the help of {} says {stated:?}, but the code has {actual:?}", flag(option)))
+    });
+    report(findings.collect());
+}
+
+#[test]
+fn the_help_has_the_formulas_of_the_defaults_that_follow_the_memory() {
+    const MIB: u64 = 1 << 20;
+    let options = options_of_serve();
+    let stated = |flag: &str| default(&options[flag]).unwrap().to_string();
+    assert_eq!(stated("--index-bytes-max"), r#""1/4 of the memory beyond 100MiB""#);
+    assert_eq!(stated("--value-cache-bytes"), r#""1/32 of the memory""#);
+    assert_eq!(stated("--client-bytes-max"), r#""128MiB, but from 1/8 to 1/4 of the memory""#);
+
+    for memory in [256 * MIB, 768 * MIB, 1024 * MIB, 65_536 * MIB] {
+        let mut config = Config::default();
+        quorate_config::machine::dedicate(&mut config, memory, |_| false);
+        assert_eq!(config.index_bytes_max, (memory - 100 * MIB) / 4);
+        assert_eq!(config.value_cache_bytes as u64, memory / 32);
+        assert_eq!(config.limits.client_bytes_max, Some((128 * MIB).clamp(memory / 8, memory / 4) as usize));
+    }
 }
 
 #[test]
@@ -72,13 +116,13 @@ fn sets(option: &Arg, key: &str) -> bool {
 }
 
 /// Checks the page's rule by which a key gives its flag and its variable.
-fn check_spellings(row: &Row, option: &Arg) -> Option<String> {
-    let key = row.name.trim_start_matches("limits.");
+fn check_spellings(key: &str, option: &Arg) -> Option<String> {
+    let key = key.trim_start_matches("limits.");
     let long = if key == "members" { "member" } else { key };
 
     let expected = format!("--{} and QUORATE_{}", long.replace('_', "-"), key.to_uppercase());
     let actual = format!("{} and {}", flag(option), variable(option));
-    (actual != expected).then(|| row.finding(format!("the page implies {expected}, not {actual}")))
+    (actual != expected).then(|| format!("{key}: the page implies {expected}, not {actual}"))
 }
 
 fn check_option(row: &Row, option: &Arg) -> Vec<Option<String>> {

@@ -10,10 +10,11 @@ use super::{quantity::Quantity, table::Row};
 /// Returns the default of each key, or `None` if it is unset. Nested keys are joined with a dot.
 pub fn defaults() -> BTreeMap<String, Option<Quantity>> {
     // Unlike TOML, JSON also has the keys whose value is `None`.
-    // The default of `index_bytes_max` depends on the machine.
+    // The defaults of these two depend on the machine.
     flatten(
         String::new(),
-        &serde_json::to_value(Config { index_bytes_max: 0, ..Config::default() }).expect("plain data"),
+        &serde_json::to_value(Config { index_bytes_max: 0, value_cache_bytes: 0, ..Config::default() })
+            .expect("plain data"),
     )
     .into_iter()
     .collect()

@@ -194,8 +194,8 @@ struct UserFlags {
 #[derive(Debug, Default, Args, Serialize)]
 #[command(next_help_heading = "Timing")]
 struct TimingFlags {
-    /// Interval between a leader's heartbeats. Must exceed the round-trip time between members, and
-    /// should be at least twice the log's slowest sync [default: 50ms]
+    /// Interval between a leader's heartbeats. Reads are fastest if it exceeds the round trip between
+    /// members [default: 50ms]
     #[arg(long, env = "QUORATE_HEARTBEAT", value_parser = duration, value_name = "TIME")]
     heartbeat: Option<String>,
     /// Lower bound of the random time that a follower waits, after its leader's lease has expired,
@@ -261,14 +261,14 @@ struct StorageFlags {
     /// Amount of data that the storage engine reads or writes before it evicts a cached page [default: 8MiB]
     #[arg(long, env = "QUORATE_ENGINE_CACHE_BYTES", value_parser = byte_size::<u64>, value_name = "SIZE")]
     engine_cache_bytes: Option<u64>,
-    /// Size of the cache of the newest values [default: 1/32 of the memory, at least 32MiB]
+    /// Size of the cache of the newest values [default: 1/32 of the memory]
     #[arg(long, env = "QUORATE_VALUE_CACHE_BYTES", value_parser = byte_size::<usize>, value_name = "SIZE")]
     value_cache_bytes: Option<usize>,
     /// Disk space to keep free. Writes that add data are refused below this threshold [default: 128MiB]
     #[arg(long, env = "QUORATE_FREE_BYTES_MIN", value_parser = byte_size::<u64>, value_name = "SIZE")]
     free_bytes_min: Option<u64>,
-    /// Memory for the index of keys. Above it, puts are refused [default: 1GiB, but from 1/4 to 1/2 of
-    /// the memory]
+    /// Memory for the index of keys. Above it, puts are refused [default: 1/4 of the memory beyond
+    /// 100MiB]
     #[arg(long, env = "QUORATE_INDEX_BYTES_MAX", value_parser = byte_size::<u64>, value_name = "SIZE")]
     index_bytes_max: Option<u64>,
 }
