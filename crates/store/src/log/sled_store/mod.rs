@@ -1,6 +1,6 @@
 //! The Raft log in a sled database (`--log-store sled`). It needs more time, memory and disk space than `wal`.
 //!
-//! Durability: sled's `flush` only starts the write-back (`sync_file_range` on Linux), so it is followed by a
+//! Durability: sled's `flush` (`sync_file_range` on Linux) syncs neither metadata nor the disk's cache, so it is followed by a
 //! `sync_data` on our own handle to sled's file. sled moves a page that is larger than a quarter of a segment
 //! to a separate file in `blobs/`, which it never syncs. To prevent such moves, this store uses large
 //! segments and splits values into chunks. A page holds at most about 27 chunks, which is well below a
@@ -230,7 +230,7 @@ impl Backend for SledStore {
         batch.insert(b"n", &written.groups.to_be_bytes());
         write(db, evictor, &mut batch, &mut records)?;
 
-        // `flush` only starts the write-back. Raise the watermark last, so that it is never ahead of the disk.
+        // `flush` does not sync the disk's cache. Raise the watermark last, so that it is never ahead of the disk.
         db.flush().map_err(io_error)?;
         self.file.sync_data()?;
         self.watermark.raise(Synced { records: written.groups, last: written.state.last });
