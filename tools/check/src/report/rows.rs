@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use serde::Serialize;
 
 use super::glossary::{self, CLASSES};
-use crate::history::{Nanos, Operation};
+use crate::history::{FINAL_READS, Nanos, Operation};
 
 /// Displayed duration of an operation that never returned, in nanoseconds.
 const NEVER_RETURNED: Nanos = 100_000_000;
@@ -36,6 +36,8 @@ struct Session {
     from: Nanos,
     to: Nanos,
     counts: [usize; CLASSES.len()],
+    /// Whether it makes only final reads. Findings name it, so it is not hidden in the row of another client.
+    is_final: bool,
 }
 
 impl Session {
@@ -69,9 +71,10 @@ pub fn rows(operations: &[&Operation]) -> (Vec<Row>, Vec<(u64, u64)>) {
 fn sessions(operations: &[&Operation]) -> BTreeMap<u64, Session> {
     let mut sessions = BTreeMap::new();
     for operation in operations {
-        let new = || Session { from: operation.call, to: 0, counts: [0; CLASSES.len()] };
+        let new = || Session { from: operation.call, to: 0, counts: [0; CLASSES.len()], is_final: true };
         let session: &mut Session = sessions.entry(operation.session).or_insert_with(new);
         session.to = session.to.max(ends(operation));
+        session.is_final &= operation.part.as_deref() == Some(FINAL_READS);
         session.counts[glossary::class(operation)] += 1;
     }
     sessions
@@ -86,7 +89,8 @@ fn pack(sessions: &BTreeMap<u64, Session>) -> (Vec<Row>, HashMap<u64, usize>) {
     let mut row_of = HashMap::new();
     for (number, session) in in_order {
         let class = session.class();
-        let free = rows.iter().position(|(row, busy)| row.class == class && *busy < session.from);
+        let fits = |row: &Row| row.class == class && sessions[&row.session].is_final == session.is_final;
+        let free = rows.iter().position(|(row, busy)| fits(row) && *busy < session.from);
         let at = free.unwrap_or(rows.len());
         if free.is_none() {
             rows.push((Row { session: *number, sessions: 0, class, lanes: 0 }, 0));
