@@ -20,7 +20,10 @@ async fn takes_its_locks_again(store: &impl Store, members: &mut Members) -> Res
     let outage = async {
         sleep(TIMEOUT).await;
         members.stop(2).await;
+        // A leader that has not noticed the outage would log the revocations, and commit them afterwards.
+        while store.put("probe", "").await.is_err_and(|error| error.maybe_committed()) {}
         drop(held);
+
         // All revocations in the background fail meanwhile.
         sleep(TIMEOUT * 6).await;
         members.restart(2, |_| ()).await?;
@@ -28,7 +31,7 @@ async fn takes_its_locks_again(store: &impl Store, members: &mut Members) -> Res
         members.ready(2).await;
         Ok(())
     };
-    let (queued, ()) = tokio::try_join!(lock("queued").wait(LONG / 2).into_future(), outage)?;
+    let (queued, ()) = tokio::try_join!(lock("queued").wait(LONG / 10).into_future(), outage)?;
     queued.release().await?;
 
     store.lock("a").wait(LONG / 10).await?.release().await?;
