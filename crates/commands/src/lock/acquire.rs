@@ -1,7 +1,8 @@
 //! Waits for a lock, and stays out of its queue while the service is unhealthy.
 //!
-//! In an outage, it tries to join the queue until `--wait` expires, or without that option until `--timeout`.
-//! A campaign of `--http` has no limit. A waiter that loses its position joins again. The first health check runs to its end, even beyond `--wait`.
+//! In an outage, it tries to join the queue until `--wait` expires, or without that option until `--timeout`. A
+//! campaign of `--http` has no limit. A waiter that loses its position joins again. The first health check runs to
+//! its end, even beyond `--wait`.
 
 use std::time::Duration;
 

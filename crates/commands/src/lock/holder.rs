@@ -305,9 +305,8 @@ impl<'a> Holder<'a, '_> {
                 () = self.service.unhealthy(guard) => Interruption::Unhealthy,
             }
         };
-        let exit = job::run_locked(self.args, &self.context.global, guard, &mut self.signals, monitor).await;
-        self.ending.note_exit(guard);
-        exit
+        job::run_locked(self.args, &self.context.global, guard, &mut self.signals, &mut self.ending, monitor)
+            .await
     }
 
     /// After a first signal, the release gets a little more time. A second one abandons it at once.

@@ -16,6 +16,8 @@ pub(super) struct Ending {
     pub cause: Option<Loss>,
     /// The lock's deadline at the moment when the command's last process exited, if that was before the deadline.
     safe_until: Option<Instant>,
+    /// Whether the supervisor has ended the command before the deadline, while this process was stopped.
+    was_stopped_in_time: bool,
     has_run_command: bool,
 }
 
@@ -25,6 +27,10 @@ impl Ending {
         let remaining = guard.remaining();
         self.safe_until = (!remaining.is_zero()).then(|| Instant::now() + remaining);
         self.has_run_command = true;
+    }
+
+    pub fn note_timely_stop(&mut self) {
+        self.was_stopped_in_time = true;
     }
 
     /// Describes the loss. `released` is the answer to the release, which has just arrived.
@@ -40,7 +46,7 @@ impl Ending {
         };
         let consequence = if !self.has_run_command {
             "another client may hold it now"
-        } else if self.safe_until.is_some() && !was_broken {
+        } else if (self.safe_until.is_some() || self.was_stopped_in_time) && !was_broken {
             // Without an answer to the release, nothing is known about a deletion of the key.
             "the command had ended before the lock could expire"
         } else {

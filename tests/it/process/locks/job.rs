@@ -156,6 +156,25 @@ async fn a_broken_lock_ends_the_command_of_a_holder_that_is_killed_or_stopped() 
 }
 
 #[tokio::test]
+async fn a_holder_that_was_stopped_reports_an_overlap_only_if_its_command_may_have_outlasted_the_lock() {
+    needs::require!(tool("bash"));
+    let jobs = Jobs::new().await;
+    let mut holder = Holder::start(&jobs, &["lock", "job", "--ttl", "6s"], IGNORES_SIGTERM).await;
+    holder.signal(Signal::STOP);
+    holder.says("sent SIGKILL to the command: its lock is no longer being renewed");
+    assert_gone_before_next_holder(&jobs.cluster, "job", holder.job);
+    holder.signal(Signal::CONT);
+    holder.says("the command had ended before the lock could expire");
+
+    let mut holder = Holder::start(&jobs, &PATIENT, IGNORES_SIGTERM).await;
+    holder.signal(Signal::STOP);
+    break_lock(&jobs, true);
+    holder.job_ends().await;
+    holder.signal(Signal::CONT);
+    holder.says("may have held it at the same time");
+}
+
+#[tokio::test]
 async fn the_supervisor_watches_the_lock_with_the_credentials_of_the_holder() {
     needs::require!(tool("bash"));
     let jobs = Jobs::new().await;

@@ -32,6 +32,7 @@ use self::{
     supervisor::Supervised,
     terminal::Terminal,
 };
+use super::loss::Ending;
 use crate::{
     Failure,
     args::{GlobalArgs, HoldArgs},
@@ -117,6 +118,7 @@ pub(super) async fn run_locked(
     global: &GlobalArgs,
     guard: &LockGuard<Client>,
     signals: &mut Signals,
+    ending: &mut Ending,
     monitor: impl Future<Output = Interruption>,
 ) -> Result<Exit, Failure> {
     let failed = |why: io::Error| Failure::other(format!("cannot run a command under a lock: {why}"));
@@ -125,12 +127,13 @@ pub(super) async fn run_locked(
     let supervised = Supervised::start(args, global, guard).map_err(failed)?;
     let descendants =
         &adoption.without(supervised.supervisor()).of_command(supervised.group, &supervised.marker);
-    let job = Job { args, descendants, guard, signals };
+    let job = Job { args, descendants, supervised: &supervised, guard, signals, ending };
     let exit = tokio::select! {
         exit = job.run(monitor) => exit,
         never = report(&supervised, guard) => match never {},
         never = forward(&args.forward_signal, descendants) => match never {},
     };
+    ending.note_exit(guard);
     supervised.dismiss();
     Ok(exit)
 }
@@ -160,8 +163,10 @@ async fn forward(wanted: &[Wanted], job: &Descendants) -> Infallible {
 struct Job<'a> {
     args: &'a HoldArgs,
     descendants: &'a Descendants,
+    supervised: &'a Supervised,
     guard: &'a LockGuard<Client>,
     signals: &'a mut Signals,
+    ending: &'a mut Ending,
 }
 
 /// An interruption of the command, and how long its processes may take to exit from then on.
@@ -180,6 +185,11 @@ impl Job<'_> {
             termination = self.wait_or_terminate(monitor) => termination,
             never = terminal.lend(descendants) => match never {},
         };
+
+        // This process adopts orphans, so it may find some that its supervisor has missed.
+        if self.supervised.has_ended_in_time() && descendants.running().is_empty() {
+            self.ending.note_timely_stop();
+        }
 
         // From here on, Ctrl-C reaches this process, and ends the wait for the leftovers.
         let had_terminal = terminal.take_from(descendants.group);

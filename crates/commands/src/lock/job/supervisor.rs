@@ -9,7 +9,7 @@
 //!    through a pipe. If the pipe is closed, the holder has died. If the deadline is near and was
 //!    not extended, the holder has been stopped. In both cases the supervisor ends the command and all
 //!    its descendants. While the holder is silent, the supervisor also watches the lock, and kills them at once if
-//!    it is broken.
+//!    it is broken. It prints one byte if it has ended them in time, which a stopped holder cannot know otherwise.
 
 use std::{
     ffi::OsStr,
@@ -32,7 +32,7 @@ use quorate_client::{
 };
 use quorate_platform::{descriptor_path, this_program};
 use rustix::{
-    io::{FdFlags, fcntl_setfd},
+    io::{FdFlags, fcntl_setfd, ioctl_fionread},
     process::{Pid, Signal},
 };
 use tokio::{
@@ -106,7 +106,7 @@ impl Supervised {
             .env_clear()
             .envs(std::env::vars_os().filter(|(name, _)| !is_marker(name) && !is_secret(name)))
             .stdin(Stdio::piped())
-            .stdout(Stdio::null())
+            .stdout(Stdio::piped())
             .spawn()?;
         if let Some(mut input) = supervisor.stdin.take() {
             input.write_all(&serde_json::to_vec(&lock_watcher)?)?;
@@ -128,6 +128,14 @@ impl Supervised {
     /// The supervisor's process id.
     pub fn supervisor(&self) -> u32 {
         self.supervisor.id()
+    }
+
+    /// Whether the supervisor has seen the last process of the command exit before the lock could expire.
+    pub fn has_ended_in_time(&self) -> bool {
+        self.supervisor
+            .stdout
+            .as_ref()
+            .is_some_and(|output| ioctl_fionread(output).is_ok_and(|bytes| bytes > 0))
     }
 
     /// Kills the supervisor once the command and its descendants have exited.
@@ -210,7 +218,10 @@ pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
             tokio::select! {
                 biased;
                 exited = exit_within(time, || job.running()) => match exited {
-                    true => return Ok(ExitCode::SUCCESS),
+                    true => {
+                        holder.confirm_end();
+                        return Ok(ExitCode::SUCCESS);
+                    }
                     false => Cause::HolderFailed,
                 },
                 () = lock_watcher.lock_broken(args.ttl) => Cause::LockBroken,
@@ -219,7 +230,10 @@ pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
     };
     // Printing can block, so it comes last.
     match (&job.kill_all().await[..], why) {
-        ([], Cause::HolderFailed) => note("sent SIGKILL to the command: its lock is no longer being renewed"),
+        ([], Cause::HolderFailed) => {
+            holder.confirm_end();
+            note("sent SIGKILL to the command: its lock is no longer being renewed");
+        }
         ([], Cause::LockBroken) => note("sent SIGKILL to the command: the lock is lost"),
         (left, _) => note(format_args!("the lock is being lost, but {} cannot be ended", names(left))),
     }
@@ -289,6 +303,14 @@ impl Holder {
             self.deadline = Moment::from_origin(Duration::from_nanos(u64::from_ne_bytes(nanos)));
         }
         reported
+    }
+
+    /// Tells the holder that the command has ended, unless its lock may have expired.
+    fn confirm_end(&self) {
+        if !self.remaining().is_zero() {
+            // Fails only if the holder has died.
+            let _ = io::stdout().write_all(b"\n");
+        }
     }
 
     fn remaining(&self) -> Duration {
