@@ -2,6 +2,7 @@
 
 mod addresses;
 mod login;
+mod once;
 mod overload;
 mod timelines;
 

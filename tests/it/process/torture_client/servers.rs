@@ -140,6 +140,22 @@ fn a_server_that_does_not_come_back_makes_the_run_void() {
     assert!(said.contains("member 1 does not listen on 10.213.0.1:80, but on 0.0.0.0:81"), "{said}");
 }
 
+#[test]
+fn a_server_that_keeps_exiting_after_a_kill_makes_the_run_void_and_is_named_once() {
+    if !can_run() {
+        return;
+    }
+    let serve = r#"mkdir "$TORTURE_DIR/used" && exec python3 -m http.server 80; exit 7"#;
+    let options =
+        ["--serve", serve, "--nodes", "1", "--nemesis", "kill", "--fault-time", "1s", "--duration", "5s"];
+
+    let home = Home::new();
+    let done = home.torture("run", &[&IDLE[2..], &options].concat()).output().unwrap();
+    let said = String::from_utf8_lossy(&done.stdout);
+    assert_eq!(done.status.code(), Some(2), "{done:?}");
+    assert_eq!(said.matches("member 1 exited on its own (exit status: 7)").count(), 1, "{said}");
+}
+
 #[tokio::test]
 async fn a_pause_reaches_a_server_in_its_own_session_and_sigkill_leaves_nothing() {
     if !can_run() {

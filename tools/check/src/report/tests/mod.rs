@@ -16,7 +16,7 @@ use super::{
 use crate::{
     Findings, History,
     coverage::Guarantee,
-    history::{Action, Fault, FaultKind, Found, Operation, Outcome},
+    history::{Action, FINAL_READS, Fault, FaultKind, Found, Operation, Outcome},
     verdict::{Staleness, Violation},
 };
 
@@ -239,6 +239,16 @@ fn overlapping_operations_of_a_session_use_separate_lanes() {
     assert_eq!(data["timeline"]["rows"][0]["lanes"], 2);
     assert_eq!(data["timeline"]["operations"]["lane"], "ABA");
     assert_eq!(data["timeline"]["operations"]["outcome"], "ACA");
+}
+
+#[test]
+fn the_final_reads_have_a_row_of_their_own() {
+    let early = Operation { session: 1, ..read(0, 0..10, Outcome::Ok) };
+    let last = Operation { session: 2, part: Some(FINAL_READS.into()), ..read(1, 50..60, Outcome::Ok) };
+
+    let history = History { operations: vec![early, last], ..History::default() };
+    let timeline = &data(&page(&history, &Findings::default()))["timeline"];
+    assert_eq!(timeline["rows"][1]["session"], 2);
 }
 
 #[test]
