@@ -284,7 +284,11 @@ impl<'a> Holder<'a, '_> {
                 let why = format!(
                     "the command succeeded, but it may run again, because that was not recorded: {error}"
                 );
-                return Err(Failure::other(why));
+                if guard.is_held() && !matches!(error, Error::LockLost { .. }) {
+                    return Err(Failure::other(why));
+                }
+                note(why);
+                return Ok(Exit::LockLost);
             }
         }
         if matches!(exit, Ok(Exit::Interrupted(0))) {
@@ -295,15 +299,9 @@ impl<'a> Holder<'a, '_> {
     }
 
     async fn run_command(&mut self, guard: &LockGuard<Client>) -> Result<Exit, Failure> {
-        let campaigns_again = self.campaigns_again();
         let monitor = async {
-            tokio::select! {
-                biased;
-                // If this process was paused, the supervisor has ended the command. That is a loss, and must not
-                // pass for the command's own exit.
-                () = job::expiring(guard), if campaigns_again => Interruption::LockExpiring,
-                () = self.service.unhealthy(guard) => Interruption::Unhealthy,
-            }
+            self.service.unhealthy(guard).await;
+            Interruption::Unhealthy
         };
         job::run_locked(self.args, &self.context.global, guard, &mut self.signals, &mut self.ending, monitor)
             .await

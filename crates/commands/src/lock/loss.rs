@@ -17,7 +17,9 @@ pub(super) struct Ending {
     /// The lock's deadline at the moment when the command's last process exited, if that was before the deadline.
     safe_until: Option<Instant>,
     /// Whether the supervisor has ended the command before the deadline, while this process was stopped.
-    was_stopped_in_time: bool,
+    pub was_stopped_in_time: bool,
+    /// Whether the supervisor has seen the lock's key vanish before the deadline.
+    pub was_broken: bool,
     has_run_command: bool,
 }
 
@@ -29,15 +31,12 @@ impl Ending {
         self.has_run_command = true;
     }
 
-    pub fn note_timely_stop(&mut self) {
-        self.was_stopped_in_time = true;
-    }
-
     /// Describes the loss. `released` is the answer to the release, which has just arrived.
     pub fn failure(self, released: &Result<(), Error>) -> Failure {
         // A lock that is gone before its deadline was broken by another client, at a time that is not known.
         let is_gone = matches!(released, Err(Error::LockLost { .. }));
-        let was_broken = is_gone && self.safe_until.is_some_and(|deadline| Instant::now() < deadline);
+        let is_early = self.safe_until.is_some_and(|deadline| Instant::now() < deadline);
+        let was_broken = self.was_broken || (is_gone && is_early);
 
         let cause = match self.cause {
             _ if was_broken => "its key was deleted, or its lease was revoked".to_owned(),

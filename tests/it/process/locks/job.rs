@@ -152,26 +152,56 @@ async fn a_broken_lock_ends_the_command_of_a_holder_that_is_killed_or_stopped() 
         break_lock(&jobs, true);
         holder.job_ends().await;
         holder.says("sent SIGKILL to the command: the lock is lost");
+
+        if sent == Signal::STOP {
+            // The holder cannot ask the cluster, so it knows only what its supervisor has seen.
+            jobs.cluster.pause(1);
+            holder.signal(Signal::CONT);
+            holder.says("its lease was revoked; another client may have held it at the same time");
+        }
     }
 }
 
 #[tokio::test]
-async fn a_holder_that_was_stopped_reports_an_overlap_only_if_its_command_may_have_outlasted_the_lock() {
+async fn a_holder_that_was_stopped_reports_no_overlap_if_its_command_was_ended_in_time() {
     needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
-    let mut holder = Holder::start(&jobs, &["lock", "job", "--ttl", "6s"], IGNORES_SIGTERM).await;
-    holder.signal(Signal::STOP);
-    holder.says("sent SIGKILL to the command: its lock is no longer being renewed");
-    assert_gone_before_next_holder(&jobs.cluster, "job", holder.job);
-    holder.signal(Signal::CONT);
-    holder.says("the command had ended before the lock could expire");
+    let leftover = r#"sh -c 'trap "" TERM; while kill -0 $1 2>&-; do sleep 0.01; done
+        echo $$ > "$0"; exec sleep 600' "$0" $$ &"#;
 
-    let mut holder = Holder::start(&jobs, &PATIENT, IGNORES_SIGTERM).await;
+    // The supervisor has an eighth of the TTL to end a command, so a short TTL would fail on a busy machine.
+    let mut holders = Vec::new();
+    for (lock, script) in [("command", IGNORES_SIGTERM), ("leftover", leftover)] {
+        let options = ["lock", lock, "--ttl", "24s", "--grace", "1h", "--kill-after", "100ms"];
+        let holder = Holder::start(&jobs, &options, script).await;
+        holder.signal(Signal::STOP);
+        holders.push((lock, holder));
+    }
+
+    for (lock, mut holder) in holders {
+        holder.says("sent SIGKILL to the command: its lock is no longer being renewed");
+        assert_gone_before_next_holder(&jobs.cluster, lock, holder.job);
+
+        holder.signal(Signal::CONT);
+        holder.says("the command had ended before the lock could expire");
+    }
+}
+
+#[tokio::test]
+async fn a_command_that_obeys_the_supervisor_has_not_succeeded() {
+    needs::require!(tool("bash"));
+    let jobs = Jobs::new().await;
+    let once = ["lock", "job", "--once-per", "100years", "--ttl", "8s"];
+    let obeys = r#"trap 'exit 0' TERM; echo $$ > "$0"; while :; do sleep 0.05; done"#;
+
+    let mut holder = Holder::start(&jobs, &once, obeys).await;
     holder.signal(Signal::STOP);
-    break_lock(&jobs, true);
     holder.job_ends().await;
     holder.signal(Signal::CONT);
-    holder.says("may have held it at the same time");
+
+    holder.says("lock lost: ");
+    assert_eq!(holder.exit_code(), Some(3));
+    jobs.run(&once, "exit 7").expect(7);
 }
 
 #[tokio::test]

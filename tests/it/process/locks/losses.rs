@@ -37,8 +37,13 @@ async fn a_deleted_key_is_an_overlap_even_if_the_job_ends_first() {
     let delete =
         format!(r#"'{}' del "$QUORATE_LOCK_KEY" >/dev/null"#, crate::support::cli::binary().display());
 
-    for script in [delete.clone(), format!("{delete}; sleep 600")] {
-        let done = jobs.run(&["lock", "job", "--ttl", "5m", "-o", "json"], &script).expect(3);
+    let lock = ["lock", "job", "--ttl", "5m", "-o", "json"];
+    let once = [&lock[..], &["--once-per", "100years"]].concat();
+
+    for (options, script) in
+        [(&lock[..], &delete), (&lock, &format!("{delete}; sleep 600")), (&once, &delete)]
+    {
+        let done = jobs.run(options, script).expect(3);
         assert!(done.stderr.contains("key was deleted") && done.stderr.contains(OVERLAP), "{done:?}");
         assert_eq!(done.json()["error"]["reason"], "lock_lost");
     }

@@ -10,15 +10,17 @@
 pub(super) mod descendants;
 mod leftovers;
 mod lock_watcher;
+mod notices;
 pub mod supervisor;
 pub(super) mod terminal;
 
 use std::{
     convert::Infallible,
-    future::{Future, pending},
+    future::{Future, pending, poll_fn},
     io,
     os::unix::process::ExitStatusExt,
     process::ExitStatus,
+    task::Poll,
     time::Duration,
 };
 
@@ -29,6 +31,7 @@ use tokio::time::{Instant, sleep};
 use self::{
     descendants::{Adoption, Descendants, names},
     leftovers::{KILL_AFTER, Leftovers, exit_within, report_refusals},
+    notices::{Notice, Notices},
     supervisor::Supervised,
     terminal::Terminal,
 };
@@ -127,15 +130,31 @@ pub(super) async fn run_locked(
     let supervised = Supervised::start(args, global, guard).map_err(failed)?;
     let descendants =
         &adoption.without(supervised.supervisor()).of_command(supervised.group, &supervised.marker);
-    let job = Job { args, descendants, supervised: &supervised, guard, signals, ending };
+    let notices = &supervised.notices;
+
+    let job = Job { args, descendants, notices, guard, signals };
     let exit = tokio::select! {
+        biased;
+        never = note_timely_stop(notices, descendants, ending) => match never {},
         exit = job.run(monitor) => exit,
         never = report(&supervised, guard) => match never {},
         never = forward(&args.forward_signal, descendants) => match never {},
     };
+
     ending.note_exit(guard);
+    ending.was_broken = notices.contain(Notice::LockBroken);
     supervised.dismiss();
     Ok(exit)
+}
+
+/// Records if the supervisor has ended the command in time. This process adopts orphans, so it checks that the supervisor has
+/// missed none.
+///
+/// It must look before the job ends such orphans. So it has no timer, and is polled whenever the job is.
+async fn note_timely_stop(notices: &Notices, job: &Descendants, ending: &mut Ending) -> Infallible {
+    poll_fn(|_| if notices.contain(Notice::EndedInTime) { Poll::Ready(()) } else { Poll::Pending }).await;
+    ending.was_stopped_in_time = job.running().is_empty();
+    pending().await
 }
 
 /// Keeps reporting the lock's remaining time to the supervisor.
@@ -163,10 +182,9 @@ async fn forward(wanted: &[Wanted], job: &Descendants) -> Infallible {
 struct Job<'a> {
     args: &'a HoldArgs,
     descendants: &'a Descendants,
-    supervised: &'a Supervised,
+    notices: &'a Notices,
     guard: &'a LockGuard<Client>,
     signals: &'a mut Signals,
-    ending: &'a mut Ending,
 }
 
 /// An interruption of the command, and how long its processes may take to exit from then on.
@@ -185,11 +203,6 @@ impl Job<'_> {
             termination = self.wait_or_terminate(monitor) => termination,
             never = terminal.lend(descendants) => match never {},
         };
-
-        // This process adopts orphans, so it may find some that its supervisor has missed.
-        if self.supervised.has_ended_in_time() && descendants.running().is_empty() {
-            self.ending.note_timely_stop();
-        }
 
         // From here on, Ctrl-C reaches this process, and ends the wait for the leftovers.
         let had_terminal = terminal.take_from(descendants.group);
@@ -212,6 +225,7 @@ impl Job<'_> {
             Some(Interruption::Unhealthy) => Exit::Unhealthy,
             _ if is_ctrl_c => Exit::CtrlC,
             Some(Interruption::Signal) => Exit::Interrupted(code()),
+            None if self.notices.contain(Notice::Interrupting) => Exit::LockLost,
             None => Exit::Code(code()),
         }
     }
@@ -227,7 +241,7 @@ impl Job<'_> {
             cause = monitor => cause,
             _ = job.command_exit() => {
                 // While this process was paused, its supervisor may have ended the command to protect the lock.
-                if !was_killed(job) || !is_remaining_below(guard, TERM_FRACTION) {
+                if !self.notices.contain(Notice::Interrupting) {
                     return None;
                 }
                 Interruption::LockExpiring

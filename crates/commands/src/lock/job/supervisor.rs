@@ -9,7 +9,7 @@
 //!    through a pipe. If the pipe is closed, the holder has died. If the deadline is near and was
 //!    not extended, the holder has been stopped. In both cases the supervisor ends the command and all
 //!    its descendants. While the holder is silent, the supervisor also watches the lock, and kills them at once if
-//!    it is broken. It prints one byte if it has ended them in time, which a stopped holder cannot know otherwise.
+//!    it is broken. It tells the holder what it has done, in [`Notices`].
 
 use std::{
     ffi::OsStr,
@@ -32,7 +32,7 @@ use quorate_client::{
 };
 use quorate_platform::{descriptor_path, this_program};
 use rustix::{
-    io::{FdFlags, fcntl_setfd, ioctl_fionread},
+    io::{FdFlags, fcntl_setfd},
     process::{Pid, Signal},
 };
 use tokio::{
@@ -46,6 +46,7 @@ use super::{
     descendants::{Descendants, names},
     leftovers::exit_within,
     lock_watcher::LockWatcher,
+    notices::{Notice, Notices},
 };
 use crate::credentials::{is_secret, withhold};
 use crate::{
@@ -72,6 +73,7 @@ pub(crate) struct Supervised {
     pub group: Pid,
     /// The name of the environment variable that identifies the command's descendants.
     pub marker: String,
+    pub(super) notices: Notices,
     supervisor: Child,
     lifeline: pipe::Sender,
 }
@@ -96,6 +98,7 @@ impl Supervised {
         drop(start_rx);
         let group = Pid::from_child(&command);
         let (reports, lifeline) = inherited_pipe()?;
+        let (notices, output) = Notices::open()?;
         let mut supervisor = group_leader("guard-locked")?
             .args(["--lifeline", &reports.as_raw_fd().to_string()])
             .args(["--ttl", &format!("{}ms", guard.ttl().as_millis())])
@@ -106,13 +109,13 @@ impl Supervised {
             .env_clear()
             .envs(std::env::vars_os().filter(|(name, _)| !is_marker(name) && !is_secret(name)))
             .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
+            .stdout(output)
             .spawn()?;
         if let Some(mut input) = supervisor.stdin.take() {
             input.write_all(&serde_json::to_vec(&lock_watcher)?)?;
         }
         let lifeline = pipe::Sender::from_owned_fd(lifeline.into())?;
-        let supervised = Supervised { group, marker, supervisor, lifeline };
+        let supervised = Supervised { group, marker, notices, supervisor, lifeline };
         supervised.report(guard.remaining());
         gate.write_all(&[1])?;
         Ok(supervised)
@@ -128,14 +131,6 @@ impl Supervised {
     /// The supervisor's process id.
     pub fn supervisor(&self) -> u32 {
         self.supervisor.id()
-    }
-
-    /// Whether the supervisor has seen the last process of the command exit before the lock could expire.
-    pub fn has_ended_in_time(&self) -> bool {
-        self.supervisor
-            .stdout
-            .as_ref()
-            .is_some_and(|output| ioctl_fionread(output).is_ok_and(|bytes| bytes > 0))
     }
 
     /// Kills the supervisor once the command and its descendants have exited.
@@ -210,6 +205,7 @@ pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
     let mut holder = Holder { reports, deadline: SystemClock.now() + args.ttl };
     let lock_watcher: LockWatcher = serde_json::from_reader(io::stdin().lock()).map_err(io::Error::from)?;
     let job = Descendants::of_another(group, &args.marker);
+
     let why = match holder.failure(&lock_watcher, args.ttl).await {
         Cause::LockBroken => Cause::LockBroken,
         Cause::HolderFailed => {
@@ -219,7 +215,7 @@ pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
                 biased;
                 exited = exit_within(time, || job.running()) => match exited {
                     true => {
-                        holder.confirm_end();
+                        holder.tell_in_time(Notice::EndedInTime);
                         return Ok(ExitCode::SUCCESS);
                     }
                     false => Cause::HolderFailed,
@@ -228,10 +224,16 @@ pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
             }
         }
     };
+
+    if matches!(why, Cause::LockBroken) {
+        holder.tell_in_time(Notice::LockBroken);
+        Notice::Interrupting.send();
+    }
+
     // Printing can block, so it comes last.
     match (&job.kill_all().await[..], why) {
         ([], Cause::HolderFailed) => {
-            holder.confirm_end();
+            holder.tell_in_time(Notice::EndedInTime);
             note("sent SIGKILL to the command: its lock is no longer being renewed");
         }
         ([], Cause::LockBroken) => note("sent SIGKILL to the command: the lock is lost"),
@@ -244,6 +246,10 @@ pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
 fn terminate(job: &Descendants) {
     // Listed before the first signal, while each process still has its parent.
     let mut outside = job.running();
+    if !outside.is_empty() {
+        Notice::Interrupting.send();
+    }
+
     outside.retain(|process| process.group != Some(job.group));
     job.signal_group(Signal::TERM);
     outside.iter().for_each(|process| process.signal(Signal::TERM));
@@ -305,11 +311,10 @@ impl Holder {
         reported
     }
 
-    /// Tells the holder that the command has ended, unless its lock may have expired.
-    fn confirm_end(&self) {
+    /// Sends a notice, unless the lock may have expired.
+    fn tell_in_time(&self, notice: Notice) {
         if !self.remaining().is_zero() {
-            // Fails only if the holder has died.
-            let _ = io::stdout().write_all(b"\n");
+            notice.send();
         }
     }
 
