@@ -9,7 +9,7 @@
 //!    through a pipe. If the pipe is closed, the holder has died. If the deadline is near and was
 //!    not extended, the holder has been stopped. In both cases the supervisor ends the command and all
 //!    its descendants. While the holder is silent, the supervisor also watches the lock, and kills them at once if
-//!    it is broken. It tells the holder what it has done, in [`Notices`].
+//!    it is broken. It tells the holder what it has done.
 
 use std::{
     ffi::OsStr,
