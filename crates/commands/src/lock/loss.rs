@@ -37,6 +37,7 @@ impl Ending {
         let is_gone = matches!(released, Err(Error::LockLost { .. }));
         let is_early = self.safe_until.is_some_and(|deadline| Instant::now() < deadline);
         let was_broken = self.was_broken || (is_gone && is_early);
+        let was_seen_gone = was_broken || matches!(self.cause, Some(Loss::KeyDeleted | Loss::LeaseEnded));
 
         let cause = match self.cause {
             _ if was_broken => "its key was deleted, or its lease was revoked".to_owned(),
@@ -45,12 +46,29 @@ impl Ending {
         };
         let consequence = if !self.has_run_command {
             "another client may hold it now"
-        } else if (self.safe_until.is_some() || self.was_stopped_in_time) && !was_broken {
+        } else if (self.safe_until.is_some() || self.was_stopped_in_time) && !was_seen_gone {
             // Without an answer to the release, nothing is known about a deletion of the key.
             "the command had ended before the lock could expire"
         } else {
             "another client may have held it at the same time"
         };
         Failure::lock_lost(format_args!("{cause}; {consequence}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timely_stop_rules_out_an_overlap_only_if_the_lock_was_not_broken() {
+        for (cause, may_overlap) in
+            [(Loss::NotRenewed(None), false), (Loss::KeyDeleted, true), (Loss::LeaseEnded, true)]
+        {
+            let stopped = Ending { was_stopped_in_time: true, has_run_command: true, ..Ending::default() };
+            let message = Ending { cause: Some(cause), ..stopped }.failure(&Ok(())).message;
+
+            assert_eq!(message.contains("at the same time"), may_overlap, "{message}");
+        }
     }
 }
