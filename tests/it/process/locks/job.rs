@@ -4,9 +4,12 @@ use std::{
     fs,
     io::{BufRead, BufReader},
     process::{ChildStderr, Command, Stdio},
+    time::Duration,
 };
 
+use quorate_platform::Process;
 use rustix::process::Signal;
+use tokio::time::sleep;
 
 use super::{
     command::{Started, assert_gone_before_next_holder, is_running, quorate, written_line},
@@ -43,6 +46,14 @@ impl Holder {
 
     fn signal(&self, sent: Signal) {
         signal(self.process.0.id(), sent);
+    }
+
+    fn supervisor(&self) -> u32 {
+        let holder = Process::find(self.process.0.id()).expect("the holder runs").pid;
+        let children = Process::all().into_iter().filter(|process| process.parent == Some(holder));
+
+        let mut pids = children.map(|child| child.pid.as_raw_pid().unsigned_abs());
+        pids.find(|pid| *pid != self.job).expect("a supervisor")
     }
 
     fn says(&mut self, text: &str) {
@@ -202,6 +213,24 @@ async fn a_command_that_obeys_the_supervisor_has_not_succeeded() {
     holder.says("lock lost: ");
     assert_eq!(holder.exit_code(), Some(3));
     jobs.run(&once, "exit 7").expect(7);
+}
+
+#[tokio::test]
+async fn a_supervisor_that_was_stopped_spares_the_command_of_a_healthy_holder() {
+    needs::require!(tool("bash"));
+    let jobs = Jobs::new().await;
+    let script = r#"echo $$ > "$0"; while [ -e "$0" ]; do sleep 0.05; done; sleep 1"#;
+    let mut holder = Holder::start(&jobs, &["lock", "job", "--ttl", "6s"], script).await;
+    let supervisor = holder.supervisor();
+
+    // The last deadline that the supervisor has read passes during the stop.
+    sleep(Duration::from_secs(1)).await;
+    signal(supervisor, Signal::STOP);
+    sleep(Duration::from_secs(6)).await;
+    signal(supervisor, Signal::CONT);
+
+    fs::remove_file(&jobs.file).expect("the job has written it");
+    assert_eq!(holder.exit_code(), Some(0));
 }
 
 #[tokio::test]

@@ -32,7 +32,7 @@ use quorate_client::{
 };
 use quorate_platform::{descriptor_path, this_program};
 use rustix::{
-    io::{FdFlags, fcntl_setfd},
+    io::{FdFlags, fcntl_setfd, ioctl_fionread},
     process::{Pid, Signal},
 };
 use tokio::{
@@ -294,10 +294,15 @@ impl Holder {
         loop {
             match timeout(CHECK_INTERVAL, self.read_report()).await {
                 Ok(reported) => return reported,
-                Err(_) if self.remaining() <= time => return false,
+                Err(_) if self.remaining() <= time && !self.has_unread_report() => return false,
                 Err(_) => {}
             }
         }
+    }
+
+    /// Asks the system, because after a pause the runtime fires its timers before it looks at the pipe.
+    fn has_unread_report(&self) -> bool {
+        ioctl_fionread(&self.reports).is_ok_and(|bytes| bytes > 0)
     }
 
     /// Waits for the next report. Returns false if the holder has died. Cancel-safe.
