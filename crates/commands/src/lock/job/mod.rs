@@ -133,27 +133,28 @@ pub(super) async fn run_locked(
     let notices = &supervised.notices;
 
     let job = Job { args, descendants, notices, guard, signals };
+    let mut has_missed_one = false;
     let exit = tokio::select! {
         biased;
-        never = note_timely_stop(notices, descendants, ending) => match never {},
+        never = check_supervisor(notices, descendants, &mut has_missed_one) => match never {},
         exit = job.run(monitor) => exit,
         never = report(&supervised, guard) => match never {},
         never = forward(&args.forward_signal, descendants) => match never {},
     };
 
     ending.note_exit(guard);
+    ending.was_stopped_in_time = notices.contain(Notice::EndedInTime) && !has_missed_one;
     ending.was_broken = notices.contain(Notice::LockBroken);
     supervised.dismiss();
     Ok(exit)
 }
 
-/// Records if the supervisor has ended the command in time. This process adopts orphans, so it checks that the supervisor has
-/// missed none.
+/// Once the supervisor has ended the command, records if it has missed a process. Only this process adopts orphans.
 ///
 /// It must look before the job ends such orphans. So it has no timer, and is polled whenever the job is.
-async fn note_timely_stop(notices: &Notices, job: &Descendants, ending: &mut Ending) -> Infallible {
+async fn check_supervisor(notices: &Notices, job: &Descendants, has_missed_one: &mut bool) -> Infallible {
     poll_fn(|_| if notices.contain(Notice::EndedInTime) { Poll::Ready(()) } else { Poll::Pending }).await;
-    ending.was_stopped_in_time = job.running().is_empty();
+    *has_missed_one = !job.running().is_empty();
     pending().await
 }
 
