@@ -149,9 +149,10 @@ pub(super) async fn run_locked(
     Ok(exit)
 }
 
-/// Once the supervisor has ended the command, records if it has missed a process. Only this process adopts orphans.
+/// Waits until the supervisor has ended the command, and records whether a process is still running. The supervisor
+/// can miss an orphan, which the holder has adopted and so still sees.
 ///
-/// It must look before the job ends such orphans. So it has no timer, and is polled whenever the job is.
+/// This must look before the holder ends such orphans. So it has no timer, and is polled whenever the job is.
 async fn check_supervisor(notices: &Notices, job: &Descendants, has_missed_one: &mut bool) -> Infallible {
     poll_fn(|_| if notices.contain(Notice::EndedInTime) { Poll::Ready(()) } else { Poll::Pending }).await;
     *has_missed_one = !job.running().is_empty();

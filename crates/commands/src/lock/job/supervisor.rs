@@ -300,7 +300,7 @@ impl Holder {
         }
     }
 
-    /// Asks the system, because after a pause the runtime fires its timers before it looks at the pipe.
+    /// Whether a report is waiting in the pipe. After a pause, a read can time out although one is.
     fn has_unread_report(&self) -> bool {
         ioctl_fionread(&self.reports).is_ok_and(|bytes| bytes > 0)
     }
