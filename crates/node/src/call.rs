@@ -189,8 +189,7 @@ impl Call {
         })
     }
 
-    /// Awaits `future`, or returns `None` at `time`. A call waits only through this method, so that no wait outlasts
-    /// the member.
+    /// Awaits `future`, or returns `None` at `time`. The wait does not outlast the member.
     ///
     /// # Errors
     /// The cause of the member's [`End`].
