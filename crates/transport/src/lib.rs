@@ -67,8 +67,6 @@ use tonic::{
 };
 use tower::Service;
 
-/// Another name for [`LongLived`], which programs written for 0.1.5 use.
-pub use self::long_lived::LongLived as Lasting;
 pub use self::{
     connections::{Connections, Limits},
     gzip::decompress,
