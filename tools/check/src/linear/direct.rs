@@ -15,6 +15,8 @@ pub fn violation<'a>(ops: &[Op<'a>], values: &Values<'a>, initial: &[StateId]) -
     if ops.iter().any(|op| op.update.appends(&|_| true)) {
         return None;
     }
+
+    // An operation can have seen only the writes that began before it returned, so the pass goes by returns.
     let mut by_return: Vec<&Op<'a>> = ops.iter().filter(|op| !op.is_open()).collect();
     by_return.sort_by_key(|op| op.ret);
 

@@ -17,11 +17,16 @@ pub fn explain(
     inferred: &Inferred,
 ) -> (&'static str, String) {
     let explainer = Explainer { index, keys, ops, values };
+
+    // An inferred requirement is not part of the operation's own answer, so it cannot be described as a read.
     let reads = || {
         let answered = ops.iter().take(WITNESS_MAX).filter(|op| !op.is_open());
         let reads = answered.flat_map(|op| required(op).into_iter().map(move |value| (op, value)));
         reads.filter(|(op, value)| !inferred.contains(&(op.at, *value)))
     };
+
+    // The most specific explanation comes first. For example, a value that was never written also
+    // passes the test for a future read.
     let phantom = reads().find_map(|(read, value)| explainer.phantom(read, value));
     phantom
         .or_else(|| reads().find_map(|(read, value)| explainer.future(read, value)))
@@ -80,14 +85,13 @@ impl Explainer<'_> {
     fn phantom(&self, read: &Op<'_>, value: ValueId) -> Option<(&'static str, String)> {
         let (slot, is_absent) = self.key_of(value);
         let is_written = self.ops.iter().any(|op| op.at != read.at && self.writes(op, value));
-        let why = || {
-            format!(
-                "{} was read from {:?}, but had not been written",
-                self.values.text(value),
-                self.name(slot)
-            )
-        };
-        (!is_absent && !is_written).then(|| ("phantom-read", why()))
+        if is_absent || is_written {
+            return None;
+        }
+
+        let value = self.values.text(value);
+        let key = self.name(slot);
+        Some(("phantom-read", format!("{value} was read from {key:?}, but had not been written")))
     }
 
     /// Detects a read that returned before the value was written.
@@ -105,23 +109,29 @@ impl Explainer<'_> {
     fn stale(&self, read: &Op<'_>, value: ValueId) -> Option<(&'static str, String)> {
         let writers = self.ops.iter().filter(|op| self.writes(op, value) && op.at != read.at);
         let written = writers.map(|writer| writer.ret).max();
+
+        // The value is certainly gone only if its replacement began after all of its writes had returned.
         let newer = self.ops.iter().filter_map(|op| {
             let new = self.replacement(op, value)?;
             let is_last = op.ret < read.call && written.is_none_or(|written| written < op.call);
             is_last.then_some((op, new))
         });
         let (newer, new) = newer.max_by_key(|(op, _)| op.ret)?;
+
         let ms = (read.call - newer.ret) as f64 / 1e6;
         let (slot, is_delete) = self.key_of(new);
         let key = self.name(slot);
-        let change = match is_delete {
-            true => format!("the deletion of {key:?}"),
-            false => format!("the write of {} to {key:?}", self.values.text(new)),
+        let change = if is_delete {
+            format!("the deletion of {key:?}")
+        } else {
+            format!("the write of {} to {key:?}", self.values.text(new))
         };
         let value = self.values.text(value);
         let why =
             format!("{value} was read by an operation called {ms:.3} ms after {change} was acknowledged");
-        Some((if read.is_pure() { "stale-read" } else { "lost-update" }, why))
+
+        let anomaly = if read.is_pure() { "stale-read" } else { "lost-update" };
+        Some((anomaly, why))
     }
 
     /// Detects two operations that both replaced a value that was written only once.
@@ -132,12 +142,20 @@ impl Explainer<'_> {
         if !replaces(op) {
             return None;
         }
-        let again = self.ops.iter().any(|other| other.at != op.at && replaces(other));
+
+        let is_replaced_again = self.ops.iter().any(|other| other.at != op.at && replaces(other));
+
+        // A key can be missing from the start, which counts as one write of that value.
         let (slot, is_absent) = self.key_of(value);
         let written = self.ops.iter().filter(|op| self.writes(op, value)).count() + usize::from(is_absent);
-        let (value, key) = (self.values.text(value), self.name(slot));
-        let why = || format!("two operations replaced {value} in {key:?}, but it was written only once");
-        (again && written <= 1).then(|| ("lost-update", why()))
+        if !is_replaced_again || written > 1 {
+            return None;
+        }
+
+        let value = self.values.text(value);
+        let key = self.name(slot);
+        let why = format!("two operations replaced {value} in {key:?}, but it was written only once");
+        Some(("lost-update", why))
     }
 
     fn without_order(&self) -> (&'static str, String) {
@@ -151,6 +169,7 @@ impl Explainer<'_> {
             );
             return ("non-linearizable", why);
         }
+
         let why = "no order of these operations respects real time and explains their reads across all keys";
         ("non-serializable", why.to_owned())
     }

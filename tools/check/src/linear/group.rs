@@ -17,6 +17,8 @@ pub fn groups(index: &Index<'_>, elements: &Elements<'_, '_>) -> Vec<Vec<Key>> {
     if index.has_revisions {
         return vec![];
     }
+
+    // An operation takes effect on all its keys at once, so their orders cannot be chosen separately.
     let mut sets = DisjointSets { parents: (0..index.len() as Key).collect() };
     let operations = index.history.operations.iter();
     let operations = operations.filter(|one| !matches!(one.outcome, Outcome::Fail(_)));
@@ -29,12 +31,14 @@ pub fn groups(index: &Index<'_>, elements: &Elements<'_, '_>) -> Vec<Vec<Key>> {
                 sets.join(last, key);
             }
         };
+
         match &operation.action {
             Action::Range { prefix, found: Some(_) } => index.with_prefix(prefix).for_each(join),
             Action::Txn { .. } => effect::keys(&operation.action, |key| join(index.key(key))),
             _ => {}
         }
     }
+
     let changed = append::keys_with_other_writes(index.history);
     let is_list = |key: &Key| index.lists[*key as usize] && !changed.contains(index.name(*key));
     let is_judged = |keys: &[Key]| {
@@ -42,6 +46,7 @@ pub fn groups(index: &Index<'_>, elements: &Elements<'_, '_>) -> Vec<Vec<Key>> {
         let has_list = keys.iter().any(is_list);
         keys.iter().all(|key| elements.has(*key) || is_list(key) || has_list && !index.owned[*key as usize])
     };
+
     let mut groups = sets.groups();
     groups.retain(|keys| keys.len() > 1 && !is_judged(keys));
     groups

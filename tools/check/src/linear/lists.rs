@@ -22,6 +22,7 @@ pub fn pin_appends<'a>(ops: &mut [Op<'a>], values: &mut Values<'a>) -> Inferred 
     }
 
     for op in ops {
+        // A read that contradicts the longest one is a violation only together with it, so the witness needs both.
         op.precondition.values(&mut |value| {
             let longest = lists.get(&values.slot(value));
             if let Some(longest) = longest.filter(|longest| longest.has_other_order(value, values)) {
@@ -30,6 +31,7 @@ pub fn pin_appends<'a>(ops: &mut [Op<'a>], values: &mut Values<'a>) -> Inferred 
             }
         });
 
+        // If an operation has read the list that it appends to, its own answer explains the requirement.
         let mut starts = Vec::new();
         pin(&mut op.update, &lists, values, &mut starts);
         for (start, reader) in starts {
@@ -77,6 +79,7 @@ fn growing_lists<'a>(ops: &[Op<'a>], values: &Values<'a>) -> HashMap<Slot, Longe
         return lists;
     }
 
+    // Reads show the order of appends only if nothing overwrites the list, and each element has one writer.
     let (mut elements, mut excluded) = (HashSet::new(), HashSet::new());
     for op in ops {
         op.update.values(&mut |value| {
@@ -88,6 +91,7 @@ fn growing_lists<'a>(ops: &[Op<'a>], values: &Values<'a>) -> HashMap<Slot, Longe
             }
         });
     }
+
     for (slot, element) in elements.into_iter().filter(|(slot, _)| !excluded.contains(slot)) {
         let longest = lists.entry(slot).or_insert_with(|| Longest {
             value: slot,
@@ -102,13 +106,16 @@ fn growing_lists<'a>(ops: &[Op<'a>], values: &Values<'a>) -> HashMap<Slot, Longe
     for op in ops {
         op.precondition.values(&mut |value| {
             let length = values.elements(value).count();
-            if let Some(longest) =
-                lists.get_mut(&values.slot(value)).filter(|longest| longest.length < length)
-            {
-                (longest.value, longest.length, longest.reader) = (value, length, op.at);
+            let Some(longest) = lists.get_mut(&values.slot(value)) else { return };
+            if longest.length < length {
+                longest.value = value;
+                longest.length = length;
+                longest.reader = op.at;
             }
         });
     }
+
+    // An append can take effect only on the part of the list that precedes its element.
     for longest in lists.values_mut() {
         let mut rest = longest.value;
         for (_, element) in values.elements(longest.value) {

@@ -62,6 +62,7 @@ const WITNESS_MAX: usize = 30;
 /// Checks the keys whose changes are all in the history, on [`Options::threads`](crate::Options::threads) threads. It skips
 /// the `settled` keys.
 pub fn check(index: &Index<'_>, settled: &HashSet<&str>, job: &Job, findings: &mut Findings) {
+    // Write-once keys need no search, so they are checked even if no time is left.
     let elements = Elements::new(index);
     elements.check(findings);
     findings.tier(TIER).checked = elements.len() as u64;
@@ -71,10 +72,12 @@ pub fn check(index: &Index<'_>, settled: &HashSet<&str>, job: &Job, findings: &m
     if job.options.model == Some(Model::Set) {
         return;
     }
+
     let deadline = Instant::now() + job.options.deadline;
     let keys = (0..index.len() as Key).filter(|key| index.is_known(*key) && !elements.has(*key));
     let keys = keys.filter(|key| !settled.contains(index.name(*key)));
     check_groups(index, keys.map(|key| vec![key]).collect(), job, deadline, findings);
+
     // Groups are checked only if no single key shows a violation, because single-key violations are
     // easier to explain.
     if findings.tier(TIER).violations == 0 {
@@ -91,10 +94,13 @@ fn check_groups(
     findings: &mut Findings,
 ) {
     let mut projections = project::project(index, groups);
+
     // Start with the longest histories, so that the threads finish at about the same time.
     projections.sort_by_key(|projection| std::cmp::Reverse(projection.ops.len()));
+
     findings.tier(TIER).checked += projections.len() as u64;
     job.progress.expect(projections.iter().map(|projection| projection.ops.len() as u64).sum());
+
     let mut unknown = Vec::new();
     for (keys, answer) in Pool::new(index, job, deadline, projections).run() {
         match answer {
@@ -103,6 +109,7 @@ fn check_groups(
             KeyVerdict::Unknown(why) => unknown.push(format!("{}: {why}", names(index, &keys))),
         }
     }
+
     report_unfinished(&unknown, findings);
 }
 
@@ -171,10 +178,16 @@ impl<'a, 'b> Pool<'a, 'b> {
                 answers.lock().push((keys, verdict));
             }
         };
+
         thread::scope(|scope| {
-            (1..self.threads).for_each(|_| drop(scope.spawn(work)));
+            // The calling thread works too, so it counts as one of the threads.
+            for _ in 1..self.threads {
+                scope.spawn(work);
+            }
             work();
         });
+
+        // The threads finish in any order, but the report must not depend on that.
         let mut answers = answers.into_inner();
         answers.sort_by_key(|(keys, _)| keys.first().copied());
         answers
@@ -196,6 +209,7 @@ impl<'a, 'b> Pool<'a, 'b> {
         tighten::tighten(&mut ops, &values, &initial);
         let inferred = lists::pin_appends(&mut ops, &mut values);
 
+        // The direct test finds most violations in one pass. Otherwise a valid order from any initial state is enough.
         let mut failed: Nanos = 0;
         if let Some(witness) = direct::violation(&ops, &values, &initial) {
             ops = witness;
@@ -214,13 +228,16 @@ impl<'a, 'b> Pool<'a, 'b> {
         let mut counterexample = Counterexample { ops, values: &mut values, initial: &initial, limits };
         counterexample.shrink(failed);
         let mut ops = counterexample.ops;
+
+        // Only the first operations are listed, so those nearest to the failure go first.
         if ops.len() > WITNESS_MAX {
             ops.sort_by_key(|op| op.ret.abs_diff(failed));
         }
 
         let (anomaly, why) = explain::explain(self.index, &keys, &ops, &values, &inferred);
         let positions = ops.iter().flat_map(|op| [Some(op.at), op.shown_by]).flatten();
-        violated(anomaly, why, positions.map(|at| self.index.history.operations[at as usize].index).collect())
+        let operations = positions.map(|at| self.index.history.operations[at as usize].index).collect();
+        violated(anomaly, why, operations)
     }
 
     /// Brings the deadline of the other searches forward, because the verdict is certain.
@@ -237,6 +254,7 @@ impl<'a, 'b> Pool<'a, 'b> {
         if !self.index.has_past() {
             return initial;
         }
+
         // Only reads that begin before the first write returns can show the initial value. For a list, the
         // initial value is the part before the elements that the history appends.
         let replaces = ops.iter().filter(|op| matches!(op.update, Update::Set(_)));
@@ -247,6 +265,7 @@ impl<'a, 'b> Pool<'a, 'b> {
                 added.insert(element);
             });
         }
+
         for op in ops.iter().filter(|op| op.call <= until) {
             op.precondition.values(&mut |value| {
                 for value in [value, values.without_end(value, &added)] {
@@ -256,6 +275,7 @@ impl<'a, 'b> Pool<'a, 'b> {
                 }
             });
         }
+
         // The key may also have had a value that no operation read.
         initial.push(values.push(ABSENT, "\0"));
         initial

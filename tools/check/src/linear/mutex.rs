@@ -26,6 +26,8 @@ pub enum Answer<'a> {
 pub fn search<'a>(calls: &[&'a Operation], job: &Job) -> Answer<'a> {
     let mut values = Values::new(vec![false]);
     let held = values.of_text(0, "held");
+
+    // The lock is modelled as a key that exists while it is held, so that the search for keys applies.
     let op = |(at, operation): (u32, &&Operation)| {
         let is_acquire = matches!(operation.action, Action::Acquire { .. });
         let (before, after) = if is_acquire { (ABSENT, held) } else { (held, ABSENT) };
@@ -39,10 +41,12 @@ pub fn search<'a>(calls: &[&'a Operation], job: &Job) -> Answer<'a> {
         }
     };
     let ops: Vec<Op<'_>> = (0..).zip(calls).map(op).collect();
+
     job.progress.expect(ops.len() as u64);
     let progress = job.progress.part(ops.len());
     let deadline = Instant::now() + job.options.deadline;
     let limits = Limits { deadline, bytes_max: job.options.memory_bytes_max, progress: Some(&progress) };
+
     match search::search(&ops, &mut values, ABSENT, limits) {
         search::Answer::Linearizable => Answer::Valid,
         search::Answer::Violation(at) => Answer::Violation(calls[at]),

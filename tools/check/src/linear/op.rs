@@ -246,9 +246,10 @@ impl<'a> Values<'a> {
 
     /// Returns the id of `text` as a value of the key at `slot`.
     pub fn of_text(&mut self, slot: Slot, text: &'a str) -> ValueId {
-        match self.lists[slot as usize] {
-            true => self.of_list(slot, effect::elements(text)),
-            false => self.push(slot, text),
+        if self.lists[slot as usize] {
+            self.of_list(slot, effect::elements(text))
+        } else {
+            self.push(slot, text)
         }
     }
 
@@ -298,10 +299,12 @@ impl<'a> Values<'a> {
         if elements.is_empty() {
             return "nothing".to_owned();
         }
+
         if elements.len() > ELEMENTS_SHOWN {
             elements.truncate(ELEMENTS_SHOWN);
             elements.push("…");
         }
+
         elements.reverse();
         format!("{:?}", elements.join(" "))
     }

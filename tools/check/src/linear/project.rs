@@ -23,13 +23,19 @@ pub struct Projection<'a> {
 pub fn project<'a>(index: &Index<'a>, groups: Vec<Vec<Key>>) -> Vec<Projection<'a>> {
     let mut slots = vec![None; index.len()];
     for (at, keys) in groups.iter().enumerate() {
-        (0..).zip(keys).for_each(|(slot, key)| slots[*key as usize] = Some((at, slot)));
+        for (slot, key) in (0..).zip(keys) {
+            slots[*key as usize] = Some((at, slot));
+        }
     }
+
     let new = |keys: Vec<Key>| {
         let lists = keys.iter().map(|key| index.lists[*key as usize]).collect();
         Projection { keys, ops: vec![], values: Values::new(lists) }
     };
     let mut projector = Projector { index, slots, projections: groups.into_iter().map(new).collect() };
+
+    // A refused operation constrains no order, and neither does a read without an answer. Reads at weak levels need not
+    // respect real time, so the `levels` tier checks them.
     for (at, operation) in (0..).zip(&index.history.operations) {
         let is_refused = !operation.is_ok() && !operation.is_unknown();
         let has_no_effect = operation.is_unknown() && effect::effect(operation) == Effect::None;
@@ -37,12 +43,14 @@ pub fn project<'a>(index: &Index<'a>, groups: Vec<Vec<Key>>) -> Vec<Projection<'
             projector.add(at, operation);
         }
     }
+
     let mut projections = projector.projections;
     for projection in &mut projections {
         // An operation that may not have taken effect matters only if it changes something.
         projection.ops.retain(|op| !op.is_open() || !op.is_pure());
         projection.ops.sort_by_key(|op| op.call);
     }
+
     projections.retain(|projection| !projection.ops.is_empty());
     projections
 }
@@ -57,8 +65,15 @@ struct Projector<'a, 'b> {
 impl<'a> Projector<'a, '_> {
     fn add(&mut self, at: u32, operation: &'a Operation) {
         let ret = if operation.is_ok() { operation.ret } else { NEVER };
-        let (precondition, update) = (Precondition::Any, Update::Keep);
-        let op = Op { at, call: operation.call, ret, shown_by: None, precondition, update };
+        let op = Op {
+            at,
+            call: operation.call,
+            ret,
+            shown_by: None,
+            precondition: Precondition::Any,
+            update: Update::Keep,
+        };
+
         match &operation.action {
             Action::Read { key, found: Some(found) } => self.push(op, key, |values, slot| {
                 (read_precondition(values, slot, found.as_ref()), Update::Keep)
@@ -127,6 +142,8 @@ impl<'a> Projector<'a, '_> {
         if precondition == Precondition::Any && update == Update::Keep {
             return;
         }
+
+        // The parts that fall into one projection must take effect at the same instant, so they form one operation.
         let joined = match projection.ops.pop_if(|last| last.at == op.at) {
             Some(last) => {
                 let precondition = last.precondition.and(precondition);
@@ -150,6 +167,8 @@ impl<'a> Projector<'a, '_> {
         keys.extend(steps.iter().map(|step| index.key(step_key(step))));
         keys.sort_unstable();
         keys.dedup();
+
+        // The steps on one key depend on each other, because a read sees the transaction's earlier writes.
         for key in keys {
             let own = |name: &Text| index.key(name) == key;
             self.join(op, key, |values, slot| {
@@ -157,6 +176,7 @@ impl<'a> Projector<'a, '_> {
                 let start = when.fold(Precondition::Any, |all, condition| {
                     all.and(condition_precondition(values, slot, &condition.expected))
                 });
+
                 let steps = steps.iter().filter(|step| own(step_key(step)));
                 steps.fold((start, Update::Keep), |(precondition, update), step| {
                     then(values, slot, precondition, update, step)
@@ -171,10 +191,12 @@ impl<'a> Projector<'a, '_> {
         let slots = when.iter().map(|condition| self.slots[self.index.key(&condition.key) as usize]);
         let Some(slots) = slots.collect::<Option<Vec<(usize, Slot)>>>() else { return };
         let Some((projection, _)) = slots.first().copied() else { return };
+
         // The search tracks only values, so it cannot evaluate a condition on a revision.
         if slots.iter().any(|(other, _)| *other != projection) || when.iter().any(is_by_revision) {
             return;
         }
+
         let projection = &mut self.projections[projection];
         let precondition = |((_, slot), condition): (&(usize, Slot), &'a Condition)| {
             condition_precondition(&mut projection.values, *slot, &condition.expected)

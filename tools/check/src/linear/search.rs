@@ -108,13 +108,17 @@ struct Search<'a, 'b, M> {
 
 impl<'a, 'b, M: Machine<'a>> Search<'a, 'b, M> {
     fn new(ops: &'b [Op<'a>], machine: &'b mut M, state: StateId, limits: Limits<'b>) -> Self {
-        let (mut must, mut may) = (0, 0);
+        // Open operations get a set of their own. They may never take effect, and would leave holes in the full words
+        // at the start of `taken`.
+        let mut must = 0;
+        let mut may = 0;
         let mut count = |op: &Op<'_>| {
             let counter = if op.is_open() { &mut may } else { &mut must };
             *counter += 1;
             *counter - 1
         };
         let bits = ops.iter().map(&mut count).collect();
+
         let (links, ends) = link(ops);
         Search {
             ops,
@@ -138,27 +142,35 @@ impl<'a, 'b, M: Machine<'a>> Search<'a, 'b, M> {
     }
 
     fn run(mut self) -> Answer {
+        // After backtracking, this is the next candidate to try. It is `None` in a new configuration.
         let mut from = None;
         loop {
+            // Reads never need an alternative, so a new configuration takes them before it makes any choice.
             if from.is_none() {
                 self.take_pure();
                 if self.remaining == 0 {
                     return Answer::Linearizable;
                 }
             }
+
             if let Some(why) = self.reached_limit() {
                 return Answer::Unknown(why);
             }
+
+            // A configuration that the search returns to has passed this test already.
             let is_dead_end = from.is_none() && self.machine.is_dead_end(self.state, self.upcoming());
-            from = match !is_dead_end
-                && self.advance(from.unwrap_or(Cursor { at: self.head, is_saved: false }))
-            {
-                true => None,
-                false => match self.backtrack() {
-                    Some(next) => Some(next),
-                    None => return Answer::Violation(self.links[self.furthest as usize].op as usize),
-                },
-            };
+            let cursor = from.unwrap_or(Cursor { at: self.head, is_saved: false });
+            if !is_dead_end && self.advance(cursor) {
+                from = None;
+                continue;
+            }
+
+            // Once no choice is left to undo, every order has failed. None got past the furthest return.
+            from = self.backtrack();
+            if from.is_none() {
+                let stuck = self.links[self.furthest as usize];
+                return Answer::Violation(stuck.op as usize);
+            }
         }
     }
 
@@ -193,9 +205,12 @@ impl<'a, 'b, M: Machine<'a>> Search<'a, 'b, M> {
         {
             self.steps += 1;
             at = link.after;
+
             let op = &self.ops[link.op as usize];
             if op.is_pure() && self.machine.step(self.state, op).is_some() {
                 self.take(link.op, self.state, true);
+
+                // The operation's return has left the list too, so the scan must not stop there.
                 let (_, ret) = self.ends[link.op as usize];
                 if at == ret {
                     at = self.links[ret as usize].after;
@@ -218,22 +233,30 @@ impl<'a, 'b, M: Machine<'a>> Search<'a, 'b, M> {
     fn pass(&mut self, from: Cursor) -> bool {
         let mut at = from.at;
         while let Some(link) = self.links.get(at as usize).copied() {
+            // An operation that was called after this return cannot precede the operation that returns here.
             if link.is_return {
                 self.furthest = self.furthest.max(at);
                 return false;
             }
             self.steps += 1;
             at = link.after;
+
+            // Reads are left to `take_pure`. Identical open operations are interchangeable, so one
+            // order of them is enough.
             let op = &self.ops[link.op as usize];
             let previous = self.previous_equal[link.op as usize];
             let is_early = previous.is_some_and(|previous| !self.open.has(self.bits[previous as usize]));
             if op.is_pure() || is_early || self.is_saved(link.op) != from.is_saved {
                 continue;
             }
+
+            // The pruning rules come before the lookup, so that a hopeless configuration takes no memory.
             let Some(state) = self.machine.step(self.state, op) else { continue };
             if self.makes_unexplainable(op) || self.machine.can_wait(op, self.upcoming()) {
                 continue;
             }
+
+            // A configuration that was visited before has failed, and would fail again.
             self.flip(link.op);
             let is_new = self.visited.insert(&self.taken, &self.open, state);
             self.flip(link.op);
@@ -266,6 +289,8 @@ impl<'a, 'b, M: Machine<'a>> Search<'a, 'b, M> {
         self.remaining_ops.add(&self.ops[op as usize], -1);
         self.stack.push(Frame { op, state: self.state, forced });
         self.state = state;
+
+        // An open operation has no return, and an order is complete without it.
         let (call, ret) = self.ends[op as usize];
         self.unlink(call);
         if ret != END {
@@ -279,15 +304,20 @@ impl<'a, 'b, M: Machine<'a>> Search<'a, 'b, M> {
     fn backtrack(&mut self) -> Option<Cursor> {
         loop {
             let Frame { op, state, forced } = self.stack.pop()?;
+
+            // An entry remembers its old neighbours, so the return is restored first: it was unlinked last.
             let (call, ret) = self.ends[op as usize];
             if ret != END {
                 self.remaining += 1;
                 self.relink(ret);
             }
             self.relink(call);
+
             self.flip(op);
             self.remaining_ops.add(&self.ops[op as usize], 1);
             self.state = state;
+
+            // A forced step has no alternative, so the choice before it must be undone too.
             if !forced {
                 return Some(Cursor { at: self.links[call as usize].after, is_saved: self.is_saved(op) });
             }
@@ -343,6 +373,8 @@ impl Remaining {
             }
             of[at] += count;
         };
+
+        // An open operation need not take effect, so no value has to be kept for it.
         if !op.is_open() {
             op.precondition.values(&mut |value| add(&mut self.readers, value));
         }
@@ -370,11 +402,17 @@ fn link(ops: &[Op<'_>]) -> (Vec<Link>, Vec<(u32, u32)>) {
         }
     }
     events.sort_unstable();
+
     let mut ends = vec![(END, END); ops.len()];
     let count = events.len() as u32;
     let links = (0..).zip(events).map(|(at, (_, is_return, op))| {
         let end = &mut ends[op as usize];
-        *(if is_return { &mut end.1 } else { &mut end.0 }) = at;
+        if is_return {
+            end.1 = at;
+        } else {
+            end.0 = at;
+        }
+
         let before = if at == 0 { END } else { at - 1 };
         let after = if at + 1 == count { END } else { at + 1 };
         Link { before, after, op, is_return }

@@ -56,10 +56,10 @@ impl<'a> Element<'a> {
 
 impl<'a, 'b> Elements<'a, 'b> {
     pub fn new(index: &'b Index<'a>) -> Self {
+        // `None` marks a key that is used in some other way. No later write can make it an element again.
         let mut by_key: HashMap<Key, Option<Element<'a>>> = HashMap::new();
-        for operation in
-            index.history.operations.iter().filter(|operation| !matches!(operation.outcome, Outcome::Fail(_)))
-        {
+        let operations = index.history.operations.iter();
+        for operation in operations.filter(|operation| !matches!(operation.outcome, Outcome::Fail(_))) {
             match &operation.action {
                 Action::Write { key, value } => {
                     let since = if operation.is_ok() { operation.ret } else { Nanos::MAX };
@@ -74,6 +74,7 @@ impl<'a, 'b> Elements<'a, 'b> {
                 }),
             }
         }
+
         let by_key = by_key.into_iter().filter_map(|(key, element)| Some((key, element?))).collect();
         let mut elements = Elements { index, by_key };
         elements.collect_reads();
@@ -102,14 +103,18 @@ impl<'a, 'b> Elements<'a, 'b> {
             visit_found(&read.action, |key, found| {
                 let key = self.index.key(key);
                 let Some(element) = self.by_key.get_mut(&key) else { return };
+
                 let is_early = read.ret < element.writer.call && self.index.has_past();
                 if *element.value != *found.value || is_early {
                     self.by_key.remove(&key);
                     return;
                 }
+
+                // A read proves that the key exists even if its write is not acknowledged yet, or never will be.
                 element.last_seen = element.last_seen.max(read.call);
                 if read.ret < element.since {
-                    (element.since, element.proof) = (read.ret, read);
+                    element.since = read.ret;
+                    element.proof = read;
                 }
             });
         }
@@ -128,6 +133,9 @@ impl<'a, 'b> Elements<'a, 'b> {
                     findings.violated(future_read(key, element, read));
                 }
             });
+
+            // What a range read missed follows only from all keys with its prefix, so range reads are
+            // checked together below.
             match &read.action {
                 Action::Read { key, found: Some(None) } => {
                     if let Some((key, element)) = self.get(key).filter(|(_, one)| one.since < read.call) {
@@ -141,6 +149,7 @@ impl<'a, 'b> Elements<'a, 'b> {
                 _ => {}
             }
         }
+
         for (prefix, mut ranges) in ranges {
             self.check_presence(prefix, &ranges, findings);
             self.check_order(&mut ranges, findings);
@@ -157,15 +166,19 @@ impl<'a, 'b> Elements<'a, 'b> {
         let keys = || self.index.with_prefix(prefix).filter_map(|key| Some((key, self.by_key.get(&key)?)));
         let mut since: Vec<Nanos> = keys().map(|(_, element)| element.since).collect();
         since.sort_unstable();
+
         for Range { read, keys: found } in ranges {
             // The read took effect after its call, and after the call of each write that it found.
             let latest = found.iter().max_by_key(|key| self.by_key[key].writer.call);
             let latest = latest.filter(|key| self.by_key[key].writer.call > read.call);
             let from = latest.map_or(read.call, |key| self.by_key[key].writer.call);
+
+            // Comparing counts shows whether a key is missing. That spares a correct read the pass over all keys.
             let present = found.iter().filter(|key| self.by_key[key].since < from).count();
             if since.partition_point(|since| *since < from) <= present {
                 continue;
             }
+
             for (key, element) in keys().filter(|(key, _)| found.binary_search(key).is_err()) {
                 match latest {
                     _ if element.since < read.call => findings.violated(self.missing_key(key, element, read)),
@@ -181,10 +194,12 @@ impl<'a, 'b> Elements<'a, 'b> {
     /// Describes a read that did not find a key that existed before its call.
     fn missing_key(&self, key: Key, element: &Element<'_>, read: &Operation) -> Violation {
         let ms = (read.call - element.since) as f64 / 1e6;
-        let (anomaly, later) = match element.last_seen > read.call {
-            true => ("stale-read", "a later read found it again"),
-            false => ("lost-write", "no later read found it"),
+        let (anomaly, later) = if element.last_seen > read.call {
+            ("stale-read", "a later read found it again")
+        } else {
+            ("lost-write", "no later read found it")
         };
+
         let (name, event) = (self.index.name(key), element.event());
         let why = format!("{name:?} was not found {ms:.3} ms after {event}; {later}");
         violation(anomaly, why, read, &[element.writer, element.proof])
@@ -205,10 +220,12 @@ impl<'a, 'b> Elements<'a, 'b> {
 
     /// Reports pairs of range reads in which each read found a key that the other missed.
     fn check_order(&self, ranges: &mut [Range<'a>], findings: &mut Findings) {
+        // The results are nested if each is a subset of the next larger one, so only neighbours need comparing.
         ranges.sort_by_key(|range| range.keys.len());
         for pair in ranges.windows(2) {
             let (one, other) = (&pair[0], &pair[1]);
             let (Some(first), Some(second)) = (one.only(other), other.only(one)) else { continue };
+
             let [first_name, second_name] = [first, second].map(|key| self.index.name(key));
             let why = format!(
                 "operation {} found {first_name:?} but not {second_name:?}, and operation {} the reverse",

@@ -41,10 +41,12 @@ impl<'a> Counterexample<'a, '_> {
         let deadline = self.limits.deadline.min(Instant::now() + SHRINK_MAX);
         self.limits = Limits { deadline, progress: None, ..self.limits };
 
+        // The steps that remove the most for each search come first, because they make the later searches cheaper.
         self.focus(failed);
         self.cut(failed);
         self.weaken();
 
+        // Removing a read can free the write that it required, so the passes repeat until nothing changes.
         let mut size = usize::MAX;
         while self.ops.len() < size && self.has_time() {
             size = self.ops.len();
@@ -63,16 +65,20 @@ impl<'a> Counterexample<'a, '_> {
     /// Keeps only a stretch around `failed`, and widens it until it shows the violation. Each of the other steps
     /// searches all remaining operations many times.
     fn focus(&mut self, failed: Nanos) {
+        // A list depends on all earlier appends, so its past cannot be cut off.
         if self.has_appends() {
             return;
         }
+
         let middle = self.ops.partition_point(|op| op.call <= failed);
         let mut reach = REACH_MIN;
         while 2 * reach < self.ops.len() && self.has_time() {
             let from = self.ops[middle.saturating_sub(reach)].call;
             let until = self.ops.get(middle + reach).map_or(NEVER, |op| op.call);
             let end = self.ops.partition_point(|op| op.call <= until);
-            if self.accept(prefix(&suffix(&self.ops[..end], from, self.values), until)) {
+
+            let stretch = suffix(&self.ops[..end], from, self.values);
+            if self.accept(prefix(&stretch, until)) {
                 return;
             }
             reach *= 4;
@@ -86,8 +92,12 @@ impl<'a> Counterexample<'a, '_> {
         let mut ends: Vec<Nanos> =
             all.iter().map(|op| op.ret).filter(|ret| (from..NEVER).contains(ret)).collect();
         ends.sort_unstable();
-        // Start with the earliest return, since it is the most likely cut point.
-        let (mut low, mut guess, mut high) = (0, 0, ends.len());
+
+        // A prefix without a valid order has none when it is extended, so a binary search applies. It starts with the
+        // earliest return, since that is the most likely cut point.
+        let mut low = 0;
+        let mut guess = 0;
+        let mut high = ends.len();
         while low < high && self.has_time() {
             if self.accept(prefix(&all, ends[guess])) {
                 high = guess;
@@ -103,8 +113,12 @@ impl<'a> Counterexample<'a, '_> {
     /// operations to be removed.
     fn weaken(&mut self) {
         let mut ops = self.ops.clone();
-        let negative = |op: &&mut Op<'_>| !op.is_pure() && !op.precondition.is_positive();
-        ops.iter_mut().filter(negative).for_each(|op| op.precondition = Precondition::Any);
+        for op in &mut ops {
+            if !op.is_pure() && !op.precondition.is_positive() {
+                op.precondition = Precondition::Any;
+            }
+        }
+
         self.accept(ops);
     }
 
@@ -134,18 +148,19 @@ impl<'a> Counterexample<'a, '_> {
     fn without(&self, range: std::ops::Range<usize>, of: impl Fn(&Op<'_>) -> bool) -> Option<Vec<Op<'a>>> {
         let mut removed: Vec<bool> =
             self.ops.iter().enumerate().map(|(at, op)| range.contains(&at) && of(op)).collect();
+
+        // A write that has to stay may require the value of another one, so this repeats until the selection is stable.
         while self.has_time() {
             let before = removed.iter().filter(|removed| **removed).count();
-            let stays = |removed: &[bool]| -> Vec<Op<'a>> {
-                let ops = self.ops.iter().zip(removed);
-                ops.filter(|(_, removed)| !**removed).map(|(op, _)| op.clone()).collect()
-            };
-            let rest = stays(&removed);
+            let kept = self.ops.iter().zip(&removed).filter(|(_, removed)| !**removed);
+            let rest: Vec<Op<'a>> = kept.map(|(op, _)| op.clone()).collect();
+
             let is_positive = rest.iter().all(|op| op.precondition.is_positive());
             let needed = self.needed(&rest);
             for (op, removed) in self.ops.iter().zip(&mut removed) {
                 *removed &= op.is_pure() || (is_positive && !self.is_needed(op, &needed));
             }
+
             if removed.iter().filter(|removed| **removed).count() == before {
                 return Some(rest);
             }
@@ -161,6 +176,7 @@ impl<'a> Counterexample<'a, '_> {
                 values.insert(value);
             });
         }
+
         let mut elements = HashSet::new();
         if self.has_appends() {
             elements.extend(values.iter().flat_map(|value| self.values.elements(*value)));
@@ -180,11 +196,14 @@ impl<'a> Counterexample<'a, '_> {
 
     /// Replaces the operations with `ops` if `ops` has no valid order either.
     fn accept(&mut self, ops: Vec<Op<'a>>) -> bool {
+        // One initial state with a valid order explains the operations. An unfinished search proves nothing either.
         let limits = self.limits;
-        let is_violation = self
-            .initial
-            .iter()
-            .all(|initial| matches!(search(&ops, self.values, *initial, limits), Answer::Violation(_)));
+        let has_no_order = |initial: &StateId| {
+            let answer = search(&ops, self.values, *initial, limits);
+            matches!(answer, Answer::Violation(_))
+        };
+        let is_violation = self.initial.iter().all(has_no_order);
+
         if is_violation {
             self.ops = ops;
         }

@@ -19,10 +19,13 @@ pub fn tighten<'a>(ops: &mut Vec<Op<'a>>, values: &Values<'a>, initial: &[StateI
     if !ops.iter().any(Op::is_open) {
         return;
     }
+
     let observed = observed(ops, values);
     let writers = writers(ops, values);
     let is_initial = |element| initial.iter().any(|state| values.has(*state, element));
     let is_positive = ops.iter().all(|op| op.precondition.is_positive());
+
+    // An answer proves a write only if the element has no other source: no second writer, and no initial state.
     for op in ops.iter_mut().filter(|op| op.is_open()) {
         let mut by = None;
         op.update.elements(values, &mut |element| {
@@ -31,11 +34,15 @@ pub fn tighten<'a>(ops: &mut Vec<Op<'a>>, values: &Values<'a>, initial: &[StateI
             }
         });
         if let Some((ret, by)) = by.filter(|(ret, _)| *ret != NEVER) {
-            (op.ret, op.shown_by) = (ret, Some(by));
+            op.ret = ret;
+            op.shown_by = Some(by);
         }
     }
+
+    // A deletion writes no element, so an answer can depend on it without containing anything.
     let matters = |op: &Op<'a>| {
-        let (mut is_empty, mut is_observed) = (true, false);
+        let mut is_empty = true;
+        let mut is_observed = false;
         op.update.elements(values, &mut |element| {
             is_empty = false;
             is_observed |= observed.contains_key(&element);
@@ -45,13 +52,17 @@ pub fn tighten<'a>(ops: &mut Vec<Op<'a>>, values: &Values<'a>, initial: &[StateI
     if is_positive {
         ops.retain(matters);
     }
+
     // The search requires that no operation returns before its call.
-    ops.iter_mut().for_each(|op| op.ret = op.ret.max(op.call));
+    for op in ops {
+        op.ret = op.ret.max(op.call);
+    }
 }
 
 /// Returns, for each observed element, the return time and position of the first operation whose
 /// answer contains it.
 fn observed<'a>(ops: &[Op<'a>], values: &Values<'a>) -> HashMap<Element<'a>, (Nanos, u32)> {
+    // Many answers contain the same list. Grouping them first means that each list is walked only once.
     let mut needed: HashMap<ValueId, (Nanos, u32)> = HashMap::new();
     for op in ops {
         let this = (op.ret, op.at);
@@ -60,6 +71,7 @@ fn observed<'a>(ops: &[Op<'a>], values: &Values<'a>) -> HashMap<Element<'a>, (Na
             *first = this.min(*first);
         });
     }
+
     let mut observed: HashMap<Element<'_>, (Nanos, u32)> = HashMap::new();
     for (value, this) in needed {
         for element in values.elements(value) {

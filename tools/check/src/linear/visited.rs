@@ -34,6 +34,8 @@ impl OpSet {
         let word = op / 64;
         self.words[word] ^= 1 << (op % 64);
         self.hash ^= mix(op as u64 + 1);
+
+        // The window must be as narrow as possible, so that equal sets are stored as equal words.
         self.base = self.base.min(word);
         self.top = self.top.max(word + 1);
         while self.words.get(self.base) == Some(&u64::MAX) {
@@ -103,6 +105,9 @@ impl Visited {
             (open.base as u64) << 32 | open.window().len() as u64,
         ];
         let parts = || head.iter().chain(taken.window()).chain(open.window());
+
+        // Different configurations can share a hash. Mistaking one for another could report a false violation, so the
+        // words are compared too.
         let known = self.first.get(&hash).copied().unwrap_or(0);
         let mut at = known;
         while let Some(entry) = self.entries.get((at as usize).wrapping_sub(1)) {
@@ -112,6 +117,7 @@ impl Visited {
             }
             at = entry.next;
         }
+
         let start = self.words.len();
         self.words.extend(head.iter().chain(taken.window()).chain(open.window()));
         let len = (self.words.len() - start) as u32;

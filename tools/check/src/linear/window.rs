@@ -13,7 +13,12 @@ const EARLIER_WRITES: u32 = 2;
 /// that had not returned are dropped.
 pub fn prefix<'a>(ops: &[Op<'a>], until: Nanos) -> Vec<Op<'a>> {
     let mut early: Vec<Op<'a>> = ops.iter().filter(|op| op.call <= until).cloned().collect();
-    early.iter_mut().filter(|op| op.ret > until && !op.is_pure()).for_each(|op| op.ret = NEVER);
+    for op in &mut early {
+        if op.ret > until && !op.is_pure() {
+            op.ret = NEVER;
+        }
+    }
+
     early.retain(|op| op.ret <= until || !op.is_pure());
     early
 }
@@ -33,6 +38,8 @@ pub fn suffix<'a>(ops: &[Op<'a>], from: Nanos, values: &Values<'a>) -> Vec<Op<'a
     };
     let mut kept: Vec<Op<'a>> = ops.iter().filter(|op| op.ret >= from).filter_map(relax).collect();
 
+    // A value that the stretch requires may have been written before it. Without that write, the read
+    // would look like a violation.
     let mut wanted: HashMap<ValueId, u32> = HashMap::new();
     for op in &kept {
         op.precondition.values(&mut |value| {
@@ -68,6 +75,7 @@ fn overwritten(ops: &[Op<'_>], from: Nanos, values: &Values<'_>) -> Nanos {
             }
         });
     }
+
     let times = again.into_iter().zip(is_written).filter_map(|(time, is_written)| is_written.then_some(time));
     times.max().unwrap_or(from)
 }

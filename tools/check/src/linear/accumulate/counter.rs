@@ -41,18 +41,27 @@ fn out_of_bounds(key: &str, accesses: &[Access<'_>]) -> Option<KeyVerdict> {
     let (counter, ops) = Counter::new(accesses);
     let both = |op| [false, true].map(|is_return| Event { op, is_return });
     let mut events: Vec<Event<'_>> = ops.iter().flat_map(both).collect();
+
+    // Intervals are closed, so at equal times calls come first.
     events.sort_by_key(|event| (if event.is_return { event.op.ret } else { event.op.call }, event.is_return));
+
     let Outlier { at, low, high } = counter.outlier(0, events.into_iter())?;
     let read = &accesses[at as usize];
+
     let before = || accesses.iter().filter(|add| !add.is_read() && add.ret < read.call);
-    let (value, count, sum) = (number(read), before().count(), before().map(number).sum::<i128>());
+    let value = number(read);
+    let count = before().count();
+    let sum: i128 = before().map(number).sum();
     let mut why = format!(
         "{value} was read from {key:?}, but the {count} addition(s) acknowledged before the read sum to {sum}"
     );
     if low < high {
         why += &format!(", and those in progress or of unknown outcome allow only {low} to {high}");
     }
-    Some(violated("counter-out-of-bounds", why, before().max_by_key(|add| add.ret).into_iter().chain([read])))
+
+    // The message gives the earlier additions as a sum, so the witness lists only the last one.
+    let last_addition = before().max_by_key(|add| add.ret);
+    Some(violated("counter-out-of-bounds", why, last_addition.into_iter().chain([read])))
 }
 
 /// Finds a read that is lower than an earlier one, although no addition is negative.
@@ -60,27 +69,40 @@ fn decreased(key: &str, accesses: &[Access<'_>]) -> Option<KeyVerdict> {
     if accesses.iter().any(|access| number(access) < 0) {
         return None;
     }
+
     let reads = || accesses.iter().filter(|access| access.is_read());
     let mut ended: Vec<&Access<'_>> = reads().collect();
     ended.sort_by_key(|read| read.ret);
-    let (mut ended, mut highest) = (ended.into_iter().peekable(), None);
-    reads().find_map(|read| {
-        let earlier = std::iter::from_fn(|| ended.next_if(|earlier| earlier.ret < read.call));
-        highest = highest.into_iter().chain(earlier).max_by_key(|earlier| number(earlier));
-        let earlier = highest.filter(|earlier| number(earlier) > number(read))?;
-        let (low, high) = (number(read), number(earlier));
-        let why =
-            format!("{low} was read from {key:?} after {high} had been read, but the counter only grows");
-        Some(violated("stale-read", why, [earlier, read]))
-    })
+    let mut ended = ended.into_iter().peekable();
+
+    // The reads are in call order, so a read that ended before one of them also ended before all later ones. A running
+    // maximum is therefore enough.
+    let mut highest = None;
+    for read in reads() {
+        let newly_ended = std::iter::from_fn(|| ended.next_if(|earlier| earlier.ret < read.call));
+        highest = highest.into_iter().chain(newly_ended).max_by_key(|earlier| number(earlier));
+        let Some(earlier) = highest else { continue };
+
+        let low = number(read);
+        let high = number(earlier);
+        if low < high {
+            let why =
+                format!("{low} was read from {key:?} after {high} had been read, but the counter only grows");
+            return Some(violated("stale-read", why, [earlier, read]));
+        }
+    }
+    None
 }
 
 /// Explains a violation by few reads and the additions around them. Earlier additions are given as a sum.
 fn without_order(key: &str, mut accesses: Vec<Access<'_>>, limits: Limits<'_>) -> KeyVerdict {
     shrink(&mut accesses, |access| access.is_read(), decide, limits);
+
+    // Every remaining read includes the additions that returned before the first one, so their order does not matter.
     let start = accesses.iter().find(|access| access.is_read()).map_or(NEVER, |read| read.call);
     let (before, witness): (Vec<_>, Vec<_>) = accesses.iter().partition(|access| access.ret < start);
     let sum: i128 = before.into_iter().map(number).sum();
+
     let why = format!(
         "earlier additions to {key:?} sum to {sum}; from there, no order of these operations respects real \
          time and explains every read"
@@ -120,10 +142,15 @@ impl Totals {
 impl Counter {
     fn new<'a>(accesses: &[Access<'a>]) -> (Counter, Vec<Op<'a>>) {
         let mut counter = Counter { numbers: accesses.iter().map(number).collect(), ..Counter::default() };
-        let op = |(at, access): (u32, &Access<'a>)| match access.is_read() {
-            true => access.op(at, Precondition::Is(counter.state(number(access))), Update::Keep),
-            false => access.op(at, Precondition::Any, Update::Append(0, vec![access.text])),
+        let op = |(at, access): (u32, &Access<'a>)| {
+            if access.is_read() {
+                let required = counter.state(number(access));
+                access.op(at, Precondition::Is(required), Update::Keep)
+            } else {
+                access.op(at, Precondition::Any, Update::Append(0, vec![access.text]))
+            }
         };
+
         let ops = (0..).zip(accesses).map(op).collect();
         (counter, ops)
     }
@@ -138,8 +165,10 @@ impl Counter {
     /// Returns the first read that is out of bounds if the counter begins at `start`. A read includes every
     /// addition that returned before its call, and none that was called after its return.
     fn outlier<'e>(&self, start: i128, events: impl Iterator<Item = Event<'e>>) -> Option<Outlier> {
-        let (mut called, mut returned) = (Totals::default(), Totals::default());
+        let mut called = Totals::default();
+        let mut returned = Totals::default();
         let mut reading: Vec<(u32, Totals)> = vec![];
+
         for Event { op, is_return } in events {
             let number = self.numbers[op.at as usize];
             match (op.is_pure(), is_return) {
@@ -147,8 +176,13 @@ impl Counter {
                 (false, true) => returned.add(number),
                 (true, false) => reading.push((op.at, returned)),
                 (true, true) => {
-                    let (at, certain) = reading.swap_remove(reading.iter().position(|(at, _)| *at == op.at)?);
-                    let (low, high) = (start + certain.up + called.down, start + called.up + certain.down);
+                    let position = reading.iter().position(|(at, _)| *at == op.at)?;
+                    let (at, certain) = reading.swap_remove(position);
+
+                    // The read may include any of the concurrent additions. It is lowest with only the negative ones,
+                    // and highest with only the positive ones.
+                    let low = start + certain.up + called.down;
+                    let high = start + called.up + certain.down;
                     if !(low..=high).contains(&number) {
                         return Some(Outlier { at, low, high });
                     }
@@ -179,9 +213,10 @@ impl<'a> Machine<'a> for Counter {
 
     /// Additions commute. Until a read is in progress, only the addition that returns next has to take effect.
     fn can_wait<'e>(&self, op: &Op<'_>, upcoming: impl Upcoming<'e>) -> bool {
-        match upcoming.clone().candidates().any(Op::is_pure) {
-            true => upcoming.has_earlier_twin(op),
-            false => upcoming.candidates().any(|other| other.ret < op.ret),
+        if upcoming.clone().candidates().any(Op::is_pure) {
+            upcoming.has_earlier_twin(op)
+        } else {
+            upcoming.candidates().any(|other| other.ret < op.ret)
         }
     }
 }

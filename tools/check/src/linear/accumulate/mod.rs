@@ -61,15 +61,20 @@ pub type Judge = fn(&str, Vec<Access<'_>>, Limits<'_>) -> KeyVerdict;
 /// Checks that each key is linearizable.
 pub fn check(history: &History, judge: Judge, job: &Job, findings: &mut Findings) {
     let mut deadline = Instant::now() + job.options.deadline;
-    let (mut unread, mut unknown) = (0, vec![]);
     let keys = by_key(history);
     job.progress.expect(keys.values().map(|accesses| accesses.len() as u64).sum());
+
+    let mut unread = 0;
+    let mut unknown = vec![];
     for (key, mut accesses) in keys {
         let progress = job.progress.part(accesses.len());
+
+        // No answer depends on a change after the last read, so it would only enlarge the search.
         unread += drop_unread(&mut accesses);
         if accesses.is_empty() {
             continue;
         }
+
         findings.tier(TIER).checked += 1;
         let limits = Limits { deadline, bytes_max: job.options.memory_bytes_max, progress: Some(&progress) };
         match judge(key, accesses, limits) {
@@ -77,10 +82,13 @@ pub fn check(history: &History, judge: Judge, job: &Job, findings: &mut Findings
             KeyVerdict::Unknown(why) => unknown.push(format!("{key:?}: {why}")),
             KeyVerdict::Violated(violation) => {
                 findings.violated(violation);
+
+                // The verdict is certain now, so the other keys get only a little more time.
                 deadline = deadline.min(Instant::now() + AFTER_VIOLATION);
             }
         }
     }
+
     super::report_unfinished(&unknown, findings);
     if unread > 0 {
         let note = format!("{unread} changes began after the last read of their key, and were not checked");
@@ -95,6 +103,7 @@ fn by_key(history: &History) -> BTreeMap<&str, Vec<Access<'_>>> {
         let ret = if operation.is_ok() { operation.ret } else { NEVER };
         let mut add =
             |key, kind, text| keys.entry(key).or_default().push(Access { index, call, ret, kind, text });
+
         if let Action::Read { key, found: Some(found) } = &operation.action {
             add(key, Kind::Read, found.as_ref().map_or("", |found| &found.value));
         } else if effect::effect(operation) != Effect::None {
@@ -128,18 +137,23 @@ fn shrink(
     limits: Limits<'_>,
 ) {
     let deadline = limits.deadline.min(Instant::now() + SHRINK_MAX);
+
+    // Large chunks go first, because most accesses are irrelevant and each attempt costs a search.
     let mut chunk = usize::MAX;
     while chunk > 1 && Instant::now() < deadline {
         let optional: Vec<u64> =
             accesses.iter().filter(|one| is_optional(one)).map(|one| one.index).collect();
         chunk = chunk.min(optional.len()).div_ceil(2).max(1);
+
         for removed in optional.rchunks(chunk).take_while(|_| Instant::now() < deadline) {
+            // Both lists are in the same order, so one pass removes the chunk.
             let mut removed = removed.iter().peekable();
             let mut rest = accesses.clone();
             rest.retain(|access| removed.next_if_eq(&&access.index).is_none());
             drop_unread(&mut rest);
-            let limits =
-                Limits { deadline: deadline.min(Instant::now() + ATTEMPT_MAX), progress: None, ..limits };
+
+            let attempt_deadline = deadline.min(Instant::now() + ATTEMPT_MAX);
+            let limits = Limits { deadline: attempt_deadline, progress: None, ..limits };
             if matches!(decide(&rest, limits), Answer::Violation(_)) {
                 *accesses = rest;
             }

@@ -34,7 +34,8 @@ struct Splits {
 
 impl<'a> Pieces<'a> {
     pub fn new(accesses: &[Access<'a>]) -> Self {
-        let (mut starts, mut appended) = (vec![""], HashMap::<_, Piece<'_>>::with_capacity(accesses.len()));
+        let mut starts = vec![""];
+        let mut appended: HashMap<_, Piece<'_>> = HashMap::with_capacity(accesses.len());
         for access in accesses {
             match access.kind {
                 Kind::Read => {}
@@ -42,21 +43,27 @@ impl<'a> Pieces<'a> {
                 Kind::Add => appended.entry(access.text).or_default().appends += 1,
             }
         }
+
+        // A split looks up one substring for each length, which is cheaper than comparing every piece.
         let mut lengths: Vec<usize> = appended.keys().map(|text| text.len()).collect();
         lengths.sort_unstable();
         lengths.dedup();
+
         Pieces { starts, appended, lengths }
     }
 
     /// Learns from the result of a read. Returns whether the result can be split at all.
     pub fn observe(&mut self, read: &'a str) -> bool {
         let splits = self.split(read);
+
+        // A piece's place is certain only while there is no other way to split the read from there to its end.
         let mut end = read.len();
         while let Splits { count: 1, last: last @ 1.. } = splits[end] {
             let (before, text) = read[..end].split_at(end - last);
             self.appended.entry(text).or_default().before = Some(before);
             end = before.len();
         }
+
         splits[read.len()].count > 0
     }
 
@@ -66,16 +73,20 @@ impl<'a> Pieces<'a> {
         for start in self.starts.iter().filter(|start| read.starts_with(**start)) {
             splits[start.len()].count = 1;
         }
+
+        // A piece can follow only a prefix that has a split itself.
         for from in 0..read.len() {
             if splits[from].count == 0 {
                 continue;
             }
+
             for last in self.lengths.iter().copied() {
-                if let Some(piece) = read.get(from..from + last).and_then(|text| self.appended.get_mut(text))
-                {
-                    piece.is_read = true;
-                    splits[from + last] = Splits { count: splits[from + last].count.saturating_add(1), last };
-                }
+                let end = from + last;
+                let Some(text) = read.get(from..end) else { continue };
+                let Some(piece) = self.appended.get_mut(text) else { continue };
+
+                piece.is_read = true;
+                splits[end] = Splits { count: splits[end].count.saturating_add(1), last };
             }
         }
         splits

@@ -16,17 +16,22 @@ use crate::linear::{
 
 /// Judges one string.
 pub fn judge(key: &str, mut accesses: Vec<Access<'_>>, limits: Limits<'_>) -> KeyVerdict {
+    // An empty append changes nothing, and would fit at every position of a read.
     accesses.retain(|access| access.kind != Kind::Add || !access.text.is_empty());
+
     match decide(&accesses, limits) {
         Answer::Linearizable => KeyVerdict::Linearizable,
         Answer::Unknown(why) => KeyVerdict::Unknown(why),
         Answer::Violation(_) => {
+            // Reads go first, because a change can be removed only if no remaining read shows it.
             shrink(&mut accesses, |access| access.is_read(), decide, limits);
-            let reads = reads(&accesses);
+
             // Each change is compared with each read, which takes too long if many reads are left.
+            let reads = reads(&accesses);
             if reads.len() <= WITNESS_MAX {
                 shrink(&mut accesses, |change| !reads.iter().any(|read| shows(read, change)), decide, limits);
             }
+
             let (anomaly, why) = explain(key, &accesses);
             violated(anomaly, why, &accesses)
         }
@@ -49,17 +54,22 @@ fn shows(read: &str, access: &Access<'_>) -> bool {
 /// Names the violation in a witness.
 fn explain(key: &str, witness: &[Access<'_>]) -> (&'static str, String) {
     let (reads, changes): (Vec<&Access<'_>>, Vec<_>) = witness.iter().partition(|access| access.is_read());
+
+    // Only a single read can be blamed for a specific anomaly. Several reads may just contradict each other.
     if let [read] = reads[..] {
         let (index, text) = (read.index, read.text);
         if !Pieces::new(witness).observe(text) {
             let why = format!("{text:?} was read from {key:?}, but the changes until then cannot form it");
             return ("phantom-read", why);
         }
+
+        // A read rightly lacks a change if a write that it shows may have replaced that change.
         let shown_writes = changes.iter().filter(|write| write.kind == Kind::Write && shows(text, write));
         let replaced = shown_writes.map(|write| write.ret).max();
         let is_replaced = |change: &Access<'_>| replaced >= Some(change.call);
         let is_missed =
             |change: &Access<'_>| change.ret < read.call && !shows(text, change) && !is_replaced(change);
+
         if let Some(Access { index: writer, text, .. }) = changes.iter().find(|change| is_missed(change)) {
             let why = format!(
                 "operation {index} missed {text:?} in {key:?}, although operation {writer} was acknowledged \
@@ -68,6 +78,7 @@ fn explain(key: &str, witness: &[Access<'_>]) -> (&'static str, String) {
             return ("stale-read", why);
         }
     }
+
     let why = format!("no order of these operations on {key:?} respects real time and explains every read");
     ("non-linearizable", why)
 }
@@ -75,9 +86,14 @@ fn explain(key: &str, witness: &[Access<'_>]) -> (&'static str, String) {
 fn decide(accesses: &[Access<'_>], limits: Limits<'_>) -> Answer {
     let mut strings = Strings::new(reads(accesses));
     let mut pieces = Pieces::new(accesses);
+
+    // A read that cannot be split has no explanation in any order. The other reads show where appends took effect, so
+    // they must all be observed before the operations are built.
     if let Some(at) = accesses.iter().position(|access| access.is_read() && !pieces.observe(access.text)) {
         return Answer::Violation(at);
     }
+
+    // An open change that no read shows can be left out of any order.
     let ops = (0..).zip(accesses).map(|(at, access)| strings.op(at, access, &pieces));
     let ops: Vec<Op<'_>> = ops.filter(|op| !op.is_open() || op.update != Update::Set(UNREAD)).collect();
     search(&ops, &mut strings, EMPTY, limits)
@@ -117,20 +133,24 @@ impl<'a> Strings<'a> {
             Kind::Add if pieces.is_read(text) => (pieces.before(text), Update::Append(0, vec![text])),
             Kind::Add => (None, Update::Set(UNREAD)),
         };
-        access.op(
-            at,
-            before.map_or(Precondition::Any, |text| Precondition::Is(self.append(EMPTY, text))),
-            update,
-        )
+
+        let precondition = match before {
+            Some(text) => Precondition::Is(self.append(EMPTY, text)),
+            None => Precondition::Any,
+        };
+        access.op(at, precondition, update)
     }
 
     fn append(&mut self, state: StateId, text: &str) -> StateId {
         let Prefix { first, end, bytes } = self.prefixes[state as usize];
+
+        // The reads are sorted, so those that continue with `text` are adjacent.
         let first = first + self.reads[first..end].partition_point(|read| &read[bytes..] < text);
         let end = first + self.reads[first..end].partition_point(|read| read[bytes..].starts_with(text));
         if first == end {
             return UNREAD;
         }
+
         let bytes = bytes + text.len();
         *self.states.entry((first, bytes)).or_insert_with(|| {
             self.prefixes.push(Prefix { first, end, bytes });
