@@ -19,6 +19,7 @@ pub(super) fn check(lists: &Lists, graph: &Graph, deadline: Instant, findings: &
     let mut reported = vec![Shapes::default(); graph.nodes()];
 
     for kinds in [DATA, DATA | SESSION, DATA | SESSION | REALTIME] {
+        // Every cycle lies within one component, so each is searched on its own.
         for nodes in components(graph, kinds, None) {
             let known = nodes.iter().fold(Shapes::default(), |all, node| all.and(reported[*node]));
             let within = nodes.iter().copied().collect();
@@ -79,6 +80,8 @@ impl Component<'_> {
         // With the order of sessions or of real time, one stale read closes cycles of all longer shapes too.
         let wants_long_shapes = self.kinds == DATA;
 
+        // If the exact test finds no cycle that snapshot isolation forbids, the searches for these
+        // shapes cannot succeed.
         if let Some(forbidden) = events.forbidden_cycle(self.deadline) {
             self.find_without_rw(Shape::G0);
             self.find_without_rw(Shape::G1c);
@@ -87,6 +90,8 @@ impl Component<'_> {
                 self.find(Shape::LongFork);
                 self.find(Shape::GNonadjacent);
             }
+
+            // The searches may all have given up, but the violation must still be reported.
             if !FORBIDDEN.iter().any(|shape| self.known.has(*shape)) {
                 self.add(Some(forbidden));
             }
@@ -96,10 +101,12 @@ impl Component<'_> {
             self.find(Shape::WriteSkew);
             self.find(Shape::G2);
         }
+
+        // A component always has a cycle, which rules out at least the strictest standard.
         if self.known.is_empty() {
-            self.add(shortest_cycle(self.graph, ANY_CYCLE, self.kinds, &self.within, self.deadline, |_| {
-                true
-            }));
+            let cycle =
+                shortest_cycle(self.graph, ANY_CYCLE, self.kinds, &self.within, self.deadline, |_| true);
+            self.add(cycle);
         }
     }
 
@@ -138,6 +145,7 @@ impl Component<'_> {
 fn violation(lists: &Lists, cycle: &[Edge]) -> Violation {
     let is_txn = |node: u32| (node as usize) < lists.txns.len();
     let index = |node: u32| lists.txns[node as usize].operation.index;
+
     // The end of a list is an auxiliary node, so the edges into and out of it form one dependency.
     let mut dependencies: Vec<Edge> = vec![];
     for (edge, next) in cycle.iter().zip(cycle.iter().cycle().skip(1)) {

@@ -36,6 +36,7 @@ pub(super) fn check(lists: &Lists, graph: &Graph, findings: &mut Findings) {
         }
     }
 
+    // Only snapshot isolation depends on this search, so the verdict under another standard stands.
     if is_undecided {
         findings.isolation.leave_open(Standard::SnapshotIsolation);
         if findings.isolation.standard() == Standard::SnapshotIsolation {
@@ -59,6 +60,7 @@ fn rivals(lists: &Lists, graph: &Graph, components: &[Vec<usize>]) -> BTreeMap<u
     let component_of: HashMap<usize, usize> = members.collect();
 
     let mut writers: BTreeMap<(usize, usize), Vec<usize>> = BTreeMap::new();
+    // The edges from the end of a list lead to exactly its unobserved writers.
     for edge in (lists.txns.len()..graph.nodes()).flat_map(|list_end| graph.from(list_end)) {
         if let Some(component) = component_of.get(&(edge.to as usize)) {
             writers.entry((*component, edge.key as usize)).or_default().push(edge.to as usize);

@@ -17,14 +17,13 @@ pub(super) fn components(graph: &Graph, kinds: Kinds, within: Option<&HashSet<us
         Some(nodes) => sorted(nodes),
         None => (0..graph.nodes()).collect(),
     };
-    let positions: HashMap<usize, usize> = match within {
-        Some(_) => all.iter().enumerate().map(|(at, node)| (*node, at)).collect(),
-        None => HashMap::new(),
-    };
+
+    // A search within one component must not allocate for the whole graph, so it numbers its nodes anew.
+    let positions = within.map(|_| all.iter().enumerate().map(|(at, node)| (*node, at)).collect());
     let mut search = Search {
         graph,
         kinds: kinds | LIST_END,
-        positions: within.map(|_| positions),
+        positions,
         discovered: vec![0; all.len()],
         low: vec![0; all.len()],
         on_stack: vec![false; all.len()],
@@ -32,6 +31,7 @@ pub(super) fn components(graph: &Graph, kinds: Kinds, within: Option<&HashSet<us
         count: 0,
         found: vec![],
     };
+
     for node in all {
         search.visit(node);
     }
@@ -60,7 +60,8 @@ impl Search<'_> {
 
     fn enter(&mut self, node: usize, position: usize) {
         self.count += 1;
-        (self.discovered[position], self.low[position]) = (self.count, self.count);
+        self.discovered[position] = self.count;
+        self.low[position] = self.count;
         self.on_stack[position] = true;
         self.stack.push(node);
     }
@@ -70,11 +71,14 @@ impl Search<'_> {
             return;
         };
         self.enter(root, position);
-        // Each entry is a node, its position, and the number of edges already followed.
+
+        // A path can be as long as the history, which is too deep for recursion. Each entry is a node, its position,
+        // and the number of edges already followed.
         let mut path = vec![(root, position, 0)];
         while let Some((node, position, followed)) = path.last_mut() {
             let (node, position) = (*node, *position);
             let Some(edge) = self.graph.from(node).get(*followed).copied() else {
+                // Whatever this node reaches, its parent reaches too.
                 path.pop();
                 if let Some((_, above, _)) = path.last() {
                     self.low[*above] = self.low[*above].min(self.low[position]);
@@ -82,9 +86,12 @@ impl Search<'_> {
                 self.leave(node, position);
                 continue;
             };
+
             *followed += 1;
             let target = self.position(edge.to as usize).filter(|_| edge.kind & self.kinds != 0);
             let Some(target) = target else { continue };
+
+            // A visited node that has left the stack belongs to a finished component, so no path leads back from it.
             if self.discovered[target] == 0 {
                 self.enter(edge.to as usize, target);
                 path.push((edge.to as usize, target, 0));
@@ -95,9 +102,12 @@ impl Search<'_> {
     }
 
     fn leave(&mut self, node: usize, position: usize) {
+        // A node that reaches an earlier one belongs to that one's component, which is not finished yet.
         if self.low[position] != self.discovered[position] {
             return;
         }
+
+        // The nodes above this one were reached from it and lead back to it, so they form its component.
         let at = self.stack.iter().rposition(|other| *other == node).unwrap_or(0);
         let component = self.stack.split_off(at);
         for member in &component {
@@ -105,6 +115,8 @@ impl Search<'_> {
                 self.on_stack[position] = false;
             }
         }
+
+        // The graph has no edge from a node to itself, so a single node is not a cycle.
         if component.len() > 1 {
             self.found.push(component);
         }
@@ -136,6 +148,7 @@ pub(super) fn shortest_cycle(
             break;
         }
 
+        // Only a shorter cycle is an improvement, so the best one so far bounds the search.
         let length_max = best.as_ref().map_or(usize::MAX, |best| best.len() - 1);
         best = walker.close(edge, place, length_max).filter(|cycle| fits(cycle)).or(best);
     }
@@ -173,6 +186,7 @@ impl Walker<'_> {
         let mut reached_by: HashMap<Place, (Place, Edge)> = HashMap::new();
         let mut queue = VecDeque::from([(start, 1)]);
 
+        // The search is breadth-first, so the first walk that reaches the goal is a shortest one.
         while let Some((place, length)) = queue.pop_front().filter(|(_, length)| *length < length_max) {
             self.steps += 1;
             for edge in self.graph.from(place.0 as usize) {
@@ -183,6 +197,7 @@ impl Walker<'_> {
                 if is_repeat || reached_by.contains_key(&next) {
                     continue;
                 }
+
                 reached_by.insert(next, (place, *edge));
                 if next == goal {
                     return Some(retrace(&reached_by, goal, first));
@@ -196,11 +211,13 @@ impl Walker<'_> {
 
 /// Returns the edges from `first` to `goal`.
 fn retrace(reached_by: &HashMap<Place, (Place, Edge)>, goal: Place, first: Edge) -> Vec<Edge> {
-    let (mut walk, mut place) = (Vec::new(), goal);
+    let mut walk = Vec::new();
+    let mut place = goal;
     while let Some((before, edge)) = reached_by.get(&place) {
         walk.push(*edge);
         place = *before;
     }
+
     walk.push(first);
     walk.reverse();
     walk

@@ -14,6 +14,7 @@ use crate::{
 
 pub(super) fn check(lists: &Lists, findings: &mut Findings) {
     let mut found = Direct { lists, findings };
+
     for (txn, key) in &lists.internal {
         let why =
             format!("{} read a value from {key} that contradicts its own earlier steps", found.name(*txn));
@@ -27,6 +28,7 @@ pub(super) fn check(lists: &Lists, findings: &mut Findings) {
         found.violated("non-repeatable-read", why, &[*txn]);
     }
 
+    // If an element was appended twice, a read does not identify its writer.
     for key in lists.keys.iter().filter(|key| !key.repeated) {
         found.check_elements(key);
         found.check_own_future(key);
@@ -59,6 +61,7 @@ impl Direct<'_, '_> {
         for read in key.longest.iter().map(|at| &key.reads[*at]).chain(others) {
             let reader = self.name(read.txn);
             let mut seen: HashSet<&str> = HashSet::new();
+
             // If the store had older data, the list may begin with elements that have no recorded
             // writer. Origins are therefore checked starting at the first element with a recorded writer.
             let mut may_predate = self.lists.has_past;
@@ -68,6 +71,7 @@ impl Direct<'_, '_> {
                     self.violated("duplicate-elements", why, &[read.txn]);
                     break;
                 }
+
                 may_predate &= !key.writers.contains_key(&**element);
                 if !may_predate {
                     self.check_origin(key, read, element);
@@ -106,6 +110,7 @@ impl Direct<'_, '_> {
             if !self.also_appends(key, read) {
                 continue;
             }
+
             let is_own =
                 |element: &&Text| key.writers.get(&***element).is_some_and(|writer| writer.txn == read.txn);
             if let Some(element) = read.external().iter().find(is_own) {
@@ -121,8 +126,10 @@ impl Direct<'_, '_> {
         for read in &key.reads {
             let Some(last) = read.external().last() else { continue };
             let Some(writer) = key.writers.get(&**last).filter(|writer| !writer.last) else { continue };
+
             if writer.txn != read.txn {
-                let (reader, writer_name) = (self.name(read.txn), self.name(writer.txn));
+                let reader = self.name(read.txn);
+                let writer_name = self.name(writer.txn);
                 let why = format!(
                     "{reader} found {last} at the end of {}, but {writer_name} went on to append more",
                     key.name
@@ -151,6 +158,7 @@ impl Direct<'_, '_> {
             let is_in_order = appends.iter().enumerate().all(|(nth, append)| append.nth == nth);
             let is_at_end = writers.last().is_some_and(|writer| writer.txn == txn);
             let is_whole = appends.iter().any(|append| append.last) || is_at_end;
+
             if !is_in_order || !is_whole {
                 let (reader, writer) = (self.name(longest.txn), self.name(txn));
                 let fault = if is_in_order { "only in part" } else { "in part or out of order" };
@@ -172,11 +180,13 @@ impl Direct<'_, '_> {
     /// Reports transactions that read the same state of a list and then both appended to it. One of
     /// them missed the other's update.
     fn check_lost_updates(&mut self, key: &Key) {
+        // All these reads are prefixes of the longest one, so the length identifies the state that they saw.
         let mut first: HashMap<usize, usize> = HashMap::new();
         for read in key.reads.iter().filter(|read| read.own == 0 && key.agrees(read)) {
             if !self.also_appends(key, read) {
                 continue;
             }
+
             let other = *first.entry(read.elements.len()).or_insert(read.txn);
             if other != read.txn {
                 let (one, two) = (self.name(other), self.name(read.txn));

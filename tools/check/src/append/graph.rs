@@ -105,20 +105,26 @@ impl Build<'_, '_> {
     }
 
     fn key(&mut self, at: usize, key: &Key) {
+        // A list that contains an element twice gives no order of its writers. It is reported as a duplicate.
         let order = key.order();
+        let mut seen = HashSet::new();
+        if !order.iter().all(|element| seen.insert(&**element)) {
+            return;
+        }
+
         // The committed writer of each element, if there is one.
         let writer = |element: &Text| {
             key.writers.get(&**element).map(|writer| writer.txn).filter(|txn| self.committed(*txn))
         };
         let writers: Vec<Option<usize>> = order.iter().map(writer).collect();
-        let mut seen = HashSet::new();
-        if !order.iter().all(|element| seen.insert(&**element)) {
-            return;
-        }
+
+        // The order of appends is transitive, so edges between neighbours are enough.
         let known: Vec<usize> = writers.iter().flatten().copied().collect();
         for pair in known.windows(2) {
             self.edge(pair[0], pair[1], WW, at);
         }
+
+        // Lists only grow, so an append that no read shows comes after all observed ones.
         let unobserved = self.unobserved(key, &known);
         let end = self.end(at, &unobserved);
         if let (Some(end), Some(last)) = (end, known.last()) {
@@ -127,6 +133,7 @@ impl Build<'_, '_> {
 
         let mut direct_max = unobserved.len();
         for read in key.reads.iter().filter(|read| key.agrees(read)) {
+            // Only the last writer that the read saw needs an edge. The earlier ones reach it through their `WW` edges.
             let length = read.external().len();
             if let Some(writer) = writers[..length].iter().rev().find_map(|writer| *writer) {
                 self.edge(writer, read.txn, WR, at);
@@ -137,6 +144,7 @@ impl Build<'_, '_> {
             match missed.find_map(|(element, writer)| writer.filter(|_| !key.lost.contains(&**element))) {
                 Some(next) => self.edge(read.txn, next, RW, at),
                 None if unobserved.binary_search(&read.txn).is_ok() => {
+                    // The end of the list would lead back to this reader, and form a false cycle.
                     for other in unobserved.iter().take(direct_max) {
                         self.edge(read.txn, *other, RW, at);
                     }
@@ -155,11 +163,13 @@ impl Build<'_, '_> {
     fn unobserved(&self, key: &Key, seen: &[usize]) -> Vec<usize> {
         let kept = key.writers.iter().filter(|(element, _)| !key.lost.contains(*element));
         let mut txns: Vec<usize> = kept.map(|(_, writer)| writer.txn).collect();
+
         let mut seen = seen.to_vec();
         seen.sort_unstable();
         txns.retain(|txn| self.committed(*txn) && seen.binary_search(txn).is_err());
         txns.sort_unstable();
         txns.dedup();
+
         // Elements in a read that contradicts the longest one have no known position.
         let unordered = key.reads.iter().filter(|read| !key.agrees(read)).flat_map(|read| read.elements);
         let unordered: HashSet<usize> =
@@ -189,11 +199,14 @@ impl Build<'_, '_> {
             if txn.state != State::Committed || !txn.is_strict() {
                 continue;
             }
+
+            // A transaction follows its predecessor only if the session had received that one's answer.
             let before = last.get(&txn.operation.session).copied();
             let before = before.filter(|before| self.lists.txns[*before].operation.ret <= txn.operation.call);
             if let Some(before) = before {
                 self.edge(before, at, SESSION, 0);
             }
+
             if txn.operation.is_ok() {
                 last.insert(txn.operation.session, at);
             }
@@ -204,6 +217,8 @@ impl Build<'_, '_> {
     /// ones are connected transitively.
     fn realtime(&mut self) {
         let lists = self.lists;
+        // Intervals are closed, so at equal times calls sort before returns. A transaction with an unknown outcome has
+        // no return, because it may take effect later.
         let mut events: Vec<(u64, bool, usize)> = vec![];
         for (at, txn) in lists.txns.iter().enumerate() {
             if txn.state == State::Committed && txn.is_strict() {
@@ -214,9 +229,11 @@ impl Build<'_, '_> {
             }
         }
         events.sort_unstable();
+
         let mut latest: Vec<usize> = vec![];
         for (_, is_end, txn) in events {
             if is_end {
+                // A transaction that ended before this one began reaches all later ones through it.
                 let call = lists.txns[txn].operation.call;
                 latest.retain(|before| lists.txns[*before].operation.ret >= call);
                 latest.push(txn);

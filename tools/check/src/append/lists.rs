@@ -116,18 +116,25 @@ impl<'a> Lists<'a> {
             non_repeatable: vec![],
             has_past,
         };
+
         for operation in &history.operations {
             let Action::Txn { steps, applied, .. } = &operation.action else { continue };
-            if steps.iter().any(|step| list_of(step).is_some_and(|key| !excluded.contains(key))) {
-                let state = match (&operation.outcome, applied) {
-                    (Outcome::Fail(_), _) | (Outcome::Ok, Some(false)) => State::Aborted,
-                    (Outcome::Ok, _) => State::Committed,
-                    (Outcome::Unknown(_), _) => State::Unknown,
-                };
-                let proof = (state == State::Committed).then_some(operation);
-                lists.add(Txn { operation, steps, state, proof }, &excluded);
+            let uses_list = steps.iter().filter_map(list_of).any(|key| !excluded.contains(key));
+            if !uses_list {
+                continue;
             }
+
+            let state = match (&operation.outcome, applied) {
+                (Outcome::Fail(_), _) | (Outcome::Ok, Some(false)) => State::Aborted,
+                (Outcome::Ok, _) => State::Committed,
+                (Outcome::Unknown(_), _) => State::Unknown,
+            };
+            let proof = (state == State::Committed).then_some(operation);
+            lists.add(Txn { operation, steps, state, proof }, &excluded);
         }
+
+        // In a correct history, every read of a list is a prefix of the longest one, which thus shows
+        // the whole known order.
         for key in &mut lists.keys {
             key.longest = (0..key.reads.len()).max_by_key(|at| key.reads[*at].elements.len());
         }
@@ -142,6 +149,7 @@ impl<'a> Lists<'a> {
             let id = self.id(name);
             let progress = progress.entry(id).or_default();
             let key = &mut self.keys[id];
+
             match step {
                 Step::Append(_, element) => {
                     if let Some(before) = progress.own.last().and_then(|own| key.writers.get_mut(*own)) {
@@ -158,11 +166,8 @@ impl<'a> Lists<'a> {
                     }
 
                     let read = Read { txn: at, elements: found, own: progress.own.len() };
-                    if progress
-                        .external
-                        .replace(read.external())
-                        .is_some_and(|before| before != read.external())
-                    {
+                    let previous = progress.external.replace(read.external());
+                    if previous.is_some_and(|previous| previous != read.external()) {
                         self.non_repeatable.push((at, name));
                     }
                     key.reads.push(read);
@@ -175,11 +180,10 @@ impl<'a> Lists<'a> {
 
     fn id(&mut self, name: &'a str) -> usize {
         *self.ids.entry(name).or_insert_with(|| {
-            let (writers, reads) = (HashMap::new(), vec![]);
             self.keys.push(Key {
                 name,
-                writers,
-                reads,
+                writers: HashMap::new(),
+                reads: vec![],
                 repeated: false,
                 longest: None,
                 lost: HashSet::new(),
@@ -197,6 +201,8 @@ impl<'a> Lists<'a> {
                 continue;
             }
 
+            // The earliest read is the best proof, because the search for losses asks since when an
+            // element was committed.
             for read in &key.reads {
                 let reader = self.txns[read.txn].operation;
                 for writer in read.elements.iter().filter_map(|element| key.writers.get(&**element)) {
@@ -269,6 +275,7 @@ pub fn keys_with_other_writes(history: &History) -> HashSet<&str> {
         if matches!(operation.outcome, Outcome::Fail(_)) {
             continue;
         }
+
         match &operation.action {
             Action::Write { key, .. }
             | Action::Delete { key, .. }

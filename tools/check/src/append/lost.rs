@@ -63,6 +63,7 @@ impl<'a> End<'a> {
         let operation = |read: &Read| lists.txns[read.txn].operation;
         let is_final = |read: &Read| lists.txns[read.txn].is_final();
 
+        // A repeated final read is the strongest evidence. The shortest one shows the largest loss.
         let finals = final_reads(lists, key);
         let repeated = finals.iter().filter(|(first, last)| first.txn != last.txn).map(|(_, last)| *last);
         if let Some(read) = repeated.min_by_key(|read| read.elements.len()) {

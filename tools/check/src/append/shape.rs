@@ -55,6 +55,8 @@ impl Shape {
     pub fn of(cycle: &[Edge]) -> Shape {
         let kinds = kinds_of(cycle);
         let rw_count = kinds.iter().filter(|kind| **kind == RW).count();
+
+        // A long fork is a special case of G-nonadjacent, and write skew is one of G2, so they are matched first.
         match kinds[..] {
             _ if rw_count == 0 && kinds.contains(&WR) => Shape::G1c,
             _ if rw_count == 0 => Shape::G0,

@@ -40,6 +40,8 @@ impl Events {
 
         let mut edges = Vec::new();
         for (from, node) in nodes.iter().enumerate() {
+            // A transaction takes its snapshot before it commits. That is no dependency, so the edge
+            // is an auxiliary one.
             edges.push(Edge::new(snapshot(from), commit(from), LIST_END, 0));
 
             for edge in graph.from(*node).iter().filter(|edge| edge.kind & (kinds | LIST_END) != 0) {
@@ -124,9 +126,11 @@ impl Separation<'_> {
         let Some((&(one, other), rest)) = pairs.split_first() else { return Some(true) };
 
         for (first, second) in [(one, other), (other, one)] {
+            // If the second snapshot already precedes the first commit, this order would close a cycle.
             if self.precedes(snapshot(second), commit(first))? {
                 continue;
             }
+
             self.chosen.entry(commit(first)).or_default().push(snapshot(second));
             if self.extend(rest)? {
                 return Some(true);
@@ -138,7 +142,9 @@ impl Separation<'_> {
 
     /// Returns whether the dependencies and the choices so far put one event before another.
     fn precedes(&mut self, earlier: usize, later: usize) -> Option<bool> {
-        let (mut seen, mut stack) = (HashSet::from([earlier]), vec![earlier]);
+        let mut seen = HashSet::from([earlier]);
+        let mut stack = vec![earlier];
+
         while let Some(event) = stack.pop() {
             *self.steps = self.steps.checked_sub(1)?;
             if event == later {

@@ -89,6 +89,7 @@ impl Isolation {
             return None;
         }
 
+        // The strongest standard is known exactly unless an unfinished check concerns one that is not violated anyway.
         let is_exact = self.open.is_none_or(|open| self.violated.is_some_and(|violated| violated <= open));
         let result = match (self.strongest(), self.violated) {
             (Some(met), _) if is_exact && met == self.standard => {
@@ -148,12 +149,16 @@ impl Isolation {
 
     /// Takes note of an anomaly, and returns what it means for the verdict.
     pub(crate) fn judge(&mut self, violation: &Violation) -> Ruling {
+        // A malformed history cannot confirm any standard.
         if violation.anomaly == "malformed" {
             self.leave_open(Standard::ReadCommitted);
         }
+
         let Some(weakest) = self.weakest_violated(violation) else { return Ruling::Forbidden };
         self.violated = Some(self.violated.map_or(weakest, |known| known.min(weakest)));
 
+        // Only tier T3 tells the standards apart. What another tier finds may hide a graver anomaly,
+        // unless T3 has seen all transactions.
         if weakest <= self.standard {
             Ruling::Forbidden
         } else if violation.tier == append::TIER || self.has_only_lists {
@@ -203,9 +208,10 @@ impl Isolation {
 pub(crate) fn conclude(index: &Index<'_>, model: Option<Model>, findings: &mut Findings) {
     // Transactions that T3 does not cover are known to meet a standard only if they have a strict serial order.
     let has_passed = |name| findings.tiers.get(name).is_none_or(|tier| tier.verdict == Verdict::Ok);
-    let was_sought = match index.has_revisions {
-        true => assumptions::split_operations(index).is_none(),
-        false => !matches!(model, Some(Model::Set | Model::Lock)),
+    let was_sought = if index.has_revisions {
+        assumptions::split_operations(index).is_none()
+    } else {
+        !matches!(model, Some(Model::Set | Model::Lock))
     };
     let has_order = was_sought && [witness::TIER, linear::TIER, levels::TIER].into_iter().all(has_passed);
 
