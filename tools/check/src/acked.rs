@@ -22,6 +22,8 @@ impl<'a> Acked<'a> {
         let has_revision = |operation: &&Operation| operation.is_ok() && operation.revision() > 0;
         let mut order: Vec<&Operation> = history.operations.iter().filter(has_revision).collect();
         order.sort_unstable_by_key(|operation| operation.ret);
+
+        // Only an answer that raises the highest revision is kept, so both lists are sorted for binary searches.
         let mut highest: Vec<(Nanos, Known<'a>)> = Vec::new();
         let mut first = Vec::new();
         for operation in order {

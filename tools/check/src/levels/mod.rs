@@ -32,10 +32,12 @@ const WRITE: &str = "write";
 pub fn check(index: &Index<'_>, replay: &Replay, findings: &mut Findings) {
     let acked = Acked::new(index.history);
     let mut judge = Judge { index, acked: &acked, replay, findings };
+
     check_recency(&mut judge);
     count_prefixes(&mut judge);
     session::check(&mut judge);
     session::check_members(&mut judge);
+
     let reads = index.history.operations.iter().filter(|operation| is_measured(operation)).count();
     findings.tier(TIER).checked = reads as u64;
 
@@ -107,23 +109,30 @@ impl<'a> Judge<'a, '_> {
     /// broke the assumptions behind it.
     fn breach(&mut self, breach: Breach<'a>, promised: bool) {
         let Breach { level, guarantee, anomaly, operation, why, others, missed } = breach;
-        let assumption =
-            promise::relies_on_clocks(operation, guarantee).then(|| self.index.broken_assumption(operation));
-        let assumption = assumption.flatten();
-        let operations: Vec<u64> = [operation.index].into_iter().chain(others).collect();
+
+        // A fault that broke the clocks' bound excuses only the guarantees that rely on clocks.
+        let assumption = if promise::relies_on_clocks(operation, guarantee) {
+            self.index.broken_assumption(operation)
+        } else {
+            None
+        };
+
         let counts = self.findings.counts(level, guarantee);
         counts.violations += 1;
         if promised && let Some(assumption) = assumption {
             counts.excused += 1;
             counts.assumption = Some(assumption.to_owned());
         }
+
+        let operations: Vec<u64> = [operation.index].into_iter().chain(others).collect();
         let stale_ms = missed.as_ref().map_or(0, |missed| (missed.stale + 500_000) / 1_000_000);
         let stale_revisions = missed.as_ref().map_or(0, |missed| missed.revisions);
         let is_worse = |worst: &Worst| (stale_ms, stale_revisions) > (worst.stale_ms, worst.stale_revisions);
         if counts.worst.as_ref().is_none_or(is_worse) {
-            let (operations, why) = (operations.clone(), why.clone());
-            counts.worst = Some(Worst { operations, why, stale_ms, stale_revisions });
+            counts.worst =
+                Some(Worst { operations: operations.clone(), why: why.clone(), stale_ms, stale_revisions });
         }
+
         if let Some(anomaly) = anomaly.filter(|_| promised && assumption.is_none()) {
             self.findings.violated(Violation { tier: TIER, anomaly, level: Some(level), why, operations });
         }
@@ -144,6 +153,7 @@ struct Recency {
 fn check_recency(judge: &mut Judge<'_, '_>) {
     let history = judge.index.history;
     let default_delta = promise::delta_max(history);
+
     for read in history.operations.iter().filter(|operation| is_measured(operation)) {
         let recency = |guarantee, anomaly, delta| Recency {
             guarantee,
@@ -152,13 +162,18 @@ fn check_recency(judge: &mut Judge<'_, '_>) {
             promised: promise::gives(read, guarantee),
         };
         check_read(judge, read, recency("linearizable", Some("stale-read"), 0));
-        let (own, beyond) = (promise::delta(read, history), Some("stale-beyond-bound"));
+
+        // A read without a bound of its own is measured too, to show what its level delivers. That is never an anomaly.
+        let own = promise::delta(read, history);
+        let beyond = Some("stale-beyond-bound");
         if let Some(delta) = own.or(default_delta) {
             check_read(judge, read, recency("bounded", own.and(beyond), delta));
         }
+
         if let Some(delta) = promise::stated(read, history) {
             check_read(judge, read, Recency { promised: true, ..recency("stated-bound", beyond, delta) });
         }
+
         if let Some(Missed { stale, revisions, .. }) = staleness::missed(judge, read, read.call) {
             let operation = read.index;
             judge.findings.staleness.push(Staleness { operation, stale, revisions });
@@ -171,11 +186,14 @@ fn check_read<'a>(judge: &mut Judge<'a, '_>, read: &'a Operation, recency: Recen
     let Recency { guarantee, anomaly, delta, promised } = recency;
     let level = level(read);
     judge.count(level, guarantee, promised);
+
     let Some(until) = read.call.checked_sub(delta) else { return };
     let Some((revision, by)) = judge.acked.before(until) else { return };
     if read.revision() >= revision {
         return;
     }
+
+    // The read is stale even if the revisions that it missed changed other keys, but the explanation differs.
     let missed = staleness::missed(judge, read, until);
     let result = staleness::result(read);
     let ms = |since: Nanos| (read.call - since) as f64 / 1e6;
@@ -201,6 +219,7 @@ fn check_read<'a>(judge: &mut Judge<'a, '_>, read: &'a Operation, recency: Recen
             by.index,
         ),
     };
+
     let others = vec![other];
     judge.breach(Breach { level, guarantee, anomaly, operation: read, why, others, missed }, promised);
 }
@@ -209,9 +228,11 @@ fn check_read<'a>(judge: &mut Judge<'a, '_>, read: &'a Operation, recency: Recen
 /// and reported them.
 fn count_prefixes(judge: &mut Judge<'_, '_>) {
     let operations = &judge.index.history.operations;
-    operations.iter().filter(|operation| is_measured(operation)).for_each(|read| {
+    for read in operations.iter().filter(|operation| is_measured(operation)) {
         judge.count(level(read), "consistent-prefix", true);
-    });
+    }
+
+    // A read of several keys can contradict the state several times, but counts only once.
     let replay = judge.replay;
     let mut last = None;
     for (at, why) in &replay.contradictions {
@@ -219,6 +240,7 @@ fn count_prefixes(judge: &mut Judge<'_, '_>) {
         if !is_measured(read) || last.replace(at) == Some(at) {
             continue;
         }
+
         let counts = judge.findings.counts(level(read), "consistent-prefix");
         counts.violations += 1;
         counts.worst.get_or_insert_with(|| Worst {

@@ -26,6 +26,7 @@ pub fn check(judge: &mut Judge<'_, '_>) {
     for operation in operations.filter(|operation| operation.is_ok() && operation.revision() > 0) {
         sessions.entry(operation.session).or_default().push(operation);
     }
+
     for mut operations in sessions.into_values() {
         operations.sort_by_key(|operation| (operation.call, operation.ret, operation.index));
         check_session(judge, &operations);
@@ -37,15 +38,14 @@ fn check_session<'a>(judge: &mut Judge<'a, '_>, operations: &[&'a Operation]) {
     for operation in operations {
         // A call can depend only on answers that its session received before it.
         let known = |known: Option<Known<'a>>| known.filter(|(_, by)| by.ret <= operation.call);
+
         if is_measured(operation) {
-            let (written, read) = (known(session.written), known(session.read));
-            check_read(judge, operation, written, "read-your-writes");
-            check_read(judge, operation, read, "monotonic-reads");
+            check_read(judge, operation, known(session.written), "read-your-writes");
+            check_read(judge, operation, known(session.read), "monotonic-reads");
             session.read = highest(session.read, operation);
         } else if effect::effect(operation) == Effect::Applied {
             check_write(judge, operation, known(session.written), "monotonic-writes");
-            let read = known(session.read);
-            check_write(judge, operation, read, "writes-follow-reads");
+            check_write(judge, operation, known(session.read), "writes-follow-reads");
             session.written = highest(session.written, operation);
         }
     }
@@ -68,8 +68,11 @@ fn check_read<'a>(
         // the store's fault. Do not count it.
         return;
     }
-    let (level, promised) = (level(read), promise::gives(read, guarantee));
+
+    let level = level(read);
+    let promised = promise::gives(read, guarantee);
     judge.count(level, guarantee, promised);
+
     if read.revision() < revision {
         let (anomaly, verb) = match guarantee {
             "monotonic-reads" => ("non-monotonic-read", "read"),
@@ -79,8 +82,10 @@ fn check_read<'a>(
             "the read returned revision {}, although its session had already {verb} revision {revision}",
             read.revision()
         );
+
         let missed = super::staleness::missed(judge, read, read.call);
-        let (anomaly, others) = (Some(anomaly), vec![by.index]);
+        let anomaly = Some(anomaly);
+        let others = vec![by.index];
         judge.breach(Breach { level, guarantee, anomaly, operation: read, why, others, missed }, promised);
     }
 }
@@ -93,17 +98,22 @@ fn check_write<'a>(
     guarantee: &'static str,
 ) {
     let Some((revision, by)) = known else { return };
+
+    // Writes have no level. A write that precedes an earlier read is counted under the level of that read.
     let (level, anomaly) = match guarantee {
         "monotonic-writes" => (WRITE, "non-monotonic-write"),
         _ => (level(by), "write-before-read"),
     };
     judge.count(level, guarantee, true);
+
+    // A write creates a new revision, so even an equal one is too low.
     if write.revision() <= revision {
         let why = format!(
             "the write created revision {}, although its session had already seen revision {revision}",
             write.revision()
         );
-        let (anomaly, others) = (Some(anomaly), vec![by.index]);
+        let anomaly = Some(anomaly);
+        let others = vec![by.index];
         judge.breach(Breach { level, guarantee, anomaly, operation: write, why, others, missed: None }, true);
     }
 }
@@ -114,11 +124,16 @@ pub fn check_members(judge: &mut Judge<'_, '_>) {
     let index = judge.index;
     let mut order: Vec<&Operation> = index.history.operations.iter().filter(|one| is_measured(one)).collect();
     order.sort_by_key(|operation| (operation.call, operation.ret, operation.index));
+
     let mut last: HashMap<(u64, u64), Known<'_>> = HashMap::new();
     for read in order {
         let Some(node) = read.seen.map(|seen| seen.node).filter(|node| *node > 0) else { continue };
+
+        // A read that overlaps an earlier one may have been served first.
         let known = last.get(&(read.session, node)).copied();
         check_member(judge, read, known.filter(|(_, by)| by.ret <= read.call));
+
+        // Keeping the highest revision means that one step back does not excuse the next.
         let entry = last.entry((read.session, node)).or_insert((read.revision(), read));
         if read.revision() >= entry.0 {
             *entry = (read.revision(), read);
@@ -130,12 +145,14 @@ fn check_member<'a>(judge: &mut Judge<'a, '_>, read: &'a Operation, known: Optio
     let Some((revision, by)) = known else { return };
     let (level, guarantee) = (level(read), "monotonic-per-member");
     judge.count(level, guarantee, true);
+
     if read.revision() < revision {
         let why = format!(
             "the read returned revision {}, although the same member had already returned revision {revision} \
              to its session",
             read.revision()
         );
+
         let others = vec![by.index];
         let missed = None;
         let anomaly = Some("member-went-back");

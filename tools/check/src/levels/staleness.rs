@@ -27,6 +27,7 @@ pub struct Missed {
 pub fn missed(judge: &Judge<'_, '_>, read: &Operation, until: Nanos) -> Option<Missed> {
     let from = read.revision();
     let (to, _) = judge.acked.before(until).filter(|(to, _)| *to > from)?;
+
     let log = &judge.replay.log;
     let start = log.partition_point(|change| change.revision <= from);
     let (revisions, first) = match &read.action {
@@ -40,8 +41,11 @@ pub fn missed(judge: &Judge<'_, '_>, read: &Operation, until: Nanos) -> Option<M
         }
         _ => (0, None),
     };
+
+    // The read has been stale since the first change that it missed was acknowledged.
     let first = first?;
     let acked = judge.acked.since(first)?;
+
     let writer = writer(judge, first);
     let description = writer.map_or_else(|| "a change".to_owned(), describe);
     let change = format!("{description} (revision {first})");

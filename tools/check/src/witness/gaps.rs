@@ -30,9 +30,12 @@ const STEPS_MAX: usize = 20_000;
 
 /// Reports revisions that no write could have created.
 pub fn check(index: &Index<'_>, order: &RevisionOrder<'_>, findings: &mut Findings) {
+    // A client outside the history, or the end of a lease, could have created any revision.
     if !index.history.about.complete || order.has_leases || order.gaps.is_empty() {
         return;
     }
+
+    // Deadlines do not decrease with the revision, so the earliest remaining call is the best choice for each.
     let each = order.gaps.iter().flat_map(|gap| (gap.from..=gap.to).map(|revision| (revision, gap.deadline)));
     let mut unobserved = order.unobserved.iter().map(|at| index.history.operations[*at as usize].call);
     let is_late = |deadline: Nanos, call: Option<Nanos>| call.is_none_or(|call| call > deadline);
@@ -40,6 +43,9 @@ pub fn check(index: &Index<'_>, order: &RevisionOrder<'_>, findings: &mut Findin
         let why = format!("no operation could have created revision {revision}");
         return report(index, order, revision, why, findings);
     }
+
+    // There are enough writes, but they must also explain the answers. If the replay has found a violation already,
+    // every assignment would fail because of it.
     let has_violations = findings.tiers.get(TIER).is_some_and(|tier| tier.violations > 0);
     let tries = TRIES_MAX.min(REPLAYED_MAX / order.entries.len().max(1));
     let mut search = Search { index, order, gaps: each.collect(), chosen: vec![], tries, steps: STEPS_MAX };
@@ -91,14 +97,17 @@ impl Search<'_, '_> {
             return Some(self.holds());
         };
         self.steps = self.steps.checked_sub(1)?;
+
         for at in &self.order.unobserved {
             let operation = &self.index.history.operations[*at as usize];
             if operation.call > deadline || self.chosen.contains(at) || !self.creates(*at, revision) {
                 continue;
             }
+
             self.chosen.push(*at);
             let found = self.finds();
             self.chosen.pop();
+            // A search that reached its limits ends too, because it can no longer rule out every assignment.
             if found != Some(false) {
                 return found;
             }
@@ -110,7 +119,9 @@ impl Search<'_, '_> {
     fn creates(&self, at: u32, revision: Revision) -> bool {
         let unattributed = &self.order.unattributed;
         let from = unattributed.partition_point(|(known, ..)| *known < revision);
-        unattributed[from..].iter().take_while(|(known, ..)| *known == revision).all(|(_, key, value)| {
+        let mut changes = unattributed[from..].iter().take_while(|(known, ..)| *known == revision);
+
+        changes.all(|(_, key, value)| {
             let mut matches = false;
             effect::changes(&self.index.history.operations[at as usize].action, |name, change| {
                 matches |= self.index.key(name) == *key
@@ -127,10 +138,12 @@ impl Search<'_, '_> {
     /// Returns whether the history is free of violations, assuming that the chosen writes fill the
     /// gaps and the others had no effect.
     fn holds(&self) -> bool {
+        // An acknowledged write cannot be left without a revision.
         let answered = |at: &u32| self.index.history.operations[*at as usize].is_ok();
         if self.order.unobserved.iter().any(|at| answered(at) && !self.chosen.contains(at)) {
             return false;
         }
+
         let mut entries = self.order.entries.clone();
         let created = self.gaps.iter().zip(&self.chosen);
         entries.extend(created.map(|((revision, _), at)| Entry {
@@ -139,6 +152,8 @@ impl Search<'_, '_> {
             at: *at,
         }));
         entries.sort_unstable();
+
+        // This order has no gaps, so the replay excuses nothing.
         let order = RevisionOrder { entries, ..RevisionOrder::default() };
         let mut findings = Findings::default();
         replay::run(self.index, &order, &mut findings);

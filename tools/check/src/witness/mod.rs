@@ -55,10 +55,13 @@ pub fn check(index: &Index<'_>, findings: &mut Findings) -> Option<Replay> {
         findings.tier(TIER).note = Some("the answers contain no revisions".to_owned());
         return None;
     }
+
     let order = RevisionOrder::new(index, findings);
     let replay = replay::run(index, &order, findings);
     real_time::check(index, &order, findings);
     gaps::check(index, &order, findings);
+
+    // The check of versions is a last resort, because the checks above explain the same fault more exactly.
     if findings.tier(TIER).violations == 0 {
         versions::check(index, findings);
     }

@@ -32,20 +32,27 @@ impl Latest {
 /// order. Reads at levels without a real-time guarantee are compared only with writes: they must not
 /// observe a write that had not yet been called.
 pub fn check(index: &Index<'_>, order: &RevisionOrder<'_>, findings: &mut Findings) {
-    let (mut all, mut writes) = (Latest::default(), Latest::default());
+    let mut all = Latest::default();
+    let mut writes = Latest::default();
     let mut blamed = None;
+
     for group in order.entries.chunk_by(|left, right| left.revision == right.revision) {
+        // Reads of one revision may take effect in any order, so they count only for later revisions.
         let mut next = all;
         for entry in group {
             let operation = &index.history.operations[entry.at as usize];
             let is_real_time = index.is_real_time(operation);
             let before = if is_real_time { all } else { writes };
+
+            // One stale read contradicts every operation that it missed, but is reported only once.
             if operation.is_ok() && before.entry.is_some() && before.call > operation.ret {
                 if before.entry != blamed {
                     findings.violated(violation(index, before, *entry));
                 }
                 blamed = before.entry;
             }
+
+            // The write of a revision precedes its reads, so it counts at once.
             if entry.kind == Kind::Created {
                 writes.add(operation, *entry);
                 all.add(operation, *entry);
@@ -63,6 +70,7 @@ fn violation(index: &Index<'_>, before: Latest, entry: Entry) -> Violation {
     let operation = &operations[entry.at as usize];
     let first = before.entry.unwrap_or(entry);
     let ms = (before.call - operation.ret) as f64 / 1e6;
+
     let (anomaly, why, reader) = match (first.kind, entry.kind) {
         (Kind::Observed, kind) => {
             let what = if kind == Kind::Created { "created" } else { "observed" };
@@ -90,6 +98,8 @@ fn violation(index: &Index<'_>, before: Latest, entry: Entry) -> Violation {
             ("write-order", why, first)
         }
     };
+
+    // The operation that the explanation is about comes first, and gives the violation its level.
     let other = if reader == first { entry } else { first };
     let witness = [reader, other].map(|entry| operations[entry.at as usize].index).to_vec();
     let level = operations[reader.at as usize].level.map(|level| level.name());

@@ -16,11 +16,15 @@ use crate::{
 
 /// Replays the history and reports answers that contradict the state at their revision.
 pub fn run(index: &Index<'_>, order: &RevisionOrder<'_>, findings: &mut Findings) -> Replay {
+    // Only a complete history is known to begin with an empty store.
     let start = if index.history.about.complete { State::absent() } else { State::default() };
     let replay = Replay { changes: vec![vec![]; index.len()], log: vec![], contradictions: vec![] };
     let states = vec![start; index.len()];
     let mut replayer = Replayer { index, order, findings, states, replay, unattributed: 0, last_write: None };
-    order.entries.iter().for_each(|entry| replayer.replay(*entry));
+
+    for entry in &order.entries {
+        replayer.replay(*entry);
+    }
     replayer.replay
 }
 
@@ -57,11 +61,14 @@ struct Origin {
 impl<'a> Replayer<'a, '_> {
     fn replay(&mut self, entry: Entry) {
         self.apply_unattributed(entry.revision);
+
         let operation = &self.index.history.operations[entry.at as usize];
         let creates = (entry.kind == Kind::Created).then_some(entry.revision);
         if creates.is_some() {
             self.check_unique(entry);
         }
+
+        // A write's conditions and reads refer to the state before its own revision.
         let sees = entry.revision - u64::from(creates.is_some());
         self.check_and_apply(Current { at: entry.at, operation, creates, sees });
     }
@@ -93,6 +100,7 @@ impl<'a> Replayer<'a, '_> {
     }
 
     fn check_and_apply(&mut self, current: Current<'a>) {
+        // A transaction applies its own steps, because its reads must see its earlier writes. So it returns early.
         match &current.operation.action {
             Action::Read { key, found: Some(found) } => self.check_read(current, key, found.as_ref()),
             Action::Range { prefix, found: Some(found) } => self.check_range(current, prefix, found),
@@ -117,6 +125,7 @@ impl<'a> Replayer<'a, '_> {
             Action::Txn { when, steps, .. } => return self.transaction(current, when, steps),
             _ => {}
         }
+
         self.apply(current);
     }
 
@@ -131,12 +140,14 @@ impl<'a> Replayer<'a, '_> {
                 Change::Delete => self.delete(key, origin),
             }
         });
+
         if let Action::Attach { key, .. } = &current.operation.action {
             self.states[self.index.key(key) as usize].attached = true;
         }
     }
 
     fn transaction(&mut self, current: Current<'a>, when: &'a [Condition], steps: &'a [Step]) {
+        // Conditions come first, because they refer to the state before the transaction's writes.
         for Condition { key, expected } in when {
             let claim = match expected {
                 Expected::Value(Some(value)) => Claim::Value(value),
@@ -145,6 +156,7 @@ impl<'a> Replayer<'a, '_> {
             };
             self.check_claim(current, key, claim);
         }
+
         let origin = current.creates.map(|revision| Origin { revision, writer: Some(current.at) });
         for step in steps {
             match (step, origin) {
@@ -163,9 +175,10 @@ impl<'a> Replayer<'a, '_> {
     }
 
     fn value(&self, key: Key, text: &'a str) -> Value<'a> {
-        match self.index.lists[key as usize] {
-            true => Value::List(effect::elements(text).collect()),
-            false => Value::Text(text),
+        if self.index.lists[key as usize] {
+            Value::List(effect::elements(text).collect())
+        } else {
+            Value::Text(text)
         }
     }
 
@@ -179,14 +192,17 @@ impl<'a> Replayer<'a, '_> {
 
     fn append(&mut self, key: Key, element: &'a str, origin: Origin) {
         let uncertain = self.is_version_uncertain(key, origin.revision);
+
         // If an unobserved write may have changed the list, the result of the append is unknown.
         let may_have_changed = self.may_have_changed(key, origin.revision);
         let state = &mut self.states[key as usize];
         let known = state.known && !may_have_changed;
+
         // Move the list out but leave a placeholder, because `State::set` must see that the key exists.
         let before = state.value.as_mut().map(|value| std::mem::replace(value, Value::Text("")));
         let mut value = before.unwrap_or(Value::List(vec![]));
         value.push(element);
+
         state.set(value, origin.revision);
         state.known = known;
         state.counted &= !uncertain;
@@ -244,9 +260,12 @@ impl<'a> Replayer<'a, '_> {
             return;
         }
         let state = &self.states[key as usize];
+
         // A transaction sees its own writes, at the revision that it creates.
         let sees = current.sees.max(state.confirmed.min(current.creates.unwrap_or(0)));
         let holds = claim.holds(state);
+
+        // No unobserved write can explain a change from a later revision than the answer's own.
         if claim.modified() > sees || (state.known && !holds && !self.is_explained(key, claim, sees)) {
             self.report_claim(current, key, claim);
         } else if state.known && holds {
@@ -258,12 +277,16 @@ impl<'a> Replayer<'a, '_> {
 
     fn confirm(&mut self, current: Current<'a>, key: Key, claim: Claim<'a>) {
         let state = &mut self.states[key as usize];
+
         // A matching value does not prove that the key is unchanged, since the same value may have been
         // written again. A matching modification revision does prove it.
         if matches!(claim, Claim::Absent) || claim.modified() > 0 {
             state.confirmed = state.confirmed.max(current.sees);
         }
         state.modified = state.modified.max(claim.modified());
+
+        // If the replay has not counted the key's changes, it takes the answer's version on trust, and
+        // counts from there.
         let Claim::Found(found) = claim else { return };
         if state.counted {
             let differs = |claimed: u64, known: u64| claimed != 0 && claimed != known;
@@ -271,7 +294,9 @@ impl<'a> Replayer<'a, '_> {
                 self.report_version(current, key, found);
             }
         } else if found.create_revision > 0 && found.version > 0 {
-            (state.created, state.version, state.counted) = (found.create_revision, found.version, true);
+            state.created = found.create_revision;
+            state.version = found.version;
+            state.counted = true;
         }
     }
 
@@ -284,11 +309,14 @@ impl<'a> Replayer<'a, '_> {
             }
             _ => None,
         };
+
         let is_absent = matches!(claim, Claim::Absent);
         let (created, version) = match claim {
             Claim::Found(found) => (found.create_revision, found.version),
             _ => (0, 0),
         };
+
+        // Some claims, such as `Present`, do not give the value, so the state stays unknown after them.
         self.states[key as usize] = State {
             known: is_absent || value.is_some(),
             counted: is_absent || (created > 0 && version > 0),
@@ -308,6 +336,8 @@ impl<'a> Replayer<'a, '_> {
         if is_absence && state.attached && state.confirmed < sees {
             return true;
         }
+
+        // Any other change needs a revision without a known writer since the state was last confirmed.
         let Some(gap) = self.order.gap_within(state.confirmed, sees) else { return false };
         let fits = |operation: &Operation, change: Change<'_>| match (claim, change) {
             // The key was set, and then deleted with its lease.
@@ -316,6 +346,7 @@ impl<'a> Replayer<'a, '_> {
             }
             (Claim::Absent | Claim::List([]), Change::Delete) => true,
             (Claim::Absent, _) | (_, Change::Delete) => false,
+            // A change with a known revision was observed, so the replay has applied it already.
             (Claim::Found(found), _) if found.mod_revision > 0 => false,
             (Claim::Found(found), Change::Set(value)) => found.value == *value,
             (Claim::Value(text), Change::Set(value)) => text == &**value,
@@ -334,6 +365,7 @@ impl<'a> Replayer<'a, '_> {
     ) -> bool {
         let writes = self.order.unobserved_by_key.get(&key).map_or(&[][..], Vec::as_slice);
         let mut writes = writes.iter().map(|at| &self.index.history.operations[*at as usize]);
+
         writes.any(|operation| {
             let mut found = false;
             effect::changes(&operation.action, |name, change| {
@@ -353,6 +385,9 @@ impl<'a> Replayer<'a, '_> {
                 Expected::Value(None) | Expected::ModRevision(0) => state.value.is_none(),
                 Expected::ModRevision(revision) => Claim::Modified(*revision).holds(state),
             };
+
+            // A condition that holds in the replay may still have failed, if the replay cannot be sure
+            // of the key's state.
             let gap = self.order.gap_within(state.confirmed, current.sees);
             let may_have_expired = state.attached && state.confirmed < current.sees;
             let is_revision_unknown = matches!(expected, Expected::ModRevision(_)) && state.modified == 0;
@@ -363,16 +398,15 @@ impl<'a> Replayer<'a, '_> {
                 || may_have_expired
                 || gap.is_some_and(|gap| self.has_unobserved_write(key, gap, |_, _| true))
         });
-        if !may_have_failed {
-            let why = format!(
-                "the operation was refused, although its conditions held at revision {}",
-                current.sees
-            );
-            let modified =
-                |condition: &Condition| self.states[self.index.key(&condition.key) as usize].modified;
-            let revisions: Vec<Revision> = when.iter().map(modified).collect();
-            self.report(current, "wrong-refusal", why, &revisions);
+        if may_have_failed {
+            return;
         }
+
+        let why =
+            format!("the operation was refused, although its conditions held at revision {}", current.sees);
+        let modified = |condition: &Condition| self.states[self.index.key(&condition.key) as usize].modified;
+        let revisions: Vec<Revision> = when.iter().map(modified).collect();
+        self.report(current, "wrong-refusal", why, &revisions);
     }
 
     fn report_claim(&mut self, current: Current<'a>, key: Key, claim: Claim<'_>) {
@@ -384,6 +418,7 @@ impl<'a> Replayer<'a, '_> {
             current.sees,
             state.text()
         );
+
         let anomaly = match current.creates {
             _ if claim.modified() > current.sees => "future-read",
             Some(_) => "lost-update",
@@ -409,6 +444,7 @@ impl<'a> Replayer<'a, '_> {
     fn report(&mut self, current: Current<'a>, anomaly: &'static str, why: String, revisions: &[Revision]) {
         let operations = &self.index.history.operations;
         let mut witness = vec![current.operation.index];
+
         for revision in revisions {
             let log = &self.replay.log;
             let from = log.partition_point(|change| change.revision < *revision);
@@ -419,9 +455,12 @@ impl<'a> Replayer<'a, '_> {
                 witness.push(operations[writer as usize].index);
             }
         }
+
+        // The `levels` tier counts the wrong answers of reads for each level.
         if effect::effect(current.operation) == Effect::None {
             self.replay.contradictions.push((current.at, why.clone()));
         }
+
         let level = current.operation.level.map(|level| level.name());
         self.findings.violated(Violation { tier: TIER, anomaly, level, why, operations: witness });
     }

@@ -66,6 +66,8 @@ pub enum Kind {
 impl<'a> RevisionOrder<'a> {
     /// Orders the operations, and reports revisions with several writers.
     pub fn new(index: &Index<'a>, findings: &mut Findings) -> Self {
+        // Writers are assigned from the strongest evidence to the weakest: their own answers, then the reads of their
+        // values, and last the answers that do not say whether anything changed.
         let mut attribution = Attribution {
             index,
             findings,
@@ -76,9 +78,13 @@ impl<'a> RevisionOrder<'a> {
         attribution.assign_writers(changes);
         let Attribution { mut writers, unattributed, .. } = attribution;
         writers.add_uncertain(index);
+
         let mut unattributed: Vec<_> =
             unattributed.into_iter().filter(|(revision, ..)| !writers.has(*revision)).collect();
         unattributed.sort_unstable();
+
+        // An operation without a revision matters only if it may have changed something, because it
+        // can then fill a gap.
         let operations = &index.history.operations;
         let mut entries = Vec::with_capacity(operations.len());
         let mut unobserved = Vec::new();
@@ -94,6 +100,7 @@ impl<'a> RevisionOrder<'a> {
         }
         entries.sort_unstable();
         unobserved.sort_by_key(|at| operations[*at as usize].call);
+
         let mut order = RevisionOrder {
             entries,
             unattributed,
@@ -122,20 +129,26 @@ impl<'a> RevisionOrder<'a> {
         let operations = &index.history.operations;
         self.has_leases = operations.iter().any(|operation| ends_leases(&operation.action));
         let Some(first) = self.entries.first() else { return };
+
         // The empty store is at revision 1. If the history is incomplete, earlier revisions are not
         // checked.
         let mut before = if index.history.about.complete { 1 } else { first.revision };
+
         let mut points: Vec<Revision> = self.entries.iter().map(|entry| entry.revision).collect();
         points.extend(writers.positions.keys());
         points.sort_unstable();
         points.dedup();
         for point in points {
+            // A revision that was only observed has no known writer, so it belongs to the gap.
             let to = if writers.has(point) { point - 1 } else { point };
             if before < to {
                 self.gaps.push(Gap { from: before + 1, to, deadline: Nanos::MAX });
             }
             before = before.max(point);
         }
+
+        // An answer proves that all earlier revisions existed by then. So a deadline depends on all later entries, and
+        // the pass runs backwards.
         let mut earliest = Nanos::MAX;
         let mut from_last = self.entries.iter().rev().peekable();
         for gap in self.gaps.iter_mut().rev() {
@@ -188,6 +201,7 @@ impl Writers {
         if uncertain.is_empty() {
             return;
         }
+
         let acked = Acked::new(index.history);
         for (at, operation) in uncertain {
             let revision = operation.revision();
@@ -211,6 +225,7 @@ fn acknowledged_writers(index: &Index<'_>) -> Writers {
             writers.positions.entry(revision).or_insert(Some(at));
         }
     }
+
     for operation in operations.iter().filter(|operation| operation.is_ok() && operation.revision() > 0) {
         // Acquiring or releasing a lock creates a revision too. Revocations are left out: revoking a
         // lease without keys creates no revision, so the answer may contain another operation's
@@ -219,7 +234,9 @@ fn acknowledged_writers(index: &Index<'_>) -> Writers {
             Action::Acquire { token: Some(token), .. } => {
                 writers.positions.entry(*token).or_insert(None);
             }
-            Action::Release { .. } => drop(writers.positions.entry(operation.revision()).or_insert(None)),
+            Action::Release { .. } => {
+                writers.positions.entry(operation.revision()).or_insert(None);
+            }
             _ => {}
         }
     }
@@ -253,13 +270,19 @@ impl<'a> Attribution<'a, '_> {
                 }
             });
         }
+
+        // A deletion has no value that could identify its writer, so it stays unattributed.
         for delivery in &index.history.deliveries {
             let DeliveryKind::Events(events) = &delivery.kind else { continue };
             for event in events.iter().filter(|event| !self.writers.has(event.revision)) {
                 let key = index.key(&event.key);
                 match &event.value {
-                    Some(value) => drop(changes.entry((key, &**value, event.revision)).or_insert(None)),
-                    None => drop(self.unattributed.insert((event.revision, key, None))),
+                    Some(value) => {
+                        changes.entry((key, &**value, event.revision)).or_insert(None);
+                    }
+                    None => {
+                        self.unattributed.insert((event.revision, key, None));
+                    }
                 }
             }
         }
@@ -271,6 +294,7 @@ impl<'a> Attribution<'a, '_> {
     fn assign_writers(&mut self, changes: HashMap<ObservedChange<'a>, Option<u32>>) {
         let mut writers: HashMap<(Key, &str), Vec<u32>> =
             changes.keys().map(|(key, value, _)| ((*key, self.identifying(*key, value)), vec![])).collect();
+
         let index = self.index;
         for (at, operation) in (0..).zip(&index.history.operations) {
             if effect::effect(operation) == Effect::None {
@@ -286,12 +310,16 @@ impl<'a> Attribution<'a, '_> {
                 }
             });
         }
+
+        // A writer keeps the first revision that it is assigned, so the order must not be that of a hash map.
         let mut changes: Vec<_> = changes.into_iter().collect();
         changes.sort_unstable_by_key(|((key, _, revision), _)| (*revision, *key));
         for ((key, value, revision), reader) in changes {
             match writers[&(key, self.identifying(key, value))][..] {
                 [writer] => self.assign(writer, key, value, revision, reader),
-                _ => drop(self.unattributed.insert((revision, key, Some(value)))),
+                _ => {
+                    self.unattributed.insert((revision, key, Some(value)));
+                }
             }
         }
     }
@@ -299,15 +327,13 @@ impl<'a> Attribution<'a, '_> {
     /// Returns the part of a value that identifies its writer: the last element of a list,
     /// otherwise the whole value.
     fn identifying<'v>(&self, key: Key, value: &'v str) -> &'v str {
-        match self.index.lists[key as usize] {
-            true => effect::elements(value).last().unwrap_or(value),
-            false => value,
-        }
+        if self.index.lists[key as usize] { effect::elements(value).last().unwrap_or(value) } else { value }
     }
 
     fn assign(&mut self, at: u32, key: Key, value: &'a str, revision: Revision, reader: Option<u32>) {
         let known = self.writers.revisions.get(&at).copied();
         let other = self.writers.positions.get(&revision).copied().flatten();
+
         match (known, other) {
             (Some(known), _) if known == revision => {}
             // The same value may have been written before the history began.

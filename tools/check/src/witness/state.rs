@@ -79,11 +79,14 @@ impl<'a> State<'a> {
     /// change.
     pub fn set(&mut self, value: Value<'a>, revision: Revision) {
         if self.value.is_none() && self.known {
-            (self.created, self.version, self.counted) = (revision, 0, true);
+            self.created = revision;
+            self.version = 0;
+            self.counted = true;
         }
         if self.modified != revision || self.version == 0 {
             self.version += 1;
         }
+
         self.value = Some(value);
         self.modified = revision;
         self.confirmed = revision;

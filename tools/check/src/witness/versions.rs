@@ -22,10 +22,12 @@ pub fn check(index: &Index<'_>, findings: &mut Findings) {
     for read in &index.history.operations {
         let mut check = |key: &str, found: &Found| {
             let writes = &mut writes[index.key(key) as usize];
-            let (count, version) = (writes.len() as u64, found.version);
-            if let Some(last) =
-                writes.last().filter(|_| found.create_revision > index.past && version > count)
-            {
+            let Some(last) = writes.last() else { return };
+            let count = writes.len() as u64;
+            let version = found.version;
+
+            // The version of an older key also counts writes from before the history.
+            if found.create_revision > index.past && version > count {
                 let why =
                     format!("{key:?} has version {version}, although at most {count} write(s) changed it");
                 let operations = vec![*last, read.index];
@@ -36,9 +38,12 @@ pub fn check(index: &Index<'_>, findings: &mut Findings) {
                     why,
                     operations,
                 });
+
+                // Without its writes, the key is not reported again.
                 writes.clear();
             }
         };
+
         match &read.action {
             Action::Read { key, found: Some(Some(found)) } => check(key, found),
             Action::Range { found: Some(pairs), .. } => {
