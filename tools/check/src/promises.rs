@@ -48,12 +48,14 @@ impl Promises<'_> {
     pub fn broken(&mut self, guarantee: &'static str, broken: Broken) {
         let excuse = broken.clock.and_then(|(from, to)| excuse(self.faults, from, to));
         let Broken { anomaly, why, operations, .. } = broken;
+
         let counts = self.findings.counts(self.subject, guarantee);
         counts.promised = true;
         counts.violations += 1;
         let worst =
             Worst { operations: operations.clone(), why: why.clone(), stale_ms: 0, stale_revisions: 0 };
         counts.worst.get_or_insert(worst);
+
         match excuse {
             Some(assumption) => {
                 counts.excused += 1;

@@ -34,10 +34,12 @@ impl LastRenewal<'_> {
     }
 
     fn late_after_faults<'r>(&self, found: &[&'r Operation], faults: &[Fault]) -> Option<&'r Operation> {
+        // Each keep-alive with an unknown outcome may have started the TTL again.
         let lives = 1 + self.open.len() as u64;
         let allowance = self.ttl.saturating_add(self.ttl / 2).saturating_mul(lives).saturating_add(LATE_MAX);
         let renewed = self.open.iter().map(|open| open.ret).fold(self.operation.ret, Nanos::max);
 
+        // A fault or an election may restart the TTL, so only an unbroken calm stretch counts.
         let mut served: Nanos = 0;
         for pair in found.windows(2).filter(|pair| pair[0].call > renewed) {
             let (earlier, read) = (pair[0], pair[1]);

@@ -65,9 +65,17 @@ impl<'a> Keys<'a> {
     /// Collects the observations of all keys.
     pub fn new(history: &'a History) -> Keys<'a> {
         let mut keys = Keys { attachments: BTreeMap::new(), by_lease: HashMap::new() };
-        history.operations.iter().for_each(|operation| keys.add_write(operation));
+
+        // All writes come first, because even a later one can make a key unfit to track.
+        for operation in &history.operations {
+            keys.add_write(operation);
+        }
         keys.attachments.retain(|_, key| key.attached.is_some() && !key.is_shared);
-        history.operations.iter().for_each(|operation| keys.add_read(operation));
+
+        for operation in &history.operations {
+            keys.add_read(operation);
+        }
+
         for delivery in &history.deliveries {
             let DeliveryKind::Events(events) = &delivery.kind else { continue };
             for event in events.iter().filter(|event| event.value.is_none()) {
@@ -91,6 +99,7 @@ impl<'a> Keys<'a> {
         if matches!(operation.outcome, Outcome::Fail(_)) {
             return;
         }
+
         match &operation.action {
             Action::Attach { lease, key, .. } => {
                 let attachment = self.attachments.entry(key).or_default();
@@ -118,12 +127,15 @@ impl<'a> Keys<'a> {
         if !operation.is_ok() {
             return;
         }
+
         match &operation.action {
             Action::Read { key, found: Some(found) } => self.add_result(operation, key, found.is_some()),
             Action::Range { prefix, found: Some(pairs) } => {
                 let from = (Bound::Included(&**prefix), Bound::Unbounded);
                 let within = self.attachments.range::<str, _>(from).map(|(key, _)| *key);
                 let within: Vec<&str> = within.take_while(|key| key.starts_with(&**prefix)).collect();
+
+                // A range read also shows which keys are gone, so every tracked key with its prefix counts.
                 for key in within {
                     let is_found = pairs.binary_search_by(|(other, _)| (**other).cmp(key)).is_ok();
                     self.add_result(operation, key, is_found);
@@ -136,19 +148,23 @@ impl<'a> Keys<'a> {
     fn add_result(&mut self, operation: &'a Operation, key: &'a str, is_found: bool) {
         let Some(attachment) = self.attachments.get(key) else { return };
         let (Some(attached), Some(lease)) = (attachment.attached, attachment.lease) else { return };
+
+        // A read at a weak level may be stale, so it does not prove that the key still existed.
         let is_strict = operation.level.is_none_or(Level::is_linearizable);
         if is_found && is_strict {
             self.by_lease.entry(lease).or_default().found.push(operation);
         }
-        let (read, written) = (operation.revision(), attached.revision());
+
+        // A missing key proves a deletion only if the read would otherwise have seen the attachment.
+        let read = operation.revision();
+        let written = attached.revision();
         let is_after_attachment = if read > 0 && written > 0 {
             read >= written
         } else {
             is_strict && operation.call > attached.ret
         };
         if !is_found && is_after_attachment {
-            let (at, operation, revision) = (operation.ret, Some(operation.index), 0);
-            let missing = Missing { key, at, operation, revision };
+            let missing = Missing { key, at: operation.ret, operation: Some(operation.index), revision: 0 };
             self.by_lease.entry(lease).or_default().missing.push(missing);
         }
     }

@@ -40,6 +40,7 @@ pub fn check(history: &History, findings: &mut Findings) {
     if leases.is_empty() {
         return;
     }
+
     findings.coverage.list(&[Guarantee::LeaseLifetime, Guarantee::LeaseExpiry]);
     // Leases without keys, such as those of locks, cannot show the other guarantees.
     if history.operations.iter().any(|operation| matches!(operation.action, Action::Attach { .. })) {
@@ -53,6 +54,7 @@ pub fn check(history: &History, findings: &mut Findings) {
         if lease.grants > 1 {
             continue;
         }
+
         let observations = keys.observations(id);
         let mut check = Check { history, id, lease, observations, promises: &mut promises };
         check.not_early();
@@ -142,13 +144,21 @@ impl Check<'_, '_, '_> {
                 format!("{} was gone by {} ({})", missing.key, seconds(missing.at), missing.source());
             gone.push((missing.at, missing.operation.into_iter().collect(), evidence));
         }
+
         self.promises.checked("not-early", self.lease.extended.len() as u64);
+
+        // The leader starts a TTL no earlier than the call, so the call gives the earliest time at
+        // which the lease may end.
         let ends =
             self.lease.extended.iter().map(|(by, ttl)| (by.call.saturating_add(self.shortest(*ttl)), *by));
         let Some((end, by)) = ends.max_by_key(|(end, _)| *end) else { return };
+
+        // Once a revocation has been called, the lease may rightly be gone.
         let revoked = self.lease.revoked;
-        let first = gone.into_iter().filter(|(at, ..)| revoked.is_none_or(|revoked| revoked > *at));
-        let first = first.min_by_key(|(at, ..)| *at);
+        let unexplained = gone.into_iter().filter(|(at, ..)| revoked.is_none_or(|revoked| revoked > *at));
+        let first = unexplained.min_by_key(|(at, ..)| *at);
+
+        // The guarantee was tested if the lease was seen to end, or if keep-alives carried it beyond its first TTL.
         let has_outlived_ttl =
             self.lease.extended.first().is_some_and(|(grant, ttl)| by.call > grant.ret.saturating_add(*ttl));
         self.promises.chances(Guarantee::LeaseLifetime, u64::from(first.is_some() || has_outlived_ttl));
@@ -160,6 +170,7 @@ impl Check<'_, '_, '_> {
             self.id,
             seconds(end)
         );
+
         let operations = [by.index].into_iter().chain(operations).collect();
         let broken = Broken { anomaly: "lease-early", why, operations, clock: Some((by.call.min(at), end)) };
         self.promises.broken("not-early", broken);
@@ -176,6 +187,7 @@ impl Check<'_, '_, '_> {
 
         let ended = self.lease.ended.iter().min_by_key(|operation| operation.ret);
         let Some(ended) = ended else { return };
+
         let later = self.lease.extended.iter().find(|(by, _)| by.call > ended.ret);
         self.promises.checked("not-revived", 1);
         if let Some((by, _)) = later {
@@ -191,15 +203,21 @@ impl Check<'_, '_, '_> {
 
     /// Checks that the lease's keys were deleted soon after its TTL elapsed.
     fn not_late(&mut self) {
+        // The leader starts a TTL no later than the answer, so the answer gives the latest time at
+        // which the lease is due.
         let last = self.lease.extended.iter().max_by_key(|(by, ttl)| by.ret.saturating_add(*ttl));
         let Some(&(last, ttl)) = last else { return };
+
+        // Without a term, an election that delayed the expiry would go unnoticed.
         if last.seen.is_none_or(|seen| seen.term == 0) {
             return;
         }
 
+        // The leader's clock may be slow by as much as it may be fast.
         let longest = ttl.saturating_add(ttl - self.shortest(ttl));
         let renewal = LastRenewal { operation: last, ttl: longest, open: &self.lease.open };
         let late = renewal.late_read(&self.observations.found, &self.history.faults);
+
         let has_expired = self.lease.revoked.is_none() && !self.observations.missing.is_empty();
         let tests = u64::from(has_expired || late.is_some());
         self.promises.checked("not-late", tests);
@@ -214,6 +232,7 @@ impl Check<'_, '_, '_> {
             last.index,
             seconds(last.ret.saturating_add(ttl))
         );
+
         // A wrong clock excuses only the time that was counted, and no fault falls into that.
         let operations = vec![last.index, read.index];
         self.promises.broken("not-late", Broken { anomaly: "lease-late", why, operations, clock: None });
@@ -223,11 +242,10 @@ impl Check<'_, '_, '_> {
     fn revoked(&mut self) {
         let Some(revocation) = self.lease.revocation else { return };
         let kept = self.observations.found.iter().find(|read| read.call > revocation.ret);
-        let is_gone = self
-            .observations
-            .missing
-            .iter()
-            .any(|missing| !missing.is_event() && missing.at > revocation.ret);
+
+        // The guarantee was tested only if a read looked for a key after the revocation.
+        let mut missed_by_reads = self.observations.missing.iter().filter(|missing| !missing.is_event());
+        let is_gone = missed_by_reads.any(|missing| missing.at > revocation.ret);
         if is_gone || kept.is_some() {
             self.promises.checked("revoked", 1);
             self.promises.chances(Guarantee::LeaseRevocation, 1);
@@ -239,25 +257,28 @@ impl Check<'_, '_, '_> {
             read.index, self.id, revocation.index
         );
         let operations = vec![revocation.index, read.index];
-        self.promises
-            .broken("revoked", Broken { anomaly: "lease-not-revoked", why, operations, clock: None });
+        let broken = Broken { anomaly: "lease-not-revoked", why, operations, clock: None };
+        self.promises.broken("revoked", broken);
     }
 
     /// Checks that all keys of the lease were deleted in one revision.
     fn deleted_together(&mut self) {
+        // Only a watch reports the revision of a deletion.
         let mut deleted =
             self.observations.missing.iter().filter(|missing| missing.revision > 0 && missing.is_event());
         let Some(first) = deleted.next() else { return };
+
+        let has_several_keys = deleted.clone().any(|other| other.key != first.key);
         self.promises.checked("at-once", 1);
-        self.promises
-            .chances(Guarantee::LeaseKeys, u64::from(deleted.clone().any(|other| other.key != first.key)));
+        self.promises.chances(Guarantee::LeaseKeys, u64::from(has_several_keys));
+
         if let Some(other) = deleted.find(|other| other.revision != first.revision) {
             let why = format!(
                 "the keys of lease {} were deleted in several revisions: {} at {}, {} at {}",
                 self.id, first.key, first.revision, other.key, other.revision
             );
-            self.promises
-                .broken("at-once", Broken { anomaly: "lease-split", why, operations: vec![], clock: None });
+            let broken = Broken { anomaly: "lease-split", why, operations: vec![], clock: None };
+            self.promises.broken("at-once", broken);
         }
     }
 }

@@ -33,27 +33,37 @@ pub fn check(history: &History, job: &Job, findings: &mut Findings) {
             locks.entry(name).or_default().push(operation);
         }
     }
+
     let mut promises = Promises { findings, faults: &history.faults, subject: "locks" };
     let began = std::time::Instant::now();
     let has_revisions = history.operations.iter().any(|operation| operation.revision() > 0);
+
     for (name, calls) in locks {
         if mutex::is_mutex(&calls) {
             mutex::check(name, calls, &job.remaining(began), &mut promises);
             continue;
         }
+
         let mut lock = Lock::default();
-        calls.into_iter().for_each(|operation| lock.add(operation));
+        for operation in calls {
+            lock.add(operation);
+        }
         let mut holds = lock.holds();
+
         check_tokens(name, &holds, &mut promises);
         check_fencing(name, &lock, &mut promises);
         if has_revisions {
             check_late_writes(name, &lock, &holds, &mut promises);
         }
         check_guards(name, &lock, &holds, &mut promises);
+
+        // The remaining checks compare periods, so they need holds with a known end.
         holds.retain(|hold| hold.end.is_some());
         check_exclusion(name, &mut holds, &mut promises);
         let periods = holds.iter().filter_map(|hold| Some((hold.acquired.ret, hold.end?)));
         promises.chances(Guarantee::MutualExclusion, queue::contested(periods, &lock.requested));
+
+        // This relies on `check_exclusion`, which has sorted the holds by the time of their grants.
         if has_revisions {
             queue::check_order(name, &holds, &mut promises);
         }
@@ -109,6 +119,7 @@ impl<'a> Lock<'a> {
     }
 
     fn holds(&self) -> Vec<Hold<'a>> {
+        // A client may rely on the furthest deadline that any renewal confirmed, whichever was answered last.
         let mut renewed: HashMap<u64, &Operation> = HashMap::new();
         for operation in &self.renewed {
             let Action::Renew { token, sure_until: Some(until), .. } = operation.action else { continue };
@@ -117,6 +128,7 @@ impl<'a> Lock<'a> {
                 *best = operation;
             }
         }
+
         self.acquired.iter().map(|acquired| self.hold(acquired, &renewed)).collect()
     }
 
@@ -124,14 +136,17 @@ impl<'a> Lock<'a> {
         let Action::Acquire { token, sure_until: until, .. } = acquired.action else {
             return Hold { acquired, token: None, released: None, end: None, by: acquired };
         };
+
         let mine = |release: &&&Operation| match release.action {
             Action::Release { token: released, .. } => Some(released) == token,
             _ => false,
         };
         let released = self.released.iter().find(mine).copied();
+
         let renewal = token.and_then(|token| renewed.get(&token).copied());
         let renewal = renewal.filter(|renewal| sure_until(renewal) > until);
         let by = renewal.unwrap_or(acquired);
+
         // A client that releases the lock stops relying on it, even if the release fails.
         let end = sure_until(by).map(|end| released.map_or(end, |released| end.min(released.call)));
         Hold { acquired, token, released, end, by }
@@ -155,12 +170,19 @@ fn sure_until(operation: &Operation) -> Option<Nanos> {
 fn check_exclusion(name: &str, holds: &mut [Hold], promises: &mut Promises) {
     holds.sort_by_key(|hold| hold.acquired.ret);
     promises.checked("mutual-exclusion", holds.len() as u64);
+
+    // The holds are in order of their start, so one that overlaps any earlier hold also overlaps the
+    // one that ends last.
     let mut latest: Option<&Hold> = None;
     for hold in holds.iter() {
-        let (begin, end) = (hold.acquired.ret, hold.end.unwrap_or(0));
+        let begin = hold.acquired.ret;
+        let end = hold.end.unwrap_or(0);
+
+        // A grant that had run out on arrival never let its client rely on the lock.
         if end <= begin {
             continue;
         }
+
         if let Some(other) = latest.filter(|other| other.end.unwrap_or(0) > begin && !is_same(other, hold)) {
             let until = other.end.unwrap_or(0).min(end);
             let (one, two) = (other.acquired, hold.acquired);
@@ -171,12 +193,14 @@ fn check_exclusion(name: &str, holds: &mut [Hold], promises: &mut Promises) {
                 begin as f64 / 1e9,
                 until as f64 / 1e9
             );
+
             let mut operations = vec![one.index, other.by.index, two.index, hold.by.index];
             operations.dedup();
             let clock = Some((one.call, until));
             let broken = Broken { anomaly: "split-brain-lock", why, operations, clock };
             promises.broken("mutual-exclusion", broken);
         }
+
         if latest.is_none_or(|latest| latest.end < hold.end) {
             latest = Some(hold);
         }
@@ -190,6 +214,8 @@ fn check_tokens(name: &str, holds: &[Hold], promises: &mut Promises) {
         holds.iter().filter_map(|hold| Some((hold.acquired, hold.token?))).collect();
     promises.checked("token-order", tokens.len() as u64);
     promises.chances(Guarantee::Tokens, tokens.len().saturating_sub(1) as u64);
+
+    // A session that acquires the lock again gets the same token, so only another session's use is a violation.
     let mut first: HashMap<u64, &Operation> = HashMap::new();
     for (operation, token) in &tokens {
         let other = *first.entry(*token).or_insert(operation);
@@ -201,6 +227,9 @@ fn check_tokens(name: &str, holds: &[Hold], promises: &mut Promises) {
             promises.broken("token-order", broken("token-reuse", why, vec![other.index, operation.index]));
         }
     }
+
+    // Concurrent acquisitions may get their tokens in any order. So each is compared only with those
+    // that had returned before its call.
     tokens.sort_by_key(|(operation, _)| operation.ret);
     let mut ended = tokens.clone().into_iter().peekable();
     tokens.sort_by_key(|(operation, _)| operation.call);
@@ -211,6 +240,7 @@ fn check_tokens(name: &str, holds: &[Hold], promises: &mut Promises) {
                 highest = Some(before);
             }
         }
+
         if let Some((before, higher)) = highest.filter(|(_, higher)| *higher > token) {
             let why = format!(
                 "operation {} got token {token} for {name}, but operation {} already had token {higher}",
@@ -235,8 +265,10 @@ fn check_fencing(name: &str, lock: &Lock, promises: &mut Promises) {
             done.push((operation, token));
         }
     }
+
     done.sort_by_key(|(operation, _)| operation.revision());
     promises.checked("fencing", done.len() as u64);
+
     let mut highest: Option<(&Operation, u64)> = None;
     for (operation, token) in done {
         match highest {
@@ -261,9 +293,13 @@ fn check_fencing(name: &str, lock: &Lock, promises: &mut Promises) {
 fn check_late_writes(name: &str, lock: &Lock, holds: &[Hold], promises: &mut Promises) {
     let grants: BTreeMap<u64, &Operation> =
         holds.iter().filter_map(|hold| Some((hold.token?, hold.acquired))).collect();
+
+    // This lists the guarantee in the report, even if no write tests it.
     promises.chances(Guarantee::Fencing, 0);
     for write in &lock.guarded {
         let Action::Guarded { token, done: Some(done), .. } = write.action else { continue };
+
+        // The store must refuse a token once the next one has been granted.
         let next = grants.range((Bound::Excluded(token), Bound::Unbounded)).next();
         let Some((higher, grant)) = next.filter(|(_, grant)| grant.ret < write.call) else { continue };
         promises.chances(Guarantee::Fencing, 1);
@@ -290,7 +326,10 @@ fn check_guards(name: &str, lock: &Lock, holds: &[Hold], promises: &mut Promises
     for operation in &lock.guarded {
         let Action::Guarded { token, done: Some(done), .. } = operation.action else { continue };
         let Some(hold) = by_token.get(&token) else { continue };
-        let (index, acquired) = (operation.index, hold.acquired);
+        let index = operation.index;
+        let acquired = hold.acquired;
+
+        // A release with an unknown outcome may not have happened, so only an acknowledged one ends the token.
         let released = hold.released.filter(|released| released.is_ok() && comes_after(operation, released));
         if let Some(released) = released.filter(|_| done) {
             let why = format!(
@@ -300,6 +339,8 @@ fn check_guards(name: &str, lock: &Lock, holds: &[Hold], promises: &mut Promises
             let operations = vec![acquired.index, released.index, index];
             promises.broken("fencing", broken("guard-after-release", why, operations));
         }
+
+        // Only a write that lies wholly within the hold is sure to find the token valid.
         let Some(end) = hold.end.filter(|end| acquired.ret <= operation.call && operation.ret <= *end) else {
             continue;
         };
@@ -309,8 +350,8 @@ fn check_guards(name: &str, lock: &Lock, holds: &[Hold], promises: &mut Promises
                 "operation {index} was refused, although token {token} for {name} was valid until {:.3} s",
                 end as f64 / 1e9
             );
-            let (operations, clock) =
-                (vec![acquired.index, hold.by.index, index], Some((acquired.call, end)));
+            let operations = vec![acquired.index, hold.by.index, index];
+            let clock = Some((acquired.call, end));
             promises.broken("held-while-sure", Broken { anomaly: "lock-lost-early", why, operations, clock });
         }
     }

@@ -22,9 +22,12 @@ pub fn is_mutex(calls: &[&Operation]) -> bool {
 /// Checks that the lock was acquired only while it was free, and released only while it was held. A
 /// failed release has no effect.
 pub fn check(name: &str, mut calls: Vec<&Operation>, job: &Job, promises: &mut Promises) {
+    // Failed requests show contention too, so they are counted before they are dropped.
     promises.chances(Guarantee::MutualExclusion, contested_holds(&calls));
+
     calls.retain(|call| !matches!(call.outcome, Outcome::Fail(_)));
     promises.checked("mutual-exclusion", calls.iter().filter(|call| call.is_ok()).count() as u64);
+
     match mutex::search(&calls, job) {
         Answer::Valid => {}
         Answer::Violation(call) => promises.broken("mutual-exclusion", broken(name, &calls, call)),
@@ -55,6 +58,7 @@ fn broken(name: &str, calls: &[&Operation], call: &Operation) -> Broken {
         other.is_ok() && other.index != call.index && other.ret <= call.ret && is_same_kind
     });
     let before = before.max_by_key(|other| other.ret).map(|other| other.index);
+
     let index = call.index;
     let (anomaly, why) = match (is_acquire(call), before) {
         (true, before) => {
@@ -65,5 +69,7 @@ fn broken(name: &str, calls: &[&Operation], call: &Operation) -> Broken {
             ("release-without-lock", format!("operation {index} released {name}, although it was not held"))
         }
     };
-    Broken { anomaly, why, operations: before.into_iter().chain([index]).collect(), clock: None }
+
+    let operations = before.into_iter().chain([index]).collect();
+    Broken { anomaly, why, operations, clock: None }
 }

@@ -24,6 +24,7 @@ pub fn check_order(name: &str, holds: &[Hold], promises: &mut Promises) {
 
     for pair in holds.windows(2) {
         let (first, second) = (pair[0].acquired, pair[1].acquired);
+
         // Other checks report overlapping holds, and requests that did not overlap.
         let is_next = pair[0].end <= Some(second.ret) && second.call <= first.ret;
         if let (Some(higher), Some(lower)) = (pair[0].token, pair[1].token)
@@ -35,7 +36,8 @@ pub fn check_order(name: &str, holds: &[Hold], promises: &mut Promises) {
                  with token {lower}",
                 first.index, second.index
             );
-            let (operations, clock) = (vec![first.index, second.index], Some((second.call, second.ret)));
+            let operations = vec![first.index, second.index];
+            let clock = Some((second.call, second.ret));
             promises.broken("waiter-order", Broken { anomaly: "waiter-order", why, operations, clock });
         }
     }
@@ -43,6 +45,7 @@ pub fn check_order(name: &str, holds: &[Hold], promises: &mut Promises) {
 
 /// Counts the periods during which a request for the lock was open. `requests` is in call order.
 pub fn contested(periods: impl Iterator<Item = (Nanos, Nanos)>, requests: &[&Operation]) -> u64 {
+    // With the latest return among the requests so far, one binary search decides each period.
     let mut latest = 0;
     let mut open_until = Vec::with_capacity(requests.len());
     for request in requests {

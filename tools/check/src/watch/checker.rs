@@ -77,6 +77,8 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
                 DeliveryKind::Cancelled { compacted, .. } => self.cancelled(*compacted),
             }
         }
+
+        // Gaps come first, because a missing event would explain the contradictions.
         self.end_of_segment();
         if !self.is_broken {
             for (guarantee, broken) in std::mem::take(&mut self.contradictions) {
@@ -102,8 +104,13 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
         if self.is_cancelled && (self.compacted || from > self.next()) {
             self.end_of_segment();
         }
-        (self.is_cancelled, self.compacted) = (false, false);
-        (self.from, self.opened_at) = (from, Some(at));
+
+        self.is_cancelled = false;
+        self.compacted = false;
+        self.from = from;
+        self.opened_at = Some(at);
+
+        // A resumed stream continues the watch, so it must not move the start past events that are still due.
         if from > 0 && self.start.is_none() && self.last == 0 {
             self.start = Some(from);
         }
@@ -119,6 +126,7 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
                 format!("delivered {key} in a later message than the other events of revision {revision}");
             self.broken("atomic", "watch-atomic", why);
         }
+
         for event in events {
             self.event(event);
         }
@@ -131,11 +139,17 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
         if let Some(opened_at) = self.opened_at.take() {
             self.count_start(event.revision, opened_at);
         }
-        let (key, revision, last) = (&*event.key, event.revision, self.last);
+
+        let key = &*event.key;
+        let revision = event.revision;
+        let last = self.last;
         if self.is_cancelled {
             let why = format!("delivered {key} at revision {revision} after it was cancelled");
             self.broken("cancel", "watch-after-cancel", why);
         }
+
+        // An event is reported for its first fault only: a duplicate, for example, is usually out of order too. A
+        // faulty event does not advance the watch, so that the events after it are judged on their own.
         let start = *self.start.get_or_insert(revision);
         if !key.starts_with(self.prefix) {
             let why = format!("delivered {key} at revision {revision}, but that key is outside its prefix");
@@ -171,6 +185,8 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
         let before = self.keys.insert(&event.key, event);
         let (key, revision) = (&event.key, event.revision);
         let is_create = event.version == 1;
+
+        // The previous value is known only if this watch has delivered it, or if the event creates the key.
         if let Some(previous) = &event.previous {
             self.promises.checked("previous", 1);
             let expected = match before {
@@ -184,20 +200,28 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
                 self.contradiction("previous", "watch-previous", why);
             }
         }
+
+        // A deletion has no version, and 0 means that the store reports none.
         if event.value.is_none() || event.version == 0 {
             return;
         }
         self.promises.checked("version", 1);
-        let (version, create) = (event.version, event.create_revision);
+
+        let version = event.version;
+        let create = event.create_revision;
         let alive = before.filter(|before| before.value.is_some());
         let fits = match (before, alive) {
+            // The key was deleted, so this event must create it.
             (Some(_), None) => is_create && (create == 0 || create == revision),
+            // The key exists, so this event must be its next version.
             (_, Some(alive)) => {
                 (alive.version == 0 || version == alive.version + 1)
                     && (alive.create_revision == 0 || create == 0 || create == alive.create_revision)
             }
+            // This is the key's first event, which can only contradict itself.
             (None, None) => create == 0 || (create == revision) == is_create && create <= revision,
         };
+
         if !fits {
             let why = format!(
                 "says that {key} has version {version} and create revision {create} at revision {revision}, \
@@ -237,8 +261,11 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
         self.is_cancelled = true;
         let Some(left) = compacted else { return };
         self.compacted = true;
+
         self.promises.checked("cancel", 1);
         self.promises.chances(Guarantee::WatchCompaction, u64::from(self.start.is_some()));
+
+        // The compaction is a valid reason only if it removed a revision that the watch still needed.
         let next = self.next();
         if self.start.is_some() && next >= left {
             let why = format!(
@@ -282,6 +309,7 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
             );
             self.promises.broken("live", broken("watch-stalled", why, Vec::from_iter(first.operation)));
         }
+
         self.closed();
     }
 
@@ -293,7 +321,10 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
     /// Checks what the watch has delivered so far, and treats what follows as a new watch.
     fn end_of_segment(&mut self) {
         self.check_gaps();
-        (self.start, self.last, self.progress) = (None, 0, 0);
+
+        self.start = None;
+        self.last = 0;
+        self.progress = 0;
         self.delivered.clear();
         self.keys.clear();
     }
@@ -302,6 +333,7 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
     fn check_gaps(&mut self) {
         let Some(start) = self.start else { return };
         let end = self.complete_until();
+
         let mut missing: BTreeMap<Revision, Vec<Change<'a>>> = BTreeMap::new();
         let mut expected = 0;
         for change in self.known.between(self.prefix, start, end) {
@@ -310,9 +342,11 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
                 missing.entry(change.revision).or_default().push(change.clone());
             }
         }
+
         self.promises.chances(Guarantee::WatchEvents, expected);
         self.promises.checked("reliable", expected);
         self.promises.checked("atomic", expected);
+
         for (revision, changes) in missing {
             self.missing(revision, &changes);
         }
@@ -320,16 +354,21 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
 
     fn missing(&mut self, revision: Revision, changes: &[Change<'a>]) {
         self.is_broken = true;
+
         let keys: Vec<_> = changes.iter().map(|change| change.key).collect();
-        let (keys, source) = (keys.join(", "), changes.first().map(Change::source).unwrap_or_default());
+        let keys = keys.join(", ");
+        let source = changes.first().map(Change::source).unwrap_or_default();
         let operations = changes.iter().filter_map(|change| change.operation).collect();
+
         let part = self.known.between(self.prefix, revision, revision);
         let is_part = part.into_iter().any(|change| self.delivered.contains(&(revision, change.key)));
-        let (watch, prefix) = (self.watch, self.prefix);
-        let (guarantee, anomaly, what) = match is_part {
-            true => ("atomic", "watch-atomic", "delivered only part of"),
-            false => ("reliable", "watch-gap", "did not deliver"),
+        let (guarantee, anomaly, what) = if is_part {
+            ("atomic", "watch-atomic", "delivered only part of")
+        } else {
+            ("reliable", "watch-gap", "did not deliver")
         };
+
+        let (watch, prefix) = (self.watch, self.prefix);
         let why = format!(
             "watch {watch} on {prefix:?} {what} revision {revision}: the change to {keys} is missing ({source})"
         );

@@ -44,6 +44,8 @@ impl<'a> KnownChanges<'a> {
     /// between them.
     pub fn new(history: &'a History, promises: &mut Promises) -> KnownChanges<'a> {
         let mut changes: Vec<Change> = history.operations.iter().flat_map(changes_of).collect();
+
+        // Watches also show the changes whose writes were never acknowledged.
         for delivery in &history.deliveries {
             let DeliveryKind::Events(events) = &delivery.kind else { continue };
             changes.extend(events.iter().map(|event| Change {
@@ -55,10 +57,12 @@ impl<'a> KnownChanges<'a> {
                 watch: Some(delivery.watch),
             }));
         }
+
         // Sort changes from operations before those from watches, so that merging keeps the operation's
         // index.
         changes.sort_by_key(|change| (change.revision, change.key, change.watch));
         promises.checked("consistent", changes.len() as u64);
+
         let mut kept: Vec<Change> = Vec::with_capacity(changes.len());
         for change in changes {
             match kept.last_mut().filter(|last| (last.revision, last.key) == (change.revision, change.key)) {
@@ -66,6 +70,7 @@ impl<'a> KnownChanges<'a> {
                 None => kept.push(change),
             }
         }
+
         KnownChanges { changes: kept, acked: Acked::new(history) }
     }
 
@@ -92,9 +97,12 @@ fn merge<'a>(last: &mut Change<'a>, change: Change<'a>, promises: &mut Promises)
         let (one, other) = (shown(one), shown(other));
         let (first, second) = (last.source(), change.source());
         let why = format!("at revision {revision}, {key} was {one} ({first}) and {other} ({second})");
+
         let operations = last.operation.into_iter().chain(change.operation).collect();
         promises.broken("consistent", broken("watch-mismatch", why, operations));
     }
+
+    // An append does not give the new value, but a watch may.
     last.value = last.value.or(change.value);
 }
 
@@ -103,6 +111,7 @@ fn changes_of(operation: &Operation) -> Vec<Change<'_>> {
     if !operation.is_ok() || operation.revision() == 0 {
         return vec![];
     }
+
     let one = |key, value| vec![change(operation, key, value)];
     match &operation.action {
         Action::Write { key, value } | Action::Attach { key, value, .. } => one(key, Some(Some(&**value))),

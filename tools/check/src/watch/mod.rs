@@ -34,6 +34,7 @@ pub fn check(history: &History, findings: &mut Findings) {
     if watches.is_empty() {
         return;
     }
+
     findings.coverage.list(&[
         Guarantee::WatchEvents,
         Guarantee::WatchLiveness,
@@ -42,6 +43,7 @@ pub fn check(history: &History, findings: &mut Findings) {
         Guarantee::WatchCompaction,
         Guarantee::WatchProgress,
     ]);
+
     let mut promises = Promises { findings, faults: &history.faults, subject: "watches" };
     let known = KnownChanges::new(history, &mut promises);
     for (watch, deliveries) in watches {
