@@ -157,28 +157,29 @@ impl<R: BufRead> Reader<R> {
     }
 
     fn peek(&mut self) -> io::Result<Option<u8>> {
-        match self.hash {
-            true => Ok(Some(b'#')),
-            false => Ok(self.input.fill_buf()?.first().copied()),
-        }
+        if self.hash { Ok(Some(b'#')) } else { Ok(self.input.fill_buf()?.first().copied()) }
     }
 
     fn next(&mut self) -> Result<Option<u8>, ReadError> {
         let Some(byte) = self.peek()? else { return Ok(None) };
-        match self.hash {
-            true => self.hash = false,
-            false => self.input.consume(1),
+        if self.hash {
+            self.hash = false;
+        } else {
+            self.input.consume(1);
         }
+
         if byte == b'\n' {
-            (self.line, self.column) = (self.line + 1, 1);
+            self.line += 1;
+            self.column = 1;
         } else {
             self.column += 1;
         }
+
         self.bytes += 1;
-        match self.bytes > ROW_BYTES_MAX {
-            true => Err(self.error(format!("expected a form of at most {ROW_BYTES_MAX} bytes"))),
-            false => Ok(Some(byte)),
+        if self.bytes > ROW_BYTES_MAX {
+            return Err(self.error(format!("expected a form of at most {ROW_BYTES_MAX} bytes")));
         }
+        Ok(Some(byte))
     }
 
     /// Skips whitespace, commas, comments and discarded forms.
@@ -199,9 +200,12 @@ impl<R: BufRead> Reader<R> {
                 Some(b'#') => {
                     self.next()?;
                     if self.peek()? != Some(b'_') {
-                        (self.hash, self.column) = (true, self.column - 1);
+                        // This `#` begins a value. The input cannot take a byte back, so the reader remembers it.
+                        self.hash = true;
+                        self.column -= 1;
                         return Ok(());
                     }
+
                     self.next()?;
                     self.discard(depth + 1)?;
                 }
@@ -227,6 +231,7 @@ impl<R: BufRead> Reader<R> {
         if depth > DEPTH_MAX {
             return Err(self.error(format!("expected at most {DEPTH_MAX} levels of nesting")));
         }
+
         let (line, column) = (self.line, self.column);
         let edn = match self.peek()? {
             None => return Err(self.error("expected a value, found the end of the input")),
@@ -247,6 +252,7 @@ impl<R: BufRead> Reader<R> {
 
     fn seq(&mut self, end: u8, depth: usize) -> Result<Vec<Node>, ReadError> {
         self.next()?;
+
         let mut found = vec![];
         loop {
             self.space(depth)?;
@@ -256,9 +262,8 @@ impl<R: BufRead> Reader<R> {
                     return Ok(found);
                 }
                 None => {
-                    return Err(
-                        self.error(format!("expected \"{}\", found the end of the input", end as char))
-                    );
+                    let what = format!("expected \"{}\", found the end of the input", end as char);
+                    return Err(self.error(what));
                 }
                 Some(_) => found.push(self.value(depth + 1)?),
             }
@@ -271,11 +276,14 @@ impl<R: BufRead> Reader<R> {
         while let Some(mut key) = nodes.next() {
             let value = nodes.next().ok_or_else(|| key.error("expected a value for this key, found none"))?;
             if self.is_json {
-                key.edn =
-                    Edn::Keyword(key.word().ok_or_else(|| key.error("expected a key in quotes"))?.into());
+                let name = key.word().ok_or_else(|| key.error("expected a key in quotes"))?;
+                key.edn = Edn::Keyword(name.into());
             }
             pairs.push((key, value));
         }
+
+        // A lookup would silently take the first of two equal keys. The sort is stable, so the error
+        // points to the second.
         let keywords = pairs.iter().map(|(key, _)| key).filter(|key| matches!(key.edn, Edn::Keyword(_)));
         let mut keywords: Vec<_> = keywords.map(|key| (key.word(), key)).collect();
         keywords.sort_by_key(|(name, _)| *name);
@@ -306,6 +314,7 @@ impl<R: BufRead> Reader<R> {
 
     fn text(&mut self) -> Result<String, ReadError> {
         self.next()?;
+
         let mut bytes = vec![];
         loop {
             match self.next()? {
@@ -320,9 +329,8 @@ impl<R: BufRead> Reader<R> {
                     Some(escaped @ (b'"' | b'\\' | b'/')) => bytes.push(escaped),
                     Some(b'u') => bytes.extend(self.unicode()?.to_string().bytes()),
                     _ => {
-                        return Err(
-                            self.error("expected one of n, t, r, b, f, u, \" or \\ after a backslash")
-                        );
+                        let what = "expected one of n, t, r, b, f, u, \" or \\ after a backslash";
+                        return Err(self.error(what));
                     }
                 },
                 Some(byte) => bytes.push(byte),
@@ -354,21 +362,21 @@ impl<R: BufRead> Reader<R> {
         self.next()?;
         let mut bytes: Vec<u8> = self.next()?.into_iter().collect();
         bytes.extend(self.word()?.bytes());
-        match bytes.is_empty() {
-            true => Err(self.error("expected a character after a backslash")),
-            false => self.utf8(bytes).map(Edn::Char),
+        if bytes.is_empty() {
+            return Err(self.error("expected a character after a backslash"));
         }
+        self.utf8(bytes).map(Edn::Char)
     }
 
     /// Reads up to the next whitespace, bracket or quote.
     fn word(&mut self) -> Result<String, ReadError> {
         let mut bytes = vec![];
         while let Some(byte) = self.peek()? {
-            if byte.is_ascii_whitespace()
-                || matches!(byte, b',' | b';' | b'"' | b'[' | b']' | b'(' | b')' | b'{' | b'}')
-            {
+            let is_delimiter = matches!(byte, b',' | b';' | b'"' | b'[' | b']' | b'(' | b')' | b'{' | b'}');
+            if byte.is_ascii_whitespace() || is_delimiter {
                 break;
             }
+
             self.next()?;
             bytes.push(byte);
         }
@@ -382,6 +390,7 @@ impl<R: BufRead> Reader<R> {
     fn json_atom(&mut self) -> Result<Edn, ReadError> {
         let (line, column) = (self.line, self.column);
         let word = self.word()?;
+
         match word.as_str() {
             "null" => Ok(Edn::Nil),
             "true" | "false" => Ok(Edn::Bool(word == "true")),
@@ -389,8 +398,8 @@ impl<R: BufRead> Reader<R> {
             _ if word.parse::<f64>().is_ok() => Ok(number(word.strip_suffix(".0").unwrap_or(&word))),
             _ => {
                 let cause = lookalike(&word).map(|cause| format!("; {cause}")).unwrap_or_default();
-                Err(Malformed::new(line, column, format!("expected a JSON value, found {word:?}{cause}"))
-                    .into())
+                let what = format!("expected a JSON value, found {word:?}{cause}");
+                Err(Malformed::new(line, column, what).into())
             }
         }
     }
@@ -401,23 +410,24 @@ impl<R: BufRead> Reader<R> {
         if let Some(cause) = lookalike(&word) {
             return Err(Malformed::new(line, column, format!("cannot read {word:?}; {cause}")).into());
         }
-        let rest = word.strip_prefix(['+', '-']).unwrap_or(&word);
+
         match word.as_str() {
             "nil" => return Ok(Edn::Nil),
             "true" => return Ok(Edn::Bool(true)),
             "false" => return Ok(Edn::Bool(false)),
             _ => {}
         }
+
         if let Some(name) = word.strip_prefix(':') {
-            return match name.is_empty() {
-                true => Err(Malformed::new(line, column, "expected a keyword name after \":\"").into()),
-                false => Ok(Edn::Keyword(name.to_owned())),
-            };
+            if name.is_empty() {
+                return Err(Malformed::new(line, column, "expected a keyword name after \":\"").into());
+            }
+            return Ok(Edn::Keyword(name.to_owned()));
         }
-        match rest.bytes().next().is_some_and(|byte| byte.is_ascii_digit()) {
-            true => Ok(number(&word)),
-            false => Ok(Edn::Symbol(word)),
-        }
+
+        let unsigned = word.strip_prefix(['+', '-']).unwrap_or(&word);
+        let is_number = unsigned.bytes().next().is_some_and(|byte| byte.is_ascii_digit());
+        Ok(if is_number { number(&word) } else { Edn::Symbol(word) })
     }
 }
 

@@ -57,6 +57,7 @@ fn check_processes(history: &History, lines: &LineNumbers) -> Result<(), Malform
     for operation in &history.operations {
         let now = (operation.index, operation.ret);
         let Some((before, ret)) = last.insert(operation.process, now) else { continue };
+
         if operation.call < ret {
             let (process, call, line) = (operation.process, operation.call, lines.line(before));
             let what = format!(

@@ -47,13 +47,18 @@ fn syntax_of(start: &[u8]) -> Result<Option<Syntax>, String> {
     if let Some(found) = text::archive(start).or(binary(start)) {
         return Err(format!("expected UTF-8 text, found {found}"));
     }
+
+    // Jepsen's rows can be JSON too, so only the names of the fields tell the two formats apart.
     let start = String::from_utf8_lossy(start);
     let has = |field: &str| start.contains(&format!("\"{field}\""));
     let is_own = || has("quorate_history") || has("outcome") && !has("type");
+
+    // Comments may precede the first row, and say nothing about its syntax.
     let lines = start.lines().filter(|line| !is_blank_or_comment(line.as_bytes()) || is_tagged(line));
     let lines = lines.filter(|line| !line.trim_start().starts_with(';'));
     let first: Vec<u8> =
         lines.flat_map(str::bytes).filter(|byte| !byte.is_ascii_whitespace()).take(3).collect();
+
     match first[..] {
         [b'[', b'{', b'"'] if is_own() => Err(
             "expected JSON Lines, found a JSON array: put each element on its own line, with `jq -c '.[]'`"

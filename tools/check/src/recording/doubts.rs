@@ -23,29 +23,37 @@ pub(super) fn shows_no_write(history: &History) -> bool {
             initial_values.insert(&**value);
         }
     }
-    let (mut may_have_written, mut has_read_a_value) = (false, false);
-    for operation in history.operations.iter().filter(|operation| operation.part.as_deref() != Some(INITIAL))
-    {
+
+    let mut may_have_written = false;
+    let mut has_read_a_value = false;
+    let recorded = history.operations.iter().filter(|operation| operation.part.as_deref() != Some(INITIAL));
+    for operation in recorded {
         let is_grant =
             operation.is_ok() && matches!(operation.action, Action::Acquire { .. } | Action::Grant { .. });
         let has_written = operation.is_ok() && effect::effect(operation) != Effect::None;
         if is_grant || has_written {
             return false;
         }
+
         may_have_written |= effect::effect(operation) == Effect::Unknown;
         effect::observed(operation, |_, seen| has_read_a_value |= !initial_values.contains(value_of(seen)));
     }
-    history.deliveries.is_empty() && !(has_read_a_value && (may_have_written || !history.about.complete))
+
+    // No write was acknowledged. A new value still shows one, if it can stem from a write with an unknown outcome or
+    // from a client outside the history.
+    let has_seen_write = has_read_a_value && (may_have_written || !history.about.complete);
+    history.deliveries.is_empty() && !has_seen_write
 }
 
 /// Looks for a write that would explain a value in the violation, if it had been recorded differently.
 pub(super) fn likely_cause(history: &History, violation: &Violation) -> Option<String> {
+    let witness =
+        history.operations.iter().filter(|operation| violation.operations.contains(&operation.index));
     let mut reads = Vec::new();
-    for operation in
-        history.operations.iter().filter(|operation| violation.operations.contains(&operation.index))
-    {
+    for operation in witness {
         effect::observed(operation, |key, seen| reads.push((key, value_of(seen), operation.ret)));
     }
+
     history.operations.iter().rev().find_map(|write| {
         let mut cause = None;
         effect::changes(&write.action, |written_key, change| {

@@ -24,11 +24,16 @@ impl Recording {
         if !self.takes_initial() {
             return Err("only registers, counters and strings without revisions have initial values".into());
         }
-        let (mut keys, mut read) = (BTreeSet::new(), BTreeSet::new());
+
+        // The user may spell keys and values differently from the history, so they are looked up among
+        // those that occur.
+        let mut keys = BTreeSet::new();
+        let mut read = BTreeSet::new();
         for operation in &self.history.operations {
             effect::keys(&operation.action, |key| keys.extend([&**key]));
             effect::observed(operation, |_, observed| read.extend([value_of(observed)]));
         }
+
         let mut values = HashMap::new();
         for setting in settings {
             let (key, value) = match setting.split_once('=') {
@@ -39,6 +44,7 @@ impl Recording {
                 return Err(format!("{setting:?} is the second value for {}", key.unwrap_or("all keys")));
             }
         }
+
         let write = |key: &str| {
             let value = values.get(&Some(key)).or(values.get(&None))?.clone()?;
             Some(Action::Write { key: key.into(), value })
@@ -76,18 +82,23 @@ impl Recording {
         if !self.takes_initial() {
             return None;
         }
+
+        // A key has only one initial value, so none explains two different results.
         let keys = beginnings(&self.history, self.accumulator);
         if keys.values().any(|key| key.candidates.len() > 1) {
             return None;
         }
+
         let likely: Vec<(&str, &str)> =
             keys.iter().filter_map(|(key, one)| Some((*key, one.likely()?))).collect();
         let (_, first) = likely.first()?;
-        if !first.contains('=')
-            && keys.values().all(|key| key.candidates.iter().all(|value| *value == Some(first)))
-        {
+
+        // One flag without a key is enough if all keys agree. A value with `=` would be parsed as `KEY=VALUE`.
+        let is_shared = keys.values().all(|key| key.candidates.iter().all(|value| *value == Some(first)));
+        if is_shared && !first.contains('=') {
             return Some(flag(first));
         }
+
         let flags = likely.iter().take(LISTED_MAX).map(|(key, value)| flag(&format!("{key}={value}")));
         let more = (likely.len() > LISTED_MAX).then(|| "…".to_owned());
         Some(flags.chain(more).collect::<Vec<_>>().join(" "))
@@ -107,9 +118,12 @@ fn unknown(key: &str, keys: &BTreeSet<&str>) -> String {
 
 /// Formats a flag so that it can be pasted into a shell.
 fn flag(setting: &str) -> String {
-    match !setting.is_empty() && setting.chars().all(|one| one.is_alphanumeric() || "=:/._-".contains(one)) {
-        true => format!("--initial {setting}"),
-        false => format!("--initial '{}'", setting.replace('\'', "'\\''")),
+    let needs_no_quotes =
+        !setting.is_empty() && setting.chars().all(|one| one.is_alphanumeric() || "=:/._-".contains(one));
+    if needs_no_quotes {
+        format!("--initial {setting}")
+    } else {
+        format!("--initial '{}'", setting.replace('\'', "'\\''"))
     }
 }
 
@@ -123,30 +137,31 @@ pub(super) fn value_of(observed: Observed<'_>) -> &str {
 /// Inserts writes by a new process, which end before the first operation begins.
 fn prepend(history: &mut History, writes: Vec<Action>) {
     let operations = &mut history.operations;
+
+    // Operations whose intervals touch count as concurrent, so the writes need an earlier instant of their own.
     if operations.first().is_some_and(|first| first.call == 0) {
         for operation in operations.iter_mut() {
-            (operation.call, operation.ret) =
-                (operation.call.saturating_add(1), operation.ret.saturating_add(1));
+            operation.call = operation.call.saturating_add(1);
+            operation.ret = operation.ret.saturating_add(1);
         }
     }
     let call = operations.first().map_or(0, |first| first.call - 1);
-    let process =
-        unused(operations.iter().flat_map(|one| [one.process, one.session]).collect()).next().unwrap_or(0);
+
+    let processes = operations.iter().flat_map(|one| [one.process, one.session]).collect();
+    let process = unused(processes).next().unwrap_or(0);
     let indices = unused(operations.iter().map(|operation| operation.index).collect());
-    let write = |(index, action)| {
-        let (part, outcome) = (Some(INITIAL.into()), Outcome::Ok);
-        Operation {
-            index,
-            process,
-            session: process,
-            part,
-            call,
-            ret: call,
-            action,
-            outcome,
-            level: None,
-            seen: None,
-        }
+
+    let write = |(index, action)| Operation {
+        index,
+        process,
+        session: process,
+        part: Some(INITIAL.into()),
+        call,
+        ret: call,
+        action,
+        outcome: Outcome::Ok,
+        level: None,
+        seen: None,
     };
     operations.splice(..0, indices.zip(writes).map(write));
 }
@@ -199,25 +214,31 @@ fn beginnings<'a>(
     history: &'a History,
     accumulator: Option<Accumulator>,
 ) -> BTreeMap<&'a str, Beginning<'a>> {
+    // Changes come first, because a write that was called after a read can still explain it.
     let mut keys: BTreeMap<&str, Beginning<'_>> = BTreeMap::new();
     for operation in &history.operations {
         effect::changes(&operation.action, |key, change| {
             keys.entry(key).or_default().change(operation, change)
         });
     }
+
     let is_missing = |value: &str| accumulator == Some(Accumulator::Counter) && value == "0";
     for operation in &history.operations {
         let mut read = |key: &'a str, value| keys.entry(key).or_default().read(operation, value);
         effect::observed(operation, |key, seen| {
             read(key, Some(value_of(seen)).filter(|value| !is_missing(value)))
         });
+
+        // A read of a missing key observes no value, but it rules out an initial one.
         match &operation.action {
             Action::Read { key, found: Some(None) } => read(key, None),
-            Action::Txn { steps, .. } => steps.iter().for_each(|step| {
-                if let Step::Read(key, Some(None)) = step {
-                    read(key, None);
+            Action::Txn { steps, .. } => {
+                for step in steps {
+                    if let Step::Read(key, Some(None)) = step {
+                        read(key, None);
+                    }
                 }
-            }),
+            }
             _ => {}
         }
     }

@@ -111,6 +111,8 @@ impl Recording {
     pub fn check_with_progress(&self, options: &Options, progress: &Progress) -> Findings {
         let job = Job { options: options.clone(), progress: progress.clone() };
         let mut findings = self.check_each_order(&job);
+
+        // What is known about the recording can only weaken a pass. A violation stands.
         let verdict = findings.verdict();
         let is_unit_doubtful = timing::rests_on_doubtful_unit(&self.history, &findings);
         let tier = findings.tier(wellformed::TIER);
@@ -119,6 +121,7 @@ impl Recording {
             tier.add_note("no write succeeded, so no read could go wrong");
         }
         self.caveats.add_to(tier, verdict);
+
         match self.timing {
             Timing::Clock if is_unit_doubtful => tier.undecided(
                 "stale reads pass only if the times are nanoseconds, and they look like a coarser unit: convert them",
@@ -128,6 +131,8 @@ impl Recording {
             }
             _ => {}
         }
+
+        // No standard may be claimed beyond what the recording can show.
         if findings.verdict() == Verdict::Void {
             findings.isolation.leave_open(Standard::ReadCommitted);
         } else if self.timing == Timing::CompletionsOnly {
@@ -143,7 +148,9 @@ impl Recording {
             && let Some(flags) = self.likely_initial()
         {
             let hint = format!(". If the store had initial values, check again with {flags}");
-            findings.violations.iter_mut().for_each(|violation| violation.why += &hint);
+            for violation in &mut findings.violations {
+                violation.why += &hint;
+            }
         }
         findings
     }
@@ -161,8 +168,11 @@ impl Recording {
         let began = Instant::now();
         let mut by_rows = self.check_history(&self.history, job);
         let Timing::DisorderedRows(places) = &self.timing else { return by_rows };
-        let mut by_time =
-            self.check_history(&timing::reordered(&self.history, places), &job.remaining(began));
+
+        let reordered = timing::reordered(&self.history, places);
+        let mut by_time = self.check_history(&reordered, &job.remaining(began));
+
+        // Either order may be the true one, so a standard is met only if both meet it.
         by_rows.isolation.limit_to(&by_time.isolation);
         by_time.isolation.limit_to(&by_rows.isolation);
 
@@ -176,6 +186,7 @@ impl Recording {
             (Verdict::Ok, Verdict::Unknown) => (by_rows, "the check in the order of :time did not finish"),
             _ => return by_rows,
         };
+
         let remedy = "sort the rows by :time, or pass --ignore-field time if their order is right";
         findings.tier(wellformed::TIER).undecided(format!("{why}: {remedy}"));
         findings
@@ -187,13 +198,16 @@ impl Recording {
             Some(Accumulator::Counter) => (counter::judge, "the keys are counters"),
             Some(Accumulator::String) => (string::judge, "the keys are strings"),
         };
+
         // An update of a counter or a string is stored as a transaction, but is a single operation.
         let isolation = Isolation::without_transactions(job.options.standard);
         let mut findings = Findings { isolation, ..Findings::default() };
+
         crate::timed(&mut findings, wellformed::TIER, |findings| wellformed::check_rows(history, findings));
         crate::timed(&mut findings, linear::TIER, |findings| {
             accumulate::check(history, judge, job, findings)
         });
+
         findings.tier(linear::TIER).add_note(note);
         crate::coverage::keys::count(history, &mut findings);
         findings

@@ -73,6 +73,7 @@ pub fn write_register(history: &History, key: &str, out: impl Write) -> Result<(
             calls.push(call(operation, f, asked, answered, outcome));
         }
     }
+
     let mut writer = EdnWriter { out, index: 0 };
     let first = Call {
         process: 0,
@@ -85,6 +86,7 @@ pub fn write_register(history: &History, key: &str, out: impl Write) -> Result<(
     };
     writer.row(&first, 0, "invoke")?;
     writer.row(&first, 0, "ok")?;
+
     writer.all(calls)
 }
 
@@ -101,11 +103,13 @@ pub fn write_lists(history: &History, out: impl Write) -> Result<(), ExportError
         if !steps.iter().any(is_list) {
             continue;
         }
+
         let texts = micro_ops(steps, false).zip(micro_ops(steps, true));
         let Some((asked, answered)) = texts else {
             let what = "a transaction that mixes lists and plain values";
             return Err(ExportError::NoForm { operation: operation.index, what });
         };
+
         let outcome = done(&operation.outcome, *applied);
         calls.push(call(operation, "txn", asked, answered, outcome));
     }
@@ -120,6 +124,7 @@ fn register(operation: &Operation, key: &str) -> Result<Option<Form>, ExportErro
     let outcome = || operation.outcome.clone();
     let write = |to: String, done| Ok(Some(("write", to.clone(), to, done)));
     let refuse = |what| Err(ExportError::NoForm { operation: operation.index, what });
+
     match &operation.action {
         Action::Read { key: read, found } if **read == *key && is_strict(operation) => {
             let found = found.as_ref().map(|found| value(found.as_ref().map(|found| &*found.value)));
@@ -202,6 +207,7 @@ impl<W: Write> EdnWriter<W> {
         let ends = (0..calls.len()).map(|at| (calls[at].ret, true, at));
         let mut events: Vec<(Nanos, bool, usize)> = starts.chain(ends).collect();
         events.sort_unstable();
+
         for (time, is_end, at) in events {
             let kind = match &calls[at].outcome {
                 _ if !is_end => "invoke",
@@ -211,6 +217,7 @@ impl<W: Write> EdnWriter<W> {
             };
             self.row(&calls[at], time, kind)?;
         }
+
         self.out.flush()?;
         Ok(())
     }
@@ -222,12 +229,14 @@ impl<W: Write> EdnWriter<W> {
             self.out,
             "{{:index {index}, :time {time}, :process {process}, :type :{kind}, :f :{f}, :value {value}"
         )?;
+
         match &call.outcome {
             Outcome::Fail(why) | Outcome::Unknown(why) if kind != "invoke" && !why.is_empty() => {
                 write!(self.out, ", :error {}", value_of(why))?;
             }
             _ => {}
         }
+
         self.index += 1;
         writeln!(self.out, "}}")
     }
@@ -241,11 +250,13 @@ fn assign_processes(calls: &mut [Call]) {
     let mut processes: HashMap<u64, (u64, Nanos)> = HashMap::new();
     let mut next = 1;
     calls.sort_by_key(|call| call.call);
+
     for call in calls {
-        let free =
-            processes.get(&call.process).filter(|(_, ret)| *ret < call.call).map(|(process, _)| *process);
+        let free = processes.get(&call.process).filter(|(_, ret)| *ret < call.call);
+        let free = free.map(|(process, _)| *process);
         let process = free.unwrap_or(next);
         next += u64::from(free.is_none());
+
         let until = if matches!(call.outcome, Outcome::Unknown(_)) { Nanos::MAX } else { call.ret };
         processes.insert(call.process, (process, until));
         call.process = process;

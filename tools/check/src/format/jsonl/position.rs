@@ -13,6 +13,7 @@ fn tokens(line: &[u8]) -> impl Iterator<Item = Token> + '_ {
         at += line[at..].iter().take_while(|byte| byte.is_ascii_whitespace()).count();
         let start = at;
         let first = *line.get(start)?;
+
         let word = |byte: &&u8| byte.is_ascii_alphanumeric() || matches!(**byte, b'-' | b'+' | b'.');
         at = match first {
             b'"' => string_end(line, start),

@@ -131,6 +131,7 @@ fn operation_row(operation: &Operation) -> OperationRow<'_> {
         error: error.filter(|why| !why.is_empty()).map(Into::into),
         ..OperationRow::default()
     };
+
     key_action(&operation.action, &mut row);
     lock_action(&operation.action, &mut row);
     lease_action(&operation.action, &mut row);
@@ -144,26 +145,36 @@ fn operation_row(operation: &Operation) -> OperationRow<'_> {
 fn key_action<'a>(action: &'a Action, row: &mut OperationRow<'a>) {
     match action {
         Action::Read { key, found } => {
-            (row.f, row.key) = (Some(Name(Function::Read)), text(key));
+            row.f = Some(Name(Function::Read));
+            row.key = text(key);
             row.found = found.as_ref().map(|found| found.as_ref().map(found_row));
         }
         Action::Write { key, value } => {
-            (row.f, row.key, row.value) = (Some(Name(Function::Write)), text(key), text(value));
+            row.f = Some(Name(Function::Write));
+            row.key = text(key);
+            row.value = text(value);
         }
         Action::Delete { key, existed } => {
-            (row.f, row.key, row.existed) = (Some(Name(Function::Delete)), text(key), *existed);
+            row.f = Some(Name(Function::Delete));
+            row.key = text(key);
+            row.existed = *existed;
         }
         Action::Cas { key, old, new, swapped } => {
-            (row.f, row.key, row.new) = (Some(Name(Function::Cas)), text(key), text(new));
-            (row.old, row.swapped) = (Some(old.as_deref().map(Into::into)), *swapped);
+            row.f = Some(Name(Function::Cas));
+            row.key = text(key);
+            row.old = Some(old.as_deref().map(Into::into));
+            row.new = text(new);
+            row.swapped = *swapped;
         }
         Action::Range { prefix, found } => {
-            (row.f, row.prefix) = (Some(Name(Function::Range)), text(prefix));
+            row.f = Some(Name(Function::Range));
+            row.prefix = text(prefix);
             row.pairs =
                 found.as_ref().map(|pairs| pairs.iter().map(|(key, found)| pair_row(key, found)).collect());
         }
         Action::Txn { when, steps, applied } => {
-            (row.f, row.done) = (Some(Name(Function::Txn)), *applied);
+            row.f = Some(Name(Function::Txn));
+            row.done = *applied;
             row.when =
                 Some(when.iter().map(condition_row).collect()).filter(|when: &Vec<_>| !when.is_empty());
             row.steps = Some(steps.iter().map(step_row).collect());
@@ -175,19 +186,29 @@ fn key_action<'a>(action: &'a Action, row: &mut OperationRow<'a>) {
 fn lock_action<'a>(action: &'a Action, row: &mut OperationRow<'a>) {
     match action {
         Action::Acquire { lock, token, sure_until } => {
-            (row.f, row.lock, row.token) = (Some(Name(Function::Acquire)), text(lock), *token);
+            row.f = Some(Name(Function::Acquire));
+            row.lock = text(lock);
+            row.token = *token;
             row.sure_until = *sure_until;
         }
         Action::Renew { lock, token, sure_until } => {
-            (row.f, row.lock, row.token) = (Some(Name(Function::Renew)), text(lock), Some(*token));
+            row.f = Some(Name(Function::Renew));
+            row.lock = text(lock);
+            row.token = Some(*token);
             row.sure_until = *sure_until;
         }
         Action::Release { lock, token } => {
-            (row.f, row.lock, row.token) = (Some(Name(Function::Release)), text(lock), Some(*token));
+            row.f = Some(Name(Function::Release));
+            row.lock = text(lock);
+            row.token = Some(*token);
         }
         Action::Guarded { lock, token, key, value, done } => {
-            (row.f, row.lock, row.token) = (Some(Name(Function::Guarded)), text(lock), Some(*token));
-            (row.key, row.value, row.done) = (text(key), text(value), *done);
+            row.f = Some(Name(Function::Guarded));
+            row.lock = text(lock);
+            row.token = Some(*token);
+            row.key = text(key);
+            row.value = text(value);
+            row.done = *done;
         }
         _ => {}
     }
@@ -196,15 +217,24 @@ fn lock_action<'a>(action: &'a Action, row: &mut OperationRow<'a>) {
 fn lease_action<'a>(action: &'a Action, row: &mut OperationRow<'a>) {
     match action {
         Action::Grant { ttl, lease } => {
-            (row.f, row.ttl, row.lease) = (Some(Name(Function::Grant)), Some(*ttl), *lease);
+            row.f = Some(Name(Function::Grant));
+            row.ttl = Some(*ttl);
+            row.lease = *lease;
         }
         Action::KeepAlive { lease, ttl } => {
-            (row.f, row.lease, row.ttl) = (Some(Name(Function::KeepAlive)), Some(*lease), *ttl);
+            row.f = Some(Name(Function::KeepAlive));
+            row.lease = Some(*lease);
+            row.ttl = *ttl;
         }
-        Action::Revoke { lease } => (row.f, row.lease) = (Some(Name(Function::Revoke)), Some(*lease)),
+        Action::Revoke { lease } => {
+            row.f = Some(Name(Function::Revoke));
+            row.lease = Some(*lease);
+        }
         Action::Attach { lease, key, value } => {
-            (row.f, row.lease) = (Some(Name(Function::Attach)), Some(*lease));
-            (row.key, row.value) = (text(key), text(value));
+            row.f = Some(Name(Function::Attach));
+            row.lease = Some(*lease);
+            row.key = text(key);
+            row.value = text(value);
         }
         _ => {}
     }
@@ -263,8 +293,10 @@ fn level(level: Option<Level>, row: &mut OperationRow) {
 }
 
 fn header(seen: &Seen, row: &mut OperationRow) {
-    (row.node, row.term) = (Some(seen.node), Some(seen.term));
-    (row.revision, row.applied) = (Some(seen.revision), Some(seen.applied));
+    row.node = Some(seen.node);
+    row.term = Some(seen.term);
+    row.revision = Some(seen.revision);
+    row.applied = Some(seen.applied);
     row.role = seen.role.map(Name);
     row.mechanism = seen.mechanism.map(Name);
     row.served = seen.served.map(Name);
@@ -280,6 +312,7 @@ fn delivery_row(delivery: &Delivery) -> DeliveryRow<'_> {
         node: delivery.node,
         ..DeliveryRow::default()
     };
+
     match &delivery.kind {
         DeliveryKind::Opened { from } => DeliveryRow { opened: Some(OpenedRow { from: *from }), ..row },
         DeliveryKind::Events(events) => {

@@ -111,15 +111,18 @@ impl Calls {
 
     pub fn add(&mut self, row: Row) -> Result<(), Malformed> {
         self.advance(row.number("time")?);
+
         if row.process == Process::Nemesis {
             let f = row.get("f").ok_or_else(|| row.form.error("expected a key :f"))?;
             self.nemesis.add(text_of(&f.edn).trim_start_matches(':'), &row.value().edn, self.now);
             return Ok(());
         }
+
         let is_named = row.process != Process::Unnamed;
         if *self.is_named.get_or_insert(is_named) != is_named {
             return Err(row.form.error("expected a :process in every row, or in none"));
         }
+
         match row.end {
             None => self.invoke(&row),
             Some(is) => self.complete(&row, is),
@@ -140,7 +143,8 @@ impl Calls {
     /// Returns the places of each call and its completion among all rows, sorted by time. The rows of one process keep
     /// their order.
     fn places_by_time(&self) -> HashMap<u64, (Nanos, Nanos)> {
-        let (mut rows, mut latest) = (Vec::new(), HashMap::new());
+        let mut rows = Vec::new();
+        let mut latest = HashMap::new();
         for call in &self.calls {
             let end = call.end.as_ref().map_or((u64::MAX, u64::MAX), |end| end.stamp);
             let latest: &mut u64 = latest.entry(call.process).or_default();
@@ -150,6 +154,9 @@ impl Calls {
             }
         }
         rows.sort_unstable();
+
+        // A call sorts before its completion, so an operation's first row sets both places, and its
+        // second corrects the end.
         let mut places = HashMap::new();
         for (place, (.., index)) in (1..).zip(rows) {
             places.entry(index).or_insert((place, place)).1 = place;
@@ -165,13 +172,17 @@ impl Calls {
     fn advance(&mut self, time: Option<Nanos>) {
         self.is_disordered |= time.is_some_and(|time| time < self.stated);
         self.stated = time.unwrap_or(self.stated);
+
         let time = match time {
             Some(time) => {
-                time.saturating_sub(*self.origin.get_or_insert(if time > EPOCH_MIN { time } else { 0 }))
+                let origin = *self.origin.get_or_insert(if time > EPOCH_MIN { time } else { 0 });
+                time.saturating_sub(origin)
             }
             None if self.origin.is_none() => self.now + ROW_NANOS,
             None => 0,
         };
+
+        // The upper limit leaves room for each later row to be one nanosecond later.
         self.now = time.min(Nanos::MAX / 2).max(self.now + 1);
         self.rows += 1;
     }
@@ -179,15 +190,18 @@ impl Calls {
     fn invoke(&mut self, row: &Row) -> Result<(), Malformed> {
         self.has_invokes = true;
         let at = self.calls.len();
+
+        // Without a process, each call counts as a client of its own.
         let Process::Client(process) = row.process else {
             if self.unnamed.len() == UNNAMED_MAX {
-                return Err(row
-                    .form
-                    .error(format!("expected a :process, with over {UNNAMED_MAX} open calls")));
+                let what = format!("expected a :process, with over {UNNAMED_MAX} open calls");
+                return Err(row.form.error(what));
             }
             self.unnamed.push((at, self.completions));
             return self.push(row, at as u64, self.now);
         };
+
+        // A call with an unknown outcome may still be running, so its process cannot begin another one either.
         let what = match self.last.insert(process, at).map(|last| &self.calls[last]) {
             Some(Call { line, end: None, .. }) => format!("its call on line {line} has not ended"),
             Some(Call { line, end: Some(End { is: EndType::Info, .. }), .. }) => {
@@ -199,8 +213,11 @@ impl Calls {
     }
 
     fn push(&mut self, row: &Row, process: u64, call: Nanos) -> Result<(), Malformed> {
-        let (index, line) = (row.number("index")?.unwrap_or(self.rows - 1), row.form.line);
-        let (key, value) = (row.get("key").cloned(), row.value());
+        let index = row.number("index")?.unwrap_or(self.rows - 1);
+        let line = row.form.line;
+        let key = row.get("key").cloned();
+        let value = row.value();
+
         let f = match row.get("f") {
             Some(f) => f.clone(),
             None if value.seq().is_some() => row.form.with(Edn::Keyword("txn".into())),
@@ -209,6 +226,7 @@ impl Calls {
         let function = Function::of(&f, &value)?;
         let is_final = f.word() == Some("final-read")
             || row.get("final?").is_some_and(|flag| flag.edn == Edn::Bool(true));
+
         let stamp = self.stamp();
         self.calls.push(Call {
             index,
@@ -234,13 +252,19 @@ impl Calls {
             }
             _ => self.take_unnamed(row, &value)?,
         };
-        let at = open.map_or_else(|| self.push_orphan(row, &value), Ok)?;
+        let at = match open {
+            Some(at) => at,
+            None => self.push_orphan(row, &value)?,
+        };
+
         self.calls[at].check_completion(row)?;
         self.check_order(&self.calls[at], row)?;
+
         // Old versions of Jepsen put the error in the place of the value.
         let in_value = matches!(value.edn, Edn::Keyword(_)) && value != self.calls[at].value;
         let error = row.get("error").or(in_value.then_some(&value));
         let error = error.map(|error| text_of(&error.edn)).unwrap_or_default();
+
         self.calls[at].end = Some(End { at: self.now, stamp: self.stamp(), is, value, error });
         self.completions += 1;
         Ok(())
@@ -267,15 +291,16 @@ impl Calls {
         let mut fitting =
             self.unnamed.iter().copied().filter(|(at, _)| self.unnamed.len() == 1 || fits(&self.calls[*at]));
         let Some((first, completions)) = fitting.next() else { return Ok(None) };
+
         let request = |at: usize| (&self.calls[at].f, &self.calls[at].key, &self.calls[at].value);
-        if let Some((other, _)) =
-            fitting.find(|(at, since)| *since != completions || request(*at) != request(first))
-        {
+        let differing = fitting.find(|(at, since)| *since != completions || request(*at) != request(first));
+        if let Some((other, _)) = differing {
             let (one, other) = (self.calls[first].line, self.calls[other].line);
             let what =
                 format!("expected a :process: this row could complete the call on line {one} or {other}");
             return Err(row.form.error(what));
         }
+
         self.unnamed.retain(|(at, _)| *at != first);
         Ok(Some(first))
     }
@@ -286,9 +311,11 @@ impl Calls {
             Process::Client(process) => format!("expected an :invoke by process {process} before this row"),
             _ => "expected a matching :invoke before this row".to_owned(),
         });
+
         if self.has_invokes || !is_txn(value) {
             return Err(error);
         }
+
         self.orphan.get_or_insert(error);
         let at = self.calls.len();
         self.push(row, at as u64, 0).map(|()| at)

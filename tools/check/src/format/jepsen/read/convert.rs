@@ -39,6 +39,8 @@ impl<'a> Request<'a> {
     fn new(call: &'a Call, workload: Workload) -> Result<Self, Malformed> {
         let whole = Request { key: call.key.as_ref(), asked: &call.value, answer: call.answer() };
         let (None, (Some(key), asked)) = (whole.key, split(whole.asked)) else { return Ok(whole) };
+
+        // A pair is not always a key with its value, so the function and the workload decide.
         let is_tuple = match call.function {
             // The value of a `:cas` is itself a pair, so there is a key only if the pair is nested.
             Function::Cas => asked.seq().is_some(),
@@ -48,6 +50,7 @@ impl<'a> Request<'a> {
         if !is_tuple {
             return Ok(whole);
         }
+
         let reads_set = matches!((workload.data, call.function), (Data::Sets(_), Function::Read));
         let is_element = |node: &Node| is_single(node) && node.edn != Edn::Nil;
         let answer = whole.answer.map(|answer| match split(answer) {
@@ -93,24 +96,38 @@ impl Converter {
                 (outcome, end.at)
             }
         };
+
         let action = self.action(&call)?;
         let part = call.is_final.then(|| self.texts.get(FINAL_READS));
         let Call { index, process, call, .. } = call;
-        let (session, level, seen) = (process, None, None);
-        Ok(Operation { index, process, session, part, call, ret, action, outcome, level, seen })
+        Ok(Operation {
+            index,
+            process,
+            session: process,
+            part,
+            call,
+            ret,
+            action,
+            outcome,
+            level: None,
+            seen: None,
+        })
     }
 
     fn action(&mut self, call: &Call) -> Result<Action, Malformed> {
         use {Data::*, Function::*};
+
         let request = Request::new(call, self.workload)?;
         self.check_key(call, request)?;
         let key = self.name(request.key)?;
+
         let update =
             |step| Action::Txn { when: vec![], steps: vec![step], applied: request.answer.map(|_| true) };
         let expected = |functions: &str| {
             let f = call.f.name()?;
             Err(call.f.error(format!("expected {functions}, as in the rest of the file, found :{f}")))
         };
+
         match (self.workload.data, call.function) {
             (Counters, Add | Increment | Decrement) => {
                 Ok(update(Step::Append(key, self.amount(call, request)?)))
@@ -145,10 +162,15 @@ impl Converter {
     /// Rejects a file in which only some reads and changes name a key. The others would not meet them.
     fn check_key(&mut self, call: &Call, request: Request<'_>) -> Result<(), Malformed> {
         let is_exempt = matches!(call.function, Function::Txn | Function::Acquire | Function::Release);
-        match is_exempt || *self.has_keys.get_or_insert(request.key.is_some()) == request.key.is_some() {
-            true => Ok(()),
-            false => Err(call.value.error("expected a tuple [key value] in every call, or in none")),
+        if is_exempt {
+            return Ok(());
         }
+
+        let has_key = request.key.is_some();
+        if *self.has_keys.get_or_insert(has_key) != has_key {
+            return Err(call.value.error("expected a tuple [key value] in every call, or in none"));
+        }
+        Ok(())
     }
 
     fn text(&mut self, node: &Node) -> Text {
@@ -190,11 +212,9 @@ impl Converter {
             (Data::Strings, _) => return Err(node.error("expected a string")),
             (_, other) => text_of(other),
         };
-        Ok(self.texts.get(&if text.contains(' ') {
-            format!("{text:?}").replace(' ', "\\u0020")
-        } else {
-            text
-        }))
+
+        let escaped = if text.contains(' ') { format!("{text:?}").replace(' ', "\\u0020") } else { text };
+        Ok(self.texts.get(&escaped))
     }
 
     fn list(&mut self, node: &Node) -> Result<Vec<Text>, Malformed> {
@@ -236,19 +256,25 @@ impl Converter {
         if request.asked.edn != Edn::Nil {
             return Err(request.asked.error("a set read must be invoked with nil"));
         }
+
         let prefix = self.texts.get(&format!("{SET}{}", scope(request.key)?));
         let Some(answer) = request.answer else { return Ok(Action::Range { prefix, found: None }) };
+
         let mut found: Vec<(Text, Found)> = vec![];
         for element in elements(answer, "set")? {
             let value = self.text(element);
             found.push((self.texts.get(&format!("{prefix}{value}")), Found { value, ..Found::default() }));
         }
+
+        // The checks take the keys of a range read to be sorted, but a set has no order.
         found.sort_by(|one, other| one.0.cmp(&other.0));
         Ok(Action::Range { prefix, found: Some(found) })
     }
 
     fn txn(&mut self, request: Request<'_>) -> Result<Action, Malformed> {
-        let (scope, asked, answer) = (scope(request.key)?, request.asked, request.answer);
+        let scope = scope(request.key)?;
+        let Request { asked, answer, .. } = request;
+
         let called =
             asked.seq().ok_or_else(|| asked.error("expected a vector of [:append k v], [:r k v], …"))?;
         let steps = match answer {
@@ -258,6 +284,9 @@ impl Converter {
                 None => return Err(node.error("expected the invoked transaction with its read results")),
             },
         };
+
+        // A completion repeats the steps with their results. Any other difference means that it
+        // belongs to another call.
         let mut done = vec![];
         for (step, called) in steps.iter().zip(called) {
             let this = self.step(&scope, step, answer.is_some())?;
@@ -278,6 +307,7 @@ impl Converter {
         let wrong = || step.error("expected a step: [:append k v], [:w k v] or [:r k v]");
         let Some([f, key, value]) = step.seq() else { return Err(wrong()) };
         let key = self.texts.get(&format!("{scope}{}", text_of(&key.edn)));
+
         let has_lists = self.workload.data == Data::Lists;
         match f.word() {
             Some("append") if has_lists => Ok(Step::Append(key, self.element(value)?)),

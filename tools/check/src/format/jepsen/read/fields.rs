@@ -54,16 +54,17 @@ impl Fields {
     pub fn add(&mut self, row: &Row, hints: &Hints) {
         let Edn::Map(fields) = &row.form.edn else { return };
         let is_used = |field: &Node| matches!(&field.edn, Edn::Keyword(name) if USED.contains(&&**name));
+
         for (field, value) in
             fields.iter().filter(|(field, _)| row.end != Some(EndType::Info) && !is_used(field))
         {
             let name = text_of(&field.edn).trim_start_matches(':').to_owned();
-            if value.edn != Edn::Nil && !hints.ignores(&name) && !REMARKS.contains(&&*name.replace('_', "-"))
-            {
-                let known =
-                    self.0.entry(name).or_insert_with(|| Field { first: value.clone(), equal: Some(0) });
-                known.equal = known.equal.filter(|_| known.first == *value).map(|rows| rows + 1);
+            if value.edn == Edn::Nil || hints.ignores(&name) || REMARKS.contains(&&*name.replace('_', "-")) {
+                continue;
             }
+
+            let known = self.0.entry(name).or_insert_with(|| Field { first: value.clone(), equal: Some(0) });
+            known.equal = known.equal.filter(|_| known.first == *value).map(|rows| rows + 1);
         }
     }
 
@@ -75,12 +76,11 @@ impl Fields {
             is_place && field.equal < Some(calls)
                 || OPERANDS.split(' ').chain(USED).any(|known| known == name)
         };
-        let (names, fields): (Vec<_>, Vec<_>) = self
-            .0
-            .iter()
-            .filter(matters)
-            .map(|(name, field)| (name.escape_debug().to_string(), field))
-            .unzip();
+
+        // The error names all such fields, so that one more run with the flag is enough.
+        let relevant = self.0.iter().filter(matters);
+        let (names, fields): (Vec<_>, Vec<_>) =
+            relevant.map(|(name, field)| (name.escape_debug().to_string(), field)).unzip();
         match fields.first() {
             Some(field) => Err(field.first.error(format!(
                 "the field :{} is unknown, and could change what the row means; if it does not, pass --ignore-field {}",

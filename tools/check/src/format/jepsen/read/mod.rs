@@ -43,8 +43,10 @@ pub(in crate::format) fn load(
     syntax: Syntax,
     hints: &Hints,
 ) -> Result<Recording, ReadError> {
-    let (mut calls, mut fields) = (Calls::new(hints.ignores("time")), fields::Fields::default());
+    let mut calls = Calls::new(hints.ignores("time"));
+    let mut fields = fields::Fields::default();
     let mut caveats = Caveats::default();
+
     let add = |form: Node| {
         let row = row::Row::new(form)?;
         fields.add(&row, hints);
@@ -55,9 +57,11 @@ pub(in crate::format) fn load(
         Syntax::Json => forms(Reader::json(input), add)?,
         Syntax::Log => caveats = log::rows(input, add)?,
     }
+
     // An unsupported workload is reported first, because it explains the unknown fields.
     let workload = Workload::infer(&calls.calls, hints.model)?;
     let skipped_fields = fields.skip(calls.calls.len())?;
+
     let open_calls = calls.calls.iter().filter(|call| call.end.is_none()).count();
     Ok(convert(calls, workload, Caveats { skipped_fields, open_calls, ..caveats })?)
 }
@@ -75,6 +79,7 @@ fn forms(
             None => break,
         }
     }
+
     match reader.form()? {
         Some(_) => Err(reader.error("expected the end of the input after the vector")),
         None => Ok(()),
@@ -83,16 +88,21 @@ fn forms(
 
 fn convert(calls: Calls, workload: Workload, caveats: Caveats) -> Result<Recording, Malformed> {
     let timing = calls.timing()?;
+
     let title =
         if timing == Timing::RowOrder { "a Jepsen history, at 1 ms per row" } else { "a Jepsen history" };
     let about = About { quorate_history: 1, title: title.into(), complete: true, ..About::default() };
     let mut history = History { about, faults: calls.nemesis.end(), ..History::default() };
+
     let model = Some(workload.model(&calls.calls));
-    let (mut converter, mut lines) = (Converter::new(workload, calls.now), LineNumbers::default());
+    let mut converter = Converter::new(workload, calls.now);
+    let mut lines = LineNumbers::default();
     for call in calls.calls {
         lines.add(call.index, call.line);
         history.operations.push(converter.operation(call)?);
     }
+
+    // Marking the faults needs the operations in call order, so the history is sorted first.
     order::finish(&mut history, lines)?;
     nemesis::mark_landed(&mut history);
     Ok(Recording { history, accumulator: workload.accumulator(), model, timing, caveats })

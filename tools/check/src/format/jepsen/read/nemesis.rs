@@ -22,6 +22,7 @@ impl Nemesis {
         let restarts = f == "start" && self.faults.last().is_some_and(|fault| fault.kind == FaultKind::Kill);
         let kind = if restarts { FaultKind::Kill } else { kind(f) };
         let completes = self.ending.take() == Some(kind);
+
         if restarts || ENDS.iter().any(|word| f.starts_with(word)) {
             // This runs for both the start and the completion of the operation, so the fault ends at
             // the time of completion. A repeated operation does not extend the fault.
@@ -53,10 +54,12 @@ pub(super) fn mark_landed(history: &mut History) {
     };
     let mut ends: Vec<_> =
         history.operations.iter().filter(is_disturbed).map(|one| (one.call, one.ret)).collect();
+
     // The calls are in order. Each entry gets the latest end so far.
     for at in 1..ends.len() {
         ends[at].1 = ends[at].1.max(ends[at - 1].1);
     }
+
     for fault in &mut history.faults {
         let called = ends.partition_point(|(call, _)| fault.to.is_none_or(|to| *call <= to));
         fault.landed = ends[..called].last().is_some_and(|(_, end)| *end >= fault.from);

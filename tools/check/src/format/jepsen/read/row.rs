@@ -38,6 +38,7 @@ impl Row {
         if !matches!(form.edn, Edn::Map(_)) {
             return Err(form.error("expected a map {:process … :type … :f … :value …}"));
         }
+
         let kind = form.get("type").ok_or_else(|| form.error(without_type(&form)))?;
         let process = match form.get("process").filter(|process| process.edn != Edn::Nil) {
             None => Process::Unnamed,
@@ -46,6 +47,7 @@ impl Row {
                 natural(process).ok_or_else(|| process.error("expected a process: a number, or :nemesis"))?,
             ),
         };
+
         let end = match kind.name()? {
             _ if process == Process::Nemesis => Some(EndType::Info),
             "invoke" => None,
@@ -85,6 +87,7 @@ fn natural(node: &Node) -> Option<u64> {
 fn without_type(form: &Node) -> &'static str {
     let has = |name| form.get(name).is_some();
     let is_etcd = form.get("Input").is_some_and(|input| input.get("Txn").or(input.get("Type")).is_some());
+
     if is_etcd || has("IsProgressNotify") || has("Request") && has("Responses") {
         "found a report of etcd's robustness tests, a model that is not supported: validate it with etcd's own tests"
     } else if has("Input") && has("Call") {

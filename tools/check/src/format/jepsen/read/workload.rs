@@ -99,19 +99,17 @@ impl Workload {
         {
             return Err(call.f.error("expected a :key in every call, or in none"));
         }
+
         let reads_tuples =
             with(calls, Function::Read).any(|call| call.key.is_none() && split(&call.value).0.is_some());
         let data = data(calls, model);
         if data == Data::Registers {
             refuse_lookalikes(calls)?;
         }
+
         let has_text_keys = calls.iter().all(|call| matches!(call.key, Some(Node { edn: Edn::Text(_), .. })));
-        Ok(Workload {
-            data,
-            reads_tuples,
-            has_text_keys,
-            appends_alone: with(calls, Function::Append).next().is_some(),
-        })
+        let appends_alone = with(calls, Function::Append).next().is_some();
+        Ok(Workload { data, reads_tuples, has_text_keys, appends_alone })
     }
 
     /// Names what the keys hold, in the plural.
@@ -141,11 +139,13 @@ fn data(calls: &[Call], model: Option<Model>) -> Data {
     let reads_many = results().any(|result| result.seq().is_some());
     let reads_numbers = !reads_many && results().any(|result| matches!(result.edn, Edn::Int(_)));
     let takes_text = |call: &Call| matches!(argument(call).edn, Edn::Text(_) | Edn::Nil);
+
     // In Porcupine's model, a `:get` of a missing key returns the empty string.
     let gets_empty = |call: &Call| {
         call.f.word() == Some("get")
             && result(call).is_some_and(|result| result.edn == Edn::Text(String::new()))
     };
+
     let adds_to_counter = match model {
         Some(Model::Set) => false,
         // The name `counter` selects this model.
@@ -153,6 +153,9 @@ fn data(calls: &[Call], model: Option<Model>) -> Data {
         _ => reads_numbers,
     };
     let is_register = matches!(model, Some(Model::Register | Model::CasRegister));
+
+    // The function names are the strongest evidence. Registers come last, because nothing but the lack
+    // of other signs identifies them.
     if has(Function::Increment) || has(Function::Decrement) || has(Function::Add) && adds_to_counter {
         Data::Counters
     } else if has(Function::Add) {
@@ -180,9 +183,12 @@ fn refuse_lookalikes(calls: &[Call]) -> Result<(), Malformed> {
     if let Some(value) = written.chain(swapped).find(is_versioned) {
         return Err(unsupported(value, "etcd versioned register"));
     }
+
+    // If collections are written, a read of one is no sign of another workload.
     if with(calls, Function::Write).any(|call| matches!(argument(call).edn, Edn::Seq(_) | Edn::Map(_))) {
         return Ok(());
     }
+
     with(calls, Function::Read).filter_map(result).try_for_each(|result| match &result.edn {
         Edn::Map(_) => Err(result.error(format!("{NO_REGISTER} a map, as in Jepsen's bank workload, which is not supported"))),
         Edn::Seq(pair) if matches!(&pair[..], [_, keys] if keys.seq().is_some()) => Err(unsupported(result, "sequential")),

@@ -24,6 +24,8 @@ pub(super) fn action(row: &mut OperationRow, ok: bool, texts: &mut Interner) -> 
         Function::Acquire | Function::Renew | Function::Release | Function::Guarded => fields.lock(f)?,
         Function::Grant | Function::KeepAlive | Function::Revoke | Function::Attach => fields.lease(f)?,
     };
+
+    // The action has taken its own fields, so any that are left belong to another function.
     refuse_other_fields(row, f)?;
     if !ok {
         refuse_result(&action, f)?;
@@ -79,6 +81,7 @@ impl Fields<'_, '_> {
         let Some(pairs) = self.result(pairs, "pairs")? else {
             return Ok(Action::Range { prefix, found: None });
         };
+
         let pairs: Vec<_> = pairs.into_iter().map(|pair| pair_of(pair, self.texts)).collect();
         if pairs.windows(2).any(|pair| pair[0].0 > pair[1].0) {
             return Err(FieldError::new("pairs", "expected pairs sorted by key"));
@@ -100,10 +103,12 @@ impl Fields<'_, '_> {
     fn lock(&mut self, f: Function) -> Result<Action, FieldError> {
         let lock = self.row.lock.take();
         let lock = self.text(lock, "lock")?;
-        let (token, sure_until) = (self.row.token.take(), self.row.sure_until.take());
+        let token = self.row.token.take();
+        let sure_until = self.row.sure_until.take();
         if sure_until.is_some() && matches!(f, Function::Release | Function::Guarded) {
             return Err(unexpected("sure_until", f));
         }
+
         let known = |token| required(token, "token");
         Ok(match f {
             Function::Renew => Action::Renew { lock, token: known(token)?, sure_until },
@@ -118,11 +123,13 @@ impl Fields<'_, '_> {
     }
 
     fn lease(&mut self, f: Function) -> Result<Action, FieldError> {
-        let (lease, ttl) = (self.row.lease.take(), self.row.ttl.take());
-        let known = |lease| required(lease, "lease");
+        let lease = self.row.lease.take();
+        let ttl = self.row.ttl.take();
         if ttl.is_some() && matches!(f, Function::Revoke | Function::Attach) {
             return Err(unexpected("ttl", f));
         }
+
+        let known = |lease| required(lease, "lease");
         Ok(match f {
             Function::KeepAlive => Action::KeepAlive { lease: known(lease)?, ttl: self.result(ttl, "ttl")? },
             Function::Revoke => Action::Revoke { lease: known(lease)? },
@@ -150,10 +157,8 @@ fn condition(row: ConditionRow, texts: &mut Interner) -> Result<Condition, Field
         (Some(value), None) => Expected::Value(value.map(|value| texts.get(&value.0))),
         (None, Some(revision)) => Expected::ModRevision(revision),
         _ => {
-            return Err(FieldError::new(
-                "when",
-                "expected either \"value\" or \"mod_revision\" in a condition",
-            ));
+            let what = "expected either \"value\" or \"mod_revision\" in a condition";
+            return Err(FieldError::new("when", what));
         }
     };
     Ok(Condition { key: texts.get(&row.key.0), expected })
@@ -198,6 +203,7 @@ fn check_result(step: Step, done: Option<bool>) -> Result<Step, FieldError> {
         Step::List(_, found) => ("elements", found.is_some()),
         Step::Write(..) | Step::Append(..) => return Ok(step),
     };
+
     match (done == Some(true), is_present) {
         (true, false) => {
             Err(FieldError::new("steps", format!("expected \"{name}\" in a step that was applied")))
@@ -233,7 +239,11 @@ fn refuse_other_fields(row: &OperationRow, f: Function) -> Result<(), FieldError
         ("done", row.done.is_some()),
         ("sure_until", row.sure_until.is_some()),
     ];
-    fields.iter().find(|(_, is_present)| *is_present).map_or(Ok(()), |(name, _)| Err(unexpected(name, f)))
+
+    match fields.iter().find(|(_, is_present)| *is_present) {
+        Some((name, _)) => Err(unexpected(name, f)),
+        None => Ok(()),
+    }
 }
 
 /// Rejects a row that contains a result even though the operation is not `ok`.
@@ -252,6 +262,7 @@ fn refuse_result(action: &Action, f: Function) -> Result<(), FieldError> {
         Action::KeepAlive { ttl: Some(_), .. } => "ttl",
         _ => return Ok(()),
     };
+
     let what = format!("\"{field}\" is only allowed if the outcome of the {} is \"ok\"", f.name());
     Err(FieldError::new(field, what))
 }

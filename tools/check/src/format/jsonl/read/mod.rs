@@ -42,10 +42,14 @@ impl FieldError {
 pub fn read(mut input: impl BufRead) -> Result<History, ReadError> {
     let mut reader = Reader::default();
     let mut line = Vec::new();
-    let (mut number, mut has_begun) = (0, false);
+    let mut number = 0;
+    let mut has_begun = false;
+
     loop {
         line.clear();
         number += 1;
+
+        // One byte beyond the limit shows that a line is too long, without reading all of it.
         let limit = u64::try_from(ROW_BYTES_MAX).unwrap_or(u64::MAX).saturating_add(1);
         if input.by_ref().take(limit).read_until(b'\n', &mut line)? == 0 {
             break;
@@ -54,6 +58,7 @@ pub fn read(mut input: impl BufRead) -> Result<History, ReadError> {
             let what = format!("expected a line of at most {ROW_BYTES_MAX} bytes");
             return Err(Malformed::new(number, ROW_BYTES_MAX, what).into());
         }
+
         let line = line.trim_ascii_end();
         if is_blank_or_comment(line) {
             continue;
@@ -62,9 +67,11 @@ pub fn read(mut input: impl BufRead) -> Result<History, ReadError> {
         has_begun = true;
         found.map_err(|(column, what)| Malformed::new(number, column, what))?;
     }
+
     if !has_begun {
         return Err(Malformed::new(1, 1, format!("expected {EXPECTED_FIRST}, found nothing")).into());
     }
+
     let Reader { mut history, lines, .. } = reader;
     order::finish(&mut history, lines)?;
     Ok(history)
@@ -113,10 +120,8 @@ impl Reader {
             Kind::Fault => {
                 let fault = parse::<FaultRow>(line)?.fault;
                 if fault.to.is_some_and(|to| to < fault.from) {
-                    return Err((
-                        value_start(line, "fault"),
-                        "expected \"to\" at or after \"from\"".to_owned(),
-                    ));
+                    let what = "expected \"to\" at or after \"from\"";
+                    return Err((value_start(line, "fault"), what.to_owned()));
                 }
                 self.history.faults.push(fault);
             }
@@ -138,9 +143,11 @@ enum Kind {
 
 /// Returns the kind of a row, based on the names of its fields.
 fn kind(line: &[u8]) -> Kind {
+    // The writer begins each operation like this, so most rows need no scan of their fields.
     if line.starts_with(b"{\"index\":") {
         return Kind::Operation;
     }
+
     let kind = |(name, _): (&[u8], usize)| match name {
         b"watch" => Some(Kind::Delivery),
         b"fault" => Some(Kind::Fault),

@@ -17,15 +17,18 @@ use crate::{
 pub(super) fn operation(mut row: OperationRow, texts: &mut Interner) -> Result<Operation, FieldError> {
     let index = required(row.index, "index")?;
     let process = required(row.process, "process")?;
-    let (call, ret) = (required(row.call, "call")?, required(row.ret, "ret")?);
+    let call = required(row.call, "call")?;
+    let ret = required(row.ret, "ret")?;
     if ret < call {
         return Err(FieldError::new("ret", format!("expected {call} (the call time) or later, found {ret}")));
     }
+
     let outcome = outcome(&row, texts)?;
     let level = level(&mut row)?;
     let seen = seen(&row, level);
     let part = row.part.take().map(|part| texts.get(&part.0));
     let session = row.session.unwrap_or(process);
+
     let action = action::action(&mut row, outcome == Outcome::Ok, texts)?;
     Ok(Operation { index, process, session, part, call, ret, action, outcome, level, seen })
 }
@@ -43,16 +46,19 @@ fn outcome(row: &OperationRow, texts: &mut Interner) -> Result<Outcome, FieldErr
 }
 
 fn level(row: &mut OperationRow) -> Result<Option<Level>, FieldError> {
-    let (age, revision) = (row.max_age_ms.take(), row.min_revision.take());
+    let age = row.max_age_ms.take();
+    let revision = row.min_revision.take();
     let level = row.level.map(|Name(level)| level);
-    let (is_bounded, is_session) =
-        (matches!(level, Some(Level::Bounded { .. })), matches!(level, Some(Level::Session { .. })));
+
+    let is_bounded = matches!(level, Some(Level::Bounded { .. }));
+    let is_session = matches!(level, Some(Level::Session { .. }));
     if age.is_some() && !is_bounded {
         return Err(FieldError::new("max_age_ms", "\"max_age_ms\" requires the level \"bounded\""));
     }
     if revision.is_some() && !is_session {
         return Err(FieldError::new("min_revision", "\"min_revision\" requires the level \"session\""));
     }
+
     Ok(match level {
         Some(Level::Bounded { .. }) => {
             let Some(ms) = age else {
@@ -74,10 +80,12 @@ fn seen(row: &OperationRow, asked: Option<Level>) -> Option<Seen> {
     if numbers.iter().all(Option::is_none) && !words {
         return None;
     }
+
     // The row contains only the name of the level that was served. Its parameter is taken from the
     // requested level.
     let served =
         row.served.map(|Name(served)| asked.filter(|asked| asked.name() == served.name()).unwrap_or(served));
+
     Some(Seen {
         node: row.node.unwrap_or(0),
         term: row.term.unwrap_or(0),
