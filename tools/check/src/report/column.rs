@@ -24,9 +24,11 @@ impl Column {
         if let Some(text) = values.iter().map(digit).collect::<Option<String>>() {
             return Column::Small(text);
         }
+
         let mut before = 0;
         let delta = |value: &u64| value.wrapping_sub(std::mem::replace(&mut before, *value)).cast_signed();
         let deltas: Vec<i64> = values.iter().map(delta).collect();
+
         let plain: usize = values.iter().map(|value| width(*value)).sum();
         let sign = |value: i64| usize::from(value < 0);
         let short: usize = deltas.iter().map(|value| width(value.unsigned_abs()) + sign(*value)).sum();

@@ -88,17 +88,21 @@ pub fn compare(history: &History, findings: &Findings) -> Comparison {
     let mut samples: Vec<Samples> = Vec::new();
     samples.resize_with(CLASSES.len(), || Samples::new(phases.len()));
     let mut classes = HashMap::new();
-    let (is_one_part, holds) = (has_compared_part(history), Holds::new(history));
+    let is_one_part = has_compared_part(history);
+    let holds = Holds::new(history);
+
     for operation in &history.operations {
         let class = glossary::class(operation);
         classes.insert(operation.index, class);
         samples[class].cost.all_ok += u64::from(operation.is_ok());
 
+        // A wait for a lock that another client holds says nothing about the store's latency or availability.
         let is_unlike = is_one_part && class < Level::ALL.len() && !is_in_compared_part(operation);
         if !is_unlike && !holds.kept_waiting(operation) {
             samples[class].add(operation, &phases);
         }
     }
+
     for stale in &findings.staleness {
         if let Some(class) = classes.get(&stale.operation)
             && (stale.stale > 0 || stale.revisions > 0)
@@ -130,9 +134,11 @@ fn phases(faults: &[Fault]) -> Vec<Phase> {
         let to = fault.to.unwrap_or(Nanos::MAX).max(min);
         kinds.entry((fault.kind, fault.name())).or_default().push((fault.from, to));
     }
+
     let all = kinds.values().flatten().copied().collect();
     let no_fault = Phase { name: "no fault", meaning: "No fault was active.", faults: 0, spans: merged(all) };
     let mut phases = vec![no_fault];
+
     for ((kind, name), spans) in kinds {
         let meaning = glossary::fault(kind);
         phases.push(Phase { name, meaning, faults: spans.len() as u64, spans: merged(spans) });
@@ -181,10 +187,12 @@ impl Samples {
             Outcome::Fail(_) => self.cost.failed += 1,
             Outcome::Unknown(_) => self.cost.unknown += 1,
         }
+
         let is_answered = operation.is_ok() || lock_answers::is_refusal(operation);
         if is_answered {
             self.latencies.push(operation.ret.saturating_sub(operation.call));
         }
+
         for (phase, (all, answered)) in phases.iter().zip(&mut self.cost.phases) {
             let overlaps = phase.overlaps(operation);
             *all += u64::from(overlaps);
@@ -203,10 +211,12 @@ impl Samples {
 
 fn stale(found: Vec<(Nanos, u64, u64)>) -> Option<Stale> {
     let worst = found.iter().max()?.2;
+
     let mut times: Vec<u64> = found.iter().map(|stale| stale.0).collect();
     let mut revisions: Vec<u64> = found.iter().map(|stale| stale.1).collect();
     times.sort_unstable();
     revisions.sort_unstable();
+
     Some(Stale {
         reads: found.len() as u64,
         p50_ms: millis(percentile(&times, 50)?),

@@ -123,6 +123,8 @@ struct FaultRow<'a> {
 impl<'a> Page<'a> {
     pub fn new(history: &'a History, findings: &'a Findings, assumed: &'a [String]) -> Page<'a> {
         let guarantees = guarantees(findings);
+        let describe = |&name| Named { name, meaning: glossary::guarantee(name).1 };
+
         Page {
             about: &history.about,
             verdict: findings.verdict(),
@@ -134,10 +136,7 @@ impl<'a> Page<'a> {
             counts: counts(history),
             classes: CLASSES.iter().map(|(name, meaning)| Named { name, meaning }).collect(),
             levels: levels(history, findings, &guarantees),
-            guarantees: guarantees
-                .iter()
-                .map(|name| Named { name, meaning: glossary::guarantee(name).1 })
-                .collect(),
+            guarantees: guarantees.iter().map(describe).collect(),
             promises: promises(findings),
             coverage: findings.coverage(),
             comparison: compare(history, findings),
@@ -170,6 +169,7 @@ fn levels<'a>(history: &History, findings: &'a Findings, guarantees: &[&'static 
         }
     }
     names.sort_by_key(|name| (glossary::class_named(name).unwrap_or(CLASSES.len()), *name));
+
     let row = |name: &'static str| {
         let class = glossary::class_named(name);
         let counts = findings.guarantees.get(name);
@@ -214,6 +214,7 @@ fn remarks(history: &History, findings: &Findings) -> Vec<String> {
         }
     }
     remarks.extend(excuses(findings));
+
     let not_promised = all_counts(findings).filter(|(.., counts)| !counts.promised);
     let differences: u64 = not_promised.map(|(.., counts)| counts.violations).sum();
     if differences > 0 {
@@ -223,6 +224,7 @@ fn remarks(history: &History, findings: &Findings) -> Vec<String> {
              these are not violations."
         ));
     }
+
     if history.faults.is_empty() {
         remarks.push(
             "No faults were recorded, so this run says little about behaviour under faults.".to_owned(),
@@ -245,6 +247,7 @@ fn excuses(findings: &Findings) -> Vec<String> {
         levels.insert(level);
         *excused += counts.excused;
     }
+
     let note = |(assumption, (levels, excused)): (&str, (BTreeSet<&str>, u64))| {
         format!(
             "Guarantees of {} were violated {}. This does not affect the verdict (it is excused): they rely on a \
@@ -292,6 +295,7 @@ pub fn counts(history: &History) -> Counts {
         sessions: history.operations.iter().map(|one| one.session).collect::<BTreeSet<_>>().len(),
         ..Counts::default()
     };
+
     for operation in &history.operations {
         match operation.outcome {
             Outcome::Ok => counts.ok += 1,
@@ -299,12 +303,10 @@ pub fn counts(history: &History) -> Counts {
             Outcome::Unknown(_) => counts.unknown += 1,
         }
     }
-    let mut leaders: Vec<(u64, u64)> = history
-        .leaders
-        .iter()
-        .filter(|leaders| leaders.leader != 0)
-        .map(|leaders| (leaders.term, leaders.leader))
-        .collect();
+
+    // Member 0 means that there was no leader. The first leader is not a change.
+    let observed = history.leaders.iter().filter(|observed| observed.leader != 0);
+    let mut leaders: Vec<(u64, u64)> = observed.map(|observed| (observed.term, observed.leader)).collect();
     leaders.dedup();
     counts.elections = leaders.len().saturating_sub(1);
     counts
@@ -318,35 +320,33 @@ fn violations(findings: &Findings) -> Vec<ViolationRow<'_>> {
 /// Returns the tiers in order, with `levels` last.
 fn tiers(findings: &Findings) -> Vec<TierRow<'_>> {
     let nanos = |tier: &Tier| u64::try_from(tier.took.as_nanos()).unwrap_or(u64::MAX);
-    let rows = findings.tiers.iter();
-    let mut rows: Vec<TierRow<'_>> = rows
-        .map(|(name, tier)| TierRow {
-            name,
-            meaning: glossary::tier(name),
-            took_ms: millis(nanos(tier)),
-            tier,
-        })
-        .collect();
+
+    let mut rows = Vec::new();
+    for (name, tier) in &findings.tiers {
+        rows.push(TierRow { name, meaning: glossary::tier(name), took_ms: millis(nanos(tier)), tier });
+    }
+
     rows.sort_by_key(|row| row.name == "levels");
     rows
 }
 
 fn faults(history: &History) -> Vec<FaultRow<'_>> {
-    history
-        .faults
-        .iter()
-        .map(|fault| {
-            let (kind, meaning) = (fault.name(), glossary::fault(fault.kind));
-            FaultRow {
-                kind,
-                meaning,
-                what: fault.what.strip_prefix(&format!("{kind}: ")).unwrap_or(&fault.what),
-                nodes: &fault.nodes,
-                from: micros(fault.from),
-                to: fault.to.map(micros),
-                landed: fault.landed,
-                breaks: fault.breaks.as_deref(),
-            }
-        })
-        .collect()
+    let mut rows = Vec::new();
+    for fault in &history.faults {
+        // The page shows the kind separately, so the description need not repeat it.
+        let kind = fault.name();
+        let what = fault.what.strip_prefix(&format!("{kind}: ")).unwrap_or(&fault.what);
+
+        rows.push(FaultRow {
+            kind,
+            meaning: glossary::fault(fault.kind),
+            what,
+            nodes: &fault.nodes,
+            from: micros(fault.from),
+            to: fault.to.map(micros),
+            landed: fault.landed,
+            breaks: fault.breaks.as_deref(),
+        });
+    }
+    rows
 }

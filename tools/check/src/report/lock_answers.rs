@@ -20,6 +20,7 @@ impl<'a> Holds<'a> {
         let mut holds: HashMap<&str, Vec<(Nanos, Nanos)>> = HashMap::new();
         // For each lock and token, the position of its hold. A lock without tokens has the token 0.
         let mut positions = HashMap::new();
+
         for operation in history.operations.iter().filter(|operation| operation.is_ok()) {
             match &operation.action {
                 Action::Acquire { lock, token, sure_until } => {
@@ -40,7 +41,10 @@ impl<'a> Holds<'a> {
                 _ => {}
             }
         }
-        holds.values_mut().for_each(|of_lock| of_lock.sort_unstable());
+
+        for of_lock in holds.values_mut() {
+            of_lock.sort_unstable();
+        }
         Holds(holds)
     }
 

@@ -97,9 +97,11 @@ fn write_page(page: &data::Page<'_>, out: &mut impl Write) -> io::Result<()> {
     let body = BODY.replace(PICTURE, &tradeoff::figure(&page.comparison));
     let body = body.replace(CHANCES, &chances::section(page.coverage, page.verdict));
     write!(out, "{HEAD}{THEME}{STYLE}</style>\n</head>\n{body}")?;
+
     out.write_all(b"<script type=\"application/json\" id=\"data\">")?;
     json::write(Escaped(&mut *out), page)?;
     out.write_all(b"</script>\n")?;
+
     for script in SCRIPTS {
         write!(out, "<script>\n{script}</script>\n")?;
     }

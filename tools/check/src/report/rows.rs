@@ -50,6 +50,7 @@ impl Session {
 /// is free at its call.
 pub fn rows(operations: &[&Operation]) -> (Vec<Row>, Vec<(u64, u64)>) {
     let (mut rows, row_of) = pack(&sessions(operations));
+
     let mut lanes: Vec<Vec<Nanos>> = vec![Vec::new(); rows.len()];
     let mut positions = Vec::with_capacity(operations.len());
     for operation in operations {
@@ -59,9 +60,11 @@ pub fn rows(operations: &[&Operation]) -> (Vec<Row>, Vec<(u64, u64)>) {
         if free.is_none() {
             lanes[row].push(0);
         }
+
         lanes[row][lane] = ends(operation);
         positions.push((row as u64, lane as u64));
     }
+
     for (row, lanes) in rows.iter_mut().zip(lanes) {
         row.lanes = lanes.len();
     }
@@ -85,6 +88,7 @@ fn sessions(operations: &[&Operation]) -> BTreeMap<u64, Session> {
 fn pack(sessions: &BTreeMap<u64, Session>) -> (Vec<Row>, HashMap<u64, usize>) {
     let mut in_order: Vec<(&u64, &Session)> = sessions.iter().collect();
     in_order.sort_by_key(|(number, session)| (session.from, **number));
+
     let mut rows: Vec<(Row, Nanos)> = Vec::new();
     let mut row_of = HashMap::new();
     for (number, session) in in_order {
@@ -95,6 +99,7 @@ fn pack(sessions: &BTreeMap<u64, Session>) -> (Vec<Row>, HashMap<u64, usize>) {
         if free.is_none() {
             rows.push((Row { session: *number, sessions: 0, class, lanes: 0 }, 0));
         }
+
         rows[at].0.sessions += 1;
         rows[at].1 = session.to;
         row_of.insert(*number, at);

@@ -144,11 +144,13 @@ fn txn(action: &Action) -> String {
         };
         let _ = write!(text, "{} {} = {expected}", if at == 0 { "if" } else { " and" }, condition.key);
     }
+
     if !when.is_empty() {
         text.push_str(": ");
     }
-    text + &steps.iter().map(step).collect::<Vec<_>>().join("; ")
-        + &either(*applied, "", " → not applied: a condition did not hold")
+
+    let steps: Vec<String> = steps.iter().map(step).collect();
+    text + &steps.join("; ") + &either(*applied, "", " → not applied: a condition did not hold")
 }
 
 fn step(step: &Step) -> String {

@@ -129,16 +129,21 @@ pub struct Stale {
 }
 
 pub fn timeline(history: &History, findings: &Findings) -> Timeline {
+    // The page links each finding to its operations, so the sample must keep them.
     let named = named(findings);
     let all = &history.operations;
     let is_named = |operation: &Operation| named.contains(&operation.index);
     let operations: Vec<&Operation> = thinned(all, OPERATIONS_MAX, is_named);
     let (rows, positions) = rows::rows(&operations);
+
     let deliveries = thinned(&history.deliveries, DELIVERIES_MAX, |delivery: &Delivery| {
         matches!(delivery.kind, DeliveryKind::Opened { .. } | DeliveryKind::Cancelled { .. })
     });
     let watches: BTreeMap<u64, String> =
         history.deliveries.iter().map(|delivery| (delivery.watch, delivery.prefix.to_string())).collect();
+
+    let leaders =
+        history.leaders.iter().map(|observed| (micros(observed.at), observed.leader, observed.term));
     Timeline {
         end: micros(end(history)),
         rows,
@@ -148,11 +153,7 @@ pub fn timeline(history: &History, findings: &Findings) -> Timeline {
         deliveries_total: history.deliveries.len(),
         watches: watches.into_iter().collect(),
         holds: thinned_holds(holds(all)),
-        leaders: history
-            .leaders
-            .iter()
-            .map(|observed| (micros(observed.at), observed.leader, observed.term))
-            .collect(),
+        leaders: leaders.collect(),
         stale: stale(findings, &operations),
     }
 }
@@ -191,11 +192,13 @@ fn columns(operations: &[&Operation], positions: &[(u64, u64)], named: &HashSet<
     let seen = |field: &dyn Fn(&crate::history::Seen) -> u64| {
         each(&|operation| operation.seen.as_ref().map_or(0, field))
     };
+
     let long = operations.len() >= LONG;
     let detail = |operation: &&Operation| {
         let short = long && !named.contains(&operation.index);
         text::clip(text::detail(operation), if short { DETAIL_MAX_LONG } else { DETAIL_MAX })
     };
+
     let (verb, verbs) = intern(operations, |one| text::verb(&one.action).to_owned());
     let (subject, subjects) = intern(operations, |one| text::clip(text::subject(&one.action), DETAIL_MAX));
     let (reason, reasons) = intern(operations, reason);
@@ -206,6 +209,7 @@ fn columns(operations: &[&Operation], positions: &[(u64, u64)], named: &HashSet<
     let (mechanism, mechanisms) = intern(operations, |one| {
         one.seen.and_then(|seen| seen.mechanism).map_or("", |mechanism| mechanism.name()).to_owned()
     });
+
     Operations {
         index: each(&|one| one.index),
         process: each(&|one| one.process),
@@ -269,19 +273,18 @@ fn asked(operation: &Operation) -> u64 {
 fn deliveries_of(deliveries: &[&Delivery], watches: &BTreeMap<u64, String>) -> Deliveries {
     let positions: HashMap<u64, u64> = watches.keys().copied().zip(0..).collect();
     let max = if deliveries.len() >= LONG { DETAIL_MAX_LONG } else { DETAIL_MAX };
+    let kind = |delivery: &&Delivery| match delivery.kind {
+        DeliveryKind::Opened { .. } => 0,
+        DeliveryKind::Events(_) => 1,
+        DeliveryKind::Progress { .. } => 2,
+        DeliveryKind::Cancelled { .. } => 3,
+    };
+
     Deliveries {
         watch: deliveries.iter().map(|delivery| positions[&delivery.watch]).collect(),
         at: deliveries.iter().map(|delivery| micros(delivery.at)).collect(),
         node: deliveries.iter().map(|delivery| delivery.node).collect(),
-        kind: deliveries
-            .iter()
-            .map(|delivery| match delivery.kind {
-                DeliveryKind::Opened { .. } => 0,
-                DeliveryKind::Events(_) => 1,
-                DeliveryKind::Progress { .. } => 2,
-                DeliveryKind::Cancelled { .. } => 3,
-            })
-            .collect(),
+        kind: deliveries.iter().map(kind).collect(),
         detail: deliveries.iter().map(|delivery| text::clip(text::delivery(&delivery.kind), max)).collect(),
     }
 }
@@ -318,6 +321,7 @@ fn holds(operations: &[Operation]) -> Vec<Hold> {
             _ => {}
         }
     }
+
     // The page puts a hold in a second lane if it begins before the previous one ends.
     holds.sort_by_key(|hold| hold.from);
     holds
@@ -334,6 +338,7 @@ fn stale(findings: &Findings, drawn: &[&Operation]) -> Stale {
         (stale.stale > 0 || stale.revisions > 0) && drawn.contains(&stale.operation)
     };
     let stale = || findings.staleness.iter().filter(is_stale);
+
     Stale {
         index: stale().map(|stale| stale.operation).collect(),
         stale: stale().map(|stale| micros(stale.stale)).collect(),

@@ -38,6 +38,7 @@ pub fn figure(comparison: &Comparison) -> String {
     if points.len() < 2 {
         return String::new();
     }
+
     let fresh = points.iter().filter(|point| point.cost.stale.is_none()).count();
     let stale = points.iter().filter_map(|point| point.cost.stale.as_ref());
     let picture = Picture {
@@ -45,6 +46,7 @@ pub fn figure(comparison: &Comparison) -> String {
         staleness: Scale::around(stale.map(|stale| stale.max_ms), BOTTOM - LANE / 2.0, TOP),
         floor: BOTTOM + LANE * (fresh as f64 + 0.5),
     };
+
     format!(
         "<figure class=\"tradeoff\"><svg height=\"{}\" role=\"group\" aria-label=\"Latency against staleness\">\n\
          {}{}</svg>\n<figcaption>A dot is a level's median latency and its stalest read. The line ends at the 99th \
@@ -66,7 +68,8 @@ struct Picture {
 impl Picture {
     fn axes(&self) -> String {
         let Picture { floor, .. } = self;
-        let (middle, below) = ((BOTTOM + floor) / 2.0, floor + LANE * 0.6);
+        let middle = (BOTTOM + floor) / 2.0;
+        let below = floor + LANE * 0.6;
         let band = format!(
             "<rect class=\"fresh\" y=\"{BOTTOM}\" width=\"100%\" height=\"{}\" rx=\"7\"/>\
              <text class=\"none-seen\" x=\"8\" y=\"{middle}\">none seen</text>\
@@ -75,6 +78,7 @@ impl Picture {
             floor - BOTTOM,
             below + LANE * 0.9,
         );
+
         let rows = self.staleness.ticks().map(|(y, class, label)| {
             format!(
                 "<line class=\"rule\" x1=\"52\" x2=\"100%\" y1=\"{y:.0}\" y2=\"{y:.0}\"/>\
@@ -87,6 +91,7 @@ impl Picture {
                  <text class=\"{class}\" x=\"{x:.1}%\" y=\"{below:.0}\" text-anchor=\"middle\">{label}</text>\n"
             )
         });
+
         [band].into_iter().chain(rows).chain(columns).collect()
     }
 
@@ -104,11 +109,14 @@ impl Picture {
 
     fn level(&self, point: &Point<'_>, y: f64) -> String {
         let Point { class, cost, p50_ms, p99_ms } = *point;
-        let (name, x, end) = (CLASSES[class].0, self.latency.place(p50_ms), self.latency.place(p99_ms));
+        let name = CLASSES[class].0;
+        let x = self.latency.place(p50_ms);
+        let end = self.latency.place(p99_ms);
         let note = match &cost.stale {
             Some(stale) => format!("up to {} stale, ", duration(stale.max_ms)),
             None => String::new(),
         };
+
         let drawing = format!(
             "<g class=\"level\" style=\"color:var(--c{class})\">\
              <line x1=\"{x:.1}%\" x2=\"{end:.1}%\" y1=\"{y:.0}\" y2=\"{y:.0}\"/>\
@@ -117,6 +125,7 @@ impl Picture {
              <tspan>{note}takes {}&ensp;</tspan>{name}</text></g>",
             duration(p50_ms),
         );
+
         match &cost.stale {
             Some(stale) => format!("<a href=\"#op={}\">{drawing}</a>\n", stale.worst),
             None => drawing + "\n",
@@ -183,7 +192,9 @@ fn duration(millis: f64) -> String {
 fn apart(positions: &[f64], gap: f64, last: f64) -> Vec<f64> {
     let mut order: Vec<usize> = (0..positions.len()).collect();
     order.sort_by(|a, b| positions[*a].total_cmp(&positions[*b]));
-    let (mut moved, mut free) = (positions.to_vec(), f64::MIN);
+
+    let mut moved = positions.to_vec();
+    let mut free = f64::MIN;
     for (rank, at) in order.into_iter().enumerate() {
         let later = (positions.len() - 1 - rank) as f64;
         moved[at] = moved[at].max(free).min(last - gap * later);
