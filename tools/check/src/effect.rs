@@ -25,6 +25,7 @@ pub fn effect(operation: &Operation) -> Effect {
     if operation.is_unknown() {
         return Effect::Unknown;
     }
+
     let applied = match &operation.action {
         Action::Delete { existed, .. } => *existed,
         Action::Cas { swapped, .. } => *swapped,
@@ -92,6 +93,7 @@ pub fn observed<'a>(operation: &'a Operation, mut visit: impl FnMut(&'a Text, Ob
     if !operation.is_ok() {
         return;
     }
+
     match &operation.action {
         Action::Read { key, found: Some(Some(found)) } => visit(key, Observed::Found(found)),
         Action::Range { found: Some(found), .. } => {
@@ -104,6 +106,7 @@ pub fn observed<'a>(operation: &'a Operation, mut visit: impl FnMut(&'a Text, Ob
                     visit(&condition.key, Observed::Value(value));
                 }
             }
+
             for step in steps {
                 match step {
                     Step::Read(key, Some(Some(found))) => visit(key, Observed::Found(found)),

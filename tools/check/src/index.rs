@@ -46,26 +46,32 @@ pub fn past(history: &History) -> Revision {
 impl<'a> Index<'a> {
     pub fn new(history: &'a History) -> Self {
         let mut keys: HashMap<&str, Key> = HashMap::new();
-        let mut add = |key: &'a str| {
+        let mut add = |key: &'a Text| {
             keys.insert(key, 0);
         };
-        history.operations.iter().for_each(|operation| effect::keys(&operation.action, |key| add(key)));
+        for operation in &history.operations {
+            effect::keys(&operation.action, &mut add);
+        }
         for delivery in &history.deliveries {
             if let DeliveryKind::Events(events) = &delivery.kind {
-                events.iter().for_each(|event| add(&event.key));
+                for event in events {
+                    add(&event.key);
+                }
             }
         }
+
+        // The keys are numbered in sorted order, so that those with one prefix form a range.
         let mut names: Vec<&str> = keys.keys().copied().collect();
         names.sort_unstable();
         keys.extend(names.iter().copied().zip(0..));
+
+        let locks =
+            history.operations.iter().any(|operation| matches!(operation.action, Action::Acquire { .. }));
         let mut index = Index {
             history,
             owned: vec![false; names.len()],
             lists: vec![false; names.len()],
-            locks: history
-                .operations
-                .iter()
-                .any(|operation| matches!(operation.action, Action::Acquire { .. })),
+            locks,
             has_revisions: history.operations.iter().any(|operation| operation.revision() > 0),
             past: past(history),
             names,
@@ -155,6 +161,8 @@ impl<'a> Index<'a> {
             let is_txn = matches!(operation.action, Action::Txn { .. });
             return is_txn || effect::mutates(&operation.action);
         }
+
+        // A lease read that relied on clocks is exempt while a fault breaks the bound on their drift.
         let by_clock = operation
             .seen
             .is_none_or(|seen| !matches!(seen.mechanism, Some(Mechanism::ReadIndex | Mechanism::LogEntry)));

@@ -81,12 +81,16 @@ fn run(history: &History, job: &Job) -> Findings {
     let index = Index::new(history);
     let mut findings =
         Findings { isolation: Isolation::new(&index, options.standard), ..Findings::default() };
+
     timed(&mut findings, wellformed::TIER, |findings| wellformed::check(&index, findings));
+
+    // The levels are measured against the replay, which exists only if the answers contain revisions.
     let replay = timed(&mut findings, witness::TIER, |findings| witness::check(&index, findings));
     if let Some(replay) = replay {
         timed(&mut findings, levels::TIER, |findings| levels::check(&index, &replay, findings));
     }
     levels::check_unmeasured(history, &mut findings);
+
     // Among witnesses of one size, the first is shown, and T3 explains lists better than T2.
     let settled = timed(&mut findings, append::TIER, |findings| {
         append::check(history, began + options.deadline, findings)
@@ -96,19 +100,24 @@ fn run(history: &History, job: &Job) -> Findings {
             linear::check(&index, &settled, &job.remaining(began), findings)
         });
     }
+
     timed(&mut findings, promises::TIER, |findings| {
         watch::check(history, findings);
         lease::check(history, findings);
         lock::check(history, &job.remaining(began), findings);
     });
+
     assumptions::check_excuses(history, &mut findings);
     coverage::keys::count(history, &mut findings);
+
+    // A history in which no tier found anything to check must not count as a pass.
     let mut others = findings.tiers.iter().filter(|(name, _)| **name != wellformed::TIER);
     if findings.verdict() == Verdict::Ok && others.all(|(_, tier)| tier.checked == 0) {
         let tier = findings.tier(wellformed::TIER);
         tier.verdict = Verdict::Void;
         tier.add_note("no other tier found anything to check");
     }
+
     isolation::conclude(&index, options.model, &mut findings);
     findings
 }

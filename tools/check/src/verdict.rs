@@ -184,6 +184,8 @@ impl Findings {
                      transactions over lists that no other operation uses",
                     self.isolation.standard()
                 );
+
+                // Many anomalies can end here, and the note must appear only once.
                 let tier = self.tier(violation.tier);
                 if !tier.note.as_ref().is_some_and(|note| note.contains(&why)) {
                     tier.undecided(why);

@@ -25,10 +25,12 @@ pub fn count(history: &History, findings: &mut Findings) {
     count_by_revision(history, findings);
 
     // Under a weaker standard, a transaction may be stale, so it tests neither recency nor the survival of a write.
-    let (standard, is_relaxed) = (findings.isolation.standard(), findings.isolation.is_relaxed());
+    let standard = findings.isolation.standard();
+    let is_relaxed = findings.isolation.is_relaxed();
     let may_be_stale = |read: &Operation| is_relaxed && matches!(read.action, Action::Txn { .. });
 
-    let (writes, coverage) = (Writes::new(history), &mut findings.coverage);
+    let writes = Writes::new(history);
+    let coverage = &mut findings.coverage;
     let losses: Vec<&Fault> =
         history.faults.iter().filter(|fault| fault.landed && fault.name() == "lost-answer").collect();
     for operation in &history.operations {
@@ -43,9 +45,9 @@ pub fn count(history: &History, findings: &mut Findings) {
 
     let is_current = |read: &&Operation| !may_be_stale(read) || read.part.as_deref() == Some(FINAL_READS);
     let reads = Reads::new(history.operations.iter().filter(is_current));
-    for (guarantee, is_threat) in
-        [(Guarantee::Crashes, is_crash as fn(&Fault) -> bool), (Guarantee::Durability, is_power_cut)]
-    {
+    let threats =
+        [(Guarantee::Crashes, is_crash as fn(&Fault) -> bool), (Guarantee::Durability, is_power_cut)];
+    for (guarantee, is_threat) in threats {
         let faults = history.faults.iter().filter(|fault| fault.landed && is_threat(fault));
         let times: Vec<Nanos> = faults.map(|fault| fault.from).collect();
         coverage.add(guarantee, survivors(&writes, &reads, &times));
@@ -129,6 +131,9 @@ fn count_read(read: &Operation, writes: &Writes<'_>, coverage: &mut Coverage) {
     if !reads(read) {
         return;
     }
+
+    // A read can fail only if there is a write that its level obliges it to see. The other levels are counted by
+    // `count_by_revision`.
     let (guarantee, is_chance) = match read.level {
         _ if is_strict(read) => (Guarantee::Linearizability, writes.follows_another_client(read)),
         Some(Level::Lease | Level::LeaseOrIndex) => {
@@ -157,6 +162,8 @@ fn count_write(write: &Operation, writes: &Writes<'_>, coverage: &mut Coverage) 
         Action::Txn { when, .. } => !when.is_empty(),
         _ => false,
     };
+
+    // A condition is tested only if another client changed the key: before a refusal, or during the call.
     if is_conditional && effect::mutates(&write.action) {
         let was_refused = effect::effect(write) == Effect::None;
         let has_met = (was_refused && writes.follows_another_client(write))
@@ -189,6 +196,7 @@ fn count_repeated_reads(history: &History, writes: &Writes<'_>, coverage: &mut C
         effect::changes(&operation.action, |key, _| {
             cached.remove(&(operation.session, &**key));
         });
+
         if let Action::Read { key, .. } = &operation.action
             && operation.is_ok()
             && is_strict(operation)

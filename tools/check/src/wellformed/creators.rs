@@ -26,21 +26,27 @@ impl<'a, 'b> Creators<'a, 'b> {
         let mut writes: Vec<_> =
             index.history.operations.iter().filter(creates).map(|one| (one, one)).collect();
         writes.sort_by_key(|(write, _)| write.revision());
+
+        // A revision implies all earlier ones, so a read that shows it must not end before any of their writes began.
         for at in 1..writes.len() {
             if writes[at - 1].1.call > writes[at].1.call {
                 writes[at].1 = writes[at - 1].1;
             }
         }
+
         Creators { index, writes }
     }
 
     /// Returns a violation if `read` cannot have found that `key` was set to `value` at `revision`.
     pub fn judge(&self, read: &Operation, key: Key, value: &str, revision: Revision) -> Option<Violation> {
+        // Tier T1 compares such a read, and would report it a second time.
         if read.revision() > 0 && self.index.is_known(key) {
             return None;
         }
+
         let count = self.writes.partition_point(|(write, _)| write.revision() <= revision);
         let (write, last_called) = *self.writes[..count].last()?;
+
         let name = self.index.name(key);
         let (anomaly, but, other) = if last_called.call > read.ret {
             let (created, early) = (last_called.revision(), (last_called.call - read.ret) as f64 / 1e6);
@@ -51,6 +57,7 @@ impl<'a, 'b> Creators<'a, 'b> {
         } else {
             return None;
         };
+
         let why = format!("{value:?} in {name:?} was read as a change at revision {revision}, but {but}");
         let level = read.level.map(|level| level.name());
         Some(Violation { tier: TIER, anomaly, level, why, operations: vec![read.index, other.index] })

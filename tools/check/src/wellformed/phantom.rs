@@ -69,6 +69,7 @@ fn visit_observations<'a>(index: &Index<'a>, mut visit: impl FnMut(Observation<'
         let is_list = index.lists[observation.key as usize];
         let texts =
             if is_list { effect::elements(observation.value).collect() } else { vec![observation.value] };
+
         // A list's modification revision does not say when its earlier elements were written, so ignore it.
         let mod_revision = if is_list { 0 } else { observation.mod_revision };
         for value in texts {
@@ -76,6 +77,7 @@ fn visit_observations<'a>(index: &Index<'a>, mut visit: impl FnMut(Observation<'
             visit(Observation { value, mod_revision, ..observation }, origin);
         }
     };
+
     for operation in &index.history.operations {
         effect::observed(operation, |key, observed| {
             let (value, mod_revision) = match observed {
@@ -86,7 +88,10 @@ fn visit_observations<'a>(index: &Index<'a>, mut visit: impl FnMut(Observation<'
             check(Observation { key, value, mod_revision, at: operation.ret, by: Some(operation) });
         });
     }
-    index.history.deliveries.iter().for_each(|delivery| check_events(index, delivery, &mut check));
+
+    for delivery in &index.history.deliveries {
+        check_events(index, delivery, &mut check);
+    }
 }
 
 fn check_events<'a>(index: &Index<'a>, delivery: &'a Delivery, check: &mut impl FnMut(Observation<'a>)) {
@@ -95,6 +100,7 @@ fn check_events<'a>(index: &Index<'a>, delivery: &'a Delivery, check: &mut impl 
         let key = index.key(&event.key);
         check(Observation { key, value, mod_revision, at: delivery.at, by: None });
     };
+
     for event in events {
         if let Some(value) = &event.value {
             check(event, value, event.revision);
@@ -114,12 +120,15 @@ fn origins<'a>(index: &Index<'a>) -> HashMap<(Key, &'a str), Origin> {
             let key = index.key(key);
             let mut add = |value: &'a str| {
                 let origin = origins.entry((key, value)).or_default();
-                let this = (operation.call, operation.index);
-                match is_possible {
-                    true => origin.possible = Some(origin.possible.map_or(this, |known| known.min(this))),
-                    false => origin.failed = Some(operation.index),
+                if is_possible {
+                    // The earliest call counts, because a read is too early only if it precedes every writer.
+                    let this = (operation.call, operation.index);
+                    origin.possible = Some(origin.possible.map_or(this, |known| known.min(this)));
+                } else {
+                    origin.failed = Some(operation.index);
                 }
             };
+
             match change {
                 Change::Set(value) if index.lists[key as usize] => effect::elements(value).for_each(add),
                 Change::Set(value) | Change::Append(value) => add(value),
@@ -134,6 +143,7 @@ fn judge(index: &Index<'_>, observation: Observation<'_>, origin: Origin) -> Opt
     let Observation { key, value, at, by, .. } = observation;
     let name = index.name(key);
     let observed = if by.is_some() { "read" } else { "delivered by a watch" };
+
     let (anomaly, why, writer) = match (origin.possible, origin.failed) {
         (Some((call, _)), _) if call <= at => return None,
         _ if may_predate_history(index, observation) => return None,
@@ -146,11 +156,13 @@ fn judge(index: &Index<'_>, observation: Observation<'_>, origin: Origin) -> Opt
             let why = format!("{value:?} in {name:?} was {observed}, but its write was not applied");
             ("aborted-read", why, Some(writer))
         }
+        // A client outside the history may have written the key.
         (None, None) if !index.is_known(key) => return None,
         (None, None) => {
             ("phantom-read", format!("{value:?} in {name:?} was {observed}, but never written"), None)
         }
     };
+
     let operations = by.map(|operation| operation.index).into_iter().chain(writer).collect();
     let level = by.and_then(|operation| operation.level).map(|level| level.name());
     Some(Violation { tier: TIER, anomaly, level, why, operations })

@@ -18,12 +18,21 @@ pub fn check(history: &History, findings: &mut Findings) {
         } else if let Some(why) = contradiction(operation) {
             report(findings, &[operation], why);
         }
+
         if let Some(key) = repeated_key(&operation.action) {
-            let (why, operations) = (format!("one read returned {key:?} twice"), vec![operation.index]);
-            let (anomaly, level) = ("duplicate-elements", operation.level.map(|level| level.name()));
-            findings.violated(Violation { tier: TIER, anomaly, level, why, operations });
+            let why = format!("one read returned {key:?} twice");
+            let operations = vec![operation.index];
+            let level = operation.level.map(|level| level.name());
+            findings.violated(Violation {
+                tier: TIER,
+                anomaly: "duplicate-elements",
+                level,
+                why,
+                operations,
+            });
         }
     }
+
     one_at_a_time(history, findings);
 }
 
@@ -99,6 +108,7 @@ fn repeated_key(action: &Action) -> Option<&Text> {
 fn one_at_a_time(history: &History, findings: &mut Findings) {
     let mut order: Vec<&Operation> = history.operations.iter().collect();
     order.sort_by_key(|operation| (operation.call, operation.ret));
+
     let mut last: HashMap<u64, &Operation> = HashMap::new();
     for operation in order {
         if let Some(before) = last.insert(operation.process, operation)

@@ -5,10 +5,12 @@ use crate::history::{Action, Delivery, DeliveryKind, History, Operation, Step};
 /// Returns why the history is void, meaning that none of its answers could contradict another.
 /// Returns `None` otherwise.
 pub fn reason(history: &History) -> Option<&'static str> {
+    // A watch's events can contradict each other even without any operation.
     let has_events = |delivery: &Delivery| matches!(delivery.kind, DeliveryKind::Events(_));
     if history.deliveries.iter().any(has_events) {
         return None;
     }
+
     let operations = || history.operations.iter();
     if history.operations.is_empty() {
         return Some("the history contains no operations");
@@ -16,6 +18,8 @@ pub fn reason(history: &History) -> Option<&'static str> {
     if !operations().any(Operation::is_ok) {
         return Some("no operation succeeded");
     }
+
+    // A bare acknowledgement fits any order, but one with a revision can contradict another.
     let is_answered = |operation: &Operation| {
         operation.is_ok() && (operation.revision() > 0 || has_result(&operation.action))
     };
