@@ -50,17 +50,17 @@ mod workload;
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
+pub(crate) use self::{
+    nemesis::{Menu, Timing, can_overlap},
+    run::{Subject, run},
+    summary::Conclusion,
+};
 pub use self::{
-    nemesis::{Drill, Nemesis, Script},
+    nemesis::{Nemesis, Script},
     recorder::LiveStats,
-    run::{Phase, run, run_with_drills},
+    run::Phase,
     summary::{HostileImpact, LevelCounts, Outcome, Summary},
     workload::Part,
-};
-pub(crate) use self::{
-    nemesis::{Menu, Special, Timing, can_overlap},
-    run::{Subject, run_boxed},
-    summary::Conclusion,
 };
 use quorate_client::{
     TlsFiles,
@@ -121,7 +121,8 @@ pub struct Options {
     pub duration: Duration,
     /// The seed for all random choices.
     pub seed: u64,
-    /// The kinds of faults to draw from. The run opens with a partition, a pause and a kill, if they are among them.
+    /// The faults and drills to draw from, in the order of [`Nemesis`]. The run opens with a partition, a pause and a kill,
+    /// if they are among them.
     pub nemeses: Vec<Nemesis>,
     /// A fixed sequence of faults that replaces the random one.
     pub script: Option<Script>,

@@ -14,7 +14,7 @@ use super::{
     deployment::faults::UserFaults,
     etcd,
     external::Program,
-    nemesis::{Drill, Special, Timing, disturbed_requests},
+    nemesis::{Timing, disturbed_requests},
     recorder::{LiveStats, Recorder, Tally},
     summary::{Conclusion, Convergence, Summary, coverage, shortfalls},
     testbed::{Testbed, panicked},
@@ -41,8 +41,6 @@ pub(crate) struct Subject {
     pub store: Store,
     /// The standard by which transactions are judged.
     pub standard: Standard,
-    pub drills: Vec<Drill>,
-    pub specials: Vec<Special>,
     /// Whether the run enables authentication on the members that it starts.
     pub with_auth: bool,
     /// The `--log-store` of the members that the run starts.
@@ -106,32 +104,12 @@ const ETCD_FLAGS: [&str; 4] = ["--snapshot-count", "1000", "--grpc-keepalive-min
 /// Executes a run and calls `on_progress` several times per second. Writes `history.jsonl`,
 /// `report.html`, `summary.json` and the log of each member (`node-N/log`) to the output directory.
 ///
+/// The future is boxed, so that its code is compiled once, in this crate, rather than in each caller.
+///
 /// # Errors
 /// Fails if the run cannot start, or its files cannot be written. A misbehaving cluster is not an
 /// error: it is reported in the summary's verdict.
-pub async fn run(
-    options: &Options,
-    on_progress: impl Fn(Phase, &LiveStats) + Send,
-) -> Result<Summary, TortureError> {
-    run_with_drills(options, &[], on_progress).await
-}
-
-/// Like [`run`], with these drills between the faults. A run with a script or an existing cluster has no
-/// drills.
-///
-/// # Errors
-/// The same as for [`run`].
-pub async fn run_with_drills(
-    options: &Options,
-    drills: &[Drill],
-    on_progress: impl Fn(Phase, &LiveStats) + Send,
-) -> Result<Summary, TortureError> {
-    let subject = Subject { drills: drills.to_vec(), ..Subject::default() };
-    Ok(run_boxed(options, &subject, &on_progress).await?.summary)
-}
-
-/// Boxes the run, so that its code is compiled once, in this crate, rather than in each caller.
-pub(crate) fn run_boxed<'a>(
+pub(crate) fn run<'a>(
     options: &'a Options,
     subject: &'a Subject,
     on_progress: &'a dyn Fn(Phase, &LiveStats),
@@ -144,14 +122,13 @@ async fn run_phases(
     subject: &Subject,
     on_progress: &dyn Fn(Phase, &LiveStats),
 ) -> Result<Conclusion, TortureError> {
-    let drills = if options.script.is_none() { &subject.drills[..] } else { &[] };
     let title = title(options, subject.store)?;
     create_out_dir(&options.out)?;
     on_progress(Phase::Starting, &LiveStats::default());
 
     let _ = quorate_platform::raise_descriptor_limit();
     let group = Group::create().map_err(TortureError::io("cannot create a process group"))?;
-    let testbed = Testbed::prepare(options, subject, drills, &group).await?;
+    let testbed = Testbed::prepare(options, subject, &group).await?;
     let fleet = testbed.start_clients(options, subject).await?;
 
     let about = about(options, &title, &testbed);
@@ -165,7 +142,7 @@ async fn run_phases(
     testbed.warn_of_shared_dirs(&recorder).await;
 
     let mut followers =
-        testbed.inject_faults(options, subject, drills, fleet.as_ref(), &recorder, on_progress).await?;
+        testbed.inject_faults(options, subject, fleet.as_ref(), &recorder, on_progress).await?;
 
     on_progress(Phase::Converging, &recorder.live());
     let convergence = subject

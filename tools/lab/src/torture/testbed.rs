@@ -24,7 +24,7 @@ use super::{
     deployment::{compare_members, record_hashes},
     external::Fleet,
     monitor::Monitor,
-    nemesis::{Drill, FaultInjector, Menu, Nemesis, Plan, SharedCluster, Special, Timing, Turns, outlasting},
+    nemesis::{FaultInjector, Menu, Nemesis, Plan, SharedCluster, Timing, Turns, outlasting},
     recorder::{LiveStats, Recorder},
     summary::Convergence,
     workload::{Followers, Workload, compact_regularly},
@@ -67,7 +67,6 @@ impl Testbed {
     pub async fn prepare(
         options: &Options,
         subject: &Subject,
-        drills: &[Drill],
         group: &Group,
     ) -> Result<Testbed, TortureError> {
         let (store, credentials) = (subject.store, subject.credentials.clone());
@@ -106,8 +105,8 @@ impl Testbed {
             certificates,
             small_disks: options.may_draw(Nemesis::DiskFull),
         };
-        let founders = if drills.contains(&Drill::Wipe) { 1 } else { options.nodes };
-        let can_lose_power = subject.specials.contains(&Special::PowerCut);
+        let founders = if options.may_draw(Nemesis::Wipe) { 1 } else { options.nodes };
+        let can_lose_power = options.may_draw(Nemesis::PowerCut);
         let mut cluster = match subject.servers.clone() {
             Some(command) => Cluster::serve(spec, command, group.id(), can_lose_power).await?,
             None => Cluster::found(spec, store, founders, Some(group.id()), can_lose_power).await?,
@@ -191,7 +190,6 @@ impl Testbed {
         &self,
         options: &Options,
         subject: &Subject,
-        drills: &[Drill],
         fleet: Option<&Arc<Fleet>>,
         recorder: &Arc<Recorder>,
         on_progress: &dyn Fn(Phase, &LiveStats),
@@ -262,7 +260,7 @@ impl Testbed {
                 let _ = self.watcher.set(injector.clone());
                 faults.spawn(turns(injector, recovery, options, subject).run());
             } else {
-                faults.spawn(member_faults(injector, drills.to_vec(), options, subject));
+                faults.spawn(member_faults(injector, options, subject));
             }
         } else {
             let commands = subject.user_faults.clone();
@@ -343,19 +341,17 @@ impl Testbed {
     }
 }
 
-fn menu(options: &Options, subject: &Subject) -> Menu {
-    Menu { nemeses: options.nemeses.clone(), specials: subject.specials.clone() }
-}
-
 /// Plans the faults of Quorate's or etcd's members, and returns the task that injects them.
 fn member_faults(
     injector: FaultInjector,
-    drills: Vec<Drill>,
     options: &Options,
     subject: &Subject,
 ) -> impl Future<Output = ()> + use<> {
     let Options { duration, seed, .. } = *options;
-    let menu = menu(options, subject);
+    let menu = Menu::new(&options.nemeses);
+    let mut drills = options.nemeses.clone();
+    drills.retain(|nemesis| nemesis.is_drill() && options.may_draw(*nemesis));
+
     let (plan, opening) = match (options.script, &subject.client) {
         (Some(script), _) => (Plan::scripted(script, duration), Menu::default()),
         (None, Some(client)) => {
@@ -378,7 +374,7 @@ fn turns(injector: FaultInjector, recovery: Option<Recovery>, options: &Options,
 
     Turns {
         injector,
-        menu: menu(options, subject),
+        menu: Menu::new(&options.nemeses),
         commands: subject.user_faults.clone(),
         timing: Timing { fault_time: subject.timing.fault_time.max(for_locks), ..subject.timing },
         recovery,

@@ -26,8 +26,8 @@ use quorate_commands::{
 use self::{client::ClientArgs, deployment::DeploymentArgs};
 use super::{check::StandardArgs, duration_from, wrap};
 use crate::torture::{
-    self, Drill, LiveStats, Nemesis, Options, Part, Phase, Script, Special, Store, Subject, TortureError,
-    etcd, external::ClientFault,
+    self, LiveStats, Nemesis, Options, Part, Phase, Script, Store, Subject, TortureError, etcd,
+    external::ClientFault,
 };
 
 #[derive(Debug, Args)]
@@ -124,8 +124,6 @@ fn without_password(arguments: impl Iterator<Item = String>) -> Vec<String> {
 /// of it.
 const OPERATIONS_MAX: u64 = 20_000_000;
 
-type Faults = (Vec<Nemesis>, Vec<Special>, Vec<Drill>);
-
 impl TortureArgs {
     fn options(&self, global: &GlobalArgs) -> Result<(Options, Subject), Failure> {
         let program = match (&self.program, self.store) {
@@ -159,7 +157,7 @@ impl TortureArgs {
         } else if self.nodes.is_some_and(|nodes| ![1, 3, 5].contains(&nodes)) {
             return Err(Failure::usage("--nodes must be 1, 3 or 5"));
         }
-        let (nemeses, specials, drills) = self.faults(&faults, &endpoints)?;
+        let nemeses = self.faults(&faults, &endpoints)?;
         let duration = self.duration.unwrap_or(DURATION);
         let target = duration.as_secs() * (u64::from(self.rate) + self.client.extra_rate());
         if target > OPERATIONS_MAX {
@@ -201,8 +199,6 @@ impl TortureArgs {
         let mut subject = Subject {
             store: self.store,
             standard,
-            drills,
-            specials,
             with_auth: self.auth,
             log_store: self.log_store.clone(),
             credentials,
@@ -279,20 +275,15 @@ impl TortureArgs {
     }
 
     /// Returns the faults of members. They require a cluster that this command has started itself.
-    fn faults(&self, names: &[String], endpoints: &[String]) -> Result<Faults, Failure> {
-        let own = endpoints.is_empty();
-        let is_chosen = |wanted: &str| names.iter().any(|name| name == "all" || name == wanted);
-        let drills: Vec<Drill> = Drill::ALL.iter().copied().filter(|drill| is_chosen(drill.name())).collect();
-        let specials: Vec<_> = Special::ALL.into_iter().filter(|special| is_chosen(special.name())).collect();
-        let others = names.iter().filter(|name| drills.iter().all(|drill| drill.name() != *name));
-        let others = others.filter(|name| specials.iter().all(|special| special.name() != *name));
-        let nemeses = parse_names(&others.cloned().collect::<Vec<_>>(), &Nemesis::ALL)?;
-        let has_faults = !nemeses.is_empty() || !specials.is_empty() || !drills.is_empty();
-        if !own && (has_faults || self.script.is_some() || self.nodes.is_some()) {
+    fn faults(&self, names: &[String], endpoints: &[String]) -> Result<Vec<Nemesis>, Failure> {
+        let nemeses = parse_names(names, &Nemesis::ALL)?;
+
+        let needs_members = !nemeses.is_empty() || self.script.is_some() || self.nodes.is_some();
+        if needs_members && !endpoints.is_empty() {
             let why = "--nemesis, --script and --nodes cannot be combined with --endpoints: use --fault for your own cluster";
             return Err(Failure::usage(why.to_owned()));
         }
-        Ok((nemeses, specials, drills))
+        Ok(nemeses)
     }
 }
 
@@ -318,7 +309,7 @@ pub(super) async fn torture(
         let is_new = last_phase.replace(Some(phase)) != Some(phase);
         progress.print(&progress_line(phase, &elapsed, live, has_revisions), is_new);
     };
-    let mut run = torture::run_boxed(&options, &subject, &on_progress);
+    let mut run = torture::run(&options, &subject, &on_progress);
     let conclusion = tokio::select! {
         conclusion = &mut run => conclusion.map_err(torture_failed),
         signal = signals.next() => {

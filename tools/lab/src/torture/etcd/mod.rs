@@ -16,7 +16,7 @@ mod watch;
 use std::{path::Path, process::Command};
 
 pub use self::client::EtcdClient;
-use super::{Drill, Nemesis, Options, Part, Script, Subject, TortureError};
+use super::{Nemesis, Options, Part, Script, Subject, TortureError};
 
 /// Removes the faults and workloads that do not apply to etcd, and notes them in `subject`. Fails if one of them
 /// is among those that the user has `named`.
@@ -29,15 +29,13 @@ pub fn restrict(options: &mut Options, subject: &mut Subject, named: &[String]) 
     }
     let faults =
         options.nemeses.iter().filter_map(|nemesis| Some((nemesis.name(), against_fault(*nemesis)?)));
-    let drills = subject.drills.iter().map(|drill| (drill.name(), against_drill(*drill)));
     let parts = options.parts.iter().filter_map(|part| Some((part.name(), against_part(*part)?)));
-    let excluded: Vec<_> = faults.chain(drills).filter(|_| options.script.is_none()).chain(parts).collect();
+    let excluded: Vec<_> = faults.filter(|_| options.script.is_none()).chain(parts).collect();
     if let Some((name, why)) = excluded.iter().find(|(name, _)| named.iter().any(|named| named == name)) {
         return Err(format!("{name} does not apply to etcd: {why}; leave it out"));
     }
     options.nemeses.retain(|nemesis| against_fault(*nemesis).is_none());
     options.parts.retain(|part| against_part(*part).is_none());
-    subject.drills.clear();
     if !excluded.is_empty() {
         let names: Vec<_> = excluded.iter().map(|(name, _)| *name).collect();
         let skipped = format!("skipped as not applicable to etcd: {}", names.join(", "));
@@ -59,16 +57,11 @@ fn against_fault(nemesis: Nemesis) -> Option<&'static str> {
         Nemesis::Corrupt => Some("etcd does not rebuild damaged files"),
         Nemesis::Hostile => Some("the attacks and their memory limit are specific to Quorate"),
         Nemesis::Members => Some("etcd cannot demote a voter"),
+        Nemesis::Bandwidth => Some("etcd does not promise progress on slow links"),
+        Nemesis::Wipe => Some("etcd does not promise to detect a wiped disk"),
+        Nemesis::DiskHang | Nemesis::DiskSlow => Some("only Quorate's syncs can be delayed"),
+        Nemesis::Starve => Some("etcd does not promise to replace a starved leader"),
         _ => None,
-    }
-}
-
-fn against_drill(drill: Drill) -> &'static str {
-    match drill {
-        Drill::Bandwidth => "etcd does not promise progress on slow links",
-        Drill::Wipe => "etcd does not promise to detect a wiped disk",
-        Drill::DiskHang | Drill::DiskSlow => "only Quorate's syncs can be delayed",
-        Drill::Starve => "etcd does not promise to replace a starved leader",
     }
 }
 

@@ -1,13 +1,12 @@
 //! Drills: faults with a required outcome. All other faults end before a drill, because they could excuse
 //! another outcome. The clients keep working.
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
-use quorate_check::history::{Fault, FaultKind};
 use rand::{SeedableRng, rngs::SmallRng};
 
 use super::{
-    FaultInjector, Injected, Plan,
+    FaultInjector, Injected, Nemesis, Plan,
     plan::{FAULT_TIME_MIN, QUIET_TIME},
 };
 
@@ -20,58 +19,10 @@ const DRILL_TIME: Duration = Duration::from_secs(9);
 /// How long the members may take to recover from the faults before a drill.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A fault with a required outcome. Like a [`Nemesis`](super::Nemesis), it is chosen with `--nemesis`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub enum Drill {
-    /// Limits the bandwidth of all links between members. The largest values must still be written.
-    Bandwidth,
-    /// Wipes a member's disk in a cluster that has grown from one member. The member must not serve a second
-    /// cluster, and is then replaced.
-    Wipe,
-    /// Makes a member's syncs hang. The others must serve, and no lease that is renewed in time may end.
-    DiskHang,
-    /// Makes each sync of a member take 300 ms, with the same requirements.
-    DiskSlow,
-    /// Leaves a member 3 % of the time to run, with the same requirements.
-    Starve,
-}
-
-impl Drill {
-    /// The drills that `--nemesis all` selects.
-    pub const ALL: &[Drill] =
-        &[Drill::Bandwidth, Drill::Wipe, Drill::DiskHang, Drill::DiskSlow, Drill::Starve];
-
-    /// The name on the command line and in the summary.
-    pub fn name(self) -> &'static str {
-        match self {
-            Drill::Bandwidth => "bandwidth",
-            Drill::Wipe => "wipe",
-            Drill::DiskHang => "disk-hang",
-            Drill::DiskSlow => "disk-slow",
-            Drill::Starve => "starve",
-        }
-    }
-
-    /// The kind under which this drill is recorded in the history.
-    fn fault_kind(self) -> FaultKind {
-        match self {
-            Drill::Bandwidth | Drill::DiskHang | Drill::DiskSlow | Drill::Starve => FaultKind::Slow,
-            Drill::Wipe => FaultKind::Corrupt,
-        }
-    }
-}
-
-impl fmt::Display for Drill {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
 impl FaultInjector {
     /// Alternates between the faults of `plan` and each of `drills` in turn, until `heal` is cancelled at the time `end`.
     /// A drill that has begun is completed.
-    pub async fn run(&self, mut plan: Plan, drills: &[Drill], end: Duration, seed: u64) {
+    pub async fn run(&self, mut plan: Plan, drills: &[Nemesis], end: Duration, seed: u64) {
         let has_faults = !plan.faults.is_empty();
         let mut rng = SmallRng::seed_from_u64(seed);
         for drill in drills.iter().cycle().skip(seed as usize % drills.len().max(1)) {
@@ -101,23 +52,23 @@ impl FaultInjector {
     }
 
     /// Runs and records a drill, once all members are ready.
-    async fn drill(&self, drill: Drill, rng: &mut SmallRng) {
+    async fn drill(&self, drill: Nemesis, rng: &mut SmallRng) {
         self.heal_all().await;
         let monitor = self.cluster.lock().await.monitor().clone();
         let recovered = monitor.wait_converged(RECOVERY_TIMEOUT).await;
         let from = self.recorder.now();
         let injected = match (recovered, drill) {
             (Err(why), _) => Err(why),
-            (Ok(_), Drill::Bandwidth) => Ok(self.limit_bandwidth(rng).await),
-            (Ok(_), Drill::Wipe) => self.wipe(rng).await.map_err(|error| error.to_string()),
-            (Ok(_), Drill::DiskHang | Drill::DiskSlow | Drill::Starve) => self.sicken(drill, rng).await,
+            (Ok(_), Nemesis::Bandwidth) => Ok(self.limit_bandwidth(rng).await),
+            (Ok(_), Nemesis::Wipe) => self.wipe(rng).await.map_err(|error| error.to_string()),
+            (Ok(_), Nemesis::DiskHang | Nemesis::DiskSlow | Nemesis::Starve) => self.sicken(drill, rng).await,
+            (Ok(_), _) => unreachable!("{drill} is not a drill"),
         };
-        let Injected { what, nodes, landed, breaks } = injected.unwrap_or_else(|why| {
+        let injected = injected.unwrap_or_else(|why| {
             let what = format!("the {drill} drill was not completed: {why}");
             self.recorder.warn(what.clone());
             Injected::new(what, &[], false)
         });
-        let (kind, to) = (drill.fault_kind(), Some(self.recorder.now()));
-        self.recorder.fault(drill.name(), Fault { kind, what, nodes, from, to, landed, breaks });
+        self.record(drill, drill.fault_kind(), from, injected);
     }
 }

@@ -13,6 +13,7 @@ mod cut_off;
 mod drill;
 mod hostile;
 mod impact;
+mod kind;
 mod machine;
 mod maintenance;
 mod members;
@@ -23,13 +24,10 @@ mod power;
 mod processes;
 mod servers;
 mod sickness;
-mod special;
 mod wipe;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
-    str::FromStr,
     sync::Arc,
     time::Duration,
 };
@@ -39,12 +37,11 @@ use tokio::{task::JoinSet, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 pub use self::{
-    drill::Drill,
     impact::{SLOW, disturbed_requests},
+    kind::Nemesis,
     plan::{Menu, Plan, PlannedFault, Script, outlasting},
     processes::names,
     servers::{PARTITION_TIME_MAX, Timing, Turns, can_overlap},
-    special::Special,
 };
 use self::{
     plan::{RECOVERY_TIME, Target},
@@ -63,149 +60,6 @@ const TRAFFIC_SAMPLE: Duration = Duration::from_millis(100);
 
 /// A fault that has to wait tries again after this time.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-
-/// A kind of fault, as chosen with `--nemesis`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Nemesis {
-    /// Kills a member and restarts it.
-    Kill,
-    /// Kills all founding members and restarts them. Members that joined later are spared.
-    KillAll,
-    /// Stops a member gracefully (SIGTERM) and restarts it.
-    Restart,
-    /// Gracefully stops and restarts all founding members, one after another.
-    RollingRestart,
-    /// Pauses a process.
-    Pause,
-    /// Cuts the network between groups of members.
-    Partition,
-    /// Cuts the network between members in one direction.
-    OneWay,
-    /// Adds latency to a member's links or limits their bandwidth.
-    Slow,
-    /// Closes a member's connections at random.
-    Drop,
-    /// Closes all of a member's connections once.
-    Reset,
-    /// Cuts the network between clients and a member.
-    Client,
-    /// Changes the rate of a clock, within the bound that leases allow for.
-    Clock,
-    /// Changes the rate of a clock far beyond the bound, or makes it jump. Guarantees that rely on
-    /// clocks do not hold during this fault.
-    ClockBeyond,
-    /// Fills a member's disk.
-    DiskFull,
-    /// Damages one of a stopped member's files.
-    Corrupt,
-    /// Compacts old revisions.
-    Compact,
-    /// Attacks a member with hostile clients.
-    Hostile,
-    /// Promotes two read replicas or demotes two voters.
-    Members,
-}
-
-impl Nemesis {
-    /// The faults that `--nemesis all` selects: those under which every guarantee must still hold.
-    pub const ALL: [Nemesis; 17] = [
-        Nemesis::Kill,
-        Nemesis::KillAll,
-        Nemesis::Restart,
-        Nemesis::RollingRestart,
-        Nemesis::Pause,
-        Nemesis::Partition,
-        Nemesis::OneWay,
-        Nemesis::Slow,
-        Nemesis::Drop,
-        Nemesis::Reset,
-        Nemesis::Client,
-        Nemesis::Clock,
-        Nemesis::DiskFull,
-        Nemesis::Corrupt,
-        Nemesis::Compact,
-        Nemesis::Hostile,
-        Nemesis::Members,
-    ];
-
-    /// The name on the command line.
-    pub fn name(self) -> &'static str {
-        match self {
-            Nemesis::ClockBeyond => "clock-beyond",
-            nemesis => nemesis.fault_kind().name(),
-        }
-    }
-
-    /// The kind under which this fault is recorded in the history.
-    pub(super) fn fault_kind(self) -> FaultKind {
-        match self {
-            Nemesis::Kill => FaultKind::Kill,
-            Nemesis::KillAll => FaultKind::KillAll,
-            Nemesis::Restart => FaultKind::Restart,
-            Nemesis::RollingRestart => FaultKind::RollingRestart,
-            Nemesis::Pause => FaultKind::Pause,
-            Nemesis::Partition => FaultKind::Partition,
-            Nemesis::OneWay => FaultKind::OneWay,
-            Nemesis::Slow => FaultKind::Slow,
-            Nemesis::Drop => FaultKind::Drop,
-            Nemesis::Reset => FaultKind::Reset,
-            Nemesis::Client => FaultKind::Client,
-            Nemesis::Clock | Nemesis::ClockBeyond => FaultKind::Clock,
-            Nemesis::DiskFull => FaultKind::DiskFull,
-            Nemesis::Corrupt => FaultKind::Corrupt,
-            Nemesis::Compact => FaultKind::Compact,
-            Nemesis::Hostile => FaultKind::Hostile,
-            Nemesis::Members => FaultKind::Members,
-        }
-    }
-
-    /// Whether the fault can disable its target. At most a minority of the members is disabled at a
-    /// time.
-    fn disables_a_member(self) -> bool {
-        matches!(
-            self,
-            Nemesis::Kill
-                | Nemesis::Restart
-                | Nemesis::Pause
-                | Nemesis::DiskFull
-                | Nemesis::Corrupt
-                | Nemesis::ClockBeyond
-        )
-    }
-
-    /// Whether the fault can disable all founding members. Such a fault never overlaps another disabling
-    /// fault.
-    fn disables_all_members(self) -> bool {
-        matches!(self, Nemesis::KillAll | Nemesis::RollingRestart)
-    }
-
-    fn skews_a_clock(self) -> bool {
-        matches!(self, Nemesis::Clock | Nemesis::ClockBeyond)
-    }
-}
-
-impl fmt::Display for Nemesis {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-impl FromStr for Nemesis {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Nemesis, String> {
-        let mut all = Nemesis::ALL.into_iter().chain([Nemesis::ClockBeyond]);
-        all.find(|nemesis| nemesis.name() == text).ok_or_else(|| {
-            let names = Nemesis::ALL.map(Nemesis::name).join(", ");
-            let drills = Drill::ALL.iter().map(|drill| drill.name()).collect::<Vec<_>>().join(", ");
-            let specials = Special::ALL.map(Special::name).join(", ");
-            format!(
-                "unknown nemesis {text:?}: expected one of all, none, {names}, {specials}, {drills}, clock-beyond, \
-                 client-pause, client-kill"
-            )
-        })
-    }
-}
 
 /// A cluster shared between tasks.
 pub type SharedCluster = Arc<tokio::sync::Mutex<Cluster>>;
@@ -305,7 +159,7 @@ impl FaultInjector {
                 Some(nodes) if !has_waited => return Some((plan.faults.pop_front()?, nodes)),
                 // The obstacle has only just ended. Its aftermath needs time to show, and may change the leader.
                 Some(nodes) => {
-                    self.release(planned.nemesis, &nodes);
+                    self.release(planned.acts_as(), &nodes);
                     has_waited = false;
                     RECOVERY_TIME
                 }
@@ -322,26 +176,12 @@ impl FaultInjector {
     async fn inject(&self, planned: PlannedFault, nodes: Vec<NodeId>) {
         let from = self.recorder.now();
         let injected = self.carry_out(&planned, &nodes).await;
-        self.record(planned.nemesis, planned.special, from, injected);
+        self.record(planned.nemesis, planned.acts_as().fault_kind(), from, injected);
     }
 
     /// Injects a fault into these members, waits for it to end, and releases them.
     async fn carry_out(&self, planned: &PlannedFault, nodes: &[NodeId]) -> Injected {
-        let injected = match planned.special {
-            None | Some(Special::Partial) => self.inject_plain(planned, nodes).await,
-            Some(Special::LostAnswer) => self.lose_answers(planned.duration).await,
-            Some(Special::PowerCut) => self.cut_power(planned.duration, nodes).await,
-            Some(Special::CompactKill) => self.kill_in_compaction(planned, nodes[0]).await,
-            Some(Special::DefragKill) => self.kill_in_defragmentation(planned, nodes[0]).await,
-            Some(Special::CatchUp) => self.force_snapshot(nodes[0]).await,
-            Some(Special::CutOff) => self.cut_off_clients(planned.duration, nodes[0]).await,
-        };
-        self.release(planned.nemesis, nodes);
-        injected
-    }
-
-    async fn inject_plain(&self, planned: &PlannedFault, nodes: &[NodeId]) -> Injected {
-        match planned.nemesis {
+        let injected = match planned.nemesis {
             Nemesis::Kill | Nemesis::KillAll => self.kill(planned.duration, nodes).await,
             Nemesis::Restart | Nemesis::RollingRestart => self.restart(nodes).await,
             Nemesis::Pause => self.pause(planned, nodes).await,
@@ -352,16 +192,33 @@ impl FaultInjector {
             Nemesis::Compact => self.compact(planned).await,
             Nemesis::Hostile => self.attack(planned, nodes).await,
             Nemesis::Members => self.change_members(planned).await,
-            _ => self.disturb_network(planned, nodes).await,
-        }
+            Nemesis::LostAnswer => self.lose_answers(planned.duration).await,
+            Nemesis::PowerCut => self.cut_power(planned.duration, nodes).await,
+            Nemesis::CompactKill => self.kill_in_compaction(planned, nodes[0]).await,
+            Nemesis::DefragKill => self.kill_in_defragmentation(planned, nodes[0]).await,
+            Nemesis::CatchUp => self.force_snapshot(nodes[0]).await,
+            Nemesis::CutOff => self.cut_off_clients(planned.duration, nodes[0]).await,
+            Nemesis::Partition
+            | Nemesis::Partial
+            | Nemesis::OneWay
+            | Nemesis::Slow
+            | Nemesis::Drop
+            | Nemesis::Reset
+            | Nemesis::Client => self.disturb_network(planned, nodes).await,
+            Nemesis::Bandwidth | Nemesis::Wipe | Nemesis::DiskHang | Nemesis::DiskSlow | Nemesis::Starve => {
+                unreachable!("no plan contains a drill")
+            }
+        };
+
+        self.release(planned.acts_as(), nodes);
+        injected
     }
 
     /// Records a fault that has just ended.
-    fn record(&self, nemesis: Nemesis, special: Option<Special>, from: Nanos, injected: Injected) {
+    fn record(&self, nemesis: Nemesis, kind: FaultKind, from: Nanos, injected: Injected) {
         let Injected { what, nodes, landed, breaks } = injected;
-        let (kind, to) = (nemesis.fault_kind(), Some(self.recorder.now()));
-        let name = special.map_or(kind.name(), Special::name);
-        self.recorder.fault(name, Fault { kind, what, nodes, from, to, landed, breaks });
+        let to = Some(self.recorder.now());
+        self.recorder.fault(nemesis.recorded_name(), Fault { kind, what, nodes, from, to, landed, breaks });
     }
 
     /// Returns the member that a target stands for at this moment.
@@ -389,10 +246,11 @@ impl FaultInjector {
     /// Chooses the members that a fault affects, and marks them as affected until
     /// [`FaultInjector::release`]. Returns `None` if the fault must not happen now.
     async fn reserve(&self, planned: &PlannedFault) -> Option<Vec<NodeId>> {
-        let (nemesis, target) = (planned.nemesis, self.aim(planned.target).await);
+        let nemesis = planned.acts_as();
+        let target = self.aim(planned.target).await;
         // A member that keeps its power could give the others back what they have lost.
-        let all = match planned.special {
-            Some(Special::PowerCut) => self.cluster.lock().await.ids(),
+        let all = match planned.nemesis {
+            Nemesis::PowerCut => self.cluster.lock().await.ids(),
             _ => (1..=self.nodes).collect(),
         };
         let mut affected = self.affected.lock();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_types::NodeId;
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::SliceRandom};
 
-use super::{FaultInjector, Injected, Nemesis, PlannedFault, Special, processes::names};
+use super::{FaultInjector, Injected, Nemesis, PlannedFault, processes::names};
 use crate::torture::cluster::{
     Hosts,
     proxy::{CLIENTS, Direction, LinkFault, Network, Traffic},
@@ -86,7 +86,7 @@ impl Disturbance {
         let client_links = Network::between(&[target], &[CLIENTS]);
         let name = format!("member {target}");
         match planned.nemesis {
-            _ if planned.special == Some(Special::Partial) => {
+            Nemesis::Partial => {
                 let next = target % nodes + 1;
                 Disturbance {
                     what: format!("{name} and member {next} reach all members but each other"),

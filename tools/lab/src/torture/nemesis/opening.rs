@@ -7,25 +7,20 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use quorate_check::history::{Action, Nanos, Operation};
+use quorate_check::history::{Action, FaultKind, Nanos, Operation};
 use quorate_types::{Level, NodeId};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    FaultInjector, Injected, Menu, Nemesis, PlannedFault, Special,
-    plan::{Kind, QUIET_TIME, RECOVERY_TIME},
+    FaultInjector, Injected, Menu, Nemesis, PlannedFault,
+    plan::{QUIET_TIME, RECOVERY_TIME},
     processes::names,
 };
 use crate::torture::cluster::proxy::{LinkFault, Network};
 
-pub(super) const OPENING: [Kind; 5] = [
-    (Nemesis::Partition, None),
-    (Nemesis::Pause, None),
-    (Nemesis::Kill, None),
-    (Nemesis::Kill, Some(Special::PowerCut)),
-    (Nemesis::Drop, Some(Special::LostAnswer)),
-];
+pub(super) const OPENING: [Nemesis; 5] =
+    [Nemesis::Partition, Nemesis::Pause, Nemesis::Kill, Nemesis::PowerCut, Nemesis::LostAnswer];
 
 /// The leader is isolated for at least this long, and then until the stale reads are seen.
 const ISOLATION_MIN: Duration = Duration::from_secs(3);
@@ -44,8 +39,7 @@ impl FaultInjector {
     /// Injects the faults of the opening that are on the `menu`, even if the run's time is over. `weak_levels` are
     /// the levels at which the isolated leader should be seen to serve stale reads.
     pub async fn open(&self, menu: &Menu, weak_levels: &[Level]) {
-        let kinds = menu.kinds();
-        let chosen = OPENING.map(|kind| kinds.contains(&kind));
+        let chosen = OPENING.map(|kind| menu.kinds.contains(&kind));
         if !chosen.contains(&true) {
             return;
         }
@@ -60,19 +54,19 @@ impl FaultInjector {
             // A pause that the end of the run cuts short would show nothing.
             let unhurried = FaultInjector { heal: CancellationToken::new(), ..self.clone() };
             let leader = self.wait_for_leader().await;
-            unhurried.inject(PlannedFault::new(Nemesis::Pause, None, PAUSE_TIME), vec![leader]).await;
+            unhurried.inject(PlannedFault::new(Nemesis::Pause, PAUSE_TIME), vec![leader]).await;
             self.wait(RECOVERY_TIME).await;
         }
         if kills {
             let leader = self.wait_for_leader().await;
-            self.inject(PlannedFault::new(Nemesis::Kill, None, KILL_TIME), vec![leader]).await;
+            self.inject(PlannedFault::new(Nemesis::Kill, KILL_TIME), vec![leader]).await;
         }
         if cuts_power {
-            let cut = PlannedFault::new(Nemesis::KillAll, Some(Special::PowerCut), POWER_CUT_TIME);
+            let cut = PlannedFault { hits_all: true, ..PlannedFault::new(Nemesis::PowerCut, POWER_CUT_TIME) };
             self.inject(cut, all.clone()).await;
         }
         if loses_answers && !self.heal.is_cancelled() {
-            self.inject(PlannedFault::new(Nemesis::Drop, Some(Special::LostAnswer), LOSS_TIME), all).await;
+            self.inject(PlannedFault::new(Nemesis::LostAnswer, LOSS_TIME), all).await;
         }
         self.wait(RECOVERY_TIME).await;
     }
@@ -117,7 +111,7 @@ impl FaultInjector {
         let landed = cluster.network().traffic(&links).held > before.held;
         cluster.network().end(cut);
         let what = format!("{} | {}", names(&[leader]), names(&others));
-        self.record(Nemesis::Partition, None, from, Injected::new(what, &[leader], landed));
+        self.record(Nemesis::Partition, FaultKind::Partition, from, Injected::new(what, &[leader], landed));
     }
 
     /// Returns the leader, or member 1 if none is found in time.

@@ -6,32 +6,28 @@ use quorate_types::NodeId;
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::SliceRandom};
 
 use super::{
-    Nemesis, Special,
+    Nemesis,
     opening::{OPENING, PAUSE_TIME},
 };
 
 /// The faults that a run may inject, apart from drills.
 #[derive(Clone, Debug, Default)]
 pub struct Menu {
-    pub nemeses: Vec<Nemesis>,
-    pub specials: Vec<Special>,
+    pub(super) kinds: Vec<Nemesis>,
 }
 
-/// A nemesis, or a special case of it.
-pub(super) type Kind = (Nemesis, Option<Special>);
-
 impl Menu {
-    pub(super) fn kinds(&self) -> Vec<Kind> {
-        let specials = self.specials.iter().map(|special| (special.nemesis(), Some(*special)));
-        self.nemeses.iter().map(|nemesis| (*nemesis, None)).chain(specials).collect()
+    /// Takes the faults that are not drills, in their order.
+    pub fn new(nemeses: &[Nemesis]) -> Menu {
+        Menu { kinds: nemeses.iter().copied().filter(|nemesis| !nemesis.is_drill()).collect() }
     }
 
     /// Returns the [`OUTAGES`] on the menu in their order, and the other faults in a random one.
-    pub(super) fn outages_and_others(&self, rng: &mut SmallRng) -> (Vec<Kind>, Vec<Kind>) {
-        let kinds = self.kinds();
-        let outages = OUTAGES.into_iter().filter(|outage| kinds.contains(outage)).collect();
+    pub(super) fn outages_and_others(&self, rng: &mut SmallRng) -> (Vec<Nemesis>, Vec<Nemesis>) {
+        let outages = OUTAGES.into_iter().filter(|outage| self.kinds.contains(outage)).collect();
 
-        let mut others: Vec<Kind> = kinds.into_iter().filter(|kind| !OUTAGES.contains(kind)).collect();
+        let mut others = self.kinds.clone();
+        others.retain(|kind| !OUTAGES.contains(kind));
         others.shuffle(rng);
         (outages, others)
     }
@@ -72,8 +68,8 @@ pub struct PlannedFault {
     pub start: Duration,
     /// The kind of fault.
     pub nemesis: Nemesis,
-    /// The special case of `nemesis`, if the fault is one.
-    pub special: Option<Special>,
+    /// Whether a power cut hits all members instead of `target`.
+    pub hits_all: bool,
     /// The affected member.
     pub target: Target,
     /// How long the fault lasts.
@@ -125,20 +121,20 @@ const CLOCK: [ScriptedFault; 6] = [
 pub(super) const QUIET_TIME: Duration = Duration::from_secs(3);
 
 /// The faults that leave a member's clients without answers, in the order in which [`Plan::for_clients`] uses them.
-pub(super) const OUTAGES: [Kind; 7] = [
-    (Nemesis::Client, Some(Special::CutOff)),
-    (Nemesis::Pause, None),
-    (Nemesis::Kill, None),
-    (Nemesis::Client, None),
-    (Nemesis::Partition, Some(Special::Partial)),
-    (Nemesis::OneWay, None),
-    (Nemesis::Partition, None),
+pub(super) const OUTAGES: [Nemesis; 7] = [
+    Nemesis::CutOff,
+    Nemesis::Pause,
+    Nemesis::Kill,
+    Nemesis::Client,
+    Nemesis::Partial,
+    Nemesis::OneWay,
+    Nemesis::Partition,
 ];
 
 /// In [`Plan::for_clients`], the duration of the other faults.
 pub(super) const DISTURBANCE_TIME: Duration = Duration::from_millis(1500);
 
-/// The time that [`Plan::random`] sets aside for [`Special::CatchUp`].
+/// The time that [`Plan::random`] sets aside for [`Nemesis::CatchUp`].
 const CATCH_UP_TIME: Duration = Duration::from_secs(3);
 
 /// How long answers are lost at a time, in the opening of [`Plan::for_clients`].
@@ -157,29 +153,29 @@ pub fn outlasting(ttl: Duration) -> Duration {
 
 impl PlannedFault {
     /// Plans a fault of the member that the clients use most, at the start of the run.
-    pub(super) fn new(nemesis: Nemesis, special: Option<Special>, duration: Duration) -> PlannedFault {
+    pub(super) fn new(nemesis: Nemesis, duration: Duration) -> PlannedFault {
         let (start, target) = (Duration::ZERO, Target::Busiest);
-        PlannedFault { start, nemesis, special, target, duration, seed: 0, recovery: None }
+        PlannedFault { start, nemesis, hits_all: false, target, duration, seed: 0, recovery: None }
+    }
+
+    /// The nemesis that decides which members the fault reserves, and under which kind it is recorded.
+    pub(super) fn acts_as(&self) -> Nemesis {
+        if self.hits_all { Nemesis::KillAll } else { self.nemesis }
     }
 
     /// Plans a fault with a random target and random details.
-    fn draw(
-        (nemesis, special): Kind,
-        start: Duration,
-        duration: Duration,
-        rng: &mut SmallRng,
-    ) -> PlannedFault {
+    fn draw(nemesis: Nemesis, start: Duration, duration: Duration, rng: &mut SmallRng) -> PlannedFault {
         let target = match rng.random_range(0..5) {
-            _ if special == Some(Special::CatchUp) => Target::Follower(rng.random()),
+            _ if nemesis == Nemesis::CatchUp => Target::Follower(rng.random()),
             0 | 1 => Target::Leader,
             // A follower that wakes up has no outdated decisions to carry out.
             2 | 3 if nemesis == Nemesis::Pause => Target::Leader,
             2 | 3 => Target::Busiest,
             _ => Target::Follower(rng.random()),
         };
-        let hits_all = special == Some(Special::PowerCut) && rng.random();
-        let nemesis = if hits_all { Nemesis::KillAll } else { nemesis };
-        PlannedFault { start, nemesis, special, target, duration, seed: rng.random(), recovery: None }
+
+        let hits_all = nemesis == Nemesis::PowerCut && rng.random();
+        PlannedFault { start, nemesis, hits_all, target, duration, seed: rng.random(), recovery: None }
     }
 }
 
@@ -200,7 +196,7 @@ impl Plan {
     /// is planned again.
     pub fn random(menu: &Menu, run_duration: Duration, seed: u64) -> Plan {
         let (mut rng, mut faults, mut start) = (SmallRng::seed_from_u64(seed), Vec::new(), QUIET_TIME);
-        let mut kinds = menu.kinds();
+        let mut kinds = menu.kinds.clone();
         while start < run_duration && !kinds.is_empty() {
             kinds.shuffle(&mut rng);
             if faults.is_empty() {
@@ -209,15 +205,15 @@ impl Plan {
             }
             for kind in &kinds {
                 let mut duration = Duration::from_millis(rng.random_range(800..6000));
-                if kind.0 == Nemesis::Hostile {
+                if *kind == Nemesis::Hostile {
                     // Long enough to overlap with several other faults.
                     duration *= 5;
                 }
-                if kind.0 == Nemesis::Pause && rng.random_ratio(3, 4) {
+                if *kind == Nemesis::Pause && rng.random_ratio(3, 4) {
                     duration = duration.max(PAUSE_TIME);
                 }
                 let mut fault = PlannedFault::draw(*kind, start, duration, &mut rng);
-                if fault.special == Some(Special::CatchUp) {
+                if *kind == Nemesis::CatchUp {
                     // The other members can fill their log only while no further fault stops them.
                     fault.recovery = Some(RECOVERY_TIME);
                     start += CATCH_UP_TIME;
@@ -233,14 +229,14 @@ impl Plan {
     /// Generates a plan for testing clients. After the opening, outages that last for `outage_time` alternate with the
     /// other faults. These do not overlap, so a client that fails over can keep its lock.
     pub fn for_clients(menu: &Menu, outage_time: Duration, run_duration: Duration, seed: u64) -> Plan {
-        let (mut rng, kinds) = (SmallRng::seed_from_u64(seed), menu.kinds());
+        let mut rng = SmallRng::seed_from_u64(seed);
         let (outages, others) = menu.outages_and_others(&mut rng);
         let mut outages = outages.into_iter().map(|outage| (outage, outage_time)).cycle();
         let mut others = others.into_iter().map(|other| (other, DISTURBANCE_TIME)).cycle();
 
         let mut faults = opening_for_clients(menu);
         let mut start = faults.last().map_or(QUIET_TIME, |last| last.start + last.duration + RECOVERY_TIME);
-        while start < run_duration && !kinds.is_empty() {
+        while start < run_duration && !menu.kinds.is_empty() {
             for (kind, duration) in outages.next().into_iter().chain(others.next()) {
                 let fault = PlannedFault::draw(kind, start, duration, &mut rng);
                 faults.push(PlannedFault { recovery: Some(RECOVERY_TIME), ..fault });
@@ -259,7 +255,7 @@ impl Plan {
         let planned = |(seed, (start, nemesis, target, duration)): (u64, &ScriptedFault)| PlannedFault {
             start: run_duration.mul_f64(*start),
             nemesis: *nemesis,
-            special: None,
+            hits_all: false,
             target: *target,
             duration: run_duration.mul_f64(*duration),
             seed,
@@ -272,16 +268,16 @@ impl Plan {
 /// Loses answers, first alone and then during a partition. The errors make clients change members, so that some arrive
 /// at the isolated member after its data has become stale.
 fn opening_for_clients(menu: &Menu) -> Vec<PlannedFault> {
-    if !menu.specials.contains(&Special::LostAnswer) {
+    if !menu.kinds.contains(&Nemesis::LostAnswer) {
         return Vec::new();
     }
     let recovery = Some(RECOVERY_TIME);
-    let loss = PlannedFault::new(Special::LostAnswer.nemesis(), Some(Special::LostAnswer), LOSS_TIME);
+    let loss = PlannedFault::new(Nemesis::LostAnswer, LOSS_TIME);
     let mut faults = vec![PlannedFault { start: QUIET_TIME, recovery, ..loss.clone() }];
 
-    if menu.nemeses.contains(&Nemesis::Partition) {
+    if menu.kinds.contains(&Nemesis::Partition) {
         let start = QUIET_TIME + LOSS_TIME + RECOVERY_TIME;
-        let partition = PlannedFault::new(Nemesis::Partition, None, LOSS_TIME);
+        let partition = PlannedFault::new(Nemesis::Partition, LOSS_TIME);
         faults.extend([PlannedFault { start, ..loss }, PlannedFault { start, recovery, ..partition }]);
     }
     faults
@@ -305,12 +301,12 @@ mod tests {
 
     #[test]
     fn no_kind_is_repeated_before_each_was_planned() {
-        let menu = Menu { nemeses: Nemesis::ALL.to_vec(), specials: Special::ALL.to_vec() };
+        let menu = Menu::new(&Nemesis::ALL);
         for seed in 0..20 {
             let plan = Plan::random(&menu, Duration::from_secs(120), seed);
-            let name = |fault: &PlannedFault| fault.special.map_or(fault.nemesis.name(), Special::name);
-            let names: BTreeSet<_> = plan.faults.range(..menu.kinds().len()).map(name).collect();
-            assert_eq!(names.len(), menu.kinds().len(), "seed {seed}");
+            let kinds: BTreeSet<_> =
+                plan.faults.range(..menu.kinds.len()).map(|fault| fault.nemesis).collect();
+            assert_eq!(kinds.len(), menu.kinds.len(), "seed {seed}");
         }
     }
 }

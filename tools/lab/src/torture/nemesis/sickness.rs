@@ -11,7 +11,7 @@ use rand::{RngExt, rngs::SmallRng};
 use rustix::process::Signal;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{Drill, FaultInjector, Injected, plan::Target};
+use super::{FaultInjector, Injected, Nemesis, plan::Target};
 
 /// How long the member is sick. It is longer than [`TTL`], so that a lease which cannot be renewed is lost.
 const LENGTH: Duration = Duration::from_secs(9);
@@ -32,7 +32,7 @@ const KEY: &str = "sickness/progress";
 impl FaultInjector {
     /// Makes a member sick, most often the leader. It is a violation if writes stop, if a lease that is renewed in
     /// time ends, or if the member still leads at the end.
-    pub(super) async fn sicken(&self, drill: Drill, rng: &mut SmallRng) -> Result<Injected, String> {
+    pub(super) async fn sicken(&self, drill: Nemesis, rng: &mut SmallRng) -> Result<Injected, String> {
         let monitor = self.cluster.lock().await.monitor().clone();
         let leader = monitor.leader().await.map(|(leader, _)| leader);
         let target = if rng.random_bool(0.7) { Target::Leader } else { Target::Follower(rng.random()) };
@@ -73,9 +73,9 @@ impl FaultInjector {
         ))
     }
 
-    async fn afflict(&self, drill: Drill, id: NodeId) -> Infallible {
-        if drill != Drill::Starve {
-            self.delay_syncs(id, if drill == Drill::DiskHang { HANG } else { SLOW_SYNC }).await;
+    async fn afflict(&self, drill: Nemesis, id: NodeId) -> Infallible {
+        if drill != Nemesis::Starve {
+            self.delay_syncs(id, if drill == Nemesis::DiskHang { HANG } else { SLOW_SYNC }).await;
             return pending().await;
         }
         loop {

@@ -199,10 +199,8 @@ fn chosen_faults(options: &Options, subject: &Subject) -> Vec<&'static str> {
     if options.script.is_some() {
         return Vec::new();
     }
-    let mut names: Vec<_> = options.nemeses.iter().map(|nemesis| nemesis.fault_kind().name()).collect();
+    let mut names: Vec<_> = options.nemeses.iter().map(|nemesis| nemesis.recorded_name()).collect();
     names.dedup();
-    names.extend(subject.specials.iter().map(|special| special.name()));
-    names.extend(subject.drills.iter().map(|drill| drill.name()));
     names.extend(subject.client.iter().flat_map(|client| &client.faults).map(|fault| fault.name()));
     names
 }

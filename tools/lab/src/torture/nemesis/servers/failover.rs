@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use quorate_check::history::FaultKind;
 use quorate_types::NodeId;
 use tokio::time::Instant;
 
@@ -39,7 +40,7 @@ impl Turns {
         let began = injector.recorder.elapsed();
         if timing.seeks_failover && self.recovery.is_some() {
             // A run of a fixed length keeps half of its remaining time for its other faults.
-            let has_others = self.menu.kinds().len() + self.commands.faults.len() > 1;
+            let has_others = self.menu.kinds.len() + self.commands.faults.len() > 1;
             let left = end.saturating_sub(began);
             self.isolate_longer(&mut reactions, began + if has_others { left / 2 } else { left }).await;
         }
@@ -80,12 +81,8 @@ impl Turns {
             let (has_dropped, reaction) = injector.drop_packets(hosts, &links, self.watch(id, limit)).await;
 
             let what = format!("{} | {}", names(&[id]), names(&others));
-            injector.record(
-                Nemesis::Partition,
-                None,
-                from,
-                Injected::new(what, &[id], has_dropped && has_worked),
-            );
+            let injected = Injected::new(what, &[id], has_dropped && has_worked);
+            injector.record(Nemesis::Partition, FaultKind::Partition, from, injected);
             has_dropped.then_some(reaction)
         };
         self.recovering(Box::pin(partition)).await

@@ -76,7 +76,7 @@ impl Turns {
         }
 
         let mut end = self.duration;
-        if self.menu.nemeses.contains(&Nemesis::Partition) {
+        if self.menu.kinds.contains(&Nemesis::Partition) {
             end += self.seek_failover().await;
         }
 
@@ -133,7 +133,7 @@ impl Turns {
 
         let mut injected = self.injector.carry_out(planned, &nodes).await;
         injected.landed &= has_worked;
-        self.injector.record(planned.nemesis, planned.special, from, injected);
+        self.injector.record(planned.nemesis, planned.acts_as().fault_kind(), from, injected);
     }
 
     /// Returns false until the store has acknowledged a write. A fault before that has nothing to test.

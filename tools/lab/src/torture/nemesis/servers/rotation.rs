@@ -7,8 +7,8 @@ use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use super::Timing;
 use crate::torture::nemesis::{
-    Menu, Nemesis, PlannedFault, Special,
-    plan::{DISTURBANCE_TIME, Kind, OUTAGES, Target},
+    Menu, Nemesis, PlannedFault,
+    plan::{DISTURBANCE_TIME, OUTAGES, Target},
 };
 
 /// One fault of one server.
@@ -23,7 +23,7 @@ pub enum Turn {
 
 #[derive(Clone, Copy)]
 enum Source {
-    Builtin(Kind),
+    Builtin(Nemesis),
     Command(usize),
 }
 
@@ -41,12 +41,8 @@ pub struct Rotation {
 
 /// Returns whether there is a fault of the network, and another one that can happen during it.
 pub fn can_overlap(menu: &Menu, commands: usize) -> bool {
-    let kinds = menu.kinds();
-    kinds.iter().any(cuts_links) && (commands > 0 || !kinds.iter().all(cuts_links))
-}
-
-fn cuts_links((nemesis, _): &Kind) -> bool {
-    matches!(nemesis, Nemesis::Partition | Nemesis::OneWay | Nemesis::Client)
+    let of_network = menu.kinds.iter().filter(|kind| kind.cuts_links()).count();
+    of_network > 0 && (commands > 0 || of_network < menu.kinds.len())
 }
 
 impl Rotation {
@@ -58,7 +54,7 @@ impl Rotation {
         let mut queues = [VecDeque::new(), VecDeque::new()];
         for source in (0..commands).map(Source::Command).chain(builtin) {
             let is_first = match source {
-                Source::Builtin(kind) if timing.overlaps => cuts_links(&kind),
+                Source::Builtin(kind) if timing.overlaps => kind.cuts_links(),
                 Source::Builtin(kind) => OUTAGES.contains(&kind),
                 Source::Command(_) => !timing.overlaps,
             };
@@ -87,18 +83,17 @@ impl Rotation {
         turns
     }
 
-    fn plan(&mut self, kind: Kind, id: NodeId) -> PlannedFault {
-        let (nemesis, special) = kind;
+    fn plan(&mut self, kind: Nemesis, id: NodeId) -> PlannedFault {
         let duration = match self.timing.fault_time {
-            time if self.timing.overlaps && cuts_links(&kind) => time * 2,
+            time if self.timing.overlaps && kind.cuts_links() => time * 2,
             time if OUTAGES.contains(&kind) => time,
             _ => DISTURBANCE_TIME,
         };
 
         // A power cut hits all servers, so that none can restore the others' data.
-        let nemesis = if special == Some(Special::PowerCut) { Nemesis::KillAll } else { nemesis };
-        let target = Target::Member(if nemesis == Nemesis::Corrupt { self.victim } else { id });
-        PlannedFault { target, seed: self.rng.random(), ..PlannedFault::new(nemesis, special, duration) }
+        let hits_all = kind == Nemesis::PowerCut;
+        let target = Target::Member(if kind == Nemesis::Corrupt { self.victim } else { id });
+        PlannedFault { target, hits_all, seed: self.rng.random(), ..PlannedFault::new(kind, duration) }
     }
 }
 
@@ -107,7 +102,7 @@ mod tests {
     use super::*;
 
     fn rounds(nemeses: &[Nemesis], commands: usize, overlaps: bool) -> String {
-        let menu = Menu { nemeses: nemeses.to_vec(), specials: Vec::new() };
+        let menu = Menu::new(nemeses);
         let mut rotation = Rotation::new(&menu, commands, Timing { overlaps, ..Timing::default() }, 3, 1);
 
         let describe = |turn: Turn| match turn {
