@@ -17,7 +17,6 @@ use self::{bench::BenchArgs, check::CheckArgs, torture::TortureArgs};
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
-#[non_exhaustive]
 pub enum LabCommand {
     /// Check a recorded history for consistency violations.
     #[command(after_help = CHECK)]

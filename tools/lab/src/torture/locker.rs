@@ -28,7 +28,6 @@ use tonic_prost::ProstCodec;
 
 /// A way to take a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum LockApi {
     /// The recipe of the Rust client, which runs in the client and chooses the members itself.
     Recipe,

@@ -50,24 +50,22 @@ mod workload;
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
+use self::{cluster::ServerCommand, deployment::faults::UserFaults, external::Program};
 pub(crate) use self::{
-    nemesis::{Menu, Timing, can_overlap},
-    run::{Subject, run},
-    summary::Conclusion,
-};
-pub use self::{
-    nemesis::{Nemesis, Script},
+    nemesis::{Menu, Nemesis, Script, Timing, can_overlap},
     recorder::LiveStats,
-    run::Phase,
+    run::{Phase, run},
     summary::{HostileImpact, LevelCounts, Outcome, Summary},
     workload::Part,
 };
+use quorate_check::Standard;
 use quorate_client::{
-    TlsFiles,
+    Credentials, TlsFiles,
     env::{Net, Tcp},
     tls::TlsNet,
 };
 use quorate_types::{Error, Level};
+use tokio_util::sync::CancellationToken;
 
 /// The largest difference in clock rates that the members' leases tolerate. This matches the `serve` default.
 const CLOCK_BOUND: f64 = 0.05;
@@ -104,8 +102,7 @@ fn net(tls: Option<TlsFiles>) -> Result<Arc<dyn Net>, Error> {
 }
 
 /// The options for a run.
-#[derive(Clone, Debug)]
-pub struct Options {
+pub(crate) struct Options {
     /// The binary whose `serve` subcommand runs a member.
     pub program: PathBuf,
     /// The number of members to start: 1, 3 or 5.
@@ -134,17 +131,47 @@ pub struct Options {
     pub out: PathBuf,
     /// The command line to show in the report.
     pub command: String,
+    /// The store under test.
+    pub store: Store,
+    /// The standard by which transactions are judged.
+    pub standard: Standard,
+    /// Whether the run enables authentication on the members that it starts.
+    pub with_auth: bool,
+    /// The `--log-store` of the members that the run starts.
+    pub log_store: Option<String>,
+    /// The user for an existing cluster.
+    pub credentials: Option<Credentials>,
+    /// Says which faults and workloads were left out because they do not apply to the store, or need root.
+    pub skipped: Option<String>,
+    /// The user's program, if it replaces the built-in clients.
+    pub client: Option<Program>,
+    /// How to run the user's servers, if they replace Quorate's members.
+    pub servers: Option<ServerCommand>,
+    /// When the faults of those servers happen.
+    pub timing: Timing,
+    /// The user's commands that start and end faults.
+    pub user_faults: UserFaults,
+    /// Whether the run deletes its keys at its end.
+    pub cleans_up: bool,
+    /// Ends the run early. Its faults are still ended, and its keys deleted.
+    pub interrupted: CancellationToken,
 }
 
 impl Options {
+    /// Whether the run has a cluster of its own.
+    pub fn starts_members(&self) -> bool {
+        self.servers.is_some() || (self.endpoints.is_empty() && self.store != Store::Other)
+    }
+
     /// Whether the run chooses faults at random, and `nemesis` is among the choices.
     fn may_draw(&self, nemesis: Nemesis) -> bool {
         self.script.is_none() && self.nemeses.contains(&nemesis)
     }
 
     /// The levels at which the workloads can read stale data from an isolated leader.
-    fn weak_levels(&self, store: Store) -> Vec<Level> {
-        let is_read = |level: &Level| self.parts.contains(&Part::Register) && store.levels().contains(level);
+    fn weak_levels(&self) -> Vec<Level> {
+        let is_read =
+            |level: &Level| self.parts.contains(&Part::Register) && self.store.levels().contains(level);
         [Level::LeaderLocal, Level::Eventual].into_iter().filter(is_read).collect()
     }
 }

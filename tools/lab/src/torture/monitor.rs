@@ -62,12 +62,7 @@ impl Monitor {
     ///
     /// # Errors
     /// Fails if no member answers.
-    pub async fn discover(endpoints: &[String], tls: Option<TlsFiles>) -> Result<Monitor, Error> {
-        Monitor::discover_as(endpoints, tls, None).await
-    }
-
-    /// Like [`Monitor::discover`], as a user.
-    pub(crate) async fn discover_as(
+    pub async fn discover(
         endpoints: &[String],
         tls: Option<TlsFiles>,
         credentials: Option<Credentials>,

@@ -4,19 +4,12 @@ use std::{fs, path::Path, sync::Arc, time::SystemTime};
 
 use futures::future::LocalBoxFuture;
 use quorate_check::{self as check, History, Recording, Standard, history::About, report};
-use quorate_client::Credentials;
 use quorate_commands::launcher::Group;
-use tokio_util::sync::CancellationToken;
 
 use super::{
-    CLOCK_BOUND, Options, Store, TortureError,
-    cluster::ServerCommand,
-    deployment::faults::UserFaults,
-    etcd,
-    external::Program,
-    nemesis::{Timing, disturbed_requests},
+    CLOCK_BOUND, Options, Store, TortureError, etcd,
     recorder::{LiveStats, Recorder, Tally},
-    summary::{Conclusion, Convergence, Summary, coverage, shortfalls},
+    summary::{Convergence, Summary, coverage},
     testbed::{Testbed, panicked},
 };
 
@@ -35,40 +28,7 @@ pub enum Phase {
     Checking,
 }
 
-/// What a run tests, beyond its [`Options`].
-#[derive(Default)]
-pub(crate) struct Subject {
-    pub store: Store,
-    /// The standard by which transactions are judged.
-    pub standard: Standard,
-    /// Whether the run enables authentication on the members that it starts.
-    pub with_auth: bool,
-    /// The `--log-store` of the members that the run starts.
-    pub log_store: Option<String>,
-    /// The user for an existing cluster.
-    pub credentials: Option<Credentials>,
-    /// Says which faults and workloads were left out because they do not apply to the store, or need root.
-    pub skipped: Option<String>,
-    /// The user's program, if it replaces the built-in clients.
-    pub client: Option<Program>,
-    /// How to run the user's servers, if they replace Quorate's members.
-    pub servers: Option<ServerCommand>,
-    /// When the faults of those servers happen.
-    pub timing: Timing,
-    /// The user's commands that start and end faults.
-    pub user_faults: UserFaults,
-    /// Whether the run deletes its keys at its end.
-    pub cleans_up: bool,
-    /// Ends the run early. Its faults are still ended, and its keys deleted.
-    pub interrupted: CancellationToken,
-}
-
-impl Subject {
-    /// Whether the run has a cluster of its own.
-    pub fn starts_members(&self, options: &Options) -> bool {
-        self.servers.is_some() || (options.endpoints.is_empty() && self.store != Store::Other)
-    }
-
+impl Options {
     /// Returns the extra flags of the members that the run starts.
     pub(super) fn member_flags(&self) -> Vec<String> {
         let mut flags = if self.store == Store::Etcd { ETCD_FLAGS.to_vec() } else { SERVE_FLAGS.to_vec() };
@@ -111,25 +71,23 @@ const ETCD_FLAGS: [&str; 4] = ["--snapshot-count", "1000", "--grpc-keepalive-min
 /// error: it is reported in the summary's verdict.
 pub(crate) fn run<'a>(
     options: &'a Options,
-    subject: &'a Subject,
     on_progress: &'a dyn Fn(Phase, &LiveStats),
-) -> LocalBoxFuture<'a, Result<Conclusion, TortureError>> {
-    Box::pin(run_phases(options, subject, on_progress))
+) -> LocalBoxFuture<'a, Result<Summary, TortureError>> {
+    Box::pin(run_phases(options, on_progress))
 }
 
 async fn run_phases(
     options: &Options,
-    subject: &Subject,
     on_progress: &dyn Fn(Phase, &LiveStats),
-) -> Result<Conclusion, TortureError> {
-    let title = title(options, subject.store)?;
+) -> Result<Summary, TortureError> {
+    let title = title(options)?;
     create_out_dir(&options.out)?;
     on_progress(Phase::Starting, &LiveStats::default());
 
     let _ = quorate_platform::raise_descriptor_limit();
     let group = Group::create().map_err(TortureError::io("cannot create a process group"))?;
-    let testbed = Testbed::prepare(options, subject, &group).await?;
-    let fleet = testbed.start_clients(options, subject).await?;
+    let testbed = Testbed::prepare(options, &group).await?;
+    let fleet = testbed.start_clients(options).await?;
 
     let about = about(options, &title, &testbed);
     let recorder = Recorder::create(&options.out.join("history.jsonl"), about);
@@ -138,23 +96,20 @@ async fn run_phases(
         Some(fleet) => recorder.without_headers().reserving_sessions(fleet.last_client() as u64),
         None => recorder,
     });
-    subject.skipped.iter().for_each(|skipped| recorder.warn(skipped.clone()));
+    options.skipped.iter().for_each(|skipped| recorder.warn(skipped.clone()));
     testbed.warn_of_shared_dirs(&recorder).await;
 
-    let mut followers =
-        testbed.inject_faults(options, subject, fleet.as_ref(), &recorder, on_progress).await?;
+    let mut followers = testbed.inject_faults(options, fleet.as_ref(), &recorder, on_progress).await?;
 
     on_progress(Phase::Converging, &recorder.live());
-    let convergence = subject
-        .interrupted
-        .run_until_cancelled(testbed.converge(options, subject, fleet.as_ref(), &recorder))
-        .await;
+    let convergence =
+        options.interrupted.run_until_cancelled(testbed.converge(options, fleet.as_ref(), &recorder)).await;
     if convergence == Some(Convergence::Converged) {
-        subject.interrupted.run_until_cancelled(followers.drain()).await.transpose().map_err(panicked)?;
+        options.interrupted.run_until_cancelled(followers.drain()).await.transpose().map_err(panicked)?;
     }
     followers.tasks.shutdown().await;
 
-    if subject.cleans_up
+    if options.cleans_up
         && let Err(error) = testbed.workload(options).delete_keys().await
     {
         recorder.warn(format!("cannot delete the keys that contain /{}: {error}", testbed.tag));
@@ -173,7 +128,7 @@ async fn run_phases(
     let (live, tally) = (recorder.live(), Tally { is_aborted, ..recorder.tally() });
     let history = recorder.finish().map_err(TortureError::io("cannot write the history"))?;
 
-    let (recording, mut findings) = check_history(history, subject.standard).await?;
+    let (recording, mut findings) = check_history(history, options.standard).await?;
     let history = recording.history();
     for violation in &tally.findings {
         findings.violated(violation.clone());
@@ -181,27 +136,14 @@ async fn run_phases(
     if let Some(fleet) = &fleet {
         fleet.check(history, &mut findings);
     }
-    coverage::complete(&mut findings, history, &tally, options, subject);
+    coverage::complete(&mut findings, history, &tally, options);
 
-    let replayed = tally.replayed;
-    // A faster machine helps only a run in which something has worked, and which has lasted its time.
-    let falls_short = !is_aborted
-        && !tally.is_silent
-        && live.ok > 0
-        && !shortfalls(options, history, &live, &tally).is_empty();
-    let summary = Summary::new(options, history, &findings, &live, tally, convergence);
+    let summary = Summary::new(options, history, &findings, &live, tally, convergence, fleet.as_deref());
     summary.explain_in(&mut findings);
     report::save(history, &findings, &options.out.join("report.html"))
         .map_err(TortureError::io("cannot write the report"))?;
-
-    let mut conclusion = Conclusion::new(summary, fleet.as_deref(), &findings);
-    conclusion.disturbed = disturbed_requests(history);
-    conclusion.replayed = replayed;
-    conclusion.falls_short = falls_short;
-    conclusion
-        .write(&options.out.join("summary.json"))
-        .map_err(TortureError::io("cannot write the summary"))?;
-    Ok(conclusion)
+    summary.write(&options.out.join("summary.json")).map_err(TortureError::io("cannot write the summary"))?;
+    Ok(summary)
 }
 
 fn create_out_dir(out: &Path) -> Result<(), TortureError> {
@@ -216,8 +158,8 @@ fn create_out_dir(out: &Path) -> Result<(), TortureError> {
 }
 
 /// Returns the start of the report's title. Fails if the program is not the store's.
-fn title(options: &Options, store: Store) -> Result<String, TortureError> {
-    Ok(match store {
+fn title(options: &Options) -> Result<String, TortureError> {
+    Ok(match options.store {
         Store::Quorate => "torture".to_owned(),
         Store::Etcd if options.endpoints.is_empty() => {
             format!("torture of etcd {}", etcd::version(&options.program)?)

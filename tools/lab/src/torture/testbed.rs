@@ -17,7 +17,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    CALL_TIMEOUT, Options, Part, Phase, Store, Subject, TortureError,
+    CALL_TIMEOUT, Options, Part, Phase, Store, TortureError,
     access::{self, GUEST, Revocations, Rotations, WORKER},
     availability::Recovery,
     cluster::{Certificates, Cluster, Spec},
@@ -64,18 +64,14 @@ pub struct Testbed {
 
 impl Testbed {
     /// Starts a cluster, or connects to the existing one.
-    pub async fn prepare(
-        options: &Options,
-        subject: &Subject,
-        group: &Group,
-    ) -> Result<Testbed, TortureError> {
-        let (store, credentials) = (subject.store, subject.credentials.clone());
+    pub async fn prepare(options: &Options, group: &Group) -> Result<Testbed, TortureError> {
+        let (store, credentials) = (options.store, options.credentials.clone());
         let tag = format!("{:08x}", random() as u32);
-        if !subject.starts_members(options) {
+        if !options.starts_members() {
             let (endpoints, tls) = (options.endpoints.clone(), options.client_tls.clone());
             let monitor = match store {
                 Store::Quorate => {
-                    Some(Monitor::discover_as(&endpoints, tls.clone(), credentials.clone()).await?)
+                    Some(Monitor::discover(&endpoints, tls.clone(), credentials.clone()).await?)
                 }
                 Store::Etcd => Some(Monitor::discover_etcd(&endpoints, tls.clone()).await?),
                 Store::Other => None,
@@ -101,24 +97,24 @@ impl Testbed {
             nodes: options.nodes,
             replicas: if options.may_draw(Nemesis::Members) { REPLICAS } else { 0 },
             dir: options.out.clone(),
-            flags: subject.member_flags(),
+            flags: options.member_flags(),
             certificates,
             small_disks: options.may_draw(Nemesis::DiskFull),
         };
         let founders = if options.may_draw(Nemesis::Wipe) { 1 } else { options.nodes };
         let can_lose_power = options.may_draw(Nemesis::PowerCut);
-        let mut cluster = match subject.servers.clone() {
+        let mut cluster = match options.servers.clone() {
             Some(command) => Cluster::serve(spec, command, group.id(), can_lose_power).await?,
-            None => Cluster::found(spec, store, founders, Some(group.id()), can_lose_power).await?,
+            None => Cluster::found(spec, store, founders, group.id(), can_lose_power).await?,
         };
-        if subject.with_auth {
+        if options.with_auth {
             cluster.log_in(access::credentials(ROOT))?;
             let keys: Vec<_> =
                 options.parts.iter().map(|part| KeyRange::prefix(format!("{part}/"))).collect();
             access::enable(cluster.monitor().client(), &keys).await?;
         }
-        let credentials = subject.with_auth.then(|| access::credentials(WORKER));
-        let monitor = subject.servers.is_none().then(|| cluster.monitor().clone());
+        let credentials = options.with_auth.then(|| access::credentials(WORKER));
+        let monitor = options.servers.is_none().then(|| cluster.monitor().clone());
         let endpoints = cluster.endpoints();
         Ok(Testbed {
             store,
@@ -133,13 +129,9 @@ impl Testbed {
     }
 
     /// Starts the user's clients, if there are any.
-    pub async fn start_clients(
-        &self,
-        options: &Options,
-        subject: &Subject,
-    ) -> Result<Option<Arc<Fleet>>, TortureError> {
-        let Some(program) = &subject.client else { return Ok(None) };
-        let Some(cluster) = self.cluster.as_ref().filter(|_| subject.servers.is_some()) else {
+    pub async fn start_clients(&self, options: &Options) -> Result<Option<Arc<Fleet>>, TortureError> {
+        let Some(program) = &options.client else { return Ok(None) };
+        let Some(cluster) = self.cluster.as_ref().filter(|_| options.servers.is_some()) else {
             return Ok(Some(Fleet::start(program, self.workload(options), None, &options.out).await?));
         };
 
@@ -189,7 +181,6 @@ impl Testbed {
     pub async fn inject_faults(
         &self,
         options: &Options,
-        subject: &Subject,
         fleet: Option<&Arc<Fleet>>,
         recorder: &Arc<Recorder>,
         on_progress: &dyn Fn(Phase, &LiveStats),
@@ -238,13 +229,13 @@ impl Testbed {
             None => None,
         };
         // Only the clients' writes show whether another store works.
-        let has_writes = subject.store == Store::Other && options.parts != [Part::Lock];
-        let recovery = subject.client.as_ref().filter(|_| has_writes).map(|client| Recovery {
+        let has_writes = options.store == Store::Other && options.parts != [Part::Lock];
+        let recovery = options.client.as_ref().filter(|_| has_writes).map(|client| Recovery {
             recorder: recorder.clone(),
             timeout: client.timeout,
             heal: heal.clone(),
             aborted: aborted.clone(),
-            interrupted: subject.interrupted.clone(),
+            interrupted: options.interrupted.clone(),
         });
 
         let mut faults = JoinSet::new();
@@ -256,22 +247,22 @@ impl Testbed {
             let crashes = async move { observer.report_crashes().await };
             tasks.spawn(stop.clone().run_until_cancelled_owned(crashes).map(drop));
 
-            if subject.servers.is_some() {
+            if options.servers.is_some() {
                 let _ = self.watcher.set(injector.clone());
-                faults.spawn(turns(injector, recovery, options, subject).run());
+                faults.spawn(turns(injector, recovery, options).run());
             } else {
-                faults.spawn(member_faults(injector, options, subject));
+                faults.spawn(member_faults(injector, options));
             }
         } else {
-            let commands = subject.user_faults.clone();
+            let commands = options.user_faults.clone();
             faults.spawn(commands.inject(self.monitor.clone(), recovery, recorder.clone(), heal.clone()));
         }
 
         // The servers' faults can end this phase themselves, early or late.
-        let end = if subject.timing.may_overrun { Duration::MAX } else { options.duration };
+        let end = if options.timing.may_overrun { Duration::MAX } else { options.duration };
         let phase =
             heal.run_until_cancelled(report_until(end, recorder, |live| on_progress(Phase::Faults, live)));
-        aborted.run_until_cancelled(subject.interrupted.run_until_cancelled(phase)).await;
+        aborted.run_until_cancelled(options.interrupted.run_until_cancelled(phase)).await;
         heal.cancel();
         join_all(faults).await?;
         if let Some(injector) = &injector {
@@ -281,7 +272,7 @@ impl Testbed {
 
         let end = recorder.elapsed() + HEALING_TIME;
         let phase = report_until(end, recorder, |live| on_progress(Phase::Healing, live));
-        aborted.run_until_cancelled(subject.interrupted.run_until_cancelled(phase)).await;
+        aborted.run_until_cancelled(options.interrupted.run_until_cancelled(phase)).await;
         stop.cancel();
         join_all(tasks).await?;
         Ok(followers)
@@ -291,7 +282,6 @@ impl Testbed {
     pub async fn converge(
         &self,
         options: &Options,
-        subject: &Subject,
         fleet: Option<&Arc<Fleet>>,
         recorder: &Arc<Recorder>,
     ) -> Convergence {
@@ -303,7 +293,7 @@ impl Testbed {
         }
 
         let Some(fleet) = fleet.filter(|_| convergence == Convergence::Converged) else { return convergence };
-        let final_reads = fleet.final_reads(recorder, subject.standard);
+        let final_reads = fleet.final_reads(recorder, options.standard);
         let Some(watcher) = self.watcher.get() else { return final_reads.await };
 
         // A server may notice damage to its files only now, and must get them back.
@@ -342,17 +332,13 @@ impl Testbed {
 }
 
 /// Plans the faults of Quorate's or etcd's members, and returns the task that injects them.
-fn member_faults(
-    injector: FaultInjector,
-    options: &Options,
-    subject: &Subject,
-) -> impl Future<Output = ()> + use<> {
+fn member_faults(injector: FaultInjector, options: &Options) -> impl Future<Output = ()> + use<> {
     let Options { duration, seed, .. } = *options;
     let menu = Menu::new(&options.nemeses);
     let mut drills = options.nemeses.clone();
     drills.retain(|nemesis| nemesis.is_drill() && options.may_draw(*nemesis));
 
-    let (plan, opening) = match (options.script, &subject.client) {
+    let (plan, opening) = match (options.script, &options.client) {
         (Some(script), _) => (Plan::scripted(script, duration), Menu::default()),
         (None, Some(client)) => {
             (Plan::for_clients(&menu, outlasting(client.ttl), duration, seed), Menu::default())
@@ -360,7 +346,7 @@ fn member_faults(
         (None, None) => (Plan::random(&menu, duration, seed), menu),
     };
 
-    let weak_levels = options.weak_levels(subject.store);
+    let weak_levels = options.weak_levels();
     async move {
         injector.open(&opening, &weak_levels).await;
         injector.run(plan, &drills, duration, seed).await;
@@ -368,15 +354,15 @@ fn member_faults(
 }
 
 /// Plans the faults of the user's servers.
-fn turns(injector: FaultInjector, recovery: Option<Recovery>, options: &Options, subject: &Subject) -> Turns {
-    let with_locks = subject.client.as_ref().filter(|_| options.parts.contains(&Part::Lock));
+fn turns(injector: FaultInjector, recovery: Option<Recovery>, options: &Options) -> Turns {
+    let with_locks = options.client.as_ref().filter(|_| options.parts.contains(&Part::Lock));
     let for_locks = with_locks.map_or(Duration::ZERO, |client| outlasting(client.ttl));
 
     Turns {
         injector,
         menu: Menu::new(&options.nemeses),
-        commands: subject.user_faults.clone(),
-        timing: Timing { fault_time: subject.timing.fault_time.max(for_locks), ..subject.timing },
+        commands: options.user_faults.clone(),
+        timing: Timing { fault_time: options.timing.fault_time.max(for_locks), ..options.timing },
         recovery,
         duration: options.duration,
         seed: options.seed,

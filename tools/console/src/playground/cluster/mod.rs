@@ -81,7 +81,7 @@ impl Cluster {
         let flags = SETTINGS.iter().map(|(flag, value)| format!("{flag}={value}")).collect();
         let dir = scratch.dir().to_owned();
         let spec = Spec { program, nodes, replicas: 0, dir, flags, certificates: None, small_disks: false };
-        let started = lab::Cluster::start_in_group(spec, scratch.group()).await;
+        let started = lab::Cluster::start(spec, scratch.group()).await;
         let lab = started.map_err(|error| explain(&error, scratch))?;
         let mut members = BTreeMap::new();
         for id in lab.ids() {

@@ -22,12 +22,13 @@ use quorate_client::env::random;
 use quorate_commands::{
     Failure, GlobalArgs, OutputForm, exit_code, note, output, progress::Progress, signals::Signals,
 };
+use tokio_util::sync::CancellationToken;
 
 use self::{client::ClientArgs, deployment::DeploymentArgs};
 use super::{check::StandardArgs, duration_from, wrap};
 use crate::torture::{
-    self, LiveStats, Nemesis, Options, Part, Phase, Script, Store, Subject, TortureError, etcd,
-    external::ClientFault,
+    self, LiveStats, Nemesis, Options, Part, Phase, Script, Store, TortureError,
+    deployment::faults::UserFaults, etcd, external::ClientFault,
 };
 
 #[derive(Debug, Args)]
@@ -125,7 +126,7 @@ fn without_password(arguments: impl Iterator<Item = String>) -> Vec<String> {
 const OPERATIONS_MAX: u64 = 20_000_000;
 
 impl TortureArgs {
-    fn options(&self, global: &GlobalArgs) -> Result<(Options, Subject), Failure> {
+    fn options(&self, global: &GlobalArgs) -> Result<Options, Failure> {
         let program = match (&self.program, self.store) {
             (Some(_), _) if global.endpoints_explicit => {
                 return Err(Failure::usage(
@@ -166,21 +167,6 @@ impl TortureArgs {
             )));
         }
         let command = without_password(env::args().skip(1)).join(" ");
-        let mut options = Options {
-            program,
-            nodes: self.nodes.unwrap_or(3),
-            endpoints,
-            client_tls: global.tls(),
-            with_tls: self.tls,
-            duration,
-            seed: self.seed.unwrap_or_else(random),
-            nemeses,
-            script: self.script,
-            parts,
-            rate: self.rate,
-            out: self.out.clone(),
-            command: format!("quorate {command}"),
-        };
         let credentials = if global.endpoints_explicit { global.credentials()? } else { None };
         if self.auth && global.endpoints_explicit {
             return Err(Failure::usage("--auth cannot be combined with --endpoints: use --user"));
@@ -196,7 +182,20 @@ impl TortureArgs {
                 "--log-store applies only to members of Quorate that this command starts",
             ));
         }
-        let mut subject = Subject {
+        let mut options = Options {
+            program,
+            nodes: self.nodes.unwrap_or(3),
+            endpoints,
+            client_tls: global.tls(),
+            with_tls: self.tls,
+            duration,
+            seed: self.seed.unwrap_or_else(random),
+            nemeses,
+            script: self.script,
+            parts,
+            rate: self.rate,
+            out: self.out.clone(),
+            command: format!("quorate {command}"),
             store: self.store,
             standard,
             with_auth: self.auth,
@@ -206,15 +205,17 @@ impl TortureArgs {
             servers,
             timing: self.deployment.timing(self.duration.is_some()),
             cleans_up: self.deployment.clean_up,
-            ..Subject::default()
+            skipped: None,
+            user_faults: UserFaults::default(),
+            interrupted: CancellationToken::new(),
         };
-        subject.user_faults = self.deployment.faults(subject.starts_members(&options), &self.out)?;
+        options.user_faults = self.deployment.faults(options.starts_members(), &self.out)?;
         if self.store == Store::Etcd {
             let named = [&self.nemesis[..], &self.workload[..]].concat();
-            etcd::restrict(&mut options, &mut subject, &named).map_err(Failure::usage)?;
+            etcd::restrict(&mut options, &named).map_err(Failure::usage)?;
         }
-        possible::restrict(&mut options, &mut subject, &self.nemesis)?;
-        Ok((options, subject))
+        possible::restrict(&mut options, &self.nemesis)?;
+        Ok(options)
     }
 
     /// Refuses what needs to start the store, or to know its API. `faults` are the chosen faults of members.
@@ -292,15 +293,15 @@ pub(super) async fn torture(
     global: &GlobalArgs,
     out: &mut dyn Write,
 ) -> Result<ExitCode, Failure> {
-    let (options, subject) = args.options(global)?;
+    let options = args.options(global)?;
     let (seed, duration, dir) = (options.seed, options.duration, options.out.display());
     let _ = writeln!(io::stderr(), "seed {seed}, {duration:?}, output in {dir}");
-    subject.skipped.iter().for_each(note);
+    options.skipped.iter().for_each(note);
     let progress = &Progress::new(PROGRESS_INTERVAL);
     let (started, last_phase) = (Instant::now(), Cell::new(None));
     let mut signals = Signals::all()?;
-    let starts_members = subject.starts_members(&options);
-    let has_revisions = subject.client.is_none();
+    let starts_members = options.starts_members();
+    let has_revisions = options.client.is_none();
     let on_progress = move |phase, live: &LiveStats| {
         if phase == Phase::Starting && !starts_members {
             return;
@@ -309,14 +310,14 @@ pub(super) async fn torture(
         let is_new = last_phase.replace(Some(phase)) != Some(phase);
         progress.print(&progress_line(phase, &elapsed, live, has_revisions), is_new);
     };
-    let mut run = torture::run(&options, &subject, &on_progress);
-    let conclusion = tokio::select! {
-        conclusion = &mut run => conclusion.map_err(torture_failed),
+    let mut run = torture::run(&options, &on_progress);
+    let summary = tokio::select! {
+        summary = &mut run => summary.map_err(torture_failed),
         signal = signals.next() => {
-            subject.interrupted.cancel();
+            options.interrupted.cancel();
             // Dropping the run kills its members. The user's cluster is put in order, unless a second signal arrives.
             tokio::select! {
-                conclusion = run, if !starts_members => conclusion.map_err(torture_failed),
+                summary = run, if !starts_members => summary.map_err(torture_failed),
                 _ = async { if !starts_members { signals.next().await; } } => {
                     Err(Failure::other(format!("interrupted by {signal}")))
                 }
@@ -324,12 +325,12 @@ pub(super) async fn torture(
         }
     };
     progress.clear();
-    let conclusion = conclusion?;
+    let summary = summary?;
     output::unless_closed(match global.output {
-        OutputForm::Json => output::json(out, &conclusion),
-        _ => wrap::print(out, |out| verdict::print(&conclusion, subject.store, starts_members, out)),
+        OutputForm::Json => output::json(out, &summary),
+        _ => wrap::print(out, |out| verdict::print(&summary, options.store, starts_members, out)),
     })?;
-    Ok(match conclusion.summary.verdict {
+    Ok(match summary.verdict {
         torture::Outcome::Ok => ExitCode::SUCCESS,
         torture::Outcome::Violated => ExitCode::FAILURE,
         torture::Outcome::Unknown | torture::Outcome::Void => ExitCode::from(exit_code::INCONCLUSIVE),

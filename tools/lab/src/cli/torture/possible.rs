@@ -3,7 +3,7 @@
 use quorate_commands::Failure;
 
 use crate::torture::{
-    Menu, Nemesis, Options, Store, Subject, can_overlap,
+    Menu, Nemesis, Options, Store, can_overlap,
     cluster::{ImageDisk, SmallDisk},
 };
 
@@ -26,18 +26,14 @@ const OF_ANY_SERVER: [Nemesis; 10] = [
 ];
 
 /// Fails if the user has `named` a fault that does not apply, or if no fault is left.
-pub(super) fn restrict(
-    options: &mut Options,
-    subject: &mut Subject,
-    named: &[String],
-) -> Result<(), Failure> {
+pub(super) fn restrict(options: &mut Options, named: &[String]) -> Result<(), Failure> {
     let before = names(options);
     let refuse_named = |after: Vec<&str>, why: &str| {
         let is_refused = |name: &&String| before.contains(&name.as_str()) && !after.contains(&name.as_str());
         named.iter().find(is_refused).map_or(Ok(()), |name| Err(Failure::usage(format!("{name} {why}"))))
     };
 
-    if subject.servers.is_some() {
+    if options.servers.is_some() {
         // A correct store need not promise to survive damaged files, so `all` leaves them out.
         let damages = named.iter().any(|name| name == Nemesis::Corrupt.name());
         options
@@ -47,16 +43,16 @@ pub(super) fn restrict(
         let why = format!("does not apply to --serve: choose from {possible}, corrupt");
         refuse_named(names(options), &why)?;
     }
-    if subject.servers.is_none() || options.nodes < 3 {
+    if options.servers.is_none() || options.nodes < 3 {
         options.nemeses.retain(|nemesis| *nemesis != Nemesis::Partial);
         refuse_named(names(options), "needs --serve with three or more --nodes")?;
     }
-    if subject.store == Store::Quorate {
+    if options.store == Store::Quorate {
         options.nemeses.retain(|nemesis| *nemesis != Nemesis::CatchUp);
         let why = "applies only to etcd: Quorate's members already need a snapshot after a partition";
         refuse_named(names(options), why)?;
     }
-    if subject.with_auth {
+    if options.with_auth {
         options.nemeses.retain(|nemesis| *nemesis != Nemesis::DefragKill);
         refuse_named(names(options), "cannot be combined with --auth: leave one out")?;
     }
@@ -65,17 +61,17 @@ pub(super) fn restrict(
             return Err(Failure::usage("--script needs --nodes 3 or 5"));
         }
         // A server of the user's gets its files back instead.
-        let is_spared = |nemesis: &Nemesis| *nemesis == Nemesis::Corrupt && subject.servers.is_some();
+        let is_spared = |nemesis: &Nemesis| *nemesis == Nemesis::Corrupt && options.servers.is_some();
         options.nemeses.retain(|nemesis| !NEED_PEERS.contains(nemesis) || is_spared(nemesis));
         options.nemeses.retain(|nemesis| *nemesis != Nemesis::CatchUp && !nemesis.is_drill());
         let why =
-            if subject.servers.is_some() { "needs two or more --nodes" } else { "needs --nodes 3 or 5" };
+            if options.servers.is_some() { "needs two or more --nodes" } else { "needs --nodes 3 or 5" };
         refuse_named(names(options), why)?;
     }
-    leave_out_privileged(options, subject)?;
+    leave_out_privileged(options)?;
 
     let menu = Menu::new(&options.nemeses);
-    if subject.timing.overlaps && !can_overlap(&menu, subject.user_faults.faults.len()) {
+    if options.timing.overlaps && !can_overlap(&menu, options.user_faults.faults.len()) {
         return Err(Failure::usage(
             "--overlap needs a fault of the network and one of another kind, as in --nemesis partition,kill",
         ));
@@ -88,7 +84,7 @@ fn names(options: &Options) -> Vec<&'static str> {
 }
 
 /// Removes the faults that this process lacks the rights to inject.
-fn leave_out_privileged(options: &mut Options, subject: &mut Subject) -> Result<(), Failure> {
+fn leave_out_privileged(options: &mut Options) -> Result<(), Failure> {
     let mut reasons = Vec::new();
     if options.nemeses.contains(&Nemesis::DiskFull) && !SmallDisk::can_mount() {
         options.nemeses.retain(|nemesis| *nemesis != Nemesis::DiskFull);
@@ -102,10 +98,10 @@ fn leave_out_privileged(options: &mut Options, subject: &mut Subject) -> Result<
         return Ok(());
     }
 
-    if names(options).is_empty() && subject.client.is_none() {
+    if names(options).is_empty() && options.client.is_none() {
         return Err(Failure::usage(format!("{}: run as root, or choose another fault", reasons.join("; "))));
     }
     let skipped = reasons.iter().map(|why| format!("skipped a fault: {why}"));
-    subject.skipped = Some(subject.skipped.take().into_iter().chain(skipped).collect::<Vec<_>>().join("; "));
+    options.skipped = Some(options.skipped.take().into_iter().chain(skipped).collect::<Vec<_>>().join("; "));
     Ok(())
 }

@@ -10,32 +10,27 @@ use quorate_types::Level;
 
 use crate::{
     cli::chances,
-    torture::{Conclusion, HostileImpact, LevelCounts, Outcome, Store, Summary, external::LockCounts},
+    torture::{HostileImpact, LevelCounts, Outcome, Store, Summary, external::LockCounts},
 };
 
-pub(super) fn print(
-    conclusion: &Conclusion,
-    store: Store,
-    has_logs: bool,
-    out: &mut dyn Write,
-) -> io::Result<()> {
+pub(super) fn print(summary: &Summary, store: Store, has_logs: bool, out: &mut dyn Write) -> io::Result<()> {
     // The rows vouch for their guarantees, so only a pass has them.
-    if conclusion.summary.verdict == Outcome::Ok {
-        chances::print(&conclusion.chances, out)?;
+    if summary.verdict == Outcome::Ok {
+        chances::print(&summary.chances, out)?;
         writeln!(out)?;
     }
-    print_levels(&conclusion.summary, out)?;
-    print_counts(conclusion, out)?;
-    print_observations(conclusion, store, out)?;
+    print_levels(summary, out)?;
+    print_counts(summary, out)?;
+    print_observations(summary, store, out)?;
 
-    let dir = conclusion.summary.out.display();
+    let dir = summary.out.display();
     let logs = if has_logs { format!(" · members' logs: {dir}/node-*/log") } else { String::new() };
     writeln!(out, "report: {dir}/report.html · history: {dir}/history.jsonl{logs}\n")?;
-    print_verdict(conclusion, out)
+    print_verdict(summary, out)
 }
 
-fn print_verdict(conclusion: &Conclusion, out: &mut dyn Write) -> io::Result<()> {
-    let Conclusion { summary, not_checked, chances, .. } = conclusion;
+fn print_verdict(summary: &Summary, out: &mut dyn Write) -> io::Result<()> {
+    let Summary { not_checked, chances, .. } = summary;
     for reason in &summary.reasons {
         writeln!(out, "{reason}")?;
     }
@@ -44,14 +39,14 @@ fn print_verdict(conclusion: &Conclusion, out: &mut dyn Write) -> io::Result<()>
             writeln!(out, "not checked: {what}")?;
         }
     }
-    if summary.verdict == Outcome::Void && conclusion.falls_short {
+    if summary.verdict == Outcome::Void && summary.falls_short {
         writeln!(
             out,
             "if this machine is busy or slow, stop other work, use a release build, or pass a longer --duration"
         )?;
     }
 
-    if let Some(words) = conclusion.isolation.in_words().filter(|_| summary.verdict != Outcome::Void) {
+    if let Some(words) = summary.isolation.in_words().filter(|_| summary.verdict != Outcome::Void) {
         writeln!(out, "{words}")?;
     }
 
@@ -77,9 +72,8 @@ fn print_levels(summary: &Summary, out: &mut dyn Write) -> io::Result<()> {
     Ok(())
 }
 
-fn print_counts(conclusion: &Conclusion, out: &mut dyn Write) -> io::Result<()> {
-    let Conclusion { summary, disturbed, replayed, .. } = conclusion;
-    let Summary { operations, unknown, faults, faults_landed, violations, .. } = summary;
+fn print_counts(summary: &Summary, out: &mut dyn Write) -> io::Result<()> {
+    let Summary { operations, unknown, faults, faults_landed, violations, disturbed, replayed, .. } = summary;
     writeln!(out, "{operations} operations, {unknown} of unknown outcome, {violations} violations")?;
     if *replayed > 0 {
         writeln!(
@@ -110,9 +104,10 @@ fn describe_disturbed(counts: &BTreeMap<&str, u64>) -> String {
 }
 
 /// Prints what the run has seen that is no violation.
-fn print_observations(conclusion: &Conclusion, store: Store, out: &mut dyn Write) -> io::Result<()> {
-    let Conclusion { summary, locks, .. } = conclusion;
-    if let Some(LockCounts { holders, acquired, lost_by_healthy_holders, lost_by_paused_holders }) = locks {
+fn print_observations(summary: &Summary, store: Store, out: &mut dyn Write) -> io::Result<()> {
+    if let Some(LockCounts { holders, acquired, lost_by_healthy_holders, lost_by_paused_holders }) =
+        summary.locks
+    {
         writeln!(
             out,
             "locks: {holders} holders at a time, {acquired} acquired, {lost_by_healthy_holders} lost by healthy \

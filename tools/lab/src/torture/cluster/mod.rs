@@ -91,8 +91,8 @@ pub struct Cluster {
     wiring: Wiring,
     /// How often [`REPLACEABLE`] has been replaced.
     replacements: usize,
-    /// The process group of the members, unless they stay in that of this process.
-    group: Option<u32>,
+    /// The process group of the members.
+    group: u32,
 }
 
 /// How the members are connected and observed.
@@ -110,23 +110,14 @@ struct Proxied {
 }
 
 impl Cluster {
-    /// Starts all members and waits until they are ready.
+    /// Starts all members and waits until they are ready. They join the process `group`, so that one signal ends them all.
     ///
     /// # Errors
     /// Fails if a directory, port or process cannot be created, or a member is not ready within a
     /// minute.
-    pub async fn start(spec: Spec) -> Result<Cluster, TortureError> {
+    pub async fn start(spec: Spec, group: u32) -> Result<Cluster, TortureError> {
         let founders = spec.nodes;
-        Cluster::found(spec, Store::Quorate, founders, None, false).await
-    }
-
-    /// Like [`Cluster::start`], but every member joins an existing process group, so that one signal ends them all.
-    ///
-    /// # Errors
-    /// The same as for [`Cluster::start`].
-    pub async fn start_in_group(spec: Spec, group: u32) -> Result<Cluster, TortureError> {
-        let founders = spec.nodes;
-        Cluster::found(spec, Store::Quorate, founders, Some(group), false).await
+        Cluster::found(spec, Store::Quorate, founders, group, false).await
     }
 
     /// The flags that members get when they are next launched.
@@ -140,7 +131,7 @@ impl Cluster {
         spec: Spec,
         store: Store,
         founders: u64,
-        group: Option<u32>,
+        group: u32,
         can_lose_power: bool,
     ) -> Result<Cluster, TortureError> {
         let mut members = BTreeMap::new();
@@ -333,9 +324,7 @@ impl Cluster {
                 None => self.command(id)?,
             },
         };
-        if let Some(group) = self.group {
-            command.process_group(group.cast_signed());
-        }
+        command.process_group(self.group.cast_signed());
         let member = self.member(id)?;
         let started = Process::start(command, member.dir.path());
         member.process = Some(started.map_err(TortureError::io(&format!("cannot start member {id}")))?);

@@ -76,7 +76,7 @@ impl Cluster {
         let homes = Vec::from_iter(members.values().map(|member| member.dir.path()));
         let hosts = Arc::new(Hosts::create(&spec.dir, &homes, group).await?);
         let wiring = Wiring::Hosts(Servers { command, hosts });
-        let mut cluster = Cluster { spec, members, wiring, replacements: 0, group: Some(group) };
+        let mut cluster = Cluster { spec, members, wiring, replacements: 0, group };
         for id in cluster.ids() {
             cluster.launch(id)?;
         }

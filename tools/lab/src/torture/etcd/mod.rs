@@ -16,11 +16,11 @@ mod watch;
 use std::{path::Path, process::Command};
 
 pub use self::client::EtcdClient;
-use super::{Nemesis, Options, Part, Script, Subject, TortureError};
+use super::{Nemesis, Options, Part, Script, TortureError};
 
-/// Removes the faults and workloads that do not apply to etcd, and notes them in `subject`. Fails if one of them
+/// Removes the faults and workloads that do not apply to etcd, and notes them in `options`. Fails if one of them
 /// is among those that the user has `named`.
-pub fn restrict(options: &mut Options, subject: &mut Subject, named: &[String]) -> Result<(), String> {
+pub fn restrict(options: &mut Options, named: &[String]) -> Result<(), String> {
     if options.with_tls {
         return Err("--tls does not apply to etcd: its members are started without TLS".to_owned());
     }
@@ -40,7 +40,7 @@ pub fn restrict(options: &mut Options, subject: &mut Subject, named: &[String]) 
         let names: Vec<_> = excluded.iter().map(|(name, _)| *name).collect();
         let skipped = format!("skipped as not applicable to etcd: {}", names.join(", "));
         options.command = format!("{}  # {skipped}", options.command);
-        subject.skipped = Some(skipped);
+        options.skipped = Some(skipped);
     }
     Ok(())
 }

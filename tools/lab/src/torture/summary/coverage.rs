@@ -12,20 +12,12 @@ use quorate_check::{
 };
 
 use super::levels;
-use crate::torture::{
-    Nemesis, Options, Part, Store, Subject, external, nemesis::PARTITION_TIME_MAX, recorder::Tally,
-};
+use crate::torture::{Nemesis, Options, Part, Store, external, nemesis::PARTITION_TIME_MAX, recorder::Tally};
 
 const LONGER: &str = "pass a longer --duration";
 
 /// Adds what the actors have counted themselves, what the run has left out, and what the user can do about that.
-pub fn complete(
-    findings: &mut Findings,
-    history: &History,
-    tally: &Tally,
-    options: &Options,
-    subject: &Subject,
-) {
+pub fn complete(findings: &mut Findings, history: &History, tally: &Tally, options: &Options) {
     let levels = levels(history, findings);
     let coverage = findings.coverage_mut();
     for (guarantee, count) in &tally.chances {
@@ -41,12 +33,12 @@ pub fn complete(
         coverage.omit(format!("random requests, of which none could be replayed; {LONGER}"));
     }
 
-    list_workloads(coverage, options, subject);
-    if subject.client.is_some() {
-        restrict_to_client(coverage, options, subject);
+    list_workloads(coverage, options);
+    if options.client.is_some() {
+        restrict_to_client(coverage, options);
     }
 
-    let faults = chosen_faults(options, subject);
+    let faults = chosen_faults(options);
     let left_out: Vec<&str> =
         faults.iter().copied().filter(|name| !tally.faults.contains_key(name)).collect();
     if !left_out.is_empty() {
@@ -55,39 +47,33 @@ pub fn complete(
             left_out.join(", ")
         ));
     }
-    list_partitions(coverage, history, &faults, options, subject);
+    list_partitions(coverage, history, &faults, options);
     if !tally.has_failed_over {
-        list_failover(coverage, history, options, subject);
+        list_failover(coverage, history, options);
     }
-    if subject.servers.is_some() {
+    if options.servers.is_some() {
         list_missed_turns(coverage, history, options);
     }
-    coverage.advise(|guarantee| remedy(guarantee, history, &faults, options, subject));
+    coverage.advise(|guarantee| remedy(guarantee, history, &faults, options));
 }
 
 /// Says so if no partition has had an effect. `faults` are those that the run could choose from.
-fn list_partitions(
-    coverage: &mut Coverage,
-    history: &History,
-    faults: &[&str],
-    options: &Options,
-    subject: &Subject,
-) {
+fn list_partitions(coverage: &mut Coverage, history: &History, faults: &[&str], options: &Options) {
     let is_partition = |kind| matches!(kind, FaultKind::Partition | FaultKind::OneWay);
     let partitions = Vec::from_iter(history.faults.iter().filter(|fault| is_partition(fault.kind)));
-    let is_own_fault = subject.user_faults.faults.iter().any(|fault| is_partition(fault.kind));
+    let is_own_fault = options.user_faults.faults.iter().any(|fault| is_partition(fault.kind));
     // The user's faults, and those that did not run, have their own lines.
     let is_listed = is_own_fault || (partitions.is_empty() && faults.contains(&"partition"));
     if is_listed || partitions.iter().any(|fault| fault.landed) {
         return;
     }
 
-    let advice = match subject.store {
+    let advice = match options.store {
         _ if !partitions.is_empty() => {
             "the members sent each other nothing; make sure that they form one cluster"
         }
-        Store::Other if subject.servers.is_none() => "none ran; let --serve start the servers",
-        _ if !subject.starts_members(options) => "none ran; add a --fault of the kind partition",
+        Store::Other if options.servers.is_none() => "none ran; let --serve start the servers",
+        _ if !options.starts_members() => "none ran; add a --fault of the kind partition",
         _ if options.nodes == 1 => "there is only one member; if the store replicates, pass --nodes 3",
         _ => "none ran; add partition to --nemesis",
     };
@@ -95,18 +81,18 @@ fn list_partitions(
 }
 
 /// Says that a replicated store of the user's was not seen to fail over, and how to get that far.
-fn list_failover(coverage: &mut Coverage, history: &History, options: &Options, subject: &Subject) {
+fn list_failover(coverage: &mut Coverage, history: &History, options: &Options) {
     let partitions = history.faults.iter().filter(|fault| fault.name() == "partition");
     let longest = partitions.filter_map(|fault| Some(fault.to? - fault.from)).max().map(Duration::from_nanos);
-    let is_replicated = if subject.servers.is_some() { options.nodes > 1 } else { longest.is_some() };
-    if subject.store != Store::Other || !is_replicated {
+    let is_replicated = if options.servers.is_some() { options.nodes > 1 } else { longest.is_some() };
+    if options.store != Store::Other || !is_replicated {
         return;
     }
 
     let Some(longest) = longest else {
         return coverage.omit("failover: it needs a partition, and none ran".to_owned());
     };
-    let timing = subject.timing;
+    let timing = options.timing;
     let advice = if options.parts == [Part::Lock] {
         "only writes show one, so add set to --workload".to_owned()
     } else if timing.seeks_failover && !timing.may_overrun && options.nemeses.contains(&Nemesis::Partition) {
@@ -134,9 +120,9 @@ fn list_missed_turns(coverage: &mut Coverage, history: &History, options: &Optio
 
 /// Lists the guarantees that a workload could leave without any trace in the history, and the workloads that did not
 /// run.
-fn list_workloads(coverage: &mut Coverage, options: &Options, subject: &Subject) {
+fn list_workloads(coverage: &mut Coverage, options: &Options) {
     for part in &options.parts {
-        let guarantees: &[Guarantee] = match (part, &subject.client) {
+        let guarantees: &[Guarantee] = match (part, &options.client) {
             (Part::Watch, _) => &[Guarantee::WatchEvents],
             (Part::Txn, _) => &[Guarantee::OldRevisions],
             (Part::Lock, Some(_)) => &[
@@ -154,19 +140,19 @@ fn list_workloads(coverage: &mut Coverage, options: &Options, subject: &Subject)
     coverage.add(Guarantee::Durability, 0);
 
     let of_client = [&external::PARTS[..], &external::OPTIONAL_PARTS].concat();
-    let possible: &[Part] = if subject.client.is_some() { &of_client } else { &Part::ALL };
-    let applies = |part: &&Part| subject.store != Store::Etcd || **part != Part::Counter;
+    let possible: &[Part] = if options.client.is_some() { &of_client } else { &Part::ALL };
+    let applies = |part: &&Part| options.store != Store::Etcd || **part != Part::Counter;
     let left_out = possible.iter().filter(applies).filter(|part| !options.parts.contains(part));
     let left_out: Vec<&str> = left_out.map(|part| part.name()).collect();
     if !left_out.is_empty() {
-        let condition = if subject.client.is_some() { ", if your client answers their requests" } else { "" };
+        let condition = if options.client.is_some() { ", if your client answers their requests" } else { "" };
         let names = left_out.join(", ");
         coverage.omit(format!("the workloads that did not run: {names}; add them to --workload{condition}"));
     }
 }
 
 /// Removes what a test of the user's client does not vouch for, although the history seems to cover it.
-fn restrict_to_client(coverage: &mut Coverage, options: &Options, subject: &Subject) {
+fn restrict_to_client(coverage: &mut Coverage, options: &Options) {
     // The run's own leases are never left to expire, and the protocol does not require a fair lock.
     let mut removed = vec![Guarantee::LeaseExpiry, Guarantee::WaiterOrder];
     if options.parts == [Part::Lock] {
@@ -180,7 +166,7 @@ fn restrict_to_client(coverage: &mut Coverage, options: &Options, subject: &Subj
         coverage.remove(guarantee);
     }
 
-    if subject.store == Store::Other {
+    if options.store == Store::Other {
         coverage.rule_out(
             Guarantee::AtMostOnce,
             "the test cannot count this store's writes; make sure that your client does not retry them",
@@ -195,29 +181,23 @@ fn restrict_to_client(coverage: &mut Coverage, options: &Options, subject: &Subj
 }
 
 /// Returns the names under which the faults of `--nemesis` are counted.
-fn chosen_faults(options: &Options, subject: &Subject) -> Vec<&'static str> {
+fn chosen_faults(options: &Options) -> Vec<&'static str> {
     if options.script.is_some() {
         return Vec::new();
     }
     let mut names: Vec<_> = options.nemeses.iter().map(|nemesis| nemesis.recorded_name()).collect();
     names.dedup();
-    names.extend(subject.client.iter().flat_map(|client| &client.faults).map(|fault| fault.name()));
+    names.extend(options.client.iter().flat_map(|client| &client.faults).map(|fault| fault.name()));
     names
 }
 
 /// Says how a guarantee can get a chance to fail. `faults` are those that the run could choose from.
-fn remedy(
-    guarantee: Guarantee,
-    history: &History,
-    faults: &[&str],
-    options: &Options,
-    subject: &Subject,
-) -> String {
+fn remedy(guarantee: Guarantee, history: &History, faults: &[&str], options: &Options) -> String {
     let lacks = |part: &Part| !options.parts.contains(part);
     if let Some(part) = workloads_for(guarantee).iter().copied().find(lacks) {
         return format!("add {part} to --workload");
     }
-    if let (Guarantee::PausedHolders | Guarantee::Fencing, Some(client)) = (guarantee, &subject.client) {
+    if let (Guarantee::PausedHolders | Guarantee::Fencing, Some(client)) = (guarantee, &options.client) {
         let longest = external::longest_pause(client.ttl);
         let is_longest = |fault: &Fault| fault.to.is_some_and(|to| to - fault.from >= nanos(longest));
         if history.faults.iter().any(|fault| fault.name() == "client-pause" && is_longest(fault)) {
@@ -228,12 +208,12 @@ fn remedy(
         }
     }
 
-    let is_users_store = !subject.starts_members(options);
+    let is_users_store = !options.starts_members();
     let has_user_fault =
-        |kind: Nemesis| subject.user_faults.faults.iter().any(|fault| fault.kind == kind.fault_kind());
+        |kind: Nemesis| options.user_faults.faults.iter().any(|fault| fault.kind == kind.fault_kind());
     let has_idle_kill = history.faults.iter().any(|fault| fault.name() == "kill" && !fault.landed);
     let fault = match guarantee {
-        Guarantee::Durability if is_users_store && subject.store == Store::Other => {
+        Guarantee::Durability if is_users_store && options.store == Store::Other => {
             return "run as root, and let --serve start the servers".to_owned();
         }
         Guarantee::Durability if is_users_store => return "run as root, without --endpoints".to_owned(),
@@ -250,10 +230,10 @@ fn remedy(
             return "make sure that the kill reaches a member that the clients use".to_owned();
         }
         Guarantee::WatchCompaction if is_users_store => return "add a --fault that compacts".to_owned(),
-        Guarantee::Fencing if subject.store == Store::Other && !faults.contains(&"client-pause") => {
+        Guarantee::Fencing if options.store == Store::Other && !faults.contains(&"client-pause") => {
             "client-pause"
         }
-        Guarantee::Fencing | Guarantee::AtomicGuards if subject.client.is_some() => {
+        Guarantee::Fencing | Guarantee::AtomicGuards if options.client.is_some() => {
             return format!("answer `guarded` as docs/torture-client.md says, or {LONGER}");
         }
         Guarantee::Crashes if !is_users_store => "kill",

@@ -23,6 +23,7 @@ pub use self::hostile::HostileImpact;
 use super::{
     Options,
     external::{Fleet, LockCounts},
+    nemesis::disturbed_requests,
     recorder::{LiveStats, Tally},
     workload::count_in,
 };
@@ -80,7 +81,7 @@ pub struct LevelCounts {
 }
 
 /// The summary of a run, as printed and as written to `summary.json`.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Serialize)]
 pub struct Summary {
     /// The verdict.
     pub verdict: Outcome,
@@ -118,13 +119,6 @@ pub struct Summary {
     pub hostile: Option<HostileImpact>,
     /// The directory with the history, the report and the logs.
     pub out: PathBuf,
-}
-
-/// The contents of `summary.json`.
-#[derive(Serialize)]
-pub(crate) struct Conclusion {
-    #[serde(flatten)]
-    pub summary: Summary,
     /// The locks of the user's own clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub locks: Option<LockCounts>,
@@ -145,31 +139,6 @@ pub(crate) struct Conclusion {
     pub falls_short: bool,
 }
 
-impl Conclusion {
-    pub fn new(mut summary: Summary, fleet: Option<&Fleet>, findings: &Findings) -> Conclusion {
-        if fleet.is_some() {
-            // Staleness is measured in revisions, which the user's clients do not report.
-            summary.levels.clear();
-        }
-
-        let chances = findings.coverage().clone();
-        Conclusion {
-            summary,
-            locks: fleet.and_then(Fleet::lock_counts),
-            not_checked: chances.not_checked(),
-            chances,
-            disturbed: BTreeMap::new(),
-            replayed: 0,
-            isolation: findings.isolation().clone(),
-            falls_short: false,
-        }
-    }
-
-    pub fn write(&self, path: &Path) -> io::Result<()> {
-        json::write(File::create(path)?, self)
-    }
-}
-
 /// A run with fewer successful operations per second than this is void.
 const OPERATIONS_PER_SECOND_MIN: u64 = 5;
 
@@ -182,9 +151,17 @@ impl Summary {
         live: &LiveStats,
         tally: Tally,
         convergence: Convergence,
+        fleet: Option<&Fleet>,
     ) -> Summary {
         let has_ended_early = tally.is_aborted || tally.is_silent;
         let void = if has_ended_early { Vec::new() } else { void_reasons(options, history, live, &tally) };
+        // A faster machine helps only a run in which something has worked, and which has lasted its time.
+        let falls_short =
+            !has_ended_early && live.ok > 0 && !shortfalls(options, history, live, &tally).is_empty();
+
+        // Staleness is measured in revisions, which the user's clients do not report.
+        let levels = if fleet.is_some() { BTreeMap::new() } else { levels(history, findings) };
+        let chances = findings.coverage().clone();
 
         let mut summary = Summary {
             verdict: Outcome::Ok,
@@ -197,12 +174,20 @@ impl Summary {
             faults_by_kind: tally.faults,
             violations: findings.tiers.values().map(|tier| tier.violations).sum(),
             assumptions: history.faults.iter().filter_map(|fault| fault.breaks.clone()).collect(),
-            levels: levels(history, findings),
+            levels,
             lost_without_fencing: lost_increments(history, "/unfenced-counter"),
             lost_with_fencing: lost_increments(history, "/fenced-counter"),
             hostile: HostileImpact::measure(history, live.peak_mib),
             out: options.out.clone(),
+            locks: fleet.and_then(Fleet::lock_counts),
+            not_checked: chances.not_checked(),
+            chances,
+            disturbed: disturbed_requests(history),
+            replayed: tally.replayed,
+            isolation: findings.isolation().clone(),
+            falls_short,
         };
+
         summary.decide(findings.verdict(), live, convergence, [tally.void, void].concat());
         summary.add_violations(tally.violations);
         summary
@@ -283,7 +268,7 @@ fn void_reasons(options: &Options, history: &History, live: &LiveStats, tally: &
 }
 
 /// Returns the reasons for a void run that a busy machine can cause.
-pub fn shortfalls(options: &Options, history: &History, live: &LiveStats, tally: &Tally) -> Vec<String> {
+fn shortfalls(options: &Options, history: &History, live: &LiveStats, tally: &Tally) -> Vec<String> {
     let mut reasons = Vec::new();
     let ok_min = options.duration.as_secs() * OPERATIONS_PER_SECOND_MIN;
     let is_traffic = |operation: &&Operation| {
