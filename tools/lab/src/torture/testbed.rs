@@ -185,85 +185,31 @@ impl Testbed {
         recorder: &Arc<Recorder>,
         on_progress: &dyn Fn(Phase, &LiveStats),
     ) -> Result<Followers, TortureError> {
-        let (stop, heal) = (CancellationToken::new(), CancellationToken::new());
+        let stage = Stage {
+            testbed: self,
+            options,
+            fleet,
+            recorder,
+            heal: CancellationToken::new(),
+            stop: CancellationToken::new(),
+            aborted: fleet.map(|fleet| fleet.aborted.clone()).unwrap_or_default(),
+        };
+
         let mut followers = Followers::default();
         followers.end.distrusts_streams = self.cluster.is_none();
-        let aborted = fleet.map(|fleet| fleet.aborted.clone()).unwrap_or_default();
-        let mut tasks = fleet.map(|fleet| fleet.work(recorder, &stop)).unwrap_or_default();
-        if let Some(monitor) = &self.monitor {
-            if fleet.is_none() {
-                tasks = self.workload(options).start(monitor, recorder, &stop, &mut followers)?;
-            } else if options.parts.contains(&Part::Lock) {
-                self.workload(options).start_leases(&mut tasks, recorder, &stop)?;
-            }
+        let mut tasks = stage.start_workloads(&mut followers)?;
+        stage.start_access_checks(&mut tasks)?;
 
-            let leaders = record_leaders(monitor.clone(), recorder.clone());
-            tasks.spawn(stop.clone().run_until_cancelled_owned(leaders).map(drop));
-            if options.parts.contains(&Part::Watch)
-                && options.may_draw(Nemesis::Compact)
-                && self.cluster.is_some()
-            {
-                // Compactions end with the faults, because the final hashes must cover the same revisions.
-                let compactions = compact_regularly(monitor.clone(), recorder.clone(), options.seed);
-                tasks.spawn(heal.clone().run_until_cancelled_owned(compactions).map(drop));
-            }
-        }
-
-        // The user's clients could not learn a new password.
-        if let Some((revocations, rotations)) = self.access_checks()?.filter(|_| fleet.is_none()) {
-            let (recorder, stop) = (|| recorder.clone(), || stop.clone());
-            tasks.spawn(check_rounds("revocation", revocations, |it| it.round().boxed(), recorder(), stop()));
-            tasks.spawn(check_rounds(
-                "change of secrets",
-                rotations,
-                |it| it.round().boxed(),
-                recorder(),
-                stop(),
-            ));
-        }
-
-        let injector = match self.cluster.clone() {
-            Some(cluster) => {
-                Some(FaultInjector::new(cluster, recorder.clone(), heal.clone(), options.nodes).await)
-            }
-            None => None,
-        };
-        // Only the clients' writes show whether another store works.
-        let has_writes = options.store == Store::Other && options.parts != [Part::Lock];
-        let recovery = options.client.as_ref().filter(|_| has_writes).map(|client| Recovery {
-            recorder: recorder.clone(),
-            timeout: client.timeout,
-            heal: heal.clone(),
-            aborted: aborted.clone(),
-            interrupted: options.interrupted.clone(),
-        });
-
-        let mut faults = JoinSet::new();
-        if let Some(fleet) = fleet {
-            faults.spawn(fleet.clone().inject_faults(recorder.clone(), heal.clone()));
-        }
-        if let Some(injector) = injector.clone() {
-            let observer = injector.clone();
-            let crashes = async move { observer.report_crashes().await };
-            tasks.spawn(stop.clone().run_until_cancelled_owned(crashes).map(drop));
-
-            if options.servers.is_some() {
-                let _ = self.watcher.set(injector.clone());
-                faults.spawn(turns(injector, recovery, options).run());
-            } else {
-                faults.spawn(member_faults(injector, options));
-            }
-        } else {
-            let commands = options.user_faults.clone();
-            faults.spawn(commands.inject(self.monitor.clone(), recovery, recorder.clone(), heal.clone()));
-        }
+        let injector = stage.injector().await;
+        let faults = stage.start_faults(injector.clone(), &mut tasks);
 
         // The servers' faults can end this phase themselves, early or late.
         let end = if options.timing.may_overrun { Duration::MAX } else { options.duration };
-        let phase =
-            heal.run_until_cancelled(report_until(end, recorder, |live| on_progress(Phase::Faults, live)));
-        aborted.run_until_cancelled(options.interrupted.run_until_cancelled(phase)).await;
-        heal.cancel();
+        let phase = report_until(end, recorder, |live| on_progress(Phase::Faults, live));
+        stage.unless_cut_short(stage.heal.run_until_cancelled(phase)).await;
+
+        // The faults end first, because one that is still active could undo the healing.
+        stage.heal.cancel();
         join_all(faults).await?;
         if let Some(injector) = &injector {
             injector.check_undone()?;
@@ -272,8 +218,9 @@ impl Testbed {
 
         let end = recorder.elapsed() + HEALING_TIME;
         let phase = report_until(end, recorder, |live| on_progress(Phase::Healing, live));
-        aborted.run_until_cancelled(options.interrupted.run_until_cancelled(phase)).await;
-        stop.cancel();
+        stage.unless_cut_short(phase).await;
+
+        stage.stop.cancel();
         join_all(tasks).await?;
         Ok(followers)
     }
@@ -328,6 +275,120 @@ impl Testbed {
             }
             (compared, _) => compared,
         }
+    }
+}
+
+/// What the tasks of the phases [`Phase::Faults`] and [`Phase::Healing`] share.
+struct Stage<'a> {
+    testbed: &'a Testbed,
+    options: &'a Options,
+    fleet: Option<&'a Arc<Fleet>>,
+    recorder: &'a Arc<Recorder>,
+    /// Cancelled when all faults must end.
+    heal: CancellationToken,
+    /// Cancelled when the clients must end.
+    stop: CancellationToken,
+    /// Cancelled when one of the user's clients has broken the protocol.
+    aborted: CancellationToken,
+}
+
+impl Stage<'_> {
+    /// Starts the clients' work, and the tasks that need a monitor. The long watches are added to `followers`.
+    fn start_workloads(&self, followers: &mut Followers) -> Result<JoinSet<()>, Error> {
+        let Stage { testbed, options, fleet, recorder, heal, stop, .. } = self;
+
+        let mut tasks = fleet.map(|fleet| fleet.work(recorder, stop)).unwrap_or_default();
+        let Some(monitor) = &testbed.monitor else { return Ok(tasks) };
+
+        if fleet.is_none() {
+            tasks = testbed.workload(options).start(monitor, recorder, stop, followers)?;
+        } else if options.parts.contains(&Part::Lock) {
+            testbed.workload(options).start_leases(&mut tasks, recorder, stop)?;
+        }
+
+        let leaders = record_leaders(monitor.clone(), Arc::clone(recorder));
+        tasks.spawn(stop.clone().run_until_cancelled_owned(leaders).map(drop));
+
+        let may_compact = options.may_draw(Nemesis::Compact) && testbed.cluster.is_some();
+        if may_compact && options.parts.contains(&Part::Watch) {
+            // Compactions end with the faults, because the final hashes must cover the same revisions.
+            let compactions = compact_regularly(monitor.clone(), Arc::clone(recorder), options.seed);
+            tasks.spawn(heal.clone().run_until_cancelled_owned(compactions).map(drop));
+        }
+        Ok(tasks)
+    }
+
+    /// Starts to change roles and secrets, if the run has enabled authentication itself.
+    fn start_access_checks(&self, tasks: &mut JoinSet<()>) -> Result<(), Error> {
+        // The user's clients could not learn a new password.
+        let checks = self.testbed.access_checks()?.filter(|_| self.fleet.is_none());
+        let Some((revocations, rotations)) = checks else { return Ok(()) };
+
+        let recorder = || self.recorder.clone();
+        let stop = || self.stop.clone();
+        tasks.spawn(check_rounds("revocation", revocations, |it| it.round().boxed(), recorder(), stop()));
+        tasks.spawn(check_rounds(
+            "change of secrets",
+            rotations,
+            |it| it.round().boxed(),
+            recorder(),
+            stop(),
+        ));
+        Ok(())
+    }
+
+    /// Returns `None` for an existing cluster, which only the user's commands can break.
+    async fn injector(&self) -> Option<FaultInjector> {
+        let cluster = self.testbed.cluster.clone()?;
+        Some(FaultInjector::new(cluster, self.recorder.clone(), self.heal.clone(), self.options.nodes).await)
+    }
+
+    /// Starts the faults, and returns their tasks. The search for crashes outlasts them, so it is added to `tasks`.
+    fn start_faults(&self, injector: Option<FaultInjector>, tasks: &mut JoinSet<()>) -> JoinSet<()> {
+        let Stage { testbed, options, fleet, recorder, heal, stop, .. } = self;
+
+        let mut faults = JoinSet::new();
+        if let Some(fleet) = fleet {
+            faults.spawn(Arc::clone(fleet).inject_faults(Arc::clone(recorder), heal.clone()));
+        }
+
+        let Some(injector) = injector else {
+            let commands = options.user_faults.clone();
+            let monitor = testbed.monitor.clone();
+            faults.spawn(commands.inject(monitor, self.recovery(), Arc::clone(recorder), heal.clone()));
+            return faults;
+        };
+
+        let observer = injector.clone();
+        let crashes = async move { observer.report_crashes().await };
+        tasks.spawn(stop.clone().run_until_cancelled_owned(crashes).map(drop));
+
+        if options.servers.is_some() {
+            let _ = testbed.watcher.set(injector.clone());
+            faults.spawn(turns(injector, self.recovery(), options).run());
+        } else {
+            faults.spawn(member_faults(injector, options));
+        }
+        faults
+    }
+
+    /// Returns the wait between the faults of another store. Only the clients' writes show whether that store works.
+    fn recovery(&self) -> Option<Recovery> {
+        let has_writes = self.options.store == Store::Other && self.options.parts != [Part::Lock];
+        let client = self.options.client.as_ref().filter(|_| has_writes)?;
+
+        Some(Recovery {
+            recorder: self.recorder.clone(),
+            timeout: client.timeout,
+            heal: self.heal.clone(),
+            aborted: self.aborted.clone(),
+            interrupted: self.options.interrupted.clone(),
+        })
+    }
+
+    /// Runs a phase until it ends, a client breaks the protocol, or the user interrupts the run.
+    async fn unless_cut_short(&self, phase: impl Future) {
+        self.aborted.run_until_cancelled(self.options.interrupted.run_until_cancelled(phase)).await;
     }
 }
 
