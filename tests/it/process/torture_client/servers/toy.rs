@@ -124,6 +124,20 @@ fn a_server_that_refuses_damaged_files_gets_them_back_and_one_that_ignores_damag
 }
 
 #[test]
+fn each_server_is_isolated_before_any_other_fault() {
+    if !can_run() {
+        return;
+    }
+    let toy = Toy::run("sound", "--nemesis kill,partition --fault-time 1s --duration 12s", 0);
+
+    let faults = toy.history().faults;
+    let turns = Vec::from_iter(faults.iter().take(4).map(|fault| (fault.name(), fault.nodes[0])));
+    let expected = [("partition", 1), ("partition", 2), ("partition", 3), ("kill", 1)];
+    // On a busy machine, the run may end before the last of these.
+    assert!(!turns.is_empty() && expected.starts_with(&turns), "{turns:?}");
+}
+
+#[test]
 fn with_overlap_a_kill_happens_during_a_partition() {
     if !can_run() {
         return;
