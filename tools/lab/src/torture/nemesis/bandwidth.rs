@@ -54,12 +54,17 @@ impl FaultInjector {
 async fn write_large_value(client: &Client) -> Result<(), Error> {
     let value = vec![b'v'; Limits::default().value_bytes_max];
     let put = Put { key: KEY.into(), value: value.into(), ..Put::default() };
+
     let deadline = Instant::now() + PROGRESS_TIMEOUT;
+
     loop {
         let timeout = Some(deadline.saturating_duration_since(Instant::now()));
-        match client.put_with(put.clone(), CallOptions { timeout, ..CallOptions::default() }).await {
-            Err(_) if Instant::now() + 2 * RETRY_PAUSE < deadline => sleep(RETRY_PAUSE).await,
-            written => return written.map(drop),
+        let written = client.put_with(put.clone(), CallOptions { timeout, ..CallOptions::default() }).await;
+
+        // After the pause, another attempt must still have some time.
+        if written.is_ok() || Instant::now() + 2 * RETRY_PAUSE >= deadline {
+            return written.map(drop);
         }
+        sleep(RETRY_PAUSE).await;
     }
 }

@@ -30,7 +30,8 @@ impl FaultInjector {
         let others: Vec<NodeId> = cluster.ids().into_iter().filter(|other| *other != id).collect();
         let endpoints: Vec<String> =
             others.iter().filter_map(|id| Some(cluster.addrs(*id).ok()?.0)).collect();
-        let (links, log_offset) = (Network::between(&[id], &others), cluster.log_bytes(id));
+        let links = Network::between(&[id], &others);
+        let log_offset = cluster.log_bytes(id);
         let cut = cluster.network().inject(links.clone(), LinkFault::Cut);
         drop(cluster);
 
@@ -54,6 +55,7 @@ impl FaultInjector {
             if self.cluster.lock().await.log_since(id, log_offset).contains("applying snapshot") {
                 return true;
             }
+
             if Instant::now() >= deadline || self.heal.is_cancelled() {
                 return false;
             }

@@ -25,17 +25,22 @@ impl FaultInjector {
     pub async fn run(&self, mut plan: Plan, drills: &[Nemesis], end: Duration, seed: u64) {
         let has_faults = !plan.faults.is_empty();
         let mut rng = SmallRng::seed_from_u64(seed);
+
+        // The seed chooses the first drill, because a short run has time for only a few.
         for drill in drills.iter().cycle().skip(seed as usize % drills.len().max(1)) {
-            let round_end = self.recorder.elapsed() + if has_faults { ROUND } else { QUIET_TIME };
+            let round_time = if has_faults { ROUND } else { QUIET_TIME };
+            let round_end = self.recorder.elapsed() + round_time;
             if has_faults && round_end + DRILL_TIME > end {
                 break;
             }
+
             self.round(&mut plan, round_end).await;
             if self.heal.is_cancelled() {
                 return;
             }
             self.drill(*drill, &mut rng).await;
         }
+
         self.round(&mut plan, end).await;
     }
 
@@ -53,9 +58,11 @@ impl FaultInjector {
 
     /// Runs and records a drill, once all members are ready.
     async fn drill(&self, drill: Nemesis, rng: &mut SmallRng) {
+        // A drill has a required outcome, and what is left of another fault could excuse a different one.
         self.heal_all().await;
         let monitor = self.cluster.lock().await.monitor().clone();
         let recovered = monitor.wait_converged(RECOVERY_TIMEOUT).await;
+
         let from = self.recorder.now();
         let injected = match (recovered, drill) {
             (Err(why), _) => Err(why),
@@ -64,6 +71,7 @@ impl FaultInjector {
             (Ok(_), Nemesis::DiskHang | Nemesis::DiskSlow | Nemesis::Starve) => self.sicken(drill, rng).await,
             (Ok(_), _) => unreachable!("{drill} is not a drill"),
         };
+
         let injected = injected.unwrap_or_else(|why| {
             let what = format!("the {drill} drill was not completed: {why}");
             self.recorder.warn(what.clone());

@@ -21,15 +21,18 @@ impl FaultInjector {
     pub(super) async fn attack(&self, planned: &PlannedFault, nodes: &[NodeId]) -> Injected {
         let id = nodes[0];
         let cluster = self.cluster.lock().await;
-        let (monitor, addrs) = (cluster.monitor().clone(), cluster.addrs(id));
+        let monitor = cluster.monitor().clone();
+        let addrs = cluster.addrs(id);
         drop(cluster);
         let Ok((client_addr, peer_addr)) = addrs else {
             return Injected::new(format!("there is no member {id} to attack"), nodes, false);
         };
+
         for number in 0..BLOB_COUNT {
             // A failed put only makes the attack weaker.
             let _ = monitor.client().put(format!("{BLOBS}{number}"), vec![0; BLOB_BYTES]).await;
         }
+
         let mut connections_max = 0;
         let observing = async {
             loop {
@@ -43,11 +46,15 @@ impl FaultInjector {
             () = observing => {}
             () = self.wait(planned.duration) => {}
         }
+
         let landed = connections_max >= SILENT_CONNECTIONS as u64 / 2;
+
+        // The peaks are read now, because a later restart would reset them.
         let cluster = self.cluster.lock().await;
         for id in cluster.ids() {
             self.recorder.memory(cluster.peak_mib(id));
         }
+
         Injected::new(format!("hostile clients attack member {id}"), nodes, landed)
     }
 }

@@ -20,6 +20,7 @@ pub fn disturbed_requests(history: &History) -> BTreeMap<&'static str, u64> {
         let overlaps =
             |fault: &&Fault| fault.from <= operation.ret && fault.to.is_none_or(|to| to >= operation.call);
         let rank = |fault: &&Fault| (!fault.name().starts_with("client-"), fault.from);
+
         if let Some(fault) = history.faults.iter().filter(overlaps).max_by_key(rank) {
             *counts.entry(fault.name()).or_default() += 1;
         }

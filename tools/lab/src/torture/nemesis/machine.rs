@@ -32,7 +32,9 @@ const REACTION_TIME: Duration = Duration::from_millis(1500);
 impl FaultInjector {
     /// Skews a clock for the duration of the fault.
     pub(super) async fn skew_clock(&self, planned: &PlannedFault, nodes: &[NodeId]) -> Injected {
-        let (id, is_beyond) = (nodes[0], planned.nemesis == Nemesis::ClockBeyond);
+        let id = nodes[0];
+        let is_beyond = planned.nemesis == Nemesis::ClockBeyond;
+
         let mut rng = SmallRng::seed_from_u64(planned.seed);
         let (rate, jump_s) = match (is_beyond, planned.target) {
             // The worst cases: a leader that trusts its lease for too long, and a follower that
@@ -42,22 +44,27 @@ impl FaultInjector {
             (true, _) => (1.0, rng.random_range(1..5)),
             (false, _) => (1.0 + rng.random_range(-SKEW_WITHIN_BOUND..SKEW_WITHIN_BOUND), 0),
         };
+
+        // The member is given the sum of all jumps, so that a later fault does not take this one back.
         let jumped = {
             let mut affected = self.affected.lock();
             let jumped = affected.jumped.entry(id).or_default();
             *jumped += Duration::from_secs(jump_s);
             *jumped
         };
+
         let cluster = self.cluster.lock().await;
         let log_offset = cluster.log_bytes(id);
         let set = cluster.set_clock(id, rate, jumped);
         drop(cluster);
         self.wait(planned.duration).await;
+
         let cluster = self.cluster.lock().await;
         let landed = set.is_ok() && cluster.log_since(id, log_offset).contains("clock is skewed");
         if let Err(error) = cluster.set_clock(id, 1.0, jumped) {
             self.recorder.warn(error.to_string());
         }
+
         let what = match jump_s {
             0 => format!("the clock of member {id} runs at {rate:.3} times the real rate"),
             jump_s => format!("the clock of member {id} jumps ahead by {jump_s} s"),
@@ -70,6 +77,7 @@ impl FaultInjector {
     pub(super) async fn fill_disk(&self, planned: &PlannedFault, nodes: &[NodeId]) -> Injected {
         let left_bytes = SmallRng::seed_from_u64(planned.seed).random_range(0..4) * (1 << 20);
         let id = nodes[0];
+
         let is_filled = {
             let cluster = self.cluster.lock().await;
             cluster.disk(id).is_some_and(|disk| disk.fill(left_bytes).is_ok())
@@ -77,7 +85,10 @@ impl FaultInjector {
         if !is_filled {
             return Injected::new(format!("cannot fill member {id}'s disk"), nodes, false);
         }
+
         self.wait(planned.duration).await;
+
+        // A member that notices a full disk reports it or exits. Look before the space is freed.
         let monitor = self.cluster.lock().await.monitor().clone();
         let is_noticed =
             monitor.status(id).await.is_ok_and(|status| status.free_disk_bytes <= FULL_BELOW_BYTES);
@@ -87,6 +98,8 @@ impl FaultInjector {
             self.recorder.warn(format!("cannot free space on member {id}'s disk: {error}"));
         }
         drop(cluster);
+
+        // The member may have exited, and can only start once there is space again.
         self.start(nodes).await;
         self.outlast_reaction(id).await;
         Injected::new(format!("member {id}'s disk has only {} MiB free", left_bytes >> 20), nodes, landed)
@@ -101,6 +114,7 @@ impl FaultInjector {
             Ok(what) => (what, true),
             Err(error) => (error.to_string(), false),
         };
+
         if !self.start(nodes).await {
             let mut cluster = self.cluster.lock().await;
             if let Err(error) = cluster.kill(id).and_then(|_| restore(&cluster, id)) {
@@ -110,6 +124,7 @@ impl FaultInjector {
             self.start(nodes).await;
             what.push_str("; the member refused to start, and its files were restored");
         }
+
         self.outlast_reaction(id).await;
         Injected::new(what, nodes, landed)
     }
@@ -127,13 +142,17 @@ impl FaultInjector {
     async fn damage_file(&self, planned: &PlannedFault, id: NodeId) -> Result<String, TortureError> {
         let mut rng = SmallRng::seed_from_u64(planned.seed);
         let mut cluster = self.cluster.lock().await;
+
+        // The copy is taken after the kill, so that it is a state from which the member can start.
         cluster.kill(id)?;
         back_up(&cluster, id)?;
+
         let data = cluster.data_dir(id);
         let files = files_to_damage(&data).map_err(TortureError::io("cannot list files"))?;
         let no_files = || TortureError::Invalid(format!("member {id} has no files to damage"));
         let file = files.choose(&mut rng).ok_or_else(no_files)?;
         let damage = damage(file, &mut rng).map_err(TortureError::io("cannot damage a file"))?;
+
         Ok(format!("member {id}: {damage} in {}", file.strip_prefix(&data).unwrap_or(file).display()))
     }
 }
@@ -147,6 +166,7 @@ const DAMAGED_DIRS: [&str; 2] = ["state", "snapshots"];
 fn files_to_damage(data: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut dirs: Vec<PathBuf> = DAMAGED_DIRS.iter().map(|dir| data.join(dir)).collect();
+
     while let Some(dir) = dirs.pop() {
         let Ok(entries) = fs::read_dir(dir) else { continue };
         for entry in entries {
@@ -155,6 +175,7 @@ fn files_to_damage(data: &Path) -> io::Result<Vec<PathBuf>> {
             if entry.file_name().to_string_lossy().contains("damaged") {
                 continue;
             }
+
             if metadata.is_dir() {
                 dirs.push(entry.path());
             } else if metadata.len() > 0 {
@@ -162,6 +183,8 @@ fn files_to_damage(data: &Path) -> io::Result<Vec<PathBuf>> {
             }
         }
     }
+
+    // The order of a directory's entries varies, and the seed must decide the choice.
     files.sort();
     Ok(files)
 }
@@ -170,12 +193,15 @@ fn files_to_damage(data: &Path) -> io::Result<Vec<PathBuf>> {
 fn damage(file: &Path, rng: &mut SmallRng) -> io::Result<String> {
     let handle = fs::File::options().read(true).write(true).open(file)?;
     let length = handle.metadata()?.len();
+
     if rng.random_bool(0.5) {
         let removed = rng.random_range(1..=length.min(4096));
         handle.set_len(length - removed)?;
         return Ok(format!("the last {removed} bytes are missing"));
     }
-    let (offset, mut byte) = (rng.random_range(0..length), [0]);
+
+    let offset = rng.random_range(0..length);
+    let mut byte = [0];
     handle.read_exact_at(&mut byte, offset)?;
     byte[0] ^= 1 << rng.random_range(0..8);
     handle.write_all_at(&byte, offset)?;

@@ -73,11 +73,13 @@ impl FaultInjector {
     async fn compact_once(&self, monitor: &Monitor, seed: u64) -> (Revision, bool) {
         let status = leader_status(monitor).await.unwrap_or_default();
         let latest = status.header.map_or(self.recorder.acknowledged(), |header| header.revision);
+
         let chosen = match seed % 4 {
             0 => latest.checked_sub(REVISIONS_KEPT),
             1 => None,
             _ => self.recorder.since(self.recorder.now().saturating_sub(nanos(RECENT)), latest_delete),
         };
+
         let revision = chosen.filter(|chosen| *chosen > status.compact_revision).unwrap_or(latest);
 
         let compacted = monitor.compact(revision, options()).await;

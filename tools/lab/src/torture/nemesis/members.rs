@@ -19,17 +19,22 @@ impl FaultInjector {
         let monitor = self.cluster.lock().await.monitor().clone();
         let client = monitor.client();
         let members = client.members(options()).await.map(|answer| answer.members).unwrap_or_default();
+
         let voters = members.iter().filter(|member| member.voter).count();
         let [few, many] = VOTERS;
         let promotes = voters < many;
-        let changed = members.iter().filter(|member| member.voter != promotes).map(|Member { id, .. }| *id);
         let count = if promotes { many - voters } else { voters - few };
-        let changed: Vec<NodeId> = changed.sample(&mut SmallRng::seed_from_u64(planned.seed), count);
+
+        let candidates =
+            members.iter().filter(|member| member.voter != promotes).map(|Member { id, .. }| *id);
+        let changed: Vec<NodeId> = candidates.sample(&mut SmallRng::seed_from_u64(planned.seed), count);
+
         let mut landed = !changed.is_empty();
         for id in &changed {
             let change = if promotes { MemberChange::Promote(*id) } else { MemberChange::Demote(*id) };
             landed &= client.change_members(change, false, options()).await.is_ok();
         }
+
         let what = if promotes { "promotion of" } else { "demotion of" };
         Injected::new(format!("{what} {}", super::processes::names(&changed)), &changed, landed)
     }

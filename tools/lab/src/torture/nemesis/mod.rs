@@ -248,11 +248,14 @@ impl FaultInjector {
     async fn reserve(&self, planned: &PlannedFault) -> Option<Vec<NodeId>> {
         let nemesis = planned.acts_as();
         let target = self.aim(planned.target).await;
+
         // A member that keeps its power could give the others back what they have lost.
         let all = match planned.nemesis {
             Nemesis::PowerCut => self.cluster.lock().await.ids(),
             _ => (1..=self.nodes).collect(),
         };
+
+        // The checks and the marks share one lock, so that two faults cannot take the same member.
         let mut affected = self.affected.lock();
         if nemesis.disables_all_members() {
             if !affected.disabled.is_empty() {
@@ -261,10 +264,12 @@ impl FaultInjector {
             affected.disabled.extend(all.iter().map(|id| (*id, nemesis)));
             return Some(all);
         }
+
         let target = target?;
         if nemesis.skews_a_clock() && affected.skewed.contains(&target) {
             return None;
         }
+
         if nemesis.disables_a_member() {
             // A sole member may be disabled too.
             let minority = ((self.nodes as usize - 1) / 2).max(1);
@@ -273,11 +278,16 @@ impl FaultInjector {
             }
             affected.disabled.insert(target, nemesis);
         }
+
         if nemesis.skews_a_clock() {
             affected.skewed.insert(target);
         }
-        if nemesis == Nemesis::Hostile && std::mem::replace(&mut affected.attacked, true) {
-            return None;
+
+        if nemesis == Nemesis::Hostile {
+            if affected.attacked {
+                return None;
+            }
+            affected.attacked = true;
         }
         Some(vec![target])
     }
@@ -309,6 +319,7 @@ impl FaultInjector {
                         .crash(format!("member {id} exited on its own ({status}): see node-{id}/log"));
                 }
             }
+
             sleep(Duration::from_millis(100)).await;
         }
     }

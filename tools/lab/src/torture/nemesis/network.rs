@@ -41,7 +41,11 @@ impl FaultInjector {
             }
         };
         drop(cluster);
-        self.wait(if id.is_some() { planned.duration } else { Duration::from_millis(200) }).await;
+
+        // A reset happens once, and only needs a moment to show in the traffic.
+        let duration = if id.is_some() { planned.duration } else { Duration::from_millis(200) };
+        self.wait(duration).await;
+
         let cluster = self.cluster.lock().await;
         let landed = has_landed(fault, before, cluster.network().traffic(&directions));
         if let Some(id) = id {
@@ -85,6 +89,7 @@ impl Disturbance {
         let peer_links = Network::between(&[target], &others);
         let client_links = Network::between(&[target], &[CLIENTS]);
         let name = format!("member {target}");
+
         match planned.nemesis {
             Nemesis::Partial => {
                 let next = target % nodes + 1;
@@ -95,7 +100,9 @@ impl Disturbance {
                 }
             }
             Nemesis::OneWay => {
-                let (is_outgoing, is_single) = (rng.random_bool(0.5), rng.random_bool(0.5));
+                let is_outgoing = rng.random_bool(0.5);
+                let is_single = rng.random_bool(0.5);
+
                 let others = if is_single { &others[..1] } else { &others[..] };
                 let direction =
                     |other: &NodeId| if is_outgoing { (target, *other) } else { (*other, target) };
@@ -107,12 +114,13 @@ impl Disturbance {
                 }
             }
             Nemesis::Slow => {
-                let (delay_ms, rate) = (rng.random_range(20..250), rng.random_range(20_000..200_000));
-                let (fault, what) = match rng.random_bool(0.7) {
-                    true => {
-                        (LinkFault::Delay(Duration::from_millis(delay_ms)), format!("{delay_ms} ms latency"))
-                    }
-                    false => (LinkFault::Throttle(rate), format!("{} KB/s", rate / 1000)),
+                let delay_ms = rng.random_range(20..250);
+                let rate = rng.random_range(20_000..200_000);
+
+                let (fault, what) = if rng.random_bool(0.7) {
+                    (LinkFault::Delay(Duration::from_millis(delay_ms)), format!("{delay_ms} ms latency"))
+                } else {
+                    (LinkFault::Throttle(rate), format!("{} KB/s", rate / 1000))
                 };
                 Disturbance {
                     what: format!("{name}'s links: {what}"),
@@ -146,12 +154,16 @@ impl Disturbance {
     fn partition(rng: &mut SmallRng, target: NodeId, founders: u64, nodes: u64) -> Disturbance {
         let mut members: Vec<NodeId> = (1..=founders).collect();
         let shape = if founders > 3 { rng.random_range(0..3) } else { 0 };
-        if shape == 2 {
+        let is_pair = shape == 1;
+        let is_ring = shape == 2;
+
+        if is_ring {
             members.shuffle(rng);
             let are_apart = |a: usize, b: usize| {
                 let distance = a.abs_diff(b);
                 distance.min(members.len() - distance) > 1
             };
+
             let pairs = (0..members.len()).flat_map(|a| (0..members.len()).map(move |b| (a, b)));
             let cut = pairs.filter(|(a, b)| are_apart(*a, *b)).map(|(a, b)| (members[a], members[b]));
             return Disturbance {
@@ -160,14 +172,17 @@ impl Disturbance {
                 fault: Some(LinkFault::Cut),
             };
         }
+
         members.retain(|id| *id != target);
         members.shuffle(rng);
         let mut group = vec![target];
-        if shape == 1 {
+        if is_pair {
             group.extend(members.pop());
         }
+
         members.extend((founders + 1..=nodes).filter(|id| *id != target));
         members.sort_unstable();
+
         let what = format!("{} | {}", names(&group), names(&members));
         Disturbance { what, directions: Network::between(&group, &members), fault: Some(LinkFault::Cut) }
     }

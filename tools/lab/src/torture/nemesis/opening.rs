@@ -80,6 +80,7 @@ impl FaultInjector {
                 break;
             }
         }
+
         for level in unseen {
             self.recorder
                 .warn(format!("no stale `{}` read was seen while the leader was isolated", level.name()));
@@ -96,7 +97,8 @@ impl FaultInjector {
         let cut = cluster.network().inject(links.clone(), LinkFault::Cut);
         drop(cluster);
 
-        let (began, from) = (Instant::now(), self.recorder.now());
+        let began = Instant::now();
+        let from = self.recorder.now();
         sleep(ISOLATION_MIN).await;
         loop {
             let stale = self.recorder.since(from, |operations| stale_levels(operations, from));
@@ -116,7 +118,9 @@ impl FaultInjector {
 
     /// Returns the leader, or member 1 if none is found in time.
     async fn wait_for_leader(&self) -> NodeId {
-        let (monitor, began) = (self.cluster.lock().await.monitor().clone(), Instant::now());
+        let monitor = self.cluster.lock().await.monitor().clone();
+
+        let began = Instant::now();
         while began.elapsed() < WAIT_MAX {
             if let Some((leader, _)) = monitor.leader().await {
                 return leader;
@@ -130,10 +134,13 @@ impl FaultInjector {
 /// Returns the level of each read that missed the first write of its key after `from`. The operations are in the order
 /// of their answers.
 fn stale_levels(operations: &[Operation], from: Nanos) -> Vec<Level> {
-    let (mut writes, mut levels) = (HashMap::new(), Vec::new());
+    let mut writes = HashMap::new();
+    let mut levels = Vec::new();
+
     for operation in operations.iter().filter(|operation| operation.is_ok() && operation.call >= from) {
         let is_missed =
             |write: &&Operation| write.ret < operation.call && write.revision() > operation.revision();
+
         match &operation.action {
             Action::Write { key, .. } => {
                 writes.entry(key).or_insert(operation);

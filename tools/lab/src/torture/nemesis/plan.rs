@@ -195,14 +195,18 @@ impl Plan {
     /// Generates a random plan of overlapping faults that spans `run_duration`. Each kind is planned once before any
     /// is planned again.
     pub fn random(menu: &Menu, run_duration: Duration, seed: u64) -> Plan {
-        let (mut rng, mut faults, mut start) = (SmallRng::seed_from_u64(seed), Vec::new(), QUIET_TIME);
+        let mut rng = SmallRng::seed_from_u64(seed);
+        let mut faults = Vec::new();
+        let mut start = QUIET_TIME;
         let mut kinds = menu.kinds.clone();
+
         while start < run_duration && !kinds.is_empty() {
             kinds.shuffle(&mut rng);
             if faults.is_empty() {
                 // These kinds have had a turn already.
                 kinds.sort_by_key(|kind| OPENING.contains(kind));
             }
+
             for kind in &kinds {
                 let mut duration = Duration::from_millis(rng.random_range(800..6000));
                 if *kind == Nemesis::Hostile {
@@ -210,8 +214,10 @@ impl Plan {
                     duration *= 5;
                 }
                 if *kind == Nemesis::Pause && rng.random_ratio(3, 4) {
+                    // A paused leader is deposed only if the pause outlasts an election.
                     duration = duration.max(PAUSE_TIME);
                 }
+
                 let mut fault = PlannedFault::draw(*kind, start, duration, &mut rng);
                 if *kind == Nemesis::CatchUp {
                     // The other members can fill their log only while no further fault stops them.
@@ -219,9 +225,13 @@ impl Plan {
                     start += CATCH_UP_TIME;
                 }
                 faults.push(fault);
+
+                // The gap does not depend on the duration, so some faults overlap.
                 start += Duration::from_millis(rng.random_range(800..4500));
             }
         }
+
+        // Each pass plans every kind, so the last one can reach beyond the run.
         faults.retain(|fault| fault.start < run_duration);
         Plan::of(faults)
     }
@@ -252,6 +262,7 @@ impl Plan {
             Script::Contrast => &CONTRAST,
             Script::Clock => &CLOCK,
         };
+
         let planned = |(seed, (start, nemesis, target, duration)): (u64, &ScriptedFault)| PlannedFault {
             start: run_duration.mul_f64(*start),
             nemesis: *nemesis,

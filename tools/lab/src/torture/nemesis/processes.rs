@@ -25,6 +25,7 @@ impl FaultInjector {
         for id in nodes {
             landed &= self.cluster.lock().await.kill(*id).unwrap_or(false);
         }
+
         self.wait(duration).await;
         self.start(nodes).await;
         Injected::new(format!("{} killed", names(nodes)), nodes, landed)
@@ -55,6 +56,7 @@ impl FaultInjector {
         for id in nodes {
             landed &= self.cluster.lock().await.pause(*id).await;
         }
+
         self.wait(planned.duration).await;
         for id in nodes {
             self.cluster.lock().await.resume(*id);
@@ -78,11 +80,14 @@ impl FaultInjector {
     pub(super) async fn wait_ready(&self, id: NodeId) -> bool {
         let patience = self.cluster.lock().await.patience(READY_TIMEOUT);
         let deadline = Instant::now() + patience;
+
         while Instant::now() < deadline {
             let is_ready = self.cluster.lock().await.check_ready(id);
             if is_ready.await {
                 return true;
             }
+
+            // A member that has exited will never be ready, and the caller may want to repair it.
             if !self.cluster.lock().await.is_alive(id) {
                 return false;
             }

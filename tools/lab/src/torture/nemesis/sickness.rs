@@ -36,10 +36,9 @@ impl FaultInjector {
         let monitor = self.cluster.lock().await.monitor().clone();
         let leader = monitor.leader().await.map(|(leader, _)| leader);
         let target = if rng.random_bool(0.7) { Target::Leader } else { Target::Follower(rng.random()) };
-        let id = target
-            .resolve(leader, self.nodes)
-            .filter(|_| self.nodes > 2)
-            .ok_or("it needs a leader and three voters")?;
+        let id = target.resolve(leader, self.nodes).filter(|_| self.nodes > 2);
+        let id = id.ok_or("it needs a leader and three voters")?;
+
         let client = monitor.new_client_without(id).map_err(|error| error.to_string())?;
         let grant = client.grant(Grant { id: 0, ttl: TTL, session: false }, CallOptions::default()).await;
         let lease = grant.map_err(|error| error.to_string())?.result.id;
@@ -47,7 +46,9 @@ impl FaultInjector {
         let until = Instant::now() + LENGTH;
         let observing = async {
             let (held, pause) = tokio::join!(hold(&client, lease, until), longest_pause(&client, until));
-            (held, pause, monitor.status(id).await)
+            // The status is taken before the cure, while the member still reports its sickness.
+            let status = monitor.status(id).await;
+            (held, pause, status)
         };
         let (held, pause, status) = tokio::select! {
             observed = observing => observed,
@@ -65,12 +66,10 @@ impl FaultInjector {
         for failure in failures.into_iter().flatten() {
             self.recorder.violation(format!("during {drill} of member {id}, {failure}"));
         }
+
         let landed = still_leads || status.is_some_and(|status| status.sickness.is_some());
-        Ok(Injected::new(
-            format!("member {id} is sick; writes paused for at most {pause:.1?}"),
-            &[id],
-            landed,
-        ))
+        let what = format!("member {id} is sick; writes paused for at most {pause:.1?}");
+        Ok(Injected::new(what, &[id], landed))
     }
 
     async fn afflict(&self, drill: Nemesis, id: NodeId) -> Infallible {
@@ -78,6 +77,7 @@ impl FaultInjector {
             self.delay_syncs(id, if drill == Nemesis::DiskHang { HANG } else { SLOW_SYNC }).await;
             return pending().await;
         }
+
         loop {
             for (signal, time) in [(Signal::STOP, STOPPED), (Signal::CONT, RUNNING)] {
                 self.cluster.lock().await.process(id).inspect(|process| process.signal(signal));
@@ -106,6 +106,7 @@ fn within(timeout: Duration) -> CallOptions {
 async fn hold(client: &Client, lease: LeaseId, until: Instant) -> Result<(), Error> {
     let mut renewed = Instant::now();
     while Instant::now() < until {
+        // A holder counts from the time of sending, because the leader may have renewed the lease right then.
         let sent = Instant::now();
         match client.keep_alive(lease, within(TTL / 3)).await {
             Ok(_) => {
@@ -123,10 +124,14 @@ async fn hold(client: &Client, lease: LeaseId, until: Instant) -> Result<(), Err
 
 /// Writes again and again, and returns the longest time without an acknowledgement.
 async fn longest_pause(client: &Client, until: Instant) -> Duration {
-    let (mut acknowledged, mut longest) = (Instant::now(), Duration::ZERO);
+    let mut acknowledged = Instant::now();
+    let mut longest = Duration::ZERO;
+
     while Instant::now() < until {
         let put = Put { key: KEY.into(), ..Put::default() };
         let is_written = client.put_with(put, within(Duration::from_secs(2))).await.is_ok();
+
+        // A failed write counts too, because the pause may last until the end.
         longest = longest.max(acknowledged.elapsed());
         if is_written {
             acknowledged = Instant::now();

@@ -31,7 +31,8 @@ impl FaultInjector {
     /// answers for another cluster, or keeps running.
     pub(super) async fn wipe(&self, rng: &mut SmallRng) -> Result<Injected, TortureError> {
         let monitor = self.cluster.lock().await.monitor().clone();
-        let (id, listed) = (monitor.member_at(REPLACEABLE), monitor.client().members(options()).await?);
+        let id = monitor.member_at(REPLACEABLE);
+        let listed = monitor.client().members(options()).await?;
         let is_voter = listed.members.iter().any(|member| member.id == id && member.voter);
         let cluster_id = listed.header.map_or(0, |header| header.cluster_id);
         self.cluster.lock().await.check_replaceable()?;
@@ -40,11 +41,14 @@ impl FaultInjector {
         self.affected.lock().disabled.insert(REPLACEABLE, Nemesis::Corrupt);
         self.cluster.lock().await.wipe(REPLACEABLE)?;
         sleep(Duration::from_millis(rng.random_range(0..DOWN_MAX_MS))).await;
+
         self.cluster.lock().await.launch(REPLACEABLE)?;
         if let Err(what) = self.expect_refusal(&monitor, cluster_id).await? {
             self.recorder
                 .violation(format!("member {id} lost its disk, and {what}: see node-{REPLACEABLE}/log"));
         }
+
+        // The replacement needs an empty directory, and the refused start may have left files.
         self.cluster.lock().await.wipe(REPLACEABLE)?;
         self.release(Nemesis::Corrupt, &[REPLACEABLE]);
 
@@ -61,10 +65,12 @@ impl FaultInjector {
     ) -> Result<Result<(), String>, TortureError> {
         let deadline = Instant::now() + REFUSAL_TIMEOUT;
         while self.cluster.lock().await.is_alive(REPLACEABLE) {
+            // A new client is needed each time, because one that knows the cluster would reject another one's answer.
             let answering = answering_cluster(&monitor.new_client_of(REPLACEABLE)?).await;
             if let Some(other) = answering.filter(|answering| *answering != cluster_id) {
                 return Ok(Err(format!("served a second cluster, {other}")));
             }
+
             if Instant::now() >= deadline {
                 return Ok(Err(format!("was still running after {REFUSAL_TIMEOUT:?}")));
             }
@@ -82,11 +88,15 @@ impl FaultInjector {
             within: REPLACEMENT_TIMEOUT,
             why: why.to_owned(),
         };
+
+        // Only a voter can be replaced in one step. A read replica is removed, and a new one joins.
         while !is_voter && !remove(monitor.client(), id).await {
             pause_before(deadline).await.ok_or_else(|| late("the read replica cannot be removed"))?;
         }
+
         let admission = if is_voter { Admission::Replacement(id) } else { Admission::Replica };
         self.cluster.lock().await.launch_replacement(admission)?;
+
         loop {
             if let Some(successor) = successor_of(monitor, id).await {
                 monitor.record_replacement(REPLACEABLE, successor);

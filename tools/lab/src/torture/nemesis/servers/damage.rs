@@ -39,18 +39,21 @@ impl Flip {
         let mut rng = SmallRng::seed_from_u64(seed);
         let no_data = || io::Error::other("the server keeps no data in $TORTURE_DIR");
 
-        let (files, mut blocks) = (files(dir)?, Vec::new());
+        let files = files(dir)?;
+        let mut blocks = Vec::new();
         for file in &files {
             blocks.extend(used_blocks(file)?.into_iter().map(|(start, length)| (file, start, length)));
         }
         let &(path, start, _) =
             blocks.choose_weighted(&mut rng, |(_, _, length)| *length).map_err(|_| no_data())?;
 
-        let (file, mut block) = (open(path)?, vec![0; BLOCK_BYTES]);
+        let file = open(path)?;
+        let mut block = vec![0; BLOCK_BYTES];
         let length = file.read_at(&mut block, start)?;
         let at = (0..length).filter(|at| block[*at] != 0).choose(&mut rng).ok_or_else(no_data)?;
 
-        let (offset, mask) = (start + at as u64, 1 << rng.random_range(0..8));
+        let offset = start + at as u64;
+        let mask = 1 << rng.random_range(0..8);
         block[at] ^= mask;
         file.write_all_at(&block[at..=at], offset)?;
         file.sync_data()?;
@@ -67,7 +70,8 @@ impl Flip {
     }
 
     fn undo(&self) -> io::Result<bool> {
-        let (file, mut found) = (open(&self.dir.join(&self.file))?, vec![0; self.context.len()]);
+        let file = open(&self.dir.join(&self.file))?;
+        let mut found = vec![0; self.context.len()];
         file.read_exact_at(&mut found, self.offset + 1 - self.context.len() as u64)?;
         if found != self.context {
             return Ok(false);
@@ -91,7 +95,8 @@ fn open(path: &Path) -> io::Result<File> {
 
 /// Lists the writable files below `dir`. It leaves out links, which may lead to files that are not the server's.
 fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let (mut files, mut dirs) = (Vec::new(), vec![dir.to_owned()]);
+    let mut files = Vec::new();
+    let mut dirs = vec![dir.to_owned()];
     while let Some(dir) = dirs.pop() {
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
@@ -111,7 +116,8 @@ fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
 /// Returns the offset and length of each block that is not all zeros.
 fn used_blocks(path: &Path) -> io::Result<Vec<(u64, usize)>> {
     let mut file = BufReader::new(File::open(path)?);
-    let (mut used, mut block) = (Vec::new(), Vec::with_capacity(BLOCK_BYTES));
+    let mut used = Vec::new();
+    let mut block = Vec::with_capacity(BLOCK_BYTES);
 
     for start in (0..file.get_ref().metadata()?.len()).step_by(BLOCK_BYTES) {
         block.clear();

@@ -76,7 +76,8 @@ impl Turns {
         let others = Vec::from_iter((1..=injector.nodes).filter(|other| *other != id));
 
         let partition = async {
-            let (from, has_worked) = (injector.recorder.now(), self.has_worked());
+            let from = injector.recorder.now();
+            let has_worked = self.has_worked();
             let links = Network::between(&[id], &others);
             let (has_dropped, reaction) = injector.drop_packets(hosts, &links, self.watch(id, limit)).await;
 

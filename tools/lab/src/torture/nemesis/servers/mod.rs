@@ -129,7 +129,8 @@ impl Turns {
 
     async fn inject_planned(&self, planned: &PlannedFault) {
         let Some(nodes) = self.injector.reserve(planned).await else { return };
-        let (from, has_worked) = (self.injector.recorder.now(), self.has_worked());
+        let from = self.injector.recorder.now();
+        let has_worked = self.has_worked();
 
         let mut injected = self.injector.carry_out(planned, &nodes).await;
         injected.landed &= has_worked;
