@@ -49,10 +49,13 @@ pub async fn enable(root: &Client, keys: &[KeyRange]) -> Result<(), Error> {
         role: role.into(),
         permission: Permission::new(Access::ReadWrite, keys),
     };
+
+    // `Enable` comes last, because it needs the user root, and every later change would need a login.
     let mut changes = [ROOT, WORKER, GUEST].map(add_user).to_vec();
     changes.extend([WORKER, GUEST].map(|role| AuthChange::AddRole { role: role.into() }));
     changes.extend(keys.iter().map(|keys| permit(WORKER, keys.clone())));
     changes.extend([permit(GUEST, GUEST_KEY.into()), grant(ROOT), grant(WORKER), AuthChange::Enable]);
+
     for change in changes {
         make(root, change).await?;
     }
@@ -105,21 +108,25 @@ impl Revocations {
     /// Describes a permitted request that was refused, or a forbidden one that succeeded.
     pub async fn round(&mut self) -> Result<bool, String> {
         self.round += 1;
+
         insist(&self.root, grant(GUEST)).await?;
         let permitted = self.write_and_read("permitted").await;
         if let Some(error) = permitted.iter().flatten().find(|error| error.refusal().is_some()) {
             return Err(format!("the guest was refused after its role was granted: {error}"));
         }
+
         insist(&self.root, AuthChange::RevokeRole { user: GUEST.into(), role: GUEST.into() }).await?;
         let forbidden = self.write_and_read("forbidden").await;
         if let Some(request) = forbidden.iter().position(Option::is_none) {
             return Err(format!("the guest could {} after its role was revoked", ["write", "read"][request]));
         }
+
         // A write can also have been applied although it was reported as failed or unknown.
         let stored = self.root.get(GUEST_KEY).await.ok().and_then(|answer| answer.kv);
         if stored.is_some_and(|pair| pair.value == self.value("forbidden")) {
             return Err("the guest's write was applied after its role was revoked".into());
         }
+
         let is_denied = |error: &Error| error.refusal() == Some(Refusal::PermissionDenied);
         Ok(permitted.iter().all(Option::is_none) && forbidden.iter().flatten().all(is_denied))
     }
@@ -156,13 +163,18 @@ impl Rotations {
     pub async fn round(&mut self) -> Result<bool, String> {
         let old_password = Credentials::password(WORKER, password(WORKER, self.password_version));
         self.password_version += 1;
+
         let change = AuthChange::SetPassword {
             user: WORKER.into(),
             password: password(WORKER, self.password_version),
         };
-        Ok(self.voids_token(change, "a token of the old password").await?
-            & self.is_refused(old_password, "the old password").await?
-            & self.voids_token(AuthChange::RotateSigningKey, "a token of the old signing key").await?)
+
+        // Each step runs even if an earlier one got no answer, so that both secrets change in every round.
+        let mut is_answered = self.voids_token(change, "a token of the old password").await?;
+        is_answered &= self.is_refused(old_password, "the old password").await?;
+        is_answered &=
+            self.voids_token(AuthChange::RotateSigningKey, "a token of the old signing key").await?;
+        Ok(is_answered)
     }
 
     async fn voids_token(&self, change: AuthChange, what: &str) -> Result<bool, String> {
@@ -171,6 +183,7 @@ impl Rotations {
         // Members remember the tokens that they have seen, so this one is used before it is voided.
         let _ = worker.user(WORKER, CallOptions::default()).await;
         let token = worker.token().await.ok().flatten();
+
         insist(&self.root, change).await?;
         let Some(token) = token else { return Ok(false) };
         self.is_refused(Credentials::token(token), what).await
@@ -180,10 +193,12 @@ impl Rotations {
     async fn is_refused(&self, void: Credentials, what: &str) -> Result<bool, String> {
         let client = self.client(void)?;
         let grant = Grant { id: 0, ttl: Duration::from_secs(5), session: false };
-        match futures::join!(
+
+        let answers = futures::join!(
             client.user(WORKER, CallOptions::default()),
             client.grant(grant, CallOptions::default())
-        ) {
+        );
+        match answers {
             (Err(read), Err(write)) => Ok(read.refusal().is_some() && write.refusal().is_some()),
             _ => Err(format!("{what} was accepted after it had been replaced")),
         }

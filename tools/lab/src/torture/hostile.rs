@@ -77,9 +77,12 @@ async fn stay_silent(addr: &str) -> Result<(), Interrupted> {
 /// Sends large messages but withholds their last bytes.
 async fn send_half(addr: &str) -> Result<(), Interrupted> {
     let client = RawClient::connect(addr, 65_535).await?;
+
     let value = Bytes::from(vec![0; 1 << 20]);
     let message = framed(&v1::PutRequest { key: BLOBS.into(), value, ..Default::default() });
     let half = message.slice(..message.len() - 100);
+
+    // The calls are kept, because dropping one would cancel it.
     let mut calls = Vec::new();
     for method in ["Kv/Put", "Kv/Pipeline", "Lease/KeepAlive", "Watch/Watch"] {
         for _ in 0..STUCK_CALLS / 4 {
@@ -88,6 +91,7 @@ async fn send_half(addr: &str) -> Result<(), Interrupted> {
             calls.push((answer, stream));
         }
     }
+
     sleep(STUCK_TIME).await;
     Ok(())
 }
@@ -95,6 +99,7 @@ async fn send_half(addr: &str) -> Result<(), Interrupted> {
 /// Requests large answers and never reads them.
 async fn read_nothing(addr: &str) -> Result<(), Interrupted> {
     let client = RawClient::connect(addr, 0).await?;
+
     let range = range_of_blobs();
     let call = v1::PipelineCall {
         id: 1,
@@ -103,6 +108,8 @@ async fn read_nothing(addr: &str) -> Result<(), Interrupted> {
     };
     let watch = v1::WatchCreate { keys: blobs(), start_revision: 1, ..Default::default() };
     let watch = v1::WatchRequest { request: Some(watch_request::Request::Create(watch)) };
+
+    // The answers are kept, because dropping one would cancel its call.
     let mut unread = Vec::new();
     for _ in 0..STUCK_CALLS {
         unread.push(client.ask("Kv/Range", &range).await?);
@@ -110,6 +117,7 @@ async fn read_nothing(addr: &str) -> Result<(), Interrupted> {
         unread.push(client.ask("Kv/Pipeline", &v1::PipelineRequest { calls: vec![call.clone()] }).await?);
         unread.push(client.ask("Watch/Watch", &watch).await?);
     }
+
     sleep(STUCK_TIME).await;
     Ok(())
 }

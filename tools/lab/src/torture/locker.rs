@@ -83,11 +83,14 @@ impl Locker {
     ) -> Result<Held, Error> {
         let mut why = "the lock was not granted in time".to_owned();
         let first = rng.random_range(0..endpoints.len());
+
         for endpoint in endpoints.iter().cycle().skip(first).take(ATTEMPTS) {
-            let limit = match rng.random_ratio(1, 3) {
-                true => Duration::from_millis(rng.random_range(0..IMPATIENCE_MAX_MS)),
-                false => patience,
+            let limit = if rng.random_ratio(1, 3) {
+                Duration::from_millis(rng.random_range(0..IMPATIENCE_MAX_MS))
+            } else {
+                patience
             };
+
             match timeout(limit, self.acquire(endpoint, lease)).await {
                 Ok(Ok(held)) => return Ok(held),
                 Ok(Err(error)) => why = error.to_string(),
@@ -124,8 +127,9 @@ impl Locker {
         let mode = Some(LockMode::Exclusive.into());
         let request = v1::LockAcquireRequest { name: self.name.clone(), session_id, mode, value: "".into() };
         let mut service = LockClient::new(self.channel(endpoint)?);
-        let updates =
-            service.acquire(self.request(request).await?).await.map_err(failed(endpoint))?.into_inner();
+        let request = self.request(request).await?;
+        let updates = service.acquire(request).await.map_err(failed(endpoint))?.into_inner();
+
         let grants = updates.map_err(failed(endpoint)).try_filter_map(|update| match update.progress {
             Some(Progress::Granted(held)) => ready(Ok(Some((held, update.header)))),
             _ => ready(Ok(None)),
@@ -137,8 +141,10 @@ impl Locker {
     async fn acquire_by_etcd(&self, endpoint: &str, lease: LeaseId) -> Result<Held, Error> {
         let request = LockRequest { name: self.name.clone(), lease: lease as i64 };
         let response = self.call_etcd(endpoint, "/v3lockpb.Lock/Lock", request).await?;
+
         let token = response.metadata().get("quorate-fencing-token");
         let fencing_token = required("token", token.and_then(|token| token.to_str().ok()?.parse().ok()))?;
+
         let LockResponse { header, key } = response.into_inner();
         let header = required("header", header)?;
         let (member_id, term, revision) = (header.member_id, header.raft_term, header.revision as u64);
@@ -170,6 +176,7 @@ impl Locker {
                 released => released,
             }
         };
+
         timeout(limit, releasing).await.map_err(late)?
     }
 
@@ -181,8 +188,8 @@ impl Locker {
             LockApi::Service => {
                 let Guard { owner_key, fencing_token } = guard;
                 let request = v1::LockReleaseRequest { owner_key, fencing_token, write_options: None };
-                let released =
-                    LockClient::new(self.channel(endpoint)?).release(self.request(request).await?).await;
+                let mut service = LockClient::new(self.channel(endpoint)?);
+                let released = service.release(self.request(request).await?).await;
                 Ok(released.map_err(failed(endpoint))?.into_inner().header.map(Header::from))
             }
             LockApi::Etcd => {
@@ -206,6 +213,7 @@ impl Locker {
     {
         let mut grpc = Grpc::new(self.channel(endpoint)?);
         grpc.ready().await.map_err(|error| Error::NotReady(error.to_string()))?;
+
         let method = PathAndQuery::from_static(method);
         let answer = grpc.unary(self.request(request).await?, method, ProstCodec::default()).await;
         // etcd's status codes do not say whether a write was applied.

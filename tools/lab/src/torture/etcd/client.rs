@@ -58,13 +58,16 @@ pub(super) struct Call<'a> {
 impl EtcdClient {
     /// Creates a client that begins with the endpoint `first`, modulo their number.
     pub fn new(endpoints: &[String], tls: Option<TlsFiles>, first: usize) -> Result<EtcdClient, Error> {
-        let (has_tls, net) = (tls.is_some(), net(tls)?);
+        let has_tls = tls.is_some();
+        let net = net(tls)?;
+
         let member = |endpoint: &String| {
             let address = Address::parse(endpoint)?;
             address.check_scheme(has_tls, "--tls-ca")?;
             Ok((address.to_string(), net.clone().channel(&address.to_string())?))
         };
         let members = endpoints.iter().map(member).collect::<Result<_, String>>().map_err(Error::Invalid)?;
+
         Ok(EtcdClient {
             members,
             current: Arc::new(AtomicUsize::new(first)),
@@ -134,17 +137,19 @@ impl Call<'_> {
         Q: Message + 'static,
         A: Message + Default + 'static,
     {
-        let (method, mut request) = (PathAndQuery::from_static(method), Request::new(requests));
+        let method = PathAndQuery::from_static(method);
+        let mut request = Request::new(requests);
         if !self.client.is_pinned {
             request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
         }
-        self.finish(async {
+
+        let call = async {
             let mut rest =
                 self.grpc().await?.streaming(request, method, ProstCodec::default()).await?.into_inner();
             let first = rest.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
             Ok((first, rest))
-        })
-        .await
+        };
+        self.finish(call).await
     }
 
     async fn grpc(&self) -> Result<Grpc<Channel>, Status> {
@@ -160,7 +165,9 @@ impl Call<'_> {
     /// Waits for the answer. etcd's errors do not say whether a write was proposed, so the outcome of every failed
     /// write is unknown.
     async fn finish<T>(&self, call: impl Future<Output = Result<T, Status>>) -> Result<T, Error> {
-        let (endpoint, maybe_committed) = (self.target().0.clone(), self.is_write);
+        let endpoint = self.target().0.clone();
+        let maybe_committed = self.is_write;
+
         let error = match timeout(self.limit, call).await {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(status)) => {
@@ -168,6 +175,8 @@ impl Call<'_> {
             }
             Err(_) => Error::Deadline { waiting_for: format!("etcd at {endpoint}"), maybe_committed },
         };
+
+        // Members are numbered from 1 and positions from 0, so this moves the client to the next member.
         if !self.client.is_pinned {
             self.client.current.store(self.member as usize, Ordering::Relaxed);
         }

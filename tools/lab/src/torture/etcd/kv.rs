@@ -42,6 +42,7 @@ impl EtcdClient {
             Route::Member(member) => self.read_at(member),
             _ => self.read(),
         };
+
         let serializable = consistency.level == Level::Eventual;
         let request = pb::RangeRequest { serializable, ..range_request(range) };
         let answer: pb::RangeResponse = call.unary(RANGE, request).await?;
@@ -147,7 +148,9 @@ fn request_op(op: Op) -> pb::RequestOp {
 
 fn compare(compare: Compare) -> pb::Compare {
     use compare::CompareTarget as Field;
+
     let (key, range_end) = bounds(&compare.keys);
+
     let result = match compare.operator {
         Operator::Equal => CompareResult::Equal,
         Operator::NotEqual => CompareResult::NotEqual,
@@ -163,6 +166,7 @@ fn compare(compare: Compare) -> pb::Compare {
         CompareTarget::ModRevision(revision) => (Field::Mod, TargetUnion::ModRevision(revision as i64)),
         CompareTarget::Lease(lease) => (Field::Lease, TargetUnion::Lease(lease as i64)),
     };
+
     pb::Compare { result: result.into(), target: field.into(), key, range_end, target_union: Some(operand) }
 }
 

@@ -14,8 +14,8 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(700);
 impl EtcdClient {
     /// Grants a lease for at least `ttl`.
     pub async fn grant(&self, ttl: Duration) -> Result<WriteAnswer<Granted>, Error> {
-        let (call, request) =
-            (self.write(), pb::LeaseGrantRequest { ttl: ttl.as_secs_f64().ceil() as i64, id: 0 });
+        let call = self.write();
+        let request = pb::LeaseGrantRequest { ttl: ttl.as_secs_f64().ceil() as i64, id: 0 };
         let answer: pb::LeaseGrantResponse = call.unary("/etcdserverpb.Lease/LeaseGrant", request).await?;
         let granted = Granted { id: answer.id as LeaseId, ttl: Duration::from_secs(answer.ttl as u64) };
         Ok(call.answer(answer.header, granted))
@@ -33,6 +33,8 @@ impl EtcdClient {
         let requests = stream::iter([pb::LeaseKeepAliveRequest { id: lease as i64 }]);
         let (answer, _): (pb::LeaseKeepAliveResponse, _) =
             call.stream("/etcdserverpb.Lease/LeaseKeepAlive", requests).await?;
+
+        // etcd reports a lease that has ended with a time to live of 0, and not with an error.
         if answer.ttl <= 0 {
             return Err(Error::LeaseNotFound(lease));
         }

@@ -14,15 +14,14 @@ impl EtcdClient {
     pub async fn lock(&self, name: &str, lease: LeaseId) -> Result<Held, Error> {
         let request = lock::LockRequest { name: name.to_owned().into(), lease: lease as i64 };
         let lock::LockResponse { key, .. } = self.write().unary("/v3lockpb.Lock/Lock", request).await?;
+
         // The answer has no token.
         let found = self.range(&KeyRange::key(key.clone()), Level::Linearizable.into()).await;
         let (header, found) = found.map_err(|error| Error::UnknownOutcome(error.to_string()))?;
         let gone = || Error::UnknownOutcome("the lock was lost before its token was read".to_owned());
-        Ok(Held {
-            owner_key: key,
-            fencing_token: found.kvs.first().ok_or_else(gone)?.create_revision,
-            header,
-        })
+        let fencing_token = found.kvs.first().ok_or_else(gone)?.create_revision;
+
+        Ok(Held { owner_key: key, fencing_token, header })
     }
 
     pub async fn unlock(&self, guard: Guard) -> Result<(), Error> {
@@ -39,6 +38,7 @@ impl EtcdClient {
         };
         let answer: election::CampaignResponse =
             self.write().unary("/v3electionpb.Election/Campaign", request).await?;
+
         let leader =
             answer.leader.ok_or_else(|| Error::UnknownOutcome("the answer names no leader".to_owned()))?;
         Ok(Guard { owner_key: leader.key, fencing_token: leader.rev as u64 })
@@ -58,13 +58,15 @@ impl EtcdClient {
     /// Writes if the holder's key still exists, as etcd recommends. Fails with `LockLost` otherwise.
     pub async fn put_guarded(&self, put: Put, guard: &Guard) -> Result<WriteAnswer<Option<KeyValue>>, Error> {
         let Guard { owner_key, fencing_token: token } = guard.clone();
-        let (keys, target) = (KeyRange::key(owner_key.clone()), CompareTarget::CreateRevision(token));
+        let keys = KeyRange::key(owner_key.clone());
+        let target = CompareTarget::CreateRevision(token);
         let compares = vec![Compare { keys, operator: Operator::Equal, target }];
-        let WriteAnswer { header, result, write } =
-            self.txn(Txn { compares, then_ops: vec![Op::Put(put)], ..Txn::default() }).await?;
-        match result.succeeded {
-            true => Ok(WriteAnswer { header, result: None, write }),
-            false => Err(Error::LockLost { owner_key, token, current_token: 0 }),
+        let txn = Txn { compares, then_ops: vec![Op::Put(put)], ..Txn::default() };
+
+        let WriteAnswer { header, result, write } = self.txn(txn).await?;
+        if !result.succeeded {
+            return Err(Error::LockLost { owner_key, token, current_token: 0 });
         }
+        Ok(WriteAnswer { header, result: None, write })
     }
 }

@@ -16,6 +16,7 @@ impl EtcdClient {
         let call = self.read_at(id).within(limit);
         let status: pb::StatusResponse =
             call.unary("/etcdserverpb.Maintenance/Status", pb::StatusRequest {}).await?;
+
         let is_leader = status.header.is_some_and(|header| header.member_id == status.leader);
         Ok(StatusResponse {
             header: Some(Header { term: status.raft_term, ..call.header(status.header) }.into()),
@@ -33,21 +34,23 @@ impl EtcdClient {
 
     /// Returns the hash of each member's state at `revision`.
     pub async fn final_states(&self, revision: Revision, limit: Duration) -> Result<Vec<FinalState>, Error> {
-        let (mut states, mut compacted) = (Vec::new(), BTreeSet::new());
+        let mut states = Vec::new();
+        let mut compacted = BTreeSet::new();
         for node in self.ids() {
-            let (call, request) =
-                (self.read_at(node).within(limit), pb::HashKvRequest { revision: revision as i64 });
+            let call = self.read_at(node).within(limit);
+            let request = pb::HashKvRequest { revision: revision as i64 };
             let answer: pb::HashKvResponse = call.unary("/etcdserverpb.Maintenance/HashKV", request).await?;
             compacted.insert(answer.compact_revision);
             states.push(FinalState { node, revision, hash: format!("{:08x}", answer.hash) });
         }
+
         // The hashes cover the history, so they are comparable only after the same compaction.
-        match compacted.len() {
-            1 => Ok(states),
-            _ => {
-                let revisions = Vec::from_iter(compacted.iter().map(i64::to_string)).join(", ");
-                Err(Error::NotReady(format!("the members have compacted different revisions: {revisions}")))
-            }
+        if compacted.len() != 1 {
+            let revisions = Vec::from_iter(compacted.iter().map(i64::to_string)).join(", ");
+            return Err(Error::NotReady(format!(
+                "the members have compacted different revisions: {revisions}"
+            )));
         }
+        Ok(states)
     }
 }

@@ -27,15 +27,20 @@ pub fn restrict(options: &mut Options, named: &[String]) -> Result<(), String> {
     if options.script == Some(Script::Clock) {
         return Err(format!("--script clock does not apply to etcd: {CLOCKS}"));
     }
+
     let faults =
         options.nemeses.iter().filter_map(|nemesis| Some((nemesis.name(), against_fault(*nemesis)?)));
     let parts = options.parts.iter().filter_map(|part| Some((part.name(), against_part(*part)?)));
     let excluded: Vec<_> = faults.filter(|_| options.script.is_none()).chain(parts).collect();
+
+    // What `all` has selected is left out with a note, but the user must learn that a named choice cannot run.
     if let Some((name, why)) = excluded.iter().find(|(name, _)| named.iter().any(|named| named == name)) {
         return Err(format!("{name} does not apply to etcd: {why}; leave it out"));
     }
+
     options.nemeses.retain(|nemesis| against_fault(*nemesis).is_none());
     options.parts.retain(|part| against_part(*part).is_none());
+
     if !excluded.is_empty() {
         let names: Vec<_> = excluded.iter().map(|(name, _)| *name).collect();
         let skipped = format!("skipped as not applicable to etcd: {}", names.join(", "));
@@ -77,8 +82,10 @@ pub fn version(program: &Path) -> Result<String, TortureError> {
             program.display()
         ))
     };
+
     let output = Command::new(program).arg("--version").output();
     let output = output.map_err(|error| refused(format!("cannot be run ({})", error.kind())))?;
+
     let text = String::from_utf8_lossy(&output.stdout);
     let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
     version.map(str::to_owned).ok_or_else(|| refused("is not etcd".to_owned()))

@@ -19,6 +19,7 @@ impl EtcdClient {
             0 => self.range(&KeyRange::key(key.clone()), Level::Linearizable.into()).await?.0.revision + 1,
             start => start,
         };
+
         let (start_revision, prev_kv) = (start as i64, watch.prev_kv);
         let create = pb::WatchCreateRequest { key, range_end, start_revision, prev_kv, ..Default::default() };
         let reported = self.watches_per_stream - 1;
@@ -28,9 +29,12 @@ impl EtcdClient {
         let requests = stream::iter(creations)
             .chain(progress_requests(watch.progress_interval.unwrap_or(Duration::MAX)))
             .map(|request| pb::WatchRequest { request_union: Some(request) });
+
         let call = self.read();
         let (first, rest): (pb::WatchResponse, _) =
             call.stream("/etcdserverpb.Watch/Watch", requests).await?;
+
+        // Of the watches that share the stream, only the last one is reported. The others just fill it.
         let member = call.member;
         let responses = stream::once(ready(Ok(first))).chain(rest);
         let responses =
@@ -59,6 +63,7 @@ fn update(member: NodeId, start: Revision, response: pb::WatchResponse) -> Resul
     if response.canceled {
         return Err(Error::NotReady(response.cancel_reason));
     }
+
     let header = header_of(member, response.header);
     let events: Vec<WatchEvent> = response.events.into_iter().map(Into::into).collect();
     Ok(match events.last().map(|last| last.kv.mod_revision) {

@@ -62,7 +62,13 @@ pub struct Context {
 impl Actor {
     pub fn new(part: &str, context: Context) -> Actor {
         let Context { client, recorder, mut rng, interval, stop, tag } = context;
-        let (process, session) = (recorder.next_process(), recorder.next_process());
+
+        let process = recorder.next_process();
+        let session = recorder.next_process();
+
+        // A random offset keeps the actors from all sending at the same moments.
+        let next_start = Instant::now() + interval.mul_f64(rng.random_range(0.0..1.0));
+
         Actor {
             client,
             recorder,
@@ -73,7 +79,7 @@ impl Actor {
             last_revision: 0,
             values: 0,
             interval,
-            next_start: Instant::now() + interval.mul_f64(rng.random_range(0.0..1.0)),
+            next_start,
             stop,
             rng,
         }
@@ -156,9 +162,12 @@ impl Actor {
         call: impl Future<Output = Result<T, Error>>,
         complete: impl FnOnce(&T, &mut Action) -> Seen,
     ) -> Option<T> {
-        let (index, acknowledged) = (self.recorder.next_index(), self.recorder.acknowledged());
+        // A read is stale only if it misses what was acknowledged before it began, so that revision is taken first.
+        let index = self.recorder.next_index();
+        let acknowledged = self.recorder.acknowledged();
         let start = self.recorder.now();
         let result = call.await;
+
         let mut operation = Operation {
             index,
             process: self.process,
@@ -175,14 +184,19 @@ impl Actor {
             Ok(answer) => operation.seen = Some(complete(answer, &mut operation.action)),
             Err(error) => operation.outcome = Outcome::from_error(error, level.is_none()),
         }
+
         if let Some(refusal) = result.as_ref().err().filter(|error| error.refusal().is_some()) {
             self.recorder.refusal(refusal);
         }
+
         self.last_revision = self.last_revision.max(operation.revision());
+
+        // An operation of unknown outcome may still be running, and a process runs only one at a time.
         if operation.is_unknown() {
             self.process = self.recorder.next_process();
         }
         self.recorder.operation(operation, acknowledged);
+
         if result.is_err() {
             self.next_start += FAILURE_PAUSE;
         }
@@ -213,6 +227,8 @@ impl Actor {
         let put = Put { key: bytes(key), value: bytes(&value), ..Put::default() };
         let token = guard.fencing_token;
         let action = Action::Guarded { lock: lock.into(), token, key: key.into(), value, done: None };
+
+        // A lost lock is a definite answer, so it is not recorded as an error.
         let client = self.client.clone();
         let call = async move {
             match client.put_guarded(put, guard).await {
@@ -221,6 +237,7 @@ impl Actor {
                 Err(error) => Err(error),
             }
         };
+
         let complete = |put: &Option<WriteAnswer<_>>, action: &mut Action| {
             if let Action::Guarded { done, .. } = action {
                 *done = Some(put.is_some());
@@ -235,6 +252,7 @@ impl Actor {
         let delete = Delete { keys: KeyRange::key(bytes(key)), prev_kv: false };
         let client = self.client.clone();
         let action = Action::Delete { key: key.into(), existed: None };
+
         let answer = self.record(action, None, client.delete(delete), |answer, action| {
             if let Action::Delete { existed, .. } = action {
                 *existed = Some(answer.result.deleted > 0);
@@ -250,6 +268,7 @@ impl Actor {
         let (action, level) = (Action::Read { key: key.into(), found: None }, Some(consistency.level));
         let client = self.client.clone();
         let call = client.range(range, consistency);
+
         let answer = self.record(action, level, call, |answer, action| {
             if let Action::Read { found, .. } = action {
                 *found = Some(answer.result.kvs.first().map(Found::from));
@@ -265,6 +284,7 @@ impl Actor {
         let (action, level) = (Action::Range { prefix: prefix.into(), found: None }, Some(consistency.level));
         let client = self.client.clone();
         let call = client.range(range, consistency);
+
         let answer = self.record(action, level, call, |answer, action| {
             if let Action::Range { found, .. } = action {
                 *found = Some(answer.result.kvs.iter().map(|kv| (text(&kv.key), kv.into())).collect());
@@ -296,6 +316,7 @@ impl Actor {
         let txn = Txn { compares: vec![compare(&condition)], then_ops: vec![put], ..Txn::default() };
         let client = self.client.clone();
         let action = Action::Cas { key: key.into(), old, new, swapped: None };
+
         let answer = self.record(action, None, client.txn(txn), |answer, action| {
             if let Action::Cas { swapped, .. } = action {
                 *swapped = Some(answer.result.succeeded);
@@ -313,6 +334,7 @@ impl Actor {
         let txn = Txn { compares, then_ops, ..Txn::default() };
         let client = self.client.clone();
         let action = Action::Txn { when, steps, applied: None };
+
         let answer = self.record(action, None, client.txn(txn), |answer, action| {
             if let Action::Txn { steps, applied, .. } = action {
                 *applied = Some(answer.result.succeeded);

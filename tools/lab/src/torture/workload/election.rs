@@ -36,6 +36,7 @@ async fn lead(mut actor: Actor, client: Client) {
     let (name, key) = (actor.key("chair"), actor.key("decision"));
     while actor.next_turn().await {
         let Some(leadership) = campaign(&mut actor, client.clone(), &name).await else { continue };
+
         let guard = leadership.guard();
         for _ in 0..actor.rng.random_range(1..6) {
             if !actor.sleep(Duration::from_millis(150)).await || !leadership.is_held() {
@@ -46,6 +47,7 @@ async fn lead(mut actor: Actor, client: Client) {
             let value = actor.unique_value();
             actor.write_guarded(&name, &guard, &key, value).await;
         }
+
         let action = Action::Release { lock: name.as_str().into(), token: guard.fencing_token };
         actor.record(action, None, leadership.resign(), |(), _| Seen::default()).await;
     }
@@ -55,11 +57,13 @@ async fn campaign(actor: &mut Actor, client: Client, name: &str) -> Option<Leade
     let value = actor.session().to_string();
     let recorder = actor.recorder.clone();
     let action = Action::Acquire { lock: name.into(), token: None, sure_until: None };
+
     let elected = async move {
         let campaign = client.elect(bytes(name)).ttl(TTL).wait(CAMPAIGN_TIMEOUT).value(value);
         // Even after an error, the candidate may still be in the queue and become the leader later.
         campaign.await.map_err(|error| Error::UnknownOutcome(error.to_string()))
     };
+
     actor
         .record(action, None, elected, |leadership, action| {
             if let Action::Acquire { token, sure_until, .. } = action {
@@ -75,15 +79,19 @@ async fn campaign(actor: &mut Actor, client: Client, name: &str) -> Option<Leade
 async fn lead_on_etcd(mut actor: Actor, etcd: EtcdClient) {
     let name = actor.key("chair");
     while actor.next_turn().await {
+        // The time is taken before the grant is sent, because the lease may begin right then.
         let end = lease_end(actor.recorder.now(), TTL);
         let Some(lease) = grant(&mut actor, TTL).await else { continue };
+
         let action = Action::Acquire { lock: name.as_str().into(), token: None, sure_until: None };
         let elected = actor.record(action, None, etcd.campaign(&name, lease), |guard, action| {
             if let Action::Acquire { token, sure_until, .. } = action {
-                (*token, *sure_until) = (Some(guard.fencing_token), Some(end));
+                *token = Some(guard.fencing_token);
+                *sure_until = Some(end);
             }
             Seen::default()
         });
+
         if let Some(guard) = elected.await {
             decide(&mut actor, &name, lease, &guard).await;
             let action = Action::Release { lock: name.as_str().into(), token: guard.fencing_token };

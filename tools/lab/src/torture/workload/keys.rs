@@ -35,10 +35,12 @@ async fn compare_and_set(mut actor: Actor) {
         let number = actor.rng.random_range(0..2);
         let key = actor.rotating_key(KEY_PERIOD_S, number);
         let Some(found) = actor.read(Level::Linearizable.into(), &key).await else { continue };
-        let old = match actor.rng.random_ratio(1, 10) {
+
+        let old = if actor.rng.random_ratio(1, 10) {
             // No actor writes this value, so the operation must fail.
-            true => Some(Text::from("nothing")),
-            false => found.map(|found| found.value),
+            Some(Text::from("nothing"))
+        } else {
+            found.map(|found| found.value)
         };
         let new = actor.unique_value();
         actor.cas(&key, old, new).await;
@@ -60,8 +62,10 @@ async fn write_two_keys(mut actor: Actor) {
         let prefix = actor.rotating_key(KEY_PERIOD_S, "");
         let key = |number: u32| Text::from(format!("{prefix}{number}"));
         let (a, b) = (key(first), key((first + 1) % TXN_KEYS));
+
         let Some(found) = actor.read(Level::Linearizable.into(), &a).await else { continue };
         let expected = Expected::ModRevision(found.map_or(0, |found| found.mod_revision));
+
         let (a_value, b_value) = (actor.unique_value(), actor.unique_value());
         let steps = vec![
             (Step::Read(b.clone(), None), Op::get(KeyRange::key(bytes(&b)))),

@@ -33,6 +33,7 @@ async fn append(mut actor: Actor) {
         let steps = draw_steps(&mut actor, &prefix);
         let is_read = steps.iter().all(|step| matches!(step, Step::List(..)));
         let level = is_read.then_some(Level::Linearizable);
+
         let action = Action::Txn { when: Vec::new(), steps: steps.clone(), applied: None };
         let client = actor.client.clone();
         actor.record(action, level, transact(&client, &prefix, steps), complete).await;
@@ -43,12 +44,15 @@ async fn append(mut actor: Actor) {
 fn draw_steps(actor: &mut Actor, prefix: &str) -> Vec<Step> {
     let count = actor.rng.random_range(1..=3);
     let mut steps = Vec::new();
+
     for _ in 0..count {
         let key = Text::from(format!("{prefix}{}", actor.rng.random_range(0..LISTS)));
-        steps.push(match actor.rng.random_bool(0.5) {
-            true => Step::List(key, None),
-            false => Step::Append(key, actor.unique_value()),
-        });
+        let step = if actor.rng.random_bool(0.5) {
+            Step::List(key, None)
+        } else {
+            Step::Append(key, actor.unique_value())
+        };
+        steps.push(step);
     }
     steps
 }
@@ -84,15 +88,20 @@ async fn transact(client: &StoreClient, prefix: &str, steps: Vec<Step>) -> Resul
     let range = Range::new(KeyRange::prefix(bytes(prefix)));
     let answer = client.range(range, Level::Linearizable.into()).await?;
     let before: Lists = answer.result.kvs.iter().map(|kv| (text(&kv.key), parse(kv))).collect();
+
     let mut after = before.clone();
     let steps: Vec<Step> = steps.into_iter().map(|step| apply(&mut after, step)).collect();
+
+    // A transaction that only reads is complete, because one range read saw all lists at one revision.
     if after == before {
         return Ok(Transacted { seen: answer.seen, when: Vec::new(), steps: Some(steps) });
     }
+
     let when = unchanged(&before, &steps);
     let compares = when.iter().map(compare).collect();
     let txn = Txn { compares, then_ops: changes(&before, &after), ..Txn::default() };
     let answer = client.txn(txn).await?;
+
     let steps = answer.result.succeeded.then_some(steps);
     Ok(Transacted { seen: Seen::from(&answer.header), when, steps })
 }

@@ -14,7 +14,7 @@ use std::{sync::Arc, time::Duration};
 
 use quorate_check::history::{Action, Nanos, Seen, Text, nanos};
 use quorate_client::env::Net;
-use quorate_types::{Error, Guard, Held, LeaseId, Level};
+use quorate_types::{Error, Guard, Header, Held, LeaseId, Level};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use super::{ActorList, Connection, actor::Actor, client::StoreClient, queue, services};
@@ -52,8 +52,11 @@ async fn use_lock(mut actor: Actor, routes: Routes, is_fenced: bool) {
     let name = actor.key(if is_fenced { "fenced" } else { "unfenced" });
     while actor.next_turn().await {
         let lock = routes.draw(&mut actor, &name);
+
+        // The time is taken before the grant is sent, because the lease may begin right then.
         let start = actor.recorder.now();
         let Some(lease) = grant(&mut actor, TTL).await else { continue };
+
         if let Some(guard) = lock.acquire(&mut actor, lease, lease_end(start, TTL)).await {
             increment(&mut actor, &name, lease, &guard, is_fenced).await;
             lock.release(&mut actor, guard).await;
@@ -98,6 +101,7 @@ impl Lock<'_> {
     /// Acquires the lock with a lease that is guaranteed to be valid until `lease_end`. The history has one
     /// operation for all attempts.
     pub async fn acquire(&self, actor: &mut Actor, lease: LeaseId, lease_end: Nanos) -> Option<Guard> {
+        // `record` borrows the actor, so the call needs a generator of its own.
         let mut rng = SmallRng::from_rng(&mut actor.rng);
         let granted = async {
             match &self.way {
@@ -107,10 +111,12 @@ impl Lock<'_> {
                 Way::Etcd(etcd) => etcd.lock(self.name, lease).await,
             }
         };
+
         let action = Action::Acquire { lock: self.name.into(), token: None, sure_until: None };
         let held = actor.record(action, None, granted, |held: &Held, action| {
             if let Action::Acquire { token, sure_until, .. } = action {
-                (*token, *sure_until) = (Some(held.fencing_token), Some(lease_end));
+                *token = Some(held.fencing_token);
+                *sure_until = Some(lease_end);
             }
             Seen::from(&held.header)
         });
@@ -136,9 +142,10 @@ impl Lock<'_> {
                 Way::Etcd(etcd) => etcd.unlock(guard).await.map(|()| None),
             }
         };
-        actor
-            .record(action, None, call, |header, _| header.as_ref().map(Seen::from).unwrap_or_default())
-            .await;
+
+        let complete =
+            |header: &Option<Header>, _: &mut Action| header.as_ref().map(Seen::from).unwrap_or_default();
+        actor.record(action, None, call, complete).await;
     }
 }
 
@@ -151,11 +158,14 @@ pub fn lease_end(sent: Nanos, ttl: Duration) -> Nanos {
 
 /// Grants a lease and records the operation.
 pub async fn grant(actor: &mut Actor, ttl: Duration) -> Option<LeaseId> {
-    let (client, action) = (actor.client.clone(), Action::Grant { ttl: nanos(ttl), lease: None });
+    let client = actor.client.clone();
+    let action = Action::Grant { ttl: nanos(ttl), lease: None };
+
     let granted = actor.record(action, None, client.grant(ttl), |answer, action| {
         if let Action::Grant { lease, ttl } = action {
             // etcd grants whole seconds, and has a minimum.
-            (*lease, *ttl) = (Some(answer.result.id), nanos(answer.result.ttl));
+            *lease = Some(answer.result.id);
+            *ttl = nanos(answer.result.ttl);
         }
         Seen::from(&answer.header)
     });
@@ -175,6 +185,7 @@ pub async fn keep_alive(actor: &mut Actor, lease: LeaseId) -> bool {
 
 /// Renews a lease. Returns whether it is alive, or `None` without an answer.
 pub async fn try_keep_alive(actor: &mut Actor, lease: LeaseId) -> Option<bool> {
+    // A lease that has ended is a definite answer, so it is not recorded as an error.
     let client = actor.client.clone();
     let call = async move {
         match client.keep_alive(lease).await {
@@ -183,6 +194,7 @@ pub async fn try_keep_alive(actor: &mut Actor, lease: LeaseId) -> Option<bool> {
             Err(error) => Err(error),
         }
     };
+
     let kept = actor.record(Action::KeepAlive { lease, ttl: None }, None, call, |kept, action| {
         if let Action::KeepAlive { ttl, .. } = action {
             *ttl = Some(kept.as_ref().map_or(0, |kept| nanos(kept.ttl)));
@@ -197,6 +209,7 @@ pub async fn try_keep_alive(actor: &mut Actor, lease: LeaseId) -> Option<bool> {
 async fn increment(actor: &mut Actor, name: &str, lease: LeaseId, guard: &Guard, is_fenced: bool) {
     let key = format!("{name}-counter");
     let Some(found) = actor.read(Level::Linearizable.into(), &key).await else { return };
+
     if actor.rng.random_ratio(1, 8) {
         let time = TTL.mul_f64(actor.rng.random_range(1.0..2.5));
         actor.sleep(time).await;
@@ -206,6 +219,8 @@ async fn increment(actor: &mut Actor, name: &str, lease: LeaseId, guard: &Guard,
             record_renewal(actor, name, guard, lease_end(start, TTL)).await;
         }
     }
+
+    // The actor writes even if its lease has expired, as a paused process would. Only a guard can stop it.
     let count = found.and_then(|found| count_in(&found.value)).unwrap_or(0);
     let value = Text::from(format!("{} {}", count + 1, actor.unique_value()));
     if is_fenced {

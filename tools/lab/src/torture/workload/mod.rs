@@ -264,13 +264,17 @@ impl Workload {
             actors.part = *part;
             part.add_actors(&mut actors);
         }
+
+        // The actors share the rate, so the interval is known only once all have been added.
         let interval = Duration::from_secs_f64(actors.specs.len() as f64 / f64::from(self.rate.max(1)));
+
         let mut tasks = JoinSet::new();
         for (number, ActorSpec { part, connection, is_follower, role }) in (0u64..).zip(actors.specs) {
             let client = match connection {
                 Connection::Shared => actors.shared[number as usize % actors.shared.len()].clone(),
                 _ => self.connect(connection, number as usize)?,
             };
+
             let context = Context { interval, ..self.context(client, number, recorder, stop) };
             let tasks = if is_follower { &mut followers.tasks } else { &mut tasks };
             tasks.spawn(role(Actor::new(part.name(), context)));
@@ -325,6 +329,7 @@ impl Workload {
             let keys = context.client.list(keys).await?.into_iter().map(|kv| text(&kv.key));
             prefixes.extend(keys.filter_map(|key| prefix_of(&key)));
         }
+
         let mut actor = Actor::new(FINAL_READS, context);
         for prefix in prefixes {
             actor.range_with_retries(&prefix).await?;
@@ -336,9 +341,8 @@ impl Workload {
     pub async fn delete_keys(&self) -> Result<(), Error> {
         let client = self.client(true, 0)?;
         for part in Part::ALL {
-            client
-                .delete(Delete { keys: KeyRange::prefix(format!("{part}/{}", self.tag)), prev_kv: false })
-                .await?;
+            let keys = KeyRange::prefix(format!("{part}/{}", self.tag));
+            client.delete(Delete { keys, prev_kv: false }).await?;
         }
         Ok(())
     }

@@ -62,14 +62,17 @@ async fn read(mut actor: Actor, level: Level, monitor: Monitor, also_writes: boo
     let mut member = draw_member(&mut actor, &monitor);
     while actor.next_turn().await {
         let key = draw_key(&mut actor);
+
         if also_writes && actor.rng.random_ratio(1, OPERATIONS_PER_OWN_WRITE) {
             let value = actor.unique_value();
             actor.write(&key, value).await;
             continue;
         }
+
         let level = actor.with_parameter(level);
         let consistency = if monitor.reaches_each_member() { at_member(level, member) } else { level.into() };
         let answer = actor.read(consistency, &key).await;
+
         if level != Level::LeaderLocal || answer.is_none() {
             member = draw_member(&mut actor, &monitor);
         }

@@ -46,11 +46,8 @@ impl Draw<'_> {
             7 => Op::delete(key),
             _ => {
                 let compare = self.pick(&[Compare::missing(key.clone()), Compare::value(key, VALUES[1])]);
-                Op::Txn(Txn {
-                    compares: vec![compare],
-                    then_ops: vec![Op::Put(self.put(0..1))],
-                    else_ops: vec![],
-                })
+                let put = Op::Put(self.put(0..1));
+                Op::Txn(Txn { compares: vec![compare], then_ops: vec![put], else_ops: vec![] })
             }
         }
     }

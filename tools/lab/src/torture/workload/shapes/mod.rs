@@ -88,9 +88,8 @@ fn report(actor: &Actor, log: &Log, mismatch: Mismatch) {
     };
 
     let revision = log.answers[position].revision;
-    actor
-        .recorder
-        .finding(violation(anomaly, format!("a random request at revision {revision} {why}. {evidence}")));
+    let why = format!("a random request at revision {revision} {why}. {evidence}");
+    actor.recorder.finding(violation(anomaly, why));
 }
 
 struct Round<'a> {
@@ -173,12 +172,14 @@ impl Round<'_> {
     async fn revoke(&self, client: &StoreClient, lease: LeaseId) {
         let floor = self.log.lock().newest();
         let answer = client.revoke(lease).await;
+
         let mut log = self.log.lock();
         match answer {
-            Ok(header) => self.accept(
-                &mut log,
-                Answered { revision: header.revision, floor, exchange: Exchange::Revoke(lease) },
-            ),
+            Ok(header) => {
+                let answered =
+                    Answered { revision: header.revision, floor, exchange: Exchange::Revoke(lease) };
+                self.accept(&mut log, answered);
+            }
             Err(_) => log.doubt(floor),
         }
     }

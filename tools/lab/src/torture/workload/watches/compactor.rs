@@ -20,7 +20,9 @@ const SEARCHED: Duration = Duration::from_secs(60);
 /// Compacts until the future is dropped. A compaction treats the change at its own revision specially, so that change
 /// is as often a deletion as a put.
 pub async fn compact_regularly(monitor: Monitor, recorder: Arc<Recorder>, seed: u64) {
-    let (mut rng, mut compacted) = (SmallRng::seed_from_u64(seed), 0);
+    let mut rng = SmallRng::seed_from_u64(seed);
+    let mut compacted = 0;
+
     loop {
         sleep(INTERVAL).await;
 

@@ -83,6 +83,7 @@ async fn catch_up(actor: &Actor, mut watch: RecordedWatch, end: &End) {
         .recorder
         .since(0, |operations| operations.iter().filter(is_watched).map(Operation::revision).max());
     let last_write = last_write.unwrap_or(0);
+
     if end.distrusts_streams {
         watch.hang_up();
     }
@@ -94,13 +95,15 @@ async fn catch_up(actor: &Actor, mut watch: RecordedWatch, end: &End) {
             () = advance(actor, &mut watch) => continue,
             served = timeout(SILENCE_MAX, read_for_a_while(actor, &prefix)) => served.is_ok(),
         };
+
+        // Only an open stream can be blamed for its silence. The checker finds the missing events.
         if has_stalled && watch.is_open() {
             break;
         }
+
         let id = actor.session();
-        return actor
-            .recorder
-            .not_checked(format!("the end of watch {id}, which could not reach its member"));
+        actor.recorder.not_checked(format!("the end of watch {id}, which could not reach its member"));
+        return;
     }
     watch.end(actor, DeliveryKind::DRAINED);
 }

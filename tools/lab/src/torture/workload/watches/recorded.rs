@@ -103,7 +103,8 @@ impl RecordedWatch {
 
         // The compacted events are lost, so the watch continues with the oldest revision that is left.
         self.next = compacted.unwrap_or(self.next);
-        (self.stream, self.has_failed) = (None, true);
+        self.stream = None;
+        self.has_failed = true;
     }
 
     fn receive(&mut self, actor: &Actor, update: WatchUpdate) {
