@@ -58,11 +58,14 @@ impl<'a> Observer<'a> {
         kind: FaultKind,
         quiet: Duration,
     ) -> Self {
-        let (before, from) = (Sample::take(monitor, kind).await, recorder.now());
+        let before = Sample::take(monitor, kind).await;
+        let from = recorder.now();
         let load_before = Load::since(recorder, from.saturating_sub(nanos(quiet)), monitor.is_some());
+
         let just_before = from.saturating_sub(nanos(JUST_BEFORE));
         let working =
             if monitor.is_none() { recorder.since(just_before, working_clients) } else { BTreeSet::new() };
+
         Observer { monitor, recorder, kind, from, before, load_before, working, effect: None }
     }
 
@@ -73,12 +76,15 @@ impl<'a> Observer<'a> {
             output = &mut fault => output,
             () = self.poll() => fault.await,
         };
+
         if self.monitor.is_none() {
             // The requests that the fault has held up are recorded only when they end.
             sleep(SLOW).await;
         } else if self.effect.is_none() {
             self.effect = Sample::take(self.monitor, self.kind).await.change_from(&self.before);
         }
+
+        // The members' status is the most direct evidence, so the requests are consulted only without it.
         let in_load =
             || Load::since(self.recorder, self.from, self.monitor.is_some()).change_from(&self.load_before);
         let in_client = || self.recorder.since(self.from, |during| stopped_client(&self.working, during));
@@ -87,14 +93,19 @@ impl<'a> Observer<'a> {
 
     /// Returns once the members' status shows an effect.
     async fn poll(&mut self) {
-        let (mut committed, mut committed_at) = (self.before.commit_index(), self.before.at);
+        let mut committed = self.before.commit_index();
+        let mut committed_at = self.before.at;
+
         while self.effect.is_none() {
             sleep(POLL_INTERVAL).await;
             let sample = Sample::take(self.monitor, self.kind).await;
             self.effect = sample.change_from(&self.before);
+
+            // A healthy follower lags a little too, so it is compared with an index that was committed a while ago.
             if committed_at.elapsed() >= SLACK {
                 self.effect = self.effect.take().or_else(|| sample.straggler(&self.before, committed));
-                (committed, committed_at) = (sample.commit_index(), Instant::now());
+                committed = sample.commit_index();
+                committed_at = Instant::now();
             }
         }
     }
@@ -146,11 +157,14 @@ impl Sample {
 
     fn change_from(&self, before: &Sample) -> Option<String> {
         let elapsed = self.at.duration_since(before.at);
+
+        // A member that was not ready before the fault proves nothing.
         let mut ready = before.members.iter().filter(|(_, status)| status.ready);
         let had_leader = ready.clone().next().is_some();
         let of_member = ready.find_map(|(id, earlier)| {
             Some(format!("member {id} {}", symptom(earlier, self.members.get(id), elapsed)?))
         });
+
         let is_reconfigured =
             self.membership.is_some() && before.membership.is_some() && self.membership != before.membership;
         let of_cluster = [
@@ -158,6 +172,7 @@ impl Sample {
             (before.compacted.is_some() && self.compacted > before.compacted, "revisions were compacted"),
             (is_reconfigured, "the members changed"),
         ];
+
         of_member
             .or_else(|| of_cluster.into_iter().find_map(|(is_seen, what)| is_seen.then(|| what.to_owned())))
     }
@@ -180,11 +195,13 @@ fn term(status: &StatusResponse) -> u64 {
 /// Returns what has happened to a member that was ready `elapsed` ago.
 fn symptom(before: &StatusResponse, now: Option<&StatusResponse>, elapsed: Duration) -> Option<&'static str> {
     let Some(now) = now else { return Some("did not answer") };
+
     let expected = Duration::from_millis(before.uptime_ms) + elapsed;
     // etcd reports no uptime.
     let has_jumped = now.id == before.id
         && before.uptime_ms > 0
         && expected.abs_diff(Duration::from_millis(now.uptime_ms)) > SLACK + elapsed.mul_f64(DRIFT_MAX);
+
     let symptoms = [
         (has_jumped, "restarted, or its clock changed"),
         (!now.ready, "was not ready"),
@@ -260,6 +277,7 @@ impl Load {
             matches!(operation.action, Read { .. } | Range { .. } | Write { .. } | Cas { .. } | Txn { .. })
                 && operation.level != Some(Level::LeaderLocal)
         };
+
         let mut load = Load::default();
         for operation in operations.iter().filter(is_plain) {
             load.requests += 1;
@@ -270,7 +288,10 @@ impl Load {
                 load.failures += 1;
             }
         }
-        load.latencies.values_mut().for_each(|latencies| latencies.sort_unstable());
+
+        for latencies in load.latencies.values_mut() {
+            latencies.sort_unstable();
+        }
         load
     }
 
@@ -280,11 +301,12 @@ impl Load {
     }
 
     fn change_from(&self, before: &Load) -> Option<String> {
-        if self.failures >= FAILURES_MIN
-            && self.failures * before.requests > 2 * (before.failures + 1) * self.requests
-        {
+        // The shares are compared without a division, because a period may have no requests.
+        let has_doubled = self.failures * before.requests > 2 * (before.failures + 1) * self.requests;
+        if self.failures >= FAILURES_MIN && has_doubled {
             return Some(format!("{} of {} requests failed or stalled", self.failures, self.requests));
         }
+
         self.latencies.keys().find_map(|member| {
             let (earlier, now) = (before.upper_quartile(*member)?, self.upper_quartile(*member)?);
             let [earlier_ms, now_ms] = [earlier, now].map(|nanos| nanos / 1_000_000);

@@ -158,11 +158,13 @@ impl UserFaults {
     /// Reports each fault that had no turn, or that landed in fewer than half of its turns.
     pub(in crate::torture) fn judge(&self, landings: &Landings, sees_members: bool, recorder: &Recorder) {
         for (fault, turns) in self.faults.iter().zip(&landings.0) {
-            let (start, landed) = (&fault.start, turns.iter().filter(|landed| **landed).count());
+            let start = &fault.start;
+            let landed = turns.iter().filter(|landed| **landed).count();
             let seen = format!(
                 "the fault `{start}`, whose effect was observed in {landed} of {} turns",
                 turns.len()
             );
+
             match fault.kind {
                 _ if turns.is_empty() => {
                     recorder.not_checked(format!("the fault `{start}`, because --duration is too short"));

@@ -17,7 +17,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(15);
 
 /// Waits for the members that answer, and records their hashes. Silence proves nothing about the others.
 pub(super) async fn compare_members(monitor: &Monitor, recorder: &Recorder, limit: Duration) -> Convergence {
-    let (began, mut answering) = (Instant::now(), monitor.clone());
+    let began = Instant::now();
     let silent = loop {
         let silent =
             monitor.ids().into_iter().map(async |id| monitor.status(id).await.is_err().then_some(id));
@@ -27,14 +27,19 @@ pub(super) async fn compare_members(monitor: &Monitor, recorder: &Recorder, limi
         }
         sleep(Duration::from_millis(250)).await;
     };
+
+    let mut answering = monitor.clone();
     answering.leave_out(&silent);
+
     // The run cannot know whether the user's faults have ended, so a member that stays behind has violated nothing.
     let compared =
         async { record_hashes(&answering, recorder, answering.wait_converged(limit).await?).await }.await;
+
     for id in monitor.listed().difference(compared.as_ref().unwrap_or(&BTreeSet::new())) {
         recorder
             .not_checked(format!("the state of member {id}, which could not be reached or was not ready"));
     }
+
     match compared {
         Err(why) => Convergence::Unverified(why),
         Ok(_) if silent.is_empty() => Convergence::Converged,
@@ -54,6 +59,8 @@ pub(super) async fn record_hashes(
     let states = monitor.final_states(revision).await;
     let states = states.map_err(|error| format!("cannot get a member's state hash: {error}"))?;
     let members = states.iter().map(|state| state.node).collect();
-    states.into_iter().for_each(|state| recorder.final_state(state));
+    for state in states {
+        recorder.final_state(state);
+    }
     Ok(members)
 }

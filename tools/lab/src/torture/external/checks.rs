@@ -61,18 +61,19 @@ fn check_coverage(history: &History, findings: &mut Findings) {
             Action::Release { .. } => "release",
             _ => continue,
         };
+
+        // A success replaces an error, but an error replaces nothing, so the first one is reported.
         if operation.is_ok() || !outcomes.contains_key(name) {
             outcomes.insert(name, &operation.outcome);
         }
     }
+
     for (name, outcome) in outcomes {
         if let Outcome::Fail(error) | Outcome::Unknown(error) = outcome {
-            void(
-                findings,
-                format!(
-                    "no `{name}` succeeded (the first error: {error}): fix that, or choose a --workload without it"
-                ),
+            let why = format!(
+                "no `{name}` succeeded (the first error: {error}): fix that, or choose a --workload without it"
             );
+            void(findings, why);
         }
     }
 }
@@ -90,10 +91,13 @@ fn check_versions(history: &History, findings: &mut Findings) {
             }
             // These are the run's own reads, after the clients have ended.
             Action::Range { found: Some(pairs), .. } => {
-                let excess = pairs.iter().filter_map(|(key, found)| {
-                    excess(key, found.version, &writes.remove(&**key)?, operation)
-                });
-                excess.for_each(|violation| findings.violated(violation));
+                for (key, found) in pairs {
+                    // The writes are removed, so that a key which is read again is reported only once.
+                    let Some(writes) = writes.remove(&**key) else { continue };
+                    if let Some(violation) = excess(key, found.version, &writes, operation) {
+                        findings.violated(violation);
+                    }
+                }
             }
             _ => {}
         }
@@ -113,11 +117,8 @@ fn excess(key: &str, version: u64, writes: &[&Operation], read: &Operation) -> O
                  not applied",
                 writes.len()
             );
-            Some(violation(
-                "applied-twice",
-                why,
-                vec![writes.first()?.index, writes.last()?.index, read.index],
-            ))
+            let operations = vec![writes.first()?.index, writes.last()?.index, read.index];
+            Some(violation("applied-twice", why, operations))
         }
     }
 }
@@ -127,25 +128,25 @@ fn excess(key: &str, version: u64, writes: &[&Operation], read: &Operation) -> O
 fn check_guards(history: &History, findings: &mut Findings) -> u64 {
     let mut late_writes = 0;
     let mut grants: HashMap<&str, BTreeMap<u64, &Operation>> = HashMap::new();
+
     for operation in &history.operations {
         match &operation.action {
             Action::Acquire { lock, token: Some(token), .. } => {
                 grants.entry(lock).or_default().entry(*token).or_insert(operation);
             }
             Action::Guarded { lock, token, done: Some(done), .. } => {
+                // Without revisions, only a grant that was answered before the write began is known to precede it.
                 let mut later = grants.entry(lock).or_default().range(token..);
                 let moved = later.find(|(other, grant)| *other > token && grant.ret < operation.call);
                 late_writes += u64::from(moved.is_some());
+
                 if let Some((higher, grant)) = moved.filter(|_| *done) {
                     let why = format!(
                         "operation {} wrote with token {token} for {lock} after operation {} got token {higher}",
                         operation.index, grant.index
                     );
-                    findings.violated(violation(
-                        "stale-token-write",
-                        why,
-                        vec![grant.index, operation.index],
-                    ));
+                    let operations = vec![grant.index, operation.index];
+                    findings.violated(violation("stale-token-write", why, operations));
                 }
             }
             _ => {}

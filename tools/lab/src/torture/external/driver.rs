@@ -48,6 +48,7 @@ impl Driver {
         let rng =
             SmallRng::seed_from_u64(fleet.workload.seed ^ (instance.control.number as u64).rotate_left(32));
         let process = recorder.next_process();
+
         Driver {
             fleet,
             rng,
@@ -120,10 +121,13 @@ impl Driver {
         if self.is_killed() || self.fleet.aborted.is_cancelled() {
             return None;
         }
-        let (index, call) = (self.recorder.next_index(), self.recorder.now());
+
+        let index = self.recorder.next_index();
+        let call = self.recorder.now();
         let asked = self.instance.ask(&request, self.fleet.program.timeout);
         let answer = self.fleet.aborted.run_until_cancelled(asked).await.unwrap_or(Err(NoAnswer::Killed));
         let ret = self.recorder.now();
+
         let outcome = match &answer {
             Ok(answer) => answer.outcome(&request),
             Err(NoAnswer::Killed) => request.unknown("the client was killed"),
@@ -131,8 +135,9 @@ impl Driver {
                 request.unknown("the client broke the protocol")
             }
         };
-        let answer =
-            answer.map_err(|failure| self.fleet.report(failure, Some(index))).ok().filter(Answer::is_ok);
+        let answer = answer.map_err(|failure| self.fleet.report(failure, Some(index)));
+        let answer = answer.ok().filter(Answer::is_ok);
+
         self.record(Operation {
             index,
             process: self.process,
@@ -145,6 +150,7 @@ impl Driver {
             level: matches!(request, Request::Read { .. }).then_some(Level::Linearizable),
             seen: None,
         });
+
         if answer.is_none() {
             self.sleep_until(Instant::now() + FAILURE_PAUSE).await;
         }
@@ -152,9 +158,11 @@ impl Driver {
     }
 
     fn record(&mut self, operation: Operation) {
+        // An operation of unknown outcome may still be running, and a process runs only one at a time.
         if operation.is_unknown() {
             self.process = self.recorder.next_process();
         }
+
         self.has_worked |= operation.is_ok();
         if self.last_operations.len() == 2 {
             self.last_operations.pop_front();

@@ -29,16 +29,21 @@ const RACING_WRITES_MAX: usize = 50;
 
 /// Sends the guarded `write` once the rival has the lock. This catches a client that trusts its own clock.
 pub async fn write_late(driver: &mut Driver, lock: &str, token: u64, write: Request<'_>) {
-    let (fleet, holder) = (driver.fleet.clone(), driver.control().clone());
+    let fleet = driver.fleet.clone();
+    let holder = driver.control().clone();
+
+    // The holder is paused, so that it cannot notice the move. The pause is too short for its own clock to end the hold.
     let deadline = Instant::now() + fleet.ttl() / 3;
     holder.interrupt(Signal::STOP, Some(deadline));
     let has_moved = timeout_at(deadline, move_lock(&fleet, lock, token)).await == Ok(Some(()));
+
     // The holder finds the request before it can learn anything from the store.
     let resume = async {
         sleep(STEP).await;
         holder.interrupt(Signal::CONT, None);
     };
     let (answer, ()) = tokio::join!(driver.run(Part::Lock, write), resume);
+
     driver.recorder.chances(Guarantee::Fencing, u64::from(has_moved && answer.is_some()));
 }
 

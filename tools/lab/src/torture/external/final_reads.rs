@@ -157,6 +157,7 @@ async fn read(driver: &mut Driver, (part, key): &Key) -> Option<Elements> {
             let exists = answer.value.flatten().map(|_| String::new());
             return Some(answer.lists.into_iter().flatten().flatten().chain(exists).collect());
         }
+
         if Instant::now() >= deadline || driver.fleet.aborted.is_cancelled() {
             return None;
         }

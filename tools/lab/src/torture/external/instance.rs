@@ -75,9 +75,14 @@ pub struct Instance {
 impl Instance {
     /// Starts the command, with its standard error in the log in `dir`.
     pub fn start(number: usize, mut command: Command, dir: &Path) -> io::Result<Instance> {
-        let ((stdin, input), (output, stdout), group) = (io::pipe()?, io::pipe()?, Group::create()?);
+        let (stdin, input) = io::pipe()?;
+        let (output, stdout) = io::pipe()?;
+
+        // The process gets a group of its own, so that a signal also reaches the processes that its shell starts.
+        let group = Group::create()?;
         command.stdin(stdin).stdout(stdout).process_group(group.id().cast_signed());
         let process = Process::start_connected(command, dir)?;
+
         Ok(Instance {
             control: Arc::new(Control { number, group, process, state: Mutex::default() }),
             input: pipe::Sender::from_owned_fd(input.into())?,
@@ -114,12 +119,17 @@ impl Instance {
     /// Sends a request, and waits for its answer. Time in which the process is paused does not count.
     pub async fn ask(&mut self, request: &Request<'_>, patience: Duration) -> Result<Answer, NoAnswer> {
         self.requests += 1;
-        let (id, control, limit) = (self.requests, self.control.clone(), patience + request.wait());
+        let id = self.requests;
+        let control = self.control.clone();
+        let limit = patience + request.wait();
         let sent = request.line(id);
         let asked = format!("line {id} of its input, {sent}");
+
+        // The nemesis spares a client whose answer is overdue, because a fault would hide that it hangs.
         control.state.lock().due = Some(Instant::now() + request.wait() + OVERDUE);
         let line = control.within(limit, self.exchange(&sent)).await;
         control.state.lock().due = None;
+
         let what = match line {
             Some(Some(line)) => match parse(&line, id, request) {
                 Ok(answer) => return Ok(answer),
@@ -148,14 +158,18 @@ impl Instance {
     async fn exchange(&mut self, request: &str) -> Option<Vec<u8>> {
         // If the process has exited, its output says more than this error.
         let _ = self.input.write_all(format!("{request}\n").as_bytes()).await;
+
         loop {
             let mut line = Vec::new();
             let read = (&mut self.output).take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await;
             read.ok().filter(|bytes| *bytes > 0)?;
             self.lines += 1;
+
             if !text(&line).is_empty() {
                 return Some(line);
             }
+
+            // A flood of empty lines must not keep the caller's timeout from firing.
             tokio::task::yield_now().await;
         }
     }
@@ -185,7 +199,10 @@ impl Control {
 
     /// Waits for `work`. Returns `None` once the process has exited, or has been awake for `limit`.
     async fn within<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
-        let (mut work, mut awake, mut was_alive) = (pin!(work), Duration::ZERO, true);
+        let mut work = pin!(work);
+        let mut awake = Duration::ZERO;
+        let mut was_alive = true;
+
         loop {
             match timeout(TICK, &mut work).await {
                 Ok(done) => return Some(done),
@@ -193,6 +210,8 @@ impl Control {
                 Err(_) if self.state.lock().paused_until.is_none() => awake += TICK,
                 Err(_) => {}
             }
+
+            // A process that has exited gets one more tick, because its last answer may still be in the pipe.
             was_alive = self.process.is_alive();
         }
     }

@@ -146,11 +146,13 @@ impl Fleet {
             breach: OnceLock::new(),
             aborted: CancellationToken::new(),
         };
+
         let mut roles = (1..).zip(fleet.roles.clone());
         let start = async |(number, role)| Some((role, fleet.launch(number).await?));
         // The first client starts alone, because a command such as `go run` first fills a cache.
         let first = join_all(roles.by_ref().take(1).map(&start)).await;
         let others = join_all(roles.map(&start)).await;
+
         fleet.started.lock().extend(first.into_iter().chain(others).flatten());
         Ok(Arc::new(fleet))
     }
@@ -208,6 +210,7 @@ impl Fleet {
             self.running.lock().insert(number, Arc::downgrade(&instance.control));
             Ok(instance)
         };
+
         self.aborted.run_until_cancelled(launch).await.unwrap_or(Err(NoAnswer::Killed))
     }
 
@@ -218,7 +221,10 @@ impl Fleet {
             None => Command::new("/bin/sh"),
         };
         command.args(["-c", &self.program.command]).env("PYTHONUNBUFFERED", "1");
+
         launcher::connect_client(&mut command, &self.endpoints(number), tls.clone());
+
+        // The client must log in as the run's user, and not with secrets from this process's environment.
         for name in SECRET_VARIABLES.into_iter().chain(["QUORATE_USER"]) {
             command.env_remove(name);
         }

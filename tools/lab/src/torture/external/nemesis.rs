@@ -54,16 +54,20 @@ impl Fleet {
             if heal.run_until_cancelled(sleep(GAP)).await.is_none() {
                 return;
             }
+
             let prefers_holder = *fault == ClientFault::Pause || rng.random();
             let Some(client) = self.choose(prefers_holder, &mut rng) else { continue };
+
             let from = recorder.now();
             let (kind, verb, landed) = match fault {
                 ClientFault::Pause => (FaultKind::Pause, "paused", self.pause(&client, &heal).await),
                 ClientFault::Kill => (FaultKind::Kill, "killed", client.kill()),
             };
-            let (what, to) = (format!("client {} {verb}", client.number), Some(recorder.now()));
-            recorder
-                .fault(fault.name(), Fault { kind, what, nodes: Vec::new(), from, to, landed, breaks: None });
+
+            let what = format!("client {} {verb}", client.number);
+            let to = Some(recorder.now());
+            let record = Fault { kind, what, nodes: Vec::new(), from, to, landed, breaks: None };
+            recorder.fault(fault.name(), record);
         }
     }
 

@@ -103,11 +103,13 @@ impl Answer {
         if !line.starts_with('{') {
             return Err("it is not a JSON object; print logs to standard error".into());
         }
+
         let answer: Answer = serde_json::from_str(line)
             .map_err(|error| printable(&error.to_string().replace(" at line 1 column ", " at column ")))?;
         if answer.id != id {
             return Err(format!("its id must be {id}; answer each request once"));
         }
+
         let missing = match request {
             _ if !answer.is_ok() => return Ok(answer),
             Request::Read { .. } if answer.value.is_none() => "`value`: a string, or null",

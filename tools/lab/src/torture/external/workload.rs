@@ -155,6 +155,7 @@ async fn hold(driver: &mut Driver, held: Request<'_>) -> bool {
     // Short holds test handovers, and long ones renewals.
     let ttls = if driver.rng.random() { 0.2 } else { driver.rng.random_range(2.0..f64::from(HOLD_TTLS_MAX)) };
     let end = Instant::now() + driver.fleet.ttl().mul_f64(ttls);
+
     loop {
         // A paused holder finds a new request when it wakes, as if it were about to use its lock.
         until_about_to_wake(driver).await;
@@ -162,6 +163,7 @@ async fn hold(driver: &mut Driver, held: Request<'_>) -> bool {
         if driver.run(Part::Lock, held).await.is_some_and(|answer| answer.held == Some(false)) {
             return true;
         }
+
         if asked >= end || driver.is_killed() || !driver.sleep_until(asked + POLL_INTERVAL).await {
             return false;
         }
