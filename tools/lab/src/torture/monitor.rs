@@ -47,6 +47,7 @@ impl Monitor {
     pub fn new(members: BTreeMap<NodeId, String>, tls: Option<TlsFiles>) -> Result<Monitor, Error> {
         let client =
             ClientBuilder::new(members.values().cloned()).tls(tls.clone()).sessions(false).build()?;
+
         Ok(Monitor {
             client,
             etcd: None,
@@ -70,12 +71,14 @@ impl Monitor {
         let client = ClientBuilder::new(endpoints.to_vec()).tls(tls.clone()).credentials(credentials.clone());
         let client = client.sessions(false).build()?;
         let listed = client.members(timeout(DISCOVERY_TIMEOUT)).await?.members;
+
         // An endpoint may be a balancer, so a member's own address replaces it.
         let addresses: Vec<_> =
             endpoints.iter().chain(listed.iter().map(|member| &member.client_addr)).collect();
         let answers =
             join_all(addresses.iter().map(|address| client.status(address, timeout(DISCOVERY_TIMEOUT))))
                 .await;
+
         let mut members = BTreeMap::new();
         for (address, answer) in addresses.into_iter().zip(answers) {
             match answer {
@@ -84,6 +87,7 @@ impl Monitor {
                 Err(_) => {}
             }
         }
+
         let hidden = listed.iter().map(|member| member.id).filter(|id| !members.contains_key(id)).collect();
         Ok(Monitor { client, etcd: None, tls, credentials, members, hidden, replacements: Arc::default() })
     }
@@ -221,20 +225,25 @@ impl Monitor {
     /// # Errors
     /// Fails if the members have not converged within `limit`. The error explains why.
     pub async fn wait_converged(&self, limit: Duration) -> Result<Revision, String> {
-        let (deadline, mut target) = (Instant::now() + limit, None);
+        let deadline = Instant::now() + limit;
+        let mut target = None;
+
         loop {
             let why = match self.revisions().await {
                 Ok(revisions) => {
+                    // The target is fixed once, because the members might never reach one that moves with each write.
                     let highest = revisions.values().copied().max().unwrap_or_default();
                     let target = *target.get_or_insert(highest);
                     if revisions.values().all(|revision| *revision >= target) {
                         return Ok(target);
                     }
+
                     let each = revisions.iter().map(|(id, revision)| format!("member {id} is at {revision}"));
                     format!("the target is revision {target}, but {}", Vec::from_iter(each).join(", "))
                 }
                 Err(why) => why,
             };
+
             if Instant::now() >= deadline {
                 return Err(format!("the members did not converge within {limit:?}: {why}"));
             }
@@ -263,6 +272,7 @@ impl Monitor {
         if let Some(etcd) = &self.etcd {
             return etcd.final_states(revision, HASH_TIMEOUT).await;
         }
+
         let mut states = Vec::new();
         for (id, addr) in &self.members {
             let answer = self.client.state_hash(addr, revision, timeout(HASH_TIMEOUT)).await?;

@@ -107,9 +107,11 @@ impl Recorder {
     pub fn create(path: &Path, about: About) -> io::Result<Recorder> {
         let file = io::BufWriter::new(std::fs::File::create(path)?);
         let file = jsonl::Writer::new(file, &about)?;
+
         let history = History { about, ..History::default() };
         let inner =
             Inner { history, file, file_error: None, live: LiveStats::default(), tally: Tally::default() };
+
         Ok(Recorder {
             path: path.to_owned(),
             start: Instant::now(),
@@ -333,6 +335,8 @@ impl Recorder {
             return Err(error);
         }
         inner.file.end()?;
+
+        // Events were recorded when they ended, but a history is ordered by when they began.
         let mut history = inner.history;
         history.operations.sort_by_key(|operation| (operation.call, operation.index));
         history.deliveries.sort_by_key(|delivery| delivery.at);

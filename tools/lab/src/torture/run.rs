@@ -96,7 +96,10 @@ async fn run_phases(
         Some(fleet) => recorder.without_headers().reserving_sessions(fleet.last_client() as u64),
         None => recorder,
     });
-    options.skipped.iter().for_each(|skipped| recorder.warn(skipped.clone()));
+
+    if let Some(skipped) = &options.skipped {
+        recorder.warn(skipped.clone());
+    }
     testbed.warn_of_shared_dirs(&recorder).await;
 
     let mut followers = testbed.inject_faults(options, fleet.as_ref(), &recorder, on_progress).await?;
@@ -114,18 +117,23 @@ async fn run_phases(
     {
         recorder.warn(format!("cannot delete the keys that contain /{}: {error}", testbed.tag));
     }
+
+    // An interrupted run ends only here, so that its keys are deleted too.
     let Some(convergence) = convergence else {
         let problems = [vec!["interrupted".to_owned()], recorder.tally().void, recorder.live().warnings];
         return Err(TortureError::Broken(problems.concat().join("; ")));
     };
 
     on_progress(Phase::Checking, &recorder.live());
+
+    // The testbed's fault injector shares the recorder, and the check needs it alone.
     drop(testbed);
     let recorder = Arc::into_inner(recorder).ok_or_else(|| {
         TortureError::Broken("a client is still running after the end of the run".to_owned())
     })?;
     let is_aborted = fleet.as_ref().is_some_and(|fleet| fleet.aborted.is_cancelled());
-    let (live, tally) = (recorder.live(), Tally { is_aborted, ..recorder.tally() });
+    let live = recorder.live();
+    let tally = Tally { is_aborted, ..recorder.tally() };
     let history = recorder.finish().map_err(TortureError::io("cannot write the history"))?;
 
     let (recording, mut findings) = check_history(history, options.standard).await?;
@@ -149,12 +157,13 @@ async fn run_phases(
 fn create_out_dir(out: &Path) -> Result<(), TortureError> {
     fs::create_dir_all(out).map_err(TortureError::io("cannot create the output directory"))?;
     let mut entries = fs::read_dir(out).map_err(TortureError::io("cannot read the output directory"))?;
-    match entries.next() {
-        None => Ok(()),
-        Some(_) => {
-            Err(TortureError::Invalid(format!("{} is not empty: choose another directory", out.display())))
-        }
+    if entries.next().is_some() {
+        return Err(TortureError::Invalid(format!(
+            "{} is not empty: choose another directory",
+            out.display()
+        )));
     }
+    Ok(())
 }
 
 /// Returns the start of the report's title. Fails if the program is not the store's.

@@ -65,10 +65,13 @@ pub struct Testbed {
 impl Testbed {
     /// Starts a cluster, or connects to the existing one.
     pub async fn prepare(options: &Options, group: &Group) -> Result<Testbed, TortureError> {
-        let (store, credentials) = (options.store, options.credentials.clone());
+        let store = options.store;
         let tag = format!("{:08x}", random() as u32);
+
         if !options.starts_members() {
-            let (endpoints, tls) = (options.endpoints.clone(), options.client_tls.clone());
+            let endpoints = options.endpoints.clone();
+            let tls = options.client_tls.clone();
+            let credentials = options.credentials.clone();
             let monitor = match store {
                 Store::Quorate => {
                     Some(Monitor::discover(&endpoints, tls.clone(), credentials.clone()).await?)
@@ -87,9 +90,11 @@ impl Testbed {
                 watcher: OnceLock::new(),
             });
         }
-        let certificates = match options.with_tls {
-            true => Some(Certificates::create(&options.program, options.out.join("certs"))?),
-            false => None,
+
+        let certificates = if options.with_tls {
+            Some(Certificates::create(&options.program, options.out.join("certs"))?)
+        } else {
+            None
         };
         let tls = certificates.as_ref().map(Certificates::for_clients);
         let spec = Spec {
@@ -101,18 +106,22 @@ impl Testbed {
             certificates,
             small_disks: options.may_draw(Nemesis::DiskFull),
         };
+
+        // A wiped disk is most dangerous for a sole founder, whose command line would found a second cluster.
         let founders = if options.may_draw(Nemesis::Wipe) { 1 } else { options.nodes };
         let can_lose_power = options.may_draw(Nemesis::PowerCut);
         let mut cluster = match options.servers.clone() {
             Some(command) => Cluster::serve(spec, command, group.id(), can_lose_power).await?,
             None => Cluster::found(spec, store, founders, group.id(), can_lose_power).await?,
         };
+
         if options.with_auth {
             cluster.log_in(access::credentials(ROOT))?;
             let keys: Vec<_> =
                 options.parts.iter().map(|part| KeyRange::prefix(format!("{part}/"))).collect();
             access::enable(cluster.monitor().client(), &keys).await?;
         }
+
         let credentials = options.with_auth.then(|| access::credentials(WORKER));
         let monitor = options.servers.is_none().then(|| cluster.monitor().clone());
         let endpoints = cluster.endpoints();
@@ -456,6 +465,7 @@ async fn check_rounds<C>(
             Err(violation) => return recorder.violation(violation),
         }
     }
+
     if !is_shown {
         recorder.warn(format!("no {what} was checked, because the cluster never answered a whole round"));
     }

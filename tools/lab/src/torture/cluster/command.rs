@@ -40,12 +40,14 @@ impl Cluster {
         let config = member.dir.path().join("peer-dial.toml");
         fs::write(&config, self.peer_dial_config(id))
             .map_err(TortureError::io("cannot write a member's configuration"))?;
+
         let mut command = self.bootstrap(id).serve(Command::new(&self.spec.program));
         command.args(["--listen-client", &member.client_addr]).arg("--config").arg(config);
         command.args(member.admission.flags()).args(&self.spec.flags);
         if let Some(certificates) = &self.spec.certificates {
             certificates.add_to(&mut command);
         }
+
         command.env(CLOCK_VARIABLE, member.dir.path().join(CLOCK_FILE));
         command.env(DISK_VARIABLE, member.dir.path().join(super::DISK_FILE));
         Ok(command)

@@ -13,6 +13,7 @@ impl Cluster {
         let founders =
             self.members.iter().map(|(id, member)| format!("n{id}={}", peer_url(&member.peer_addr)));
         let client_proxy = self.network().client_addr(id).unwrap_or_default();
+
         let mut command = Command::new(&self.spec.program);
         command.args(["--name", &format!("n{id}"), "--data-dir"]).arg(self.data_dir(id).join("etcd"));
         command.args(["--listen-client-urls", &format!("http://{}", member.client_addr)]);
@@ -20,6 +21,7 @@ impl Cluster {
         command.args(["--listen-peer-urls", &format!("http://{}", member.peer_addr)]);
         command.args(["--initial-advertise-peer-urls", &peer_url(&member.peer_addr)]);
         command.args(["--initial-cluster", &founders.collect::<Vec<_>>().join(",")]).args(&self.spec.flags);
+
         // The user's variables could point the member at a real cluster, or past the proxies.
         for (name, _) in env::vars_os() {
             let upper = name.to_string_lossy().to_uppercase();

@@ -143,10 +143,12 @@ impl Cluster {
             };
             members.insert(id, Member::prepare(&spec, id, admission, can_lose_power)?);
         }
+
         let peer_addrs = members.iter().map(|(id, member)| (*id, member.peer_addr.clone())).collect();
         let client_addrs = members.iter().map(|(id, member)| (*id, member.client_addr.clone())).collect();
         let network = Network::start(&peer_addrs, &client_addrs).await;
         let network = network.map_err(TortureError::io("cannot start the proxies"))?;
+
         let tls = spec.certificates.as_ref().map(Certificates::for_clients);
         let (monitor, etcd_routers) = match store {
             Store::Quorate => (Monitor::new(client_addrs, tls)?, None),
@@ -159,19 +161,24 @@ impl Cluster {
                 (Monitor::of_etcd(client_addrs, tls)?, Some(routers))
             }
         };
+
         let wiring = Wiring::Proxies(Box::new(Proxied { network, etcd_routers, monitor }));
         let mut cluster = Cluster { spec, members, wiring, replacements: 0, group };
+
+        // A founder needs a majority to become ready, so all are launched before the first wait.
         for id in 1..=founders {
             cluster.launch(id)?;
         }
         for id in 1..=founders {
             cluster.wait_ready(id).await?;
         }
+
         // The cluster assigns ids in the order in which members join.
         for id in founders + 1..=cluster.spec.nodes + cluster.spec.replicas {
             cluster.launch(id)?;
             cluster.wait_ready(id).await?;
         }
+
         // An etcd that does not sync would otherwise forget its peers at the first power cut, and never serve the reads
         // that show which writes it has lost.
         if store == Store::Etcd {
@@ -315,6 +322,7 @@ impl Cluster {
         if self.is_alive(id) {
             return Ok(());
         }
+
         let mut command = match &self.wiring {
             Wiring::Hosts(servers) => self
                 .server_command(id, servers)
@@ -325,6 +333,7 @@ impl Cluster {
             },
         };
         command.process_group(self.group.cast_signed());
+
         let member = self.member(id)?;
         let started = Process::start(command, member.dir.path());
         member.process = Some(started.map_err(TortureError::io(&format!("cannot start member {id}")))?);
@@ -339,10 +348,10 @@ impl Cluster {
 
     /// Fails if [`REPLACEABLE`] cannot be replaced once more.
     pub(crate) fn check_replaceable(&self) -> Result<(), TortureError> {
-        match self.replacements < REPLACEMENTS_MAX {
-            true => Ok(()),
-            false => Err(TortureError::Invalid(format!("a run replaces at most {REPLACEMENTS_MAX} members"))),
+        if self.replacements >= REPLACEMENTS_MAX {
+            return Err(TortureError::Invalid(format!("a run replaces at most {REPLACEMENTS_MAX} members")));
         }
+        Ok(())
     }
 
     /// Starts a new member at the addresses of [`REPLACEABLE`], which must have been wiped.
@@ -450,10 +459,15 @@ fn unknown(id: NodeId) -> TortureError {
 
 /// Deletes the contents of a directory, which may be a mount point.
 pub(super) fn empty_dir(dir: &Path) -> io::Result<()> {
-    fs::read_dir(dir)?.try_for_each(|entry| {
+    for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
-    })
+        if path.is_dir() {
+            fs::remove_dir_all(path)?;
+        } else {
+            fs::remove_file(path)?;
+        }
+    }
+    Ok(())
 }
 
 impl Member {
@@ -466,9 +480,11 @@ impl Member {
         let dir = MemberDir::new(&spec.dir, id);
         let data = dir.data();
         fs::create_dir_all(&data).map_err(TortureError::io("cannot create a member's directory"))?;
+
         let image = can_lose_power.then(|| ImageDisk::create(&data, spec.small_disks)).transpose();
         let image = image.map_err(TortureError::io("cannot create a member's disk"))?.map(Arc::new);
         let disk = (spec.small_disks && image.is_none()).then(|| SmallDisk::mount(&data)).flatten();
+
         let addr = || {
             let none = || io::Error::new(io::ErrorKind::AddrInUse, "no free port on the loopback interface");
             ports::free_addr().ok_or_else(none).map_err(TortureError::io("cannot choose a member's address"))

@@ -32,14 +32,18 @@ pub struct Routers {
 
 impl Routers {
     pub async fn start(network: &Network, peer_addrs: &BTreeMap<NodeId, String>) -> io::Result<Routers> {
-        let (mut addrs, mut tasks) = (BTreeMap::new(), JoinSet::new());
+        let mut addrs = BTreeMap::new();
+        let mut tasks = JoinSet::new();
+
         for from in peer_addrs.keys() {
             let route = |(to, addr): (&NodeId, &String)| {
                 Some((addr.parse::<SocketAddr>().ok()?.port(), network.peer_addr(*from, *to)?.to_owned()))
             };
+            let routes: Routes = peer_addrs.iter().filter_map(route).collect();
+
             let listener = TcpListener::bind("127.0.0.1:0").await?;
             addrs.insert(*from, listener.local_addr()?);
-            tasks.spawn(serve(listener, Arc::new(peer_addrs.iter().filter_map(route).collect())));
+            tasks.spawn(serve(listener, Arc::new(routes)));
         }
         Ok(Routers { addrs, _tasks: tasks })
     }
@@ -65,9 +69,12 @@ async fn serve(listener: TcpListener, routes: Arc<Routes>) {
 
 async fn forward(mut near: TcpStream, routes: Arc<Routes>) -> io::Result<()> {
     near.set_nodelay(true)?;
-    let proxy = routes.get(&requested_port(&mut near).await?).ok_or(io::ErrorKind::ConnectionRefused)?;
+    let port = requested_port(&mut near).await?;
+
+    let proxy = routes.get(&port).ok_or(io::ErrorKind::ConnectionRefused)?;
     let mut far = TcpStream::connect(proxy).await?;
     far.set_nodelay(true)?;
+
     near.write_all(&CONNECTED).await?;
     copy_bidirectional(&mut near, &mut far).await.map(drop)
 }
@@ -76,6 +83,7 @@ async fn requested_port(near: &mut TcpStream) -> io::Result<u16> {
     let [_version, methods] = near.read_u16().await?.to_be_bytes();
     near.read_exact(&mut vec![0; methods.into()]).await?;
     near.write_all(&NO_AUTHENTICATION).await?;
+
     if near.read_u32().await?.to_be_bytes() != CONNECT {
         return Err(io::ErrorKind::Unsupported.into());
     }

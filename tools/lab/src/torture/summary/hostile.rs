@@ -32,7 +32,9 @@ impl HostileImpact {
         if attacks.is_empty() {
             return None;
         }
-        let (mut quiet, mut hostile) = (Vec::new(), Vec::new());
+
+        let mut quiet = Vec::new();
+        let mut hostile = Vec::new();
         for operation in history.operations.iter().filter(|operation| operation.is_ok()) {
             if matches!(operation.action, Action::Read { .. } | Action::Write { .. }) {
                 let is_attacked = attacks.iter().any(|(from, to)| (*from..*to).contains(&operation.call));
@@ -40,6 +42,7 @@ impl HostileImpact {
                 latencies.push(operation.ret - operation.call);
             }
         }
+
         Some(HostileImpact { quiet_p99_ms: p99_ms(quiet), hostile_p99_ms: p99_ms(hostile), peak_mib })
     }
 

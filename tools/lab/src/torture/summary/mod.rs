@@ -198,6 +198,7 @@ impl Summary {
         let lost = self.lost_with_fencing.unwrap_or(0);
         let diverged = matches!(convergence, Convergence::Diverged(_));
         let excessive = self.hostile.as_ref().and_then(HostileImpact::excess);
+
         self.verdict = match checked {
             Verdict::Violated => Outcome::Violated,
             _ if diverged || lost > 0 || excessive.is_some() || !live.crashes.is_empty() => Outcome::Violated,
@@ -209,6 +210,7 @@ impl Summary {
         };
         self.violations +=
             u64::from(diverged) + lost + u64::from(excessive.is_some()) + live.crashes.len() as u64;
+
         self.reasons.extend(excessive);
         if let Convergence::Diverged(why) | Convergence::Unverified(why) = convergence {
             self.reasons.push(why);
@@ -230,8 +232,10 @@ impl Summary {
 
     /// Adds the reasons that are not the checker's to the findings, so that the report has the verdict of the run.
     pub(crate) fn explain_in(&self, findings: &mut Findings) {
+        // The checker's own reasons come first, and the findings have those already.
         let why = self.reasons[reasons(findings).len()..].join("; ");
         let checkers: u64 = findings.tiers.values().map(|tier| tier.violations).sum();
+
         match self.verdict {
             Outcome::Violated if self.violations > checkers => {
                 findings.violated(violation("run-failed", why));
@@ -301,15 +305,18 @@ fn reasons(findings: &Findings) -> Vec<String> {
 fn levels(history: &History, findings: &Findings) -> BTreeMap<&'static str, LevelCounts> {
     let mut levels: BTreeMap<&'static str, LevelCounts> = BTreeMap::new();
     let stale: BTreeSet<u64> = findings.staleness.iter().map(|stale| stale.operation).collect();
+
     for operation in &history.operations {
         let Some(level) = operation.level else { continue };
         let counts = levels.entry(level.name()).or_default();
-        match operation.is_ok() {
-            true => counts.ok += 1,
-            false => counts.failed += 1,
+        if operation.is_ok() {
+            counts.ok += 1;
+        } else {
+            counts.failed += 1;
         }
         counts.stale += u64::from(stale.contains(&operation.index));
     }
+
     for (level, guarantees) in &findings.guarantees {
         let Some(counts) = levels.get_mut(level) else { continue };
         for tested in guarantees.values().filter(|tested| tested.promised) {
