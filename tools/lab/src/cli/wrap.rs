@@ -15,13 +15,16 @@ pub fn print(out: &mut dyn Write, write: impl FnOnce(&mut dyn Write) -> io::Resu
 /// Continuation lines are indented by two more spaces than the first. A word that is too long stays whole.
 fn wrapped(line: &str, width: usize) -> String {
     let indent = line.len() - line.trim_start_matches(' ').len() + 2;
-    let (mut text, mut column) = (String::new(), 0);
+    let mut text = String::new();
+    let mut column = 0;
+
     for word in line.split_inclusive(' ') {
         if column > indent && column + word.trim_end().chars().count() > width {
             text.truncate(text.trim_end().len());
             text += &format!("\n{:indent$}", "");
             column = indent;
         }
+
         text += word;
         column += word.chars().count();
     }

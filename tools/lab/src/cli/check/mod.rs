@@ -69,14 +69,17 @@ pub(super) fn check(args: &CheckArgs, global: &GlobalArgs, out: &mut dyn Write) 
     if matches!(args.export, Some(Format::Jsonl)) && args.key.is_some() {
         return Err(Failure::usage("--key needs --export edn"));
     }
+
     let bytes = Progress::default();
     let mut recording = with_progress(|| progress::reading(&bytes), || read(args, &bytes))?;
     recording.set_initial(&args.initial).map_err(|why| Failure::usage(format!("--initial: {why}")))?;
+
     if let (Some(format), Some(path)) = (args.export, &args.out) {
         let history = recording.into_history().map_err(|why| file_error(&args.file, &why))?;
         export(&history, format, args.key.as_deref(), path)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let options = Options {
         model: args.model,
         standard: args.standard.standard,
@@ -84,19 +87,24 @@ pub(super) fn check(args: &CheckArgs, global: &GlobalArgs, out: &mut dyn Write) 
         memory_bytes_max: args.memory,
         ..Options::default()
     };
+
     let operations = Progress::default();
     let check = || recording.check_with_progress(&options, &operations);
     let findings = with_progress(|| progress::checking(&operations, options.deadline), check);
-    let (history, assumed) = (recording.history(), recording.assumptions(&findings));
+
+    let history = recording.history();
+    let assumed = recording.assumptions(&findings);
     if let Some(path) = &args.report {
         let save = || check::report::save_assuming(history, &findings, &assumed, path);
         let written = with_progress(|| "writing the report".to_owned(), save);
         written.map_err(|error| file_error(path, &error))?;
     }
+
     output::unless_closed(match global.output {
         OutputForm::Json => output::json(out, &verdict::VerdictObject::new(history, &findings, &assumed)),
         _ => wrap::print(out, |out| verdict::print(history, &findings, &assumed, out)),
     })?;
+
     Ok(match findings.verdict() {
         Verdict::Ok => ExitCode::SUCCESS,
         Verdict::Violated => ExitCode::FAILURE,
@@ -112,13 +120,17 @@ const HISTORY_NAMES: [&str; 4] = ["history.jsonl", "history.edn", "history.txt",
 
 fn read(args: &CheckArgs, bytes: &Progress) -> Result<Recording, Failure> {
     let mut hints = Hints::default();
-    (hints.format, hints.model, hints.ignored_fields) = (args.format, args.model, args.ignore_field.clone());
+    hints.format = args.format;
+    hints.model = args.model;
+    hints.ignored_fields = args.ignore_field.clone();
+
     let recording = match &*args.file.to_string_lossy() {
         "-" => format::load(io::stdin().lock(), &hints),
         _ => {
             let inside = HISTORY_NAMES.iter().map(|name| args.file.join(name)).find(|path| path.is_file());
             let file = File::open(inside.as_ref().unwrap_or(&args.file));
             let file = file.map_err(|error| file_error(&args.file, &unreadable(&args.file, &error)))?;
+
             bytes.expect(file.metadata().map_or(0, |metadata| metadata.len()));
             format::load(BufReader::with_capacity(BUFFER_BYTES, Counted { file, bytes }), &hints)
         }

@@ -21,6 +21,7 @@ pub(super) fn with_progress<T>(status: impl Fn() -> String + Send, work: impl Fn
     let started = Instant::now();
     let in_place = io::stderr().is_terminal();
     let (done, is_done) = mpsc::sync_channel::<()>(1);
+
     thread::scope(|scope| {
         scope.spawn(move || {
             let mut updates: u64 = 0;
@@ -33,10 +34,13 @@ pub(super) fn with_progress<T>(status: impl Fn() -> String + Send, work: impl Fn
                 }
                 updates += 1;
             }
+
             if updates > 0 && in_place {
                 let _ = write!(io::stderr(), "\r\x1b[K");
             }
         });
+
+        // Closing the channel ends the thread, which the scope waits for.
         let result = work();
         drop(done);
         result

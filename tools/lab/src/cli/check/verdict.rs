@@ -48,6 +48,7 @@ impl<'a> VerdictObject<'a> {
     pub fn new(history: &History, findings: &'a Findings, assumed: &'a [String]) -> VerdictObject<'a> {
         let proven = findings.violations.iter().find(|violation| !violation.operations.is_empty());
         let witness = proven.map(|violation| rows(history, violation)).unwrap_or_default();
+
         VerdictObject {
             verdict: findings.verdict(),
             operations: history.operations.len(),
@@ -92,21 +93,25 @@ pub(super) fn print(
     match findings.verdict() {
         Verdict::Ok => {
             writeln!(out, "ok: no violations in {count} operations")?;
-            standard_met(history, findings).map_or(Ok(()), |standard| writeln!(out, "{standard}"))?;
+            if let Some(standard) = standard_met(history, findings) {
+                writeln!(out, "{standard}")?;
+            }
         }
         Verdict::Unknown => writeln!(out, "unknown: no violations found in {count} operations, but {why}")?,
         Verdict::Void => writeln!(out, "void: the history proves nothing: {why}")?,
         Verdict::Violated => {
             writeln!(out, "VIOLATED: {} violation(s) in {count} operations", violations.sum::<u64>())?;
-            findings
-                .witness()
-                .map_or(Ok(()), |violation| print_violation(history, findings, violation, out))?;
+            if let Some(violation) = findings.witness() {
+                print_violation(history, findings, violation, out)?;
+            }
         }
     }
     print_isolation(findings.isolation(), out)?;
 
     writeln!(out)?;
-    assumed.iter().try_for_each(|assumption| writeln!(out, "assumed: {}", escape_line(assumption)))?;
+    for assumption in assumed {
+        writeln!(out, "assumed: {}", escape_line(assumption))?;
+    }
     if count + history.deliveries.len() > TINY_ROWS_MAX {
         print_tables(findings, out)?;
     } else {
@@ -141,7 +146,9 @@ fn print_notes(findings: &Findings, out: &mut dyn Write) -> io::Result<()> {
 }
 
 fn print_tables(findings: &Findings, out: &mut dyn Write) -> io::Result<()> {
-    findings.coverage().not_checked().iter().try_for_each(|what| writeln!(out, "not checked: {what}"))?;
+    for what in findings.coverage().not_checked() {
+        writeln!(out, "not checked: {what}")?;
+    }
     if findings.verdict() == Verdict::Ok && findings.coverage().checked().next().is_some() {
         writeln!(out)?;
         chances::print(findings.coverage(), out)?;
@@ -168,6 +175,7 @@ fn standard_met(history: &History, findings: &Findings) -> Option<&'static str> 
     let has_checked = |tier| findings.tiers.get(tier).is_some_and(|tier| tier.checked > 0);
     let is_weak = |read: &Operation| read.level.is_some_and(|level| !level.is_linearizable());
     let isolation = findings.isolation();
+
     if !has_checked("t1") && !has_checked("t2") && !has_checked("t3") {
         None
     } else if isolation.is_relaxed() {
@@ -228,6 +236,7 @@ fn print_guarantees(findings: &Findings, out: &mut dyn Write) -> io::Result<()> 
             None => groups.push((names, vec![level])),
         }
     }
+
     for (names, levels) in groups {
         let head: Vec<&str> = ["VIOLATED/CHECKED"].into_iter().chain(names.iter().copied()).collect();
         let row = |level: &&str| {
@@ -237,6 +246,7 @@ fn print_guarantees(findings: &Findings, out: &mut dyn Write) -> io::Result<()> 
         };
         writeln!(out, "\n{}", output::table(&head, levels.iter().map(row)))?;
     }
+
     if findings.guarantees.values().flat_map(|level| level.values()).any(|counts| !counts.promised) {
         writeln!(out, "\nCounts in parentheses are allowed: the level does not promise that guarantee.")?;
     }

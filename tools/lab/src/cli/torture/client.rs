@@ -96,9 +96,13 @@ impl ClientArgs {
                 None => Ok(None),
             };
         };
+
         let mut faults = ClientFault::ALL.to_vec();
         faults.retain(|fault| is_named("all") || is_named(fault.name()));
+
+        // The remaining names are parsed as faults of members, which do not include these.
         names.retain(|name| faults.iter().all(|fault| fault.name() != name));
+
         Ok(Some(Program {
             command,
             holders: self.holders,

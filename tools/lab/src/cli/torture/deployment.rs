@@ -74,6 +74,7 @@ impl DeploymentArgs {
                 "--fault needs --endpoints, --serve or --store other: use --nemesis for members of Quorate or etcd",
             ));
         }
+
         let mut faults = Vec::new();
         for [kind, start, end] in self.fault.as_chunks().0.iter().cloned() {
             if start.trim().is_empty() || end.trim().is_empty() {
@@ -81,14 +82,13 @@ impl DeploymentArgs {
                     "--fault has an empty command: write `true` if there is nothing to do",
                 ));
             }
+
             let unknown =
                 |why: serde_json::Error| Failure::usage(format!("--fault: {why}").replace("variant", "kind"));
-            faults.push(UserFault {
-                kind: serde_json::from_value(kind.into()).map_err(unknown)?,
-                start,
-                end,
-            });
+            let kind = serde_json::from_value(kind.into()).map_err(unknown)?;
+            faults.push(UserFault { kind, start, end });
         }
+
         Ok(UserFaults { faults, time: self.fault_time.unwrap_or(FAULT_TIME), log: out.join("faults.log") })
     }
 }

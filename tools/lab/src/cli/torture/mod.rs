@@ -95,6 +95,7 @@ fn parse_names<T: Copy + Ord + FromStr<Err = String>>(
     names: &[String],
     all: &[T],
 ) -> Result<Vec<T>, Failure> {
+    // The set drops repeated names, and makes a seed's run independent of the order on the command line.
     let mut selected = BTreeSet::new();
     for name in names {
         match name.as_str() {
@@ -138,16 +139,20 @@ impl TortureArgs {
             (None, Store::Etcd) => "etcd".into(),
         };
         let endpoints = if global.endpoints_explicit { global.endpoints.clone() } else { Vec::new() };
+
         let parts = self.client.parts(&self.workload)?;
         if parts.is_empty() {
             return Err(Failure::usage("--workload selects nothing"));
         }
+
         let standard = self.standard.standard;
         if standard != Standard::default() && !parts.contains(&Part::Append) {
             return Err(Failure::usage(
                 "--standard applies only to transactions on lists: add --workload append",
             ));
         }
+
+        // The faults of clients are taken out first, so that the checks below see only those of members.
         let mut faults = self.fault_names(&endpoints, &parts);
         let client = self.client.program(&mut faults)?;
         let servers = self.deployment.servers(self.client.client_timeout);
@@ -159,6 +164,7 @@ impl TortureArgs {
             return Err(Failure::usage("--nodes must be 1, 3 or 5"));
         }
         let nemeses = self.faults(&faults, &endpoints)?;
+
         let duration = self.duration.unwrap_or(DURATION);
         let target = duration.as_secs() * (u64::from(self.rate) + self.client.extra_rate());
         if target > OPERATIONS_MAX {
@@ -166,7 +172,7 @@ impl TortureArgs {
                 "{target} operations exceed the maximum of {OPERATIONS_MAX}: lower --rate or --duration"
             )));
         }
-        let command = without_password(env::args().skip(1)).join(" ");
+
         let credentials = if global.endpoints_explicit { global.credentials()? } else { None };
         if self.auth && global.endpoints_explicit {
             return Err(Failure::usage("--auth cannot be combined with --endpoints: use --user"));
@@ -182,6 +188,8 @@ impl TortureArgs {
                 "--log-store applies only to members of Quorate that this command starts",
             ));
         }
+
+        let command = without_password(env::args().skip(1)).join(" ");
         let mut options = Options {
             program,
             nodes: self.nodes.unwrap_or(3),
@@ -210,6 +218,8 @@ impl TortureArgs {
             interrupted: CancellationToken::new(),
         };
         options.user_faults = self.deployment.faults(options.starts_members(), &self.out)?;
+
+        // etcd's limits come first, so that the run does not report a lack of rights for a fault that does not apply.
         if self.store == Store::Etcd {
             let named = [&self.nemesis[..], &self.workload[..]].concat();
             etcd::restrict(&mut options, &named).map_err(Failure::usage)?;
@@ -269,6 +279,7 @@ impl TortureArgs {
             let of_servers = SERVER_FAULTS.into_iter().filter(|_| has_server_faults);
             return of_clients.chain(of_servers).map(str::to_owned).collect();
         }
+
         if self.nemesis.is_empty() && endpoints.is_empty() && self.script.is_none() {
             return self.client.default_faults().iter().map(|name| (*name).to_owned()).collect();
         }
@@ -296,20 +307,27 @@ pub(super) async fn torture(
     let options = args.options(global)?;
     let (seed, duration, dir) = (options.seed, options.duration, options.out.display());
     let _ = writeln!(io::stderr(), "seed {seed}, {duration:?}, output in {dir}");
-    options.skipped.iter().for_each(note);
+    if let Some(skipped) = &options.skipped {
+        note(skipped);
+    }
+
     let progress = &Progress::new(PROGRESS_INTERVAL);
-    let (started, last_phase) = (Instant::now(), Cell::new(None));
+    let started = Instant::now();
+    let last_phase = Cell::new(None);
     let mut signals = Signals::all()?;
     let starts_members = options.starts_members();
     let has_revisions = options.client.is_none();
+
     let on_progress = move |phase, live: &LiveStats| {
         if phase == Phase::Starting && !starts_members {
             return;
         }
+
         let elapsed = format!("{:3.0}/{:.0}s", started.elapsed().as_secs_f64(), duration.as_secs_f64());
         let is_new = last_phase.replace(Some(phase)) != Some(phase);
         progress.print(&progress_line(phase, &elapsed, live, has_revisions), is_new);
     };
+
     let mut run = torture::run(&options, &on_progress);
     let summary = tokio::select! {
         summary = &mut run => summary.map_err(torture_failed),
@@ -324,12 +342,14 @@ pub(super) async fn torture(
             }
         }
     };
+
     progress.clear();
     let summary = summary?;
     output::unless_closed(match global.output {
         OutputForm::Json => output::json(out, &summary),
         _ => wrap::print(out, |out| verdict::print(&summary, options.store, starts_members, out)),
     })?;
+
     Ok(match summary.verdict {
         torture::Outcome::Ok => ExitCode::SUCCESS,
         torture::Outcome::Violated => ExitCode::FAILURE,
@@ -354,11 +374,13 @@ fn progress_line(phase: Phase, elapsed: &str, live: &LiveStats, has_revisions: b
         Phase::Converging => "converging",
         Phase::Checking => "checking",
     };
+
     let leader = match live.leader {
         Some((leader @ 1.., term)) => format!(" · member {leader} leads in term {term}"),
         Some(_) => " · no leader".to_owned(),
         None => String::new(),
     };
+
     let LiveStats { ok, failed, unknown, stale, faults, landed, .. } = live;
     let violations = if has_revisions { format!(" · {stale} violations so far") } else { String::new() };
     format!(

@@ -43,23 +43,28 @@ pub(super) fn restrict(options: &mut Options, named: &[String]) -> Result<(), Fa
         let why = format!("does not apply to --serve: choose from {possible}, corrupt");
         refuse_named(names(options), &why)?;
     }
+
     if options.servers.is_none() || options.nodes < 3 {
         options.nemeses.retain(|nemesis| *nemesis != Nemesis::Partial);
         refuse_named(names(options), "needs --serve with three or more --nodes")?;
     }
+
     if options.store == Store::Quorate {
         options.nemeses.retain(|nemesis| *nemesis != Nemesis::CatchUp);
         let why = "applies only to etcd: Quorate's members already need a snapshot after a partition";
         refuse_named(names(options), why)?;
     }
+
     if options.with_auth {
         options.nemeses.retain(|nemesis| *nemesis != Nemesis::DefragKill);
         refuse_named(names(options), "cannot be combined with --auth: leave one out")?;
     }
+
     if options.nodes == 1 {
         if options.script.is_some() {
             return Err(Failure::usage("--script needs --nodes 3 or 5"));
         }
+
         // A server of the user's gets its files back instead.
         let is_spared = |nemesis: &Nemesis| *nemesis == Nemesis::Corrupt && options.servers.is_some();
         options.nemeses.retain(|nemesis| !NEED_PEERS.contains(nemesis) || is_spared(nemesis));
@@ -68,6 +73,7 @@ pub(super) fn restrict(options: &mut Options, named: &[String]) -> Result<(), Fa
             if options.servers.is_some() { "needs two or more --nodes" } else { "needs --nodes 3 or 5" };
         refuse_named(names(options), why)?;
     }
+
     leave_out_privileged(options)?;
 
     let menu = Menu::new(&options.nemeses);
@@ -90,6 +96,7 @@ fn leave_out_privileged(options: &mut Options) -> Result<(), Failure> {
         options.nemeses.retain(|nemesis| *nemesis != Nemesis::DiskFull);
         reasons.push("disk-full needs root, to mount a small disk");
     }
+
     if options.nemeses.contains(&Nemesis::PowerCut) && !ImageDisk::is_possible() {
         options.nemeses.retain(|nemesis| *nemesis != Nemesis::PowerCut);
         reasons.push("power-cut needs root and mkfs.ext4, to mount a disk image");

@@ -65,6 +65,7 @@ fn print_levels(summary: &Summary, out: &mut dyn Write) -> io::Result<()> {
         let counts = [ok, failed, stale, violations, excused].map(|count| count.to_string());
         [vec![(*level).to_owned()], counts.to_vec()].concat()
     });
+
     let head = ["LEVEL", "OK", "FAILED", "STALE", "VIOLATIONS", "EXCUSED"];
     if !summary.levels.is_empty() {
         writeln!(out, "{}\n", output::table(&head, rows))?;
@@ -85,11 +86,10 @@ fn print_counts(summary: &Summary, out: &mut dyn Write) -> io::Result<()> {
         return writeln!(out, "no faults were injected");
     }
 
-    let kinds = summary.faults_by_kind.iter();
-    let kinds = kinds.map(|(kind, (injected, landed))| match landed == injected {
-        true => format!("{kind} {landed}"),
-        false => format!("{kind} {landed} of {injected}"),
-    });
+    let describe = |(kind, (injected, landed)): (&&str, &(u64, u64))| {
+        if landed == injected { format!("{kind} {landed}") } else { format!("{kind} {landed} of {injected}") }
+    };
+    let kinds = summary.faults_by_kind.iter().map(describe);
     let kinds = kinds.collect::<Vec<_>>().join(", ");
     writeln!(out, "{faults_landed} of {faults} faults landed: {kinds}")?;
     writeln!(out, "{}", describe_disturbed(disturbed))
@@ -114,16 +114,20 @@ fn print_observations(summary: &Summary, store: Store, out: &mut dyn Write) -> i
              holders, {lost_by_paused_holders} lost by paused holders"
         )?;
     }
+
     if let Some(reads) = summary.levels.get(Level::Eventual.name()).filter(|_| store == Store::Etcd) {
         let LevelCounts { ok, stale, .. } = reads;
         writeln!(out, "{stale} of {ok} serializable reads (`eventual`) were stale, which etcd allows")?;
     }
+
     for assumption in &summary.assumptions {
         writeln!(out, "violations excused while this assumption did not hold: {assumption}")?;
     }
+
     if let (Some(without), Some(with)) = (summary.lost_without_fencing, summary.lost_with_fencing) {
         writeln!(out, "updates lost under a lock: {without} without fencing, {with} with fencing")?;
     }
+
     if let Some(impact) = &summary.hostile {
         let HostileImpact { quiet_p99_ms, hostile_p99_ms, peak_mib } = impact;
         writeln!(
