@@ -50,7 +50,7 @@ fn assert_sane(report: &Value) {
 async fn every_workload_is_measured_without_an_error() {
     let cluster = Cluster::three().await;
     let pids: Vec<_> = cluster.ids().iter().map(|id| cluster.pid(*id).to_string()).collect();
-    let runs: [&[&str]; 17] = [
+    let runs: [&[&str]; 20] = [
         &["put", "--distribution", "zipf"],
         &["get"],
         &["get", "--consistency", "eventual", "--route", "follower"],
@@ -64,6 +64,9 @@ async fn every_workload_is_measured_without_an_error() {
         &["bulk", "--value-size", "64KiB"],
         &["pipeline"],
         &["lease"],
+        &["renew"],
+        &["watch"],
+        &["put", "--plain", "--route", "follower"],
         &["pipeline", "--plain"],
         &["get", "--pipeline", "--consistency", "lease"],
         &["mixed", "--plain", "--pipeline", "--rate", "500"],
@@ -77,6 +80,26 @@ async fn every_workload_is_measured_without_an_error() {
         assert!(number(&report, "server_cpu_us_per_op") > 0.0, "{run:?}: {report}");
         let memory = report["server_rss_bytes"].as_array().expect("an array");
         assert!(memory.len() == 3 && memory.iter().all(|bytes| bytes.as_u64() > Some(1 << 20)), "{report}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_locks_renewals_and_watches_go_through_followers_in_etcds_api() {
+    let cluster = Cluster::three().await;
+    let leader = cluster.leader().await;
+    let follower = cluster.ids().into_iter().find(|id| *id != leader).expect("a follower");
+    let endpoint = cluster.client_addr(follower);
+
+    // An event of 64 KiB spans several frames of HTTP/2.
+    for run in ["put", "lock", "renew", "watch", "watch --value-size 64KiB"] {
+        let line = format!(
+            "bench {run} --etcd {endpoint} --route follower --clients 2 --duration 1s --warmup 0s -o json"
+        );
+        let report = cli::run(&line.split(' ').collect::<Vec<_>>()).expect(0).json();
+
+        assert_sane(&report);
+        assert_eq!(report["route"], "follower", "{report}");
+        assert_eq!(report["errors"], serde_json::json!({}), "{report}");
     }
 }
 
@@ -165,6 +188,7 @@ fn invalid_options_are_refused_with_a_reason() {
         ("txn --route follower", "--route follower does not apply to the txn workload"),
         ("lock --rate 5", "--rate does not apply to the lock workload"),
         ("watch --plain", "the watch workload needs the Rust client"),
+        ("renew --plain", "the renew workload needs the Rust client or --etcd"),
         ("lease --plain", "the lease workload needs the Rust client"),
         ("scan --etcd 127.0.0.1:2379", "the scan workload needs the Rust client"),
         ("get --etcd 127.0.0.1:2379 --consistency lease", "only the linearizable and eventual"),

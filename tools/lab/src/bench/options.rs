@@ -30,6 +30,8 @@ pub enum Workload {
     Pipeline,
     /// Grant a lease that expires after two minutes.
     Lease,
+    /// Renew a lease. Each client has its own.
+    Renew,
 }
 
 impl Workload {
@@ -46,10 +48,11 @@ impl Workload {
             Workload::Bulk => "bulk",
             Workload::Pipeline => "pipeline",
             Workload::Lease => "lease",
+            Workload::Renew => "renew",
         }
     }
 
-    /// Whether the workload reads keys, in which case the level and route apply.
+    /// Whether the workload reads keys, in which case the level applies.
     pub(super) fn is_read(self) -> bool {
         matches!(self, Workload::Get | Workload::Mixed | Workload::Scan)
     }
@@ -59,9 +62,14 @@ impl Workload {
         self.is_read() || self == Workload::Txn
     }
 
-    /// Whether the `plain` and `etcd` drivers support the workload.
+    /// Whether the `plain` driver supports the workload.
     fn is_plain(self) -> bool {
-        !matches!(self, Workload::Lock | Workload::Watch | Workload::Scan | Workload::Lease)
+        !matches!(self, Workload::Lock | Workload::Watch | Workload::Scan | Workload::Lease | Workload::Renew)
+    }
+
+    /// Whether the `etcd` driver supports the workload.
+    fn is_for_etcd(self) -> bool {
+        !matches!(self, Workload::Scan | Workload::Lease)
     }
 
     /// Whether each operation is one request for one key. Only such operations can share a stream,
@@ -173,7 +181,7 @@ pub struct Options {
     pub load: Load,
     /// The keys and values.
     pub data: Data,
-    /// The level and route of reads.
+    /// The level and route of reads. With plain calls, the route applies to all workloads.
     pub consistency: Consistency,
     /// The process ids of servers on this machine whose resource usage is measured.
     pub server_pids: Vec<u32>,
@@ -210,10 +218,14 @@ impl Options {
     pub fn validate(&self) -> Result<(), BenchError> {
         let (workload, level, route) = (self.workload, self.consistency.level, self.consistency.route);
         let (is_etcd, is_read) = (self.driver == Driver::Etcd, workload.is_read());
+        let is_bare = matches!(self.driver, Driver::Plain | Driver::Etcd);
+
         let conflict = if !is_read && level != Level::Linearizable {
             format!("--consistency does not apply to the {workload} workload")
-        } else if !is_read && !matches!(route, Route::Any | Route::Leader) {
-            format!("--route {route} does not apply to the {workload} workload: it uses the leader")
+        } else if !is_read && !is_bare && !matches!(route, Route::Any | Route::Leader) {
+            format!(
+                "--route {route} does not apply to the {workload} workload: the Rust client uses the leader"
+            )
         } else if workload == Workload::Lock && self.load.rate.is_some() {
             "--rate does not apply to the lock workload: each client takes the lock when it is free".into()
         } else if workload != Workload::Lock && self.data.locks != 1 {
@@ -221,16 +233,13 @@ impl Options {
         } else if self.data.locks > self.load.clients {
             let (locks, clients) = (self.data.locks, self.load.clients);
             format!("--locks {locks} is more than --clients {clients}: each lock needs a client")
-        } else if workload == Workload::Lock && self.driver == Driver::Plain {
-            "the lock workload needs the Rust client or --etcd: omit --plain".into()
-        } else if matches!(self.driver, Driver::Plain | Driver::Etcd)
-            && !workload.is_plain()
-            && workload != Workload::Lock
-        {
+        } else if is_bare && !workload.is_for_etcd() {
             format!("the {workload} workload needs the Rust client: omit --plain and --etcd")
+        } else if self.driver == Driver::Plain && !workload.is_plain() {
+            format!("the {workload} workload needs the Rust client or --etcd: omit --plain")
         } else if self.pipeline && !workload.is_single_key() {
             format!("--pipeline does not apply to the {workload} workload")
-        } else if self.tls.is_some() && matches!(self.driver, Driver::Plain | Driver::Etcd) {
+        } else if self.tls.is_some() && is_bare {
             "TLS needs the Rust client: omit --plain and --etcd".into()
         } else if is_etcd && self.is_pipelined() {
             "etcd does not support pipelining: omit --etcd".into()

@@ -1,5 +1,6 @@
 //! The report for a run. Scripts rely on the names, types and meanings of its JSON fields.
 
+use quorate_types::Route;
 use serde::Serialize;
 
 use super::{
@@ -36,7 +37,7 @@ pub struct Report {
     pub distribution: &'static str,
     /// The consistency level of reads. `null` if the workload reads nothing.
     pub consistency: Option<&'static str>,
-    /// The route of reads. `null` if the workload reads nothing.
+    /// The route. `null` if the workload reads nothing, and goes to the leader.
     pub route: Option<String>,
     /// The target rate in operations per second. `null` for a closed loop.
     pub rate: Option<u32>,
@@ -100,6 +101,8 @@ impl Report {
         let per_op = |total: f64| (ops > 0).then(|| rounded(total / ops as f64));
         let Usage { before, after } = usage;
         let is_read = workload.is_read();
+        let goes_to_leader = matches!(consistency.route, Route::Any | Route::Leader);
+
         Report {
             workload: workload.name(),
             driver: driver.name(),
@@ -112,7 +115,7 @@ impl Report {
             value_bytes: data.value_bytes,
             distribution: data.distribution.name(),
             consistency: is_read.then(|| level_name(*driver, consistency.level.name())),
-            route: is_read.then(|| consistency.route.to_string()),
+            route: (is_read || !goes_to_leader).then(|| consistency.route.to_string()),
             rate: load.rate,
             ops,
             ops_per_s: rounded(ops as f64 / load.duration.as_secs_f64()),

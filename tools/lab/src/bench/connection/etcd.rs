@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::{StreamExt, stream};
 use quorate_client::Credentials;
 use quorate_etcd_proto::{
-    etcdserverpb::{self as pb, AuthenticateRequest, AuthenticateResponse},
+    etcdserverpb::{self as pb, AuthenticateRequest, AuthenticateResponse, watch_request::RequestUnion},
     v3lockpb,
 };
 use quorate_types::{Error, KeyRange, Refusal, Secret};
@@ -13,7 +14,7 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::{
-    ErrorKind,
+    ErrorKind, Values,
     unary::{Method, UnaryClient},
 };
 use crate::bench::BenchError;
@@ -27,7 +28,9 @@ pub(in crate::bench) struct EtcdClient {
     txn: Method,
     delete: Method,
     grant: Method,
+    renew: Method,
     lock: Method,
+    watch: Method,
     status: Method,
     is_serializable: bool,
 }
@@ -56,7 +59,9 @@ impl EtcdClient {
             txn: client.method("/etcdserverpb.KV/Txn")?,
             delete: client.method("/etcdserverpb.KV/DeleteRange")?,
             grant: client.method("/etcdserverpb.Lease/LeaseGrant")?,
+            renew: client.method("/etcdserverpb.Lease/LeaseKeepAlive")?,
             lock: client.method("/v3lockpb.Lock/Lock")?,
+            watch: client.method("/etcdserverpb.Watch/Watch")?,
             status: client.method("/etcdserverpb.Maintenance/Status")?,
             is_serializable,
             client,
@@ -110,6 +115,29 @@ impl EtcdClient {
         let request = pb::LeaseGrantRequest { ttl: ttl.as_secs().cast_signed(), id: 0 };
         let answer = self.client.call::<pb::LeaseGrantResponse>(&self.grant, &request).await;
         answer.map(|answer| answer.id).map_err(|status| error_kind(&status))
+    }
+
+    /// Renews a lease, on a stream that ends with this one request. Returns whether the lease exists.
+    pub async fn renew(&mut self, id: i64) -> Result<bool, ErrorKind> {
+        let request = pb::LeaseKeepAliveRequest { id };
+        let answer = self.client.call::<pb::LeaseKeepAliveResponse>(&self.renew, &request).await;
+        answer.map(|answer| answer.ttl > 0).map_err(|status| error_kind(&status))
+    }
+
+    /// Watches a key, and waits until the watch is created.
+    pub async fn watch(&mut self, key: Bytes) -> Result<Values, ErrorKind> {
+        let create = pb::WatchCreateRequest { key, ..Default::default() };
+        let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let opened = self.client.subscribe::<pb::WatchResponse>(&self.watch, &request).await;
+        let mut responses = opened.map_err(|status| error_kind(&status))?;
+
+        let first = responses.next().await;
+        if !first.is_some_and(|first| first.created && !first.canceled) {
+            return Err(ErrorKind::new("protocol"));
+        }
+
+        let events = responses.flat_map(|response| stream::iter(response.events));
+        Ok(events.map(|event| event.kv.unwrap_or_default().value).boxed())
     }
 
     /// Takes a lock, and returns the key whose deletion releases it. The first call is the transaction of the mutex

@@ -23,8 +23,7 @@ pub(super) struct Member {
 /// matches the route; `Connection` if a silent one may.
 pub(super) fn choose(members: &[Member], options: &Options) -> Result<Vec<String>, BenchError> {
     let route = match options.consistency.route {
-        _ if !options.workload.is_read() => Route::Leader,
-        Route::Any if options.is_served_by_leader() => Route::Leader,
+        Route::Any if !options.workload.is_read() || options.is_served_by_leader() => Route::Leader,
         Route::Nearest => {
             return Err(BenchError::Invalid("--route nearest is not supported: specify a member id".into()));
         }
@@ -139,6 +138,7 @@ mod tests {
             (Workload::Get, Level::Eventual, Route::Follower, "1 3"),
             (Workload::Get, Level::Eventual, Route::Member(3), "3"),
             (Workload::Put, Level::Linearizable, Route::Any, "2"),
+            (Workload::Put, Level::Linearizable, Route::Follower, "1 3"),
             (Workload::Mixed, Level::Linearizable, Route::Any, "1 2 3"),
         ] {
             let chosen =

@@ -9,7 +9,10 @@ mod unary;
 use std::{future::ready, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
 use tokio::time::timeout;
 
 pub(super) use self::pipeline::{PipelineConnector, PipelineStream, outcome};
@@ -24,7 +27,10 @@ use quorate_client::{
     Client, ClientBuilder, Credentials,
     api::{KvApi, LeaseApi},
 };
-use quorate_types::{CallOptions, Compare, Consistency, Error, Grant, KeyRange, Level, Op, Route, Scan, Txn};
+use quorate_types::{
+    CallOptions, Compare, Consistency, Error, Grant, KeyRange, LeaseId, Level, Op, Route, Scan, Txn,
+    WatchUpdate,
+};
 
 /// The kind of an error, as counted in the report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +59,17 @@ impl From<Error> for ErrorKind {
     }
 }
 
-/// A key that must exist was not found.
+impl From<BenchError> for ErrorKind {
+    fn from(error: BenchError) -> ErrorKind {
+        match error {
+            BenchError::Call(error) => error.into(),
+            BenchError::Etcd(name) => ErrorKind::new(name),
+            _ => ErrorKind::new("other"),
+        }
+    }
+}
+
+/// A key or a lease that must exist was not found.
 const NOT_FOUND: ErrorKind = ErrorKind::new("not_found");
 /// An operation timed out.
 const DEADLINE: ErrorKind = ErrorKind::new("deadline");
@@ -65,6 +81,9 @@ pub(super) const FAILURE_PAUSE: Duration = Duration::from_millis(10);
 const SETUP_CONCURRENCY: usize = 8;
 /// The timeout for a transaction that preloads keys.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The values that a watched key takes. The stream ends if the watch fails.
+pub(super) type Values = BoxStream<'static, Bytes>;
 
 /// A connection to a server. Clients share a connection by cloning it.
 #[derive(Clone)]
@@ -135,10 +154,42 @@ impl Connection {
         if found == expected { Ok(()) } else { Err(NOT_FOUND) }
     }
 
-    /// Grants a lease that is never renewed.
-    pub async fn grant(&self, ttl: Duration) -> Result<(), ErrorKind> {
+    /// Grants a lease.
+    pub async fn grant(&mut self, ttl: Duration) -> Result<LeaseId, ErrorKind> {
+        if let Connection::Etcd(client, limit) = self {
+            return within(*limit, client.grant(ttl)).await.map(i64::cast_unsigned);
+        }
+
         let grant = Grant { id: 0, ttl, session: false };
-        Ok(self.client()?.grant(grant, CallOptions::default()).await.map(drop)?)
+        Ok(self.client()?.grant(grant, CallOptions::default()).await?.result.id)
+    }
+
+    /// Renews a lease. Fails if it has expired.
+    pub async fn renew(&mut self, lease: LeaseId) -> Result<(), ErrorKind> {
+        if let Connection::Etcd(client, limit) = self {
+            let is_found = within(*limit, client.renew(lease.cast_signed())).await?;
+            return if is_found { Ok(()) } else { Err(NOT_FOUND) };
+        }
+
+        Ok(self.client()?.keep_alive(lease, CallOptions::default()).await.map(drop)?)
+    }
+
+    /// Watches a key, and waits until the watch is created.
+    pub async fn watch(&mut self, key: Bytes) -> Result<Values, BenchError> {
+        if let Connection::Etcd(client, _) = self {
+            return client.watch(key).await.map_err(|error| BenchError::Etcd(error.name));
+        }
+
+        let mut updates = self.client()?.watch(key).await?;
+        if !matches!(updates.try_next().await?, Some(WatchUpdate::Created(_))) {
+            return Err(Error::Protocol("the watch did not start with a Created update".into()).into());
+        }
+
+        let events = updates.take_while(|update| ready(update.is_ok())).flat_map(|update| match update {
+            Ok(WatchUpdate::Events { events, .. }) => stream::iter(events),
+            _ => stream::iter(Vec::new()),
+        });
+        Ok(events.map(|event| event.kv.value).boxed())
     }
 
     /// Returns a connector that opens pipelines to the same member. `None` unless the driver is

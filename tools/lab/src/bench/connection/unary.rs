@@ -1,4 +1,4 @@
-//! Unary gRPC calls directly over HTTP/2. The benchmark often competes with the servers for CPU time, so this
+//! gRPC calls with one request, directly over HTTP/2. The benchmark often competes with the servers for CPU time, so this
 //! client avoids queues, per-call tasks and middleware.
 //!
 //! Compression, keep-alives, deadlines and metadata other than a token are not supported. Dropping a call resets its
@@ -7,6 +7,10 @@
 use std::{fmt::Display, future::poll_fn, sync::Arc};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 use h2::{
     RecvStream,
     client::{Builder, SendRequest},
@@ -114,6 +118,28 @@ impl UnaryClient {
         receive(&head, body).await
     }
 
+    /// Sends one message to a streaming method, and returns its answers. They end at the first error.
+    ///
+    /// # Errors
+    /// `Unavailable` if the connection fails.
+    pub async fn subscribe<A: Message + Default + 'static>(
+        &mut self,
+        method: &Method,
+        message: &impl Message,
+    ) -> Result<BoxStream<'static, A>, Status> {
+        let requests = self.requests().await?;
+        let head = Request::clone(&method.0);
+        let (answer, mut request) = requests.send_request(head, false).map_err(unavailable)?;
+        request.send_data(frame(message), false).map_err(unavailable)?;
+        let body = answer.await.map_err(unavailable)?.into_body();
+
+        let answers = stream::unfold((body, BytesMut::new()), |(mut body, mut unread)| async move {
+            let answer = next_message(&mut body, &mut unread).await?;
+            Some((answer, (body, unread)))
+        });
+        Ok(answers.boxed())
+    }
+
     /// Waits until the connection accepts another request.
     async fn requests(&mut self) -> Result<&mut SendRequest<Bytes>, Status> {
         if let Some(requests) = &mut self.requests
@@ -199,6 +225,20 @@ async fn read_body(body: &mut RecvStream) -> Result<Bytes, Status> {
         all.put(more);
     }
     Ok(all.freeze())
+}
+
+/// Reads a stream's next message. A frame may hold several messages or part of one, so `unread` keeps the rest.
+async fn next_message<A: Message + Default>(body: &mut RecvStream, unread: &mut BytesMut) -> Option<A> {
+    loop {
+        if let Some(mut length) = unread.get(1..PREFIX_BYTES) {
+            let end = PREFIX_BYTES + length.get_u32() as usize;
+            if unread.len() >= end {
+                return decode(unread.split_to(end).freeze()).ok();
+            }
+        }
+
+        unread.put(next_frame(body).await.ok()??);
+    }
 }
 
 /// Reads the next data frame and releases its flow-control capacity.

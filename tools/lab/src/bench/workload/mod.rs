@@ -119,6 +119,7 @@ pub(super) fn start(
         let (shared, connection, thread) = (shared.clone(), connection.clone(), number % connections.len());
         match shared.options.workload {
             Workload::Lock => threads.spawn(thread, lock::run(shared, connection, number)),
+            Workload::Renew => threads.spawn(thread, renew(shared, connection, number)),
             _ => threads.spawn(thread, run(shared, connection, number)),
         };
     }
@@ -133,6 +134,26 @@ async fn run(shared: Arc<Shared>, mut connection: Connection, number: usize) {
     }
 }
 
+/// Runs a client that renews its own lease. The grant counts only if it fails.
+async fn renew(shared: Arc<Shared>, mut connection: Connection, number: usize) {
+    let lease = loop {
+        let start = Instant::now();
+        if start >= shared.window.end {
+            return;
+        }
+
+        match connection.grant(LEASE_TTL).await {
+            Ok(lease) => break lease,
+            Err(error) => shared.record(number, start, Err(error)).await,
+        }
+    };
+
+    while let Some(start) = shared.pace.next_start().await {
+        let result = connection.renew(lease).await;
+        shared.record(number, start, result).await;
+    }
+}
+
 async fn operate(shared: &Shared, connection: &mut Connection, random: &mut Random) -> Result<(), ErrorKind> {
     let (keys, data) = (&shared.keys, &shared.options.data);
     match shared.options.workload {
@@ -143,7 +164,7 @@ async fn operate(shared: &Shared, connection: &mut Connection, random: &mut Rand
             connection.put_batch(keys.batch(first, data.batch_puts(), random)).await
         }
         Workload::Scan => connection.scan(keys.all(), data.keys).await,
-        Workload::Lease => connection.grant(LEASE_TTL).await,
+        Workload::Lease => connection.grant(LEASE_TTL).await.map(drop),
         _ => connection.put(keys.draw_key(random), keys.draw_value(random)).await,
     }
 }

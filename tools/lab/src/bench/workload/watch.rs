@@ -10,8 +10,7 @@ use std::{
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt, stream};
-use quorate_client::{Client, api::WatchStream};
-use quorate_types::{Error, WatchUpdate};
+use quorate_types::Error;
 use tokio::{
     sync::Semaphore,
     time::{sleep, timeout},
@@ -21,13 +20,13 @@ use tokio_util::sync::CancellationToken;
 use super::{Shared, random};
 use crate::bench::{
     BenchError,
-    connection::{Connection, ErrorKind, FAILURE_PAUSE},
+    connection::{Connection, ErrorKind, FAILURE_PAUSE, Values},
     keys::Random,
     options::Options,
     threads::Threads,
 };
 
-const KEY: &str = "bench/watched";
+const KEY: Bytes = Bytes::from_static(b"bench/watched");
 /// The number of watches that are opened concurrently.
 const OPEN_CONCURRENCY: usize = 64;
 /// How often the [`Putter`] polls for outstanding events at the end of an open-loop run.
@@ -35,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// An open watch for each client.
 #[derive(Default)]
-pub(in crate::bench) struct Watches(Vec<(Client, WatchStream)>);
+pub(in crate::bench) struct Watches(Vec<(Connection, Values)>);
 
 /// Opens a watch for each client.
 ///
@@ -49,26 +48,15 @@ pub(super) async fn open(
     let clients = connections.iter().enumerate().cycle().take(options.load.clients as usize);
     let limit = options.load.timeout;
     let open = |(number, connection): (usize, &Connection)| {
-        let client = connection.client().cloned();
+        let mut connection = connection.clone();
         threads.run_on(number, async move {
-            let client = client?;
-            let late = || Error::Deadline { waiting_for: "a watch".into(), maybe_committed: false };
-            let stream = timeout(limit, open_watch(&client)).await.unwrap_or_else(|_| Err(late()))?;
-            Ok::<_, BenchError>((client, stream))
+            let late = Error::Deadline { waiting_for: "a watch".into(), maybe_committed: false };
+            let values = timeout(limit, connection.watch(KEY)).await.map_err(|_| late)??;
+            Ok::<_, BenchError>((connection, values))
         })
     };
     let opened = stream::iter(clients).map(open).buffered(OPEN_CONCURRENCY);
     Ok(Watches(opened.map(|opened| opened?).try_collect().await?))
-}
-
-/// Opens a watch and waits until it is created.
-async fn open_watch(client: &Client) -> Result<WatchStream, Error> {
-    let mut stream = client.watch(KEY).await?;
-    match stream.next().await {
-        Some(Ok(WatchUpdate::Created(_))) => Ok(stream),
-        Some(Err(error)) => Err(error),
-        _ => Err(Error::Protocol("the watch did not start with a Created update".into())),
-    }
 }
 
 /// Starts a watcher for each client, and one putter.
@@ -79,11 +67,11 @@ pub(super) fn start(
     threads: &mut Threads,
 ) {
     let (received, stop) = (Arc::new(Semaphore::new(0)), CancellationToken::new());
-    for (number, (client, stream)) in watches.0.into_iter().enumerate() {
-        let watcher = Watcher { shared: shared.clone(), received: received.clone(), client, number };
+    for (number, (connection, values)) in watches.0.into_iter().enumerate() {
+        let watcher = Watcher { shared: shared.clone(), received: received.clone(), connection, number };
         let stop = stop.clone();
         threads.spawn(number % connections.len(), async move {
-            stop.run_until_cancelled_owned(watcher.run(stream)).await.unwrap_or(())
+            stop.run_until_cancelled_owned(watcher.run(values)).await.unwrap_or(())
         });
     }
     if let Some(connection) = connections.first() {
@@ -99,23 +87,22 @@ struct Watcher {
     shared: Arc<Shared>,
     /// Counts received events: each watcher adds one permit per event.
     received: Arc<Semaphore>,
-    client: Client,
+    connection: Connection,
     number: usize,
 }
 
 impl Watcher {
     /// Records events, and reopens the watch when its stream closes.
-    async fn run(self, mut stream: WatchStream) {
+    async fn run(mut self, mut values: Values) {
         loop {
-            while let Some(Ok(update)) = stream.next().await {
-                if let WatchUpdate::Events { events, .. } = update {
-                    events.iter().for_each(|event| self.record(&event.kv.value));
-                }
+            while let Some(value) = values.next().await {
+                self.record(&value);
             }
-            stream = loop {
+
+            values = loop {
                 sleep(FAILURE_PAUSE).await;
-                match open_watch(&self.client).await {
-                    Ok(stream) => break stream,
+                match self.connection.watch(KEY).await {
+                    Ok(values) => break values,
                     Err(error) => self.shared.record(self.number, Instant::now(), Err(error.into())).await,
                 }
             };
@@ -148,7 +135,7 @@ impl Putter {
                 self.received.forget_permits(self.received.available_permits());
             }
             let value = self.value(start, &mut random);
-            match self.connection.put(Bytes::from_static(KEY.as_bytes()), value).await {
+            match self.connection.put(KEY, value).await {
                 Ok(()) if is_open_loop => expected += u64::from(watchers),
                 Ok(()) => self.wait_received(start, watchers).await,
                 Err(error) => self.shared.record(0, start, Err(error)).await,
