@@ -134,8 +134,7 @@ class Cluster:
 
     def start(self, member: int, flags: Sequence[str] = (), env: Mapping[str, str] | None = None) -> None:
         """Starts a member with further flags and variables, and does not wait for it."""
-        words = self.etcd_words(member) if self.is_etcd else self.quorate_words(member)
-        command = [*self.wrapper, str(self.program), *words, *self.flags, *flags]
+        command = [*self.wrapper, str(self.program), *self.words(member), *self.flags, *flags]
         env = {name: value for name, value in self.env.items() if not NOT_INHERITED.fullmatch(name)} | dict(env or {})
         with open(self.folder / f"member{member}.log", "ab") as log:
             self.members[member] = subprocess.Popen(command, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
@@ -167,6 +166,10 @@ class Cluster:
         """Returns the flags that `quorate serve` and `quorate restore` share."""
         members = [f"--member={other}={peer},{client}" for other, (peer, client) in self.addresses.items()]
         return [f"--id={member}", f"--data-dir={self.folder}/data{member}", *members]
+
+    def words(self, member: int) -> list[str]:
+        """Returns a member's arguments. A subclass overrides this to run another program."""
+        return self.etcd_words(member) if self.is_etcd else self.quorate_words(member)
 
     def quorate_words(self, member: int) -> list[str]:
         peer, client = self.listen_addresses(member)

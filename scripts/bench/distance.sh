@@ -10,5 +10,5 @@ if [[ " $* " != *" --without-etcd "* ]]; then
 fi
 build_with_etcd_client "$WORK/timer" scripts/bench/distance/timer.go
 mkdir "$WORK/hosts"
-PYTHONPATH=scripts/bench/lib:tests/hosts run_python python3 scripts/bench/distance/table.py \
+PYTHONPATH=tests/hosts run_python python3 scripts/bench/distance/table.py \
     --quorate "$QUORATE_BIN" --timer "$WORK/timer" --dir "$WORK/hosts" "$@"

@@ -7,5 +7,5 @@ need_hosts
 need_etcd
 build_with_etcd_client "$WORK/callers" scripts/bench/failover/callers.go
 mkdir "$WORK/hosts"
-PYTHONPATH=scripts/bench/lib:tests/hosts run_python python3 scripts/bench/failover/table.py --quorate "$QUORATE_BIN" --etcd "$ETCD_BIN" \
+PYTHONPATH=tests/hosts run_python python3 scripts/bench/failover/table.py --quorate "$QUORATE_BIN" --etcd "$ETCD_BIN" \
     --callers "$YARDSTICKS/callers" --go-callers "$WORK/callers" --dir "$WORK/hosts" "$@"

@@ -6,4 +6,4 @@
 need_quorate
 need_hosts
 "$QUORATE_BIN" bench get --embedded --duration 30s
-PYTHONPATH=scripts/bench/lib:tests/hosts run_python python3 scripts/bench/distance/reads.py "$(realpath "$QUORATE_BIN")" "$WORK"
+PYTHONPATH=tests/hosts run_python python3 scripts/bench/distance/reads.py "$(realpath "$QUORATE_BIN")" "$WORK"

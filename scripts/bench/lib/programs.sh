@@ -70,7 +70,7 @@ GO
 # run_python PYTHON ARG…: runs a Python program that starts its own clusters. Only SIGINT makes Python clean up, so the
 # program gets its own process group, and stop_python sends it SIGINT whichever signal ends the runner.
 run_python() {
-    PYTHONPATH=scripts${PYTHONPATH:+:$PYTHONPATH} python3 -c 'import os, signal, sys
+    PYTHONPATH=scripts:scripts/bench/lib${PYTHONPATH:+:$PYTHONPATH} python3 -c 'import os, signal, sys
 os.setpgrp()
 signal.signal(signal.SIGINT, signal.SIG_DFL)
 os.execvp(sys.argv[1], sys.argv[1:])' "$1" -B "${@:2}" &

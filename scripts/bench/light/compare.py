@@ -14,15 +14,8 @@ from collections import defaultdict
 from pathlib import Path
 
 import rig
-from meters import (
-    SETTLE_SECONDS,
-    Hosts,
-    bench,
-    cpu_seconds,
-    print_table,
-    rounded,
-    wake_ups,
-)
+from meters import SETTLE_SECONDS, Hosts, bench, cpu_seconds, wake_ups
+from tables import print_table, rounded
 
 Figures = dict[str, float]
 

@@ -16,7 +16,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import rig
-from meters import SETTLE_SECONDS, Hosts, bench, print_table, rounded, wake_ups
+from meters import SETTLE_SECONDS, Hosts, bench, wake_ups
+from tables import print_table, rounded
 
 BASELINE = Path("docs/bench-counts.json")
 # How far a count may exceed its baseline.

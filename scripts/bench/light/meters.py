@@ -18,7 +18,7 @@ SETTLE_SECONDS = 3
 class Hosts(rig.Cluster):
     """Copies of the program `host`, which embeds a member."""
 
-    def quorate_words(self, member: int) -> list[str]:
+    def words(self, member: int) -> list[str]:
         peers = ",".join(each.peer for each in self.addresses.values())
         return [f"{self.folder}/data{member}", *self.addresses[member], peers]
 
@@ -57,14 +57,3 @@ def wake_ups(pid: int) -> int:
         except OSError:
             continue
     return total
-
-
-def print_table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
-    for cells in header, ["---"] * len(header), *rows:
-        print("| " + " | ".join(cells) + " |")
-    print(flush=True)
-
-
-def rounded(value: float) -> str:
-    """Keeps three digits of a large value, and two of a small one."""
-    return f"{float(f'{value:.3g}'):,.0f}" if value >= 100 else f"{float(f'{value:.2g}'):g}"
