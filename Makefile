@@ -250,10 +250,13 @@ backup-s3: compiler ## Test backups in S3 with a local server
 	@scripts/interop/backup-s3.sh
 
 ##+ Benchmark
-.PHONY: bench bench-light yardsticks bench-etcd bench-distance bench-size bench-python bench-check failover growth million large soak
+.PHONY: bench bench-peers bench-light yardsticks bench-etcd bench-distance bench-size bench-python bench-check failover growth million large soak
 
 bench: build ## Run each workload briefly on three local members: make bench [ARGS='--clients 256']
 	@scripts/bench/run.sh workloads $(ARGS)
+
+bench-peers: build optimized ## Compare both builds with etcd, ZooKeeper and NATS: make bench-peers [ARGS='--rounds 1']
+	@scripts/bench/run.sh peers $(ARGS)
 
 bench-light: yardsticks ## Compare etcd and Quorate when idle, and with one client: make bench-light [ARGS='--rounds 1']
 	@scripts/bench/run.sh light $(ARGS)

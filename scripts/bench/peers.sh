@@ -1,0 +1,29 @@
+# shellcheck shell=bash
+# Compares both builds of Quorate with etcd, ZooKeeper and NATS. Needs Go, Java and Maven.
+
+NATS_RELEASE=2.15.3
+ZOOKEEPER_RELEASE=3.9.6
+NATS_DIR=$PWD/target/bench/nats-$NATS_RELEASE
+ZOOKEEPER_DIR=$PWD/target/bench/zookeeper-$ZOOKEEPER_RELEASE
+PACKAGED_BIN=${PACKAGED_BIN:-${CARGO_TARGET_DIR:-target}/optimized/quorate}
+
+need_quorate
+need PACKAGED_BIN optimized
+for tool in go java mvn; do command -v $tool >/dev/null || fail "$tool is missing: install Go, Java and Maven"; done
+need_etcd
+
+if [ ! -x "$NATS_DIR/nats-server" ]; then
+    echo "building NATS $NATS_RELEASE in $NATS_DIR" >&2
+    GOBIN=$NATS_DIR CGO_ENABLED=0 go install -trimpath "github.com/nats-io/nats-server/v2@v$NATS_RELEASE"
+fi
+
+if [ ! -d "$ZOOKEEPER_DIR" ]; then
+    echo "downloading ZooKeeper $ZOOKEEPER_RELEASE to $ZOOKEEPER_DIR" >&2
+    mvn --quiet --batch-mode --file scripts/bench/peers/pom.xml dependency:copy-dependencies \
+        -Dzookeeper.version=$ZOOKEEPER_RELEASE -DoutputDirectory="$WORK/jars" >&2
+    mv "$WORK/jars" "$ZOOKEEPER_DIR"
+fi
+
+CGO_ENABLED=0 go -C scripts/bench/peers/load build -trimpath -buildvcs=false -o "$WORK/load"
+run_python python3 scripts/bench/peers/compare.py --installed "$QUORATE_BIN" --packaged "$PACKAGED_BIN" --etcd "$ETCD_BIN" \
+    --nats "$NATS_DIR/nats-server" --zookeeper "$ZOOKEEPER_DIR" --load "$WORK/load" --dir "$WORK" "$@"

@@ -1,0 +1,190 @@
+// Command load measures etcd, ZooKeeper or NATS through that store's Go client.
+//
+// It follows `quorate bench`, so that their figures can be compared. Each client starts an operation when its last one
+// has completed, and an operation counts if it starts after the warm-up and before the end. The options and the fields
+// of the JSON report have the same names too. The first error ends the program.
+package main
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"log"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// A connection is shared by several clients.
+type connection interface {
+	// create makes a key exist, with this value.
+	create(key string, value []byte) error
+	put(key string, value []byte) error
+	// get is the strongest read that the store offers.
+	get(key string) ([]byte, error)
+	// localGet lets a member answer from its own copy.
+	localGet(key string) ([]byte, error)
+}
+
+// A locker is a connection whose client has a lock.
+type locker interface {
+	// lockCycle returns an operation that takes the lock, and releases it.
+	lockCycle(name string) (operation, error)
+}
+
+type operation func() error
+
+var stores = map[string]func(endpoint string) (connection, error){
+	"etcd":      connectToEtcd,
+	"zookeeper": connectToZooKeeper,
+	"nats":      connectToNats,
+}
+
+var (
+	store       = flag.String("store", "", "etcd, zookeeper or nats")
+	endpoint    = flag.String("endpoint", "", "the member to call, as HOST:PORT")
+	workload    = flag.String("workload", "put", "put, get, local-get or lock; create writes the keys for them")
+	clients     = flag.Int("clients", 1, "concurrent operations")
+	connections = flag.Int("connections", 8, "connections that the clients share")
+	keyCount    = flag.Int("keys", 1000, "number of keys")
+	valueSize   = flag.Int("value-size", 256, "bytes in each value")
+	warmup      = flag.Duration("warmup", time.Second, "time before the measurement")
+	duration    = flag.Duration("duration", 5*time.Second, "length of the measurement")
+	serverPids  = flag.String("server-pids", "", "comma-separated process ids of the members")
+)
+
+type report struct {
+	OpsPerSecond float64 `json:"ops_per_s"`
+	P50          float64 `json:"p50_ms"`
+	P99          float64 `json:"p99_ms"`
+	ServerCPU    float64 `json:"server_cpu_us_per_op"`
+	ClientCPU    float64 `json:"client_cpu_us_per_op"`
+}
+
+func main() {
+	log.SetFlags(0)
+	flag.Parse()
+	connect, ok := stores[*store]
+	if !ok {
+		log.Fatalf("-store is %q: it must be etcd, zookeeper or nats", *store)
+	}
+
+	shared := make([]connection, min(*connections, *clients))
+	for i := range shared {
+		shared[i] = must(connect(*endpoint))
+	}
+
+	keys := make([]string, *keyCount)
+	for i := range keys {
+		keys[i] = fmt.Sprintf("bench-%08d", i)
+	}
+
+	if *workload == "create" {
+		for _, key := range keys {
+			check(shared[0].create(key, randomValue()))
+		}
+		return
+	}
+
+	operations := make([]operation, *clients)
+	for client := range operations {
+		operations[client] = must(prepare(shared[client%len(shared)], client, keys))
+	}
+	check(json.NewEncoder(os.Stdout).Encode(measure(operations)))
+}
+
+// prepare returns the operation that one client repeats.
+func prepare(through connection, client int, keys []string) (operation, error) {
+	anyKey := func() string { return keys[rand.IntN(len(keys))] }
+
+	switch *workload {
+	case "put":
+		value := randomValue()
+		return func() error { return through.put(anyKey(), value) }, nil
+	case "get":
+		return func() error { return checkValue(through.get(anyKey())) }, nil
+	case "local-get":
+		return func() error { return checkValue(through.localGet(anyKey())) }, nil
+	case "lock":
+		if locks, ok := through.(locker); ok {
+			// The name is new, so that the holders of an earlier run cannot be in the way.
+			return locks.lockCycle(fmt.Sprintf("lock-%d-%d", os.Getpid(), client))
+		}
+	}
+	return nil, fmt.Errorf("%s has no workload %q", *store, *workload)
+}
+
+func measure(operations []operation) report {
+	from := time.Now().Add(*warmup)
+	end := from.Add(*duration)
+
+	var running sync.WaitGroup
+	latencies := make([][]time.Duration, len(operations))
+	for client, operate := range operations {
+		running.Go(func() { latencies[client] = repeat(operate, from, end) })
+	}
+
+	servers := strings.FieldsFunc(*serverPids, func(r rune) bool { return r == ',' })
+	time.Sleep(time.Until(from))
+	serverBefore, clientBefore := cpuTime(servers...), cpuTime("self")
+	time.Sleep(time.Until(end))
+	serverCPU, clientCPU := cpuTime(servers...)-serverBefore, cpuTime("self")-clientBefore
+
+	// The operations in flight may be the slowest.
+	running.Wait()
+	all := slices.Concat(latencies...)
+	if len(all) == 0 {
+		log.Fatal("no operation has started during the measurement")
+	}
+
+	slices.Sort(all)
+	count := float64(len(all))
+	return report{
+		OpsPerSecond: count / duration.Seconds(),
+		P50:          all[len(all)/2].Seconds() * 1e3,
+		P99:          all[len(all)*99/100].Seconds() * 1e3,
+		ServerCPU:    serverCPU.Seconds() * 1e6 / count,
+		ClientCPU:    clientCPU.Seconds() * 1e6 / count,
+	}
+}
+
+// repeat runs one client, and returns the latencies that count.
+func repeat(operate operation, from, end time.Time) []time.Duration {
+	var latencies []time.Duration
+	for start := time.Now(); start.Before(end); start = time.Now() {
+		check(operate())
+		if start.After(from) {
+			latencies = append(latencies, time.Since(start))
+		}
+	}
+	return latencies
+}
+
+func randomValue() []byte {
+	value := make([]byte, *valueSize)
+	for i := range value {
+		value[i] = byte(rand.Uint32())
+	}
+	return value
+}
+
+func checkValue(value []byte, err error) error {
+	if err == nil && len(value) != *valueSize {
+		return fmt.Errorf("a get has returned %d bytes instead of %d", len(value), *valueSize)
+	}
+	return err
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func must[T any](value T, err error) T {
+	check(err)
+	return value
+}
