@@ -63,10 +63,7 @@ pub mod telemetry;
 pub mod testing;
 
 #[doc(hidden)]
-pub use {
-    quorate_api as api, quorate_backup as backup, quorate_config as config, quorate_raft as raft,
-    quorate_transport as transport, quorate_watch as watch,
-};
+pub use {quorate_api as api, quorate_config as config, quorate_raft as raft};
 
 #[doc(no_inline)]
 pub use bytes::Bytes;

@@ -93,9 +93,6 @@ pub struct JobAttempt {
     began: DateTime<FixedOffset>,
 }
 
-#[doc(hidden)]
-pub type Turn = JobAttempt;
-
 /// Whether the job has yet to succeed in a period.
 #[doc(hidden)]
 pub enum Due {

@@ -23,9 +23,6 @@ pub const TEXT_BYTES_MAX: usize = 1024;
 /// The prefix of `waiting_for` in [`Error::Deadline`] when a member did not answer at all.
 pub const ANSWER_FROM: &str = "an answer from";
 
-#[doc(hidden)]
-pub use quorate_types::phrases::REQUEST_TO_ARRIVE;
-
 const TYPE_URL: &str = "type.googleapis.com/quorate.v1.ErrorDetail";
 
 /// The `google.rpc.Status` message.
