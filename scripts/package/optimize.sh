@@ -3,7 +3,7 @@
 # runs, puts load on it with optimize-load.sh, and compiles again with these counts.
 # Usage: scripts/package/optimize.sh [options of cargo build]
 # CARGO_TARGET_DIR, if set, replaces the directory target.
-# Without rustup, set LLVM_PROFDATA to an llvm-profdata of the LLVM version that `rustc -vV` shows.
+# LLVM_PROFDATA, if set, names the llvm-profdata to use. It must have the LLVM version that `rustc -vV` shows.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
@@ -13,7 +13,7 @@ TARGET=${CARGO_TARGET_DIR:-target}
 [[ $TARGET == /* ]] || TARGET=$PWD/$TARGET
 WORK=$TARGET/pgo
 BUILT=$WORK/$HOST/optimized/quorate
-PROFDATA=${LLVM_PROFDATA:-$(dirname "$(rustc --print target-libdir)")/bin/llvm-profdata}
+LLVM=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
 
 # Builds with one more compiler flag. --target keeps that flag away from build scripts.
 build() {
@@ -24,9 +24,33 @@ build() {
         --profile optimized --locked --bin quorate --target "$HOST" --target-dir "$WORK" ${OPTIONS[@]+"${OPTIONS[@]}"}
 }
 
-command -v "$PROFDATA" >/dev/null || [ -n "${LLVM_PROFDATA:-}" ] || rustup component add llvm-tools || true
-if ! command -v "$PROFDATA" >/dev/null; then
-    echo "error: $PROFDATA is missing: run \`rustup component add llvm-tools\`, or set LLVM_PROFDATA" >&2
+# Prints the first llvm-profdata of the compiler's LLVM version. Another version may not read the counts, and that
+# would show only after the first build.
+find_profdata() {
+    local program programs=("$(rustc --print target-libdir)/../bin/llvm-profdata" "llvm-profdata-$LLVM" llvm-profdata)
+    if [ -n "${LLVM_PROFDATA:-}" ]; then programs=("$LLVM_PROFDATA"); fi
+
+    for program in "${programs[@]}"; do
+        if [[ $("$program" merge --version 2>/dev/null) == *"LLVM version $LLVM."* ]]; then
+            echo "$program"
+            return
+        fi
+    done
+    return 1
+}
+
+if [ -z "${LLVM_PROFDATA:-}" ] && ! find_profdata >/dev/null && command -v rustup >/dev/null; then
+    rustup component add llvm-tools || true
+fi
+
+if ! PROFDATA=$(find_profdata); then
+    cat >&2 <<TEXT
+error: this build needs llvm-profdata of LLVM $LLVM${LLVM_PROFDATA:+, which LLVM_PROFDATA ($LLVM_PROFDATA) is not}. Install it in one of these ways:
+  rustup component add llvm-tools
+  apt install llvm-$LLVM
+  conda install -c conda-forge llvm-tools=$LLVM
+If it is then not in the PATH, set LLVM_PROFDATA to its path.
+TEXT
     exit 1
 fi
 
