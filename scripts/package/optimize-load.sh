@@ -7,32 +7,61 @@ bench() {
     quorate bench "$@" --warmup 0s --duration 3s
 }
 
-load_cluster() {
+# alone WORKLOAD [OPTION…]: one client. It takes other paths than many do, because nothing is batched and tasks sleep.
+alone() {
+    quorate bench "$@" --clients 1 --warmup 0s --duration 4s
+}
+
+# Most programs make one call at a time, so most of the profile's time goes to such calls.
+light_load() {
+    local etcd=(--etcd "$QUORATE_ENDPOINTS")
+
+    for workload in put txn get lock renew watch; do
+        alone "$workload" --retry
+        alone "$workload" "${etcd[@]}"
+        alone "$workload" "${etcd[@]}" --route follower
+    done
+
+    alone put --plain
+    alone put --plain --route follower
+    alone get --retry --route follower
+    alone mixed --retry --consistency lease-or-index
+}
+
+heavy_load() {
     for workload in put get txn; do
         bench "$workload" --retry
-        bench "$workload" --retry --pipeline --connections 1
+        bench "$workload" --retry --clients 1000 --connections 8
         bench "$workload" --plain --clients 1000
         bench "$workload" --etcd "$QUORATE_ENDPOINTS"
     done
+
+    bench put --etcd "$QUORATE_ENDPOINTS" --route follower
     bench get --consistency lease
     bench get --consistency eventual
-    bench mixed --clients 1 --connections 1
-    bench put --value-size 64KiB --keys 100
     bench scan --clients 4 --connections 4
     bench lock --locks 16
     bench lock --locks 16 --etcd "$QUORATE_ENDPOINTS"
-    for workload in watch bulk lease; do bench "$workload"; done
+    bench watch --etcd "$QUORATE_ENDPOINTS"
+    for workload in watch bulk lease renew; do bench "$workload"; done
+    for workload in put get; do bench "$workload" --value-size 64KiB --keys 100; done
+}
+
+maintenance() {
     quorate backup save - >/dev/null
     quorate del --prefix bench/ --timeout 60s
     quorate compact "$(quorate put last 1 -o json | grep -oE '"revision": ?[0-9]+' | tr -dc 0-9)"
     quorate cluster restart leader
     bench mixed --retry
-    # A member writes its counts when it exits, but not when it is killed.
-    quorate cluster stop
 }
 
 if [ "${1:-}" = --in-cluster ]; then
-    load_cluster
+    light_load
+    heavy_load
+    maintenance
+
+    # A member writes its counts when it exits, but not when it is killed.
+    quorate cluster stop
     exit
 fi
 
