@@ -250,7 +250,7 @@ impl<'a> Holder<'a, '_> {
             (Verdict::Unhealthy, Some(health)) => return Ok(End::Lost(health.failure())),
             (Verdict::Unfinished, _) => {
                 note(
-                    "the command was interrupted, so it has not succeeded in this period and will run again",
+                    "a signal may have cut the command short, so it does not count as a success and will run again",
                 );
             }
             _ => {}
