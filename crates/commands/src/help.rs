@@ -131,9 +131,10 @@ Examples:
 pub(super) const LOCK: &str = "\
 COMMAND runs in its own process group while the lock is held, with QUORATE_ENDPOINTS, QUORATE_LOCK_KEY and \
 QUORATE_FENCING_TOKEN in its environment. If the lock is being lost, or if quorate is \
-stopped, killed or told to terminate, COMMAND and all that it has started get SIGTERM. SIGKILL follows after \
---kill-after, and before the lock expires. If the lock is revoked, they are killed at once. In a systemd unit, set \
-KillMode=mixed, so that they get only one SIGTERM.
+stopped, killed or told to terminate, that group gets SIGTERM. COMMAND's other processes get it at the latest when \
+COMMAND has exited, unless quorate dies in between. SIGKILL follows for all after --kill-after or a second signal, and \
+before the lock expires. If the lock is revoked, they are killed at once. In a systemd unit, set KillMode=mixed, so that \
+they get only one SIGTERM.
 
 Without --wait, `lock` waits for a busy lock without a limit, but for a cluster that is down at the start only \
 until --timeout. With --once-per, it waits for such a cluster for up to an hour, and no wait lasts beyond the period.
@@ -153,7 +154,8 @@ With --health, an unhealthy service gives up the lock. By default the service is
 when COMMAND starts. Without a COMMAND, or with --health-external, the lock is not taken until a check passes.
 
 Exit codes: that of COMMAND (128 + N if signal N ended it), 1 or --busy-exit-code if the lock was not acquired \
-within --wait, 3 if the lock was lost, the service is unhealthy or the cluster cannot be reached.
+within --wait, 3 if the lock was lost, the service is unhealthy or the cluster cannot be reached. With --once-per, 1 \
+also means that quorate got a signal, and COMMAND exited with 0.
 
 Examples:
   quorate lock backup -- ./backup.sh
