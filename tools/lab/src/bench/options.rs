@@ -223,9 +223,7 @@ impl Options {
         let conflict = if !is_read && level != Level::Linearizable {
             format!("--consistency does not apply to the {workload} workload")
         } else if !is_read && !is_bare && !matches!(route, Route::Any | Route::Leader) {
-            format!(
-                "--route {route} does not apply to the {workload} workload: the Rust client uses the leader"
-            )
+            format!("--route {route} does not apply to the {workload} workload without --plain or --etcd")
         } else if workload == Workload::Lock && self.load.rate.is_some() {
             "--rate does not apply to the lock workload: each client takes the lock when it is free".into()
         } else if workload != Workload::Lock && self.data.locks != 1 {

@@ -73,8 +73,7 @@ pub struct BenchArgs {
     /// is counted.
     #[arg(long, conflicts_with_all = ["plain", "etcd"])]
     pub retry: bool,
-    /// Make plain gRPC calls, without the Rust client (put, get, mixed, txn, bulk, pipeline). With this option
-    /// or --etcd, --route follower also sends writes through the followers.
+    /// Make plain gRPC calls, without the Rust client (put, get, mixed, txn, bulk, pipeline).
     #[arg(long)]
     pub plain: bool,
     /// Send operations over one stream per connection instead of as separate calls (put, get,

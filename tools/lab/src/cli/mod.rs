@@ -141,8 +141,8 @@ Examples:
 const BENCH: &str = "\
 Clients warm up for --warmup and are then measured for --duration. Read workloads first write \
 their keys. Without --rate each client starts an operation when its previous one completes. --route \
-any spreads get and scan over the members; writes go to the leader. --timeout applies to each \
-operation. Failed operations are counted by kind, and their client pauses for 10 ms. The keys \
+any spreads get and scan over the members; writes go to the leader, unless --plain or --etcd is given another \
+--route. --timeout applies to each operation. Failed operations are counted by kind, and their client pauses for 10 ms. The keys \
 (bench/…) stay in the store; leases expire after two minutes.
 
 --server-pids adds the CPU time and the bytes written to disk per operation. Disk flushes are \
