@@ -7,6 +7,12 @@ NATS_DIR=$PWD/target/bench/nats-$NATS_RELEASE
 ZOOKEEPER_DIR=$PWD/target/bench/zookeeper-$ZOOKEEPER_RELEASE
 PACKAGED_BIN=${PACKAGED_BIN:-${CARGO_TARGET_DIR:-target}/optimized/quorate}
 
+# The help needs none of the programs.
+if [[ " $* " =~ \ (-h|--help)\  ]]; then
+    run_python python3 scripts/bench/peers/compare.py --help
+    exit
+fi
+
 need_quorate
 need PACKAGED_BIN optimized
 for tool in go java mvn; do command -v $tool >/dev/null || fail "$tool is missing: install Go, Java and Maven"; done

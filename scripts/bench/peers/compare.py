@@ -1,8 +1,11 @@
 """Compares both builds of Quorate with etcd, ZooKeeper and NATS, and prints the medians of alternating rounds.
 
 Each store has three members, syncs its writes, and is called at its leader. Quorate is called through its Rust client,
-with exactly-once sessions, and the others through their Go clients. The servers' CPU time is the sum of the members,
-and memory is the resident size of the largest member after the load.
+with exactly-once sessions, and the others through their Go clients. The servers' CPU time is the sum of the members.
+Memory is the resident size of the largest member after a load, and includes what the earlier loads have left.
+
+"get" is the strongest read that a store offers, and only those of Quorate and etcd are linearizable. ZooKeeper's is a
+sync and then a read, and that of NATS asks the stream's leader. The client of NATS has no lock.
 
 QUORATE_BIN names the build of `cargo install`, and PACKAGED_BIN that of `make optimized`.
 """
@@ -32,7 +35,6 @@ class Load(NamedTuple):
         return f"{self.workload}, {self.clients:,} {'client' if self.clients == 1 else 'clients'}"
 
 
-# "get" is the strongest read that a store offers. Only those of Quorate and etcd are linearizable.
 LOADS = [
     Load("put", 1),
     Load("put", 64),
@@ -76,8 +78,9 @@ def client_words(store: str, cluster: rig.Cluster, workload: str, options: argpa
     if store not in BUILDS:
         return [str(options.load), "--store", store, "--endpoint", leader, "--workload", workload]
 
+    # A user's program is not trained on this load as the package is, so both builds get the same client.
     words = ["get", "--consistency", "eventual"] if workload == "local-get" else [workload]
-    return [str(cluster.program), "bench", *words, "--retry", "--route", "leader", "--endpoints", leader, "-o", "json"]
+    return [str(options.installed), "bench", *words, "--retry", "--route", "leader", "--endpoints", leader, "-o", "json"]
 
 
 def run(store: str, cluster: rig.Cluster, load: Load, seconds: float, options: argparse.Namespace) -> Figures:
@@ -129,7 +132,8 @@ def print_results(results: dict[tuple[Load, str], list[Figures]], stores: list[s
 
 
 def parse_options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser("scripts/bench/run.sh peers", description=__doc__)
+    as_written = argparse.RawDescriptionHelpFormatter
+    parser = argparse.ArgumentParser("scripts/bench/run.sh peers", description=__doc__, formatter_class=as_written)
     for name in *STORES, "load", "dir":
         parser.add_argument(f"--{name}", type=Path, required=True, help=argparse.SUPPRESS)
 
@@ -142,6 +146,10 @@ def parse_options() -> argparse.Namespace:
     options = parser.parse_args()
     if options.rounds < 1 or options.seconds < 1:
         parser.error("--rounds and --seconds must be at least 1")
+    if set(options.stores) == {"nats"} and set(options.workloads) == {"lock"}:
+        parser.error("the client of NATS has no lock")
+
+    options.stores = list(dict.fromkeys(options.stores))
     return options
 
 
@@ -163,4 +171,7 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    try:
+        main()
+    except KeyboardInterrupt:
+        sys.exit(130)
