@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -13,6 +14,8 @@ const (
 	// A bucket is a stream with this name, and each key is a subject with this prefix.
 	streamName    = "KV_" + bucketName
 	subjectPrefix = "$KV." + bucketName + "."
+
+	newBucketWait = 30 * time.Second
 )
 
 // natsBucket is a key-value bucket with three replicas. The client of NATS has no lock.
@@ -42,8 +45,16 @@ func openBucket(streams jetstream.JetStream) (jetstream.KeyValue, error) {
 	return streams.CreateKeyValue(context.Background(), config)
 }
 
+// create waits for a new bucket, because the other servers learn of its leader only after it is reported as created.
 func (n natsBucket) create(key string, value []byte) error {
-	return n.put(key, value)
+	deadline := time.Now().Add(newBucketWait)
+	for {
+		err := n.put(key, value)
+		if !errors.Is(err, jetstream.ErrNoStreamResponse) || time.Now().After(deadline) {
+			return err
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
 }
 
 func (n natsBucket) put(key string, value []byte) error {
