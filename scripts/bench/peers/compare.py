@@ -141,7 +141,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--stores", nargs="+", choices=list(STORES), default=list(STORES))
     parser.add_argument("--workloads", nargs="+", choices=workloads, default=workloads)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=5, help="the length of each measurement")
+    parser.add_argument("--seconds", type=float, default=3, help="the length of each measurement")
 
     options = parser.parse_args()
     if options.rounds < 1 or options.seconds < 1:
