@@ -7,7 +7,7 @@ umask 022
 
 DIR=$(realpath "${1:?usage: $0 DIR}")
 TREE=$DIR/tree
-PACKAGES="linux-image-cloud-amd64 systemd-sysv udev dbus needrestart docker.io docker-compose apparmor"
+PACKAGES="linux-image-cloud-amd64 systemd-sysv udev dbus needrestart docker.io docker-compose apparmor tzdata"
 
 # Installs the system. Before it gets the packages, a copy is packed as the base of the container image.
 install_system() {

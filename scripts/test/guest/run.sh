@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Tests the Debian package and the Compose file in an emulated machine without a network device: `make deploy-test`.
-#   scripts/test/guest/run.sh [package] [compose]
+# Tests the Debian package, the units for jobs and the Compose file in an emulated machine without a network device: `make deploy-test`.
+#   scripts/test/guest/run.sh [package] [jobs] [compose]
 #   QUORATE_BIN   the program to test (default: the release build)
 #   GUEST_DIR     where the built guest is kept (default: target/guest)
 # Each test gets a fresh copy of the guest, and boots it twice, with a power cut in between. Needs root, on Debian for x86-64.
@@ -49,7 +49,7 @@ boot() {
 pack_input() {
     local input=$WORK/input version
     mkdir -p "$input"
-    cp -R $HERE/*.sh deploy docs/deploy.md "$input"
+    cp -R $HERE/*.sh deploy docs/deploy.md docs/locks.md "$input"
 
     # Unpacking is slow in an emulator, so the program is stripped, and the package is not compressed.
     strip -o "$input/quorate" "${QUORATE_BIN:-$(target_dir)/release/quorate}"
@@ -70,9 +70,9 @@ build_guest() {
     cp $HERE/build.sh "$GUEST/built-by"
 }
 
-[ $# -gt 0 ] || set -- package compose
+[ $# -gt 0 ] || set -- package jobs compose
 for test in "$@"; do
-    [[ $test =~ ^(package|compose)$ ]] || fail "usage: $0 [package] [compose]"
+    [[ $test =~ ^(package|jobs|compose)$ ]] || fail "usage: $0 [package] [jobs] [compose]"
 done
 [ "$(id -u) $(dpkg --print-architecture)" = "0 amd64" ] || fail "this test needs root, on Debian for x86-64"
 scripts/deps.sh --guest
