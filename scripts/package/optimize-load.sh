@@ -12,7 +12,7 @@ alone() {
     quorate bench "$@" --clients 1 --warmup 0s --duration 4s
 }
 
-# Most programs make one call at a time, so most of the profile's time goes to such calls.
+# Most programs make one call at a time, so such calls get about as much time as the heavy load.
 light_load() {
     local etcd=(--etcd "$QUORATE_ENDPOINTS")
 

@@ -78,8 +78,9 @@ def client_words(store: str, cluster: rig.Cluster, workload: str, options: argpa
     if store not in BUILDS:
         return [str(options.load), "--store", store, "--endpoint", leader, "--workload", workload]
 
-    # A user's program is not trained on this load as the package is, so both builds get the same client.
     words = ["get", "--consistency", "eventual"] if workload == "local-get" else [workload]
+
+    # Both builds get the same client. The packaged one is optimized for this load, which a user's program is not.
     return [str(options.installed), "bench", *words, "--retry", "--route", "leader", "--endpoints", leader, "-o", "json"]
 
 
