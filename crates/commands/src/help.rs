@@ -131,8 +131,8 @@ Examples:
 pub(super) const LOCK: &str = "\
 COMMAND runs in its own process group while the lock is held, with QUORATE_ENDPOINTS, QUORATE_LOCK_KEY and \
 QUORATE_FENCING_TOKEN in its environment. If the lock is being lost, or if quorate is \
-stopped, killed or told to terminate, that group gets SIGTERM. COMMAND's other processes get it at the latest when \
-COMMAND has exited, unless quorate dies in between. SIGKILL follows for all after --kill-after or a second signal, and \
+stopped, killed or told to terminate, that group gets SIGTERM. Processes that have left the group get it at the latest \
+when COMMAND has exited. SIGKILL follows for all after --kill-after or a second signal, and \
 before the lock expires. If the lock is revoked, they are killed at once. In a systemd unit, set KillMode=mixed, so that \
 they get only one SIGTERM.
 

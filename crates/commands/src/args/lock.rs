@@ -164,9 +164,12 @@ pub struct GuardLockedArgs {
     /// File descriptor from which the lock's deadlines are read.
     #[arg(long, value_name = "FD")]
     pub lifeline: i32,
-    /// File descriptor that decides whether the holder or the watchdog sends SIGTERM.
+    /// File descriptor that decides whether the holder or the watchdog sends SIGTERM to the command's group.
     #[arg(long, value_name = "FD")]
-    pub sigterm: i32,
+    pub group_claim: i32,
+    /// File descriptor that decides the same for the processes outside that group.
+    #[arg(long, value_name = "FD")]
+    pub outside_claim: i32,
     /// Time to live of the lock.
     #[arg(long, value_parser = super::parsers::duration, value_name = "TIME")]
     pub ttl: Duration,

@@ -7,7 +7,6 @@ use std::{
     time::Duration,
 };
 
-use futures::future::join_all;
 use quorate_platform::Process;
 use rustix::process::Signal;
 use tokio::time::sleep;
@@ -26,7 +25,7 @@ const IGNORES_SIGTERM: &str = r#"trap '' TERM; echo $$ > "$0"; exec sleep 600"#;
 /// No timer ends the command of this lock during a test.
 const PATIENT: [&str; 6] = ["lock", "job", "--ttl", "1h", "--kill-after", "1h"];
 
-struct Holder {
+pub(super) struct Holder {
     process: Started,
     notes: BufReader<ChildStderr>,
     /// The process id that the job has written.
@@ -34,7 +33,7 @@ struct Holder {
 }
 
 impl Holder {
-    async fn start(jobs: &Jobs, command: &[&str], script: &str) -> Holder {
+    pub async fn start(jobs: &Jobs, command: &[&str], script: &str) -> Holder {
         Holder::of(jobs, quorate(&jobs.cluster, &jobs.arguments(command, script))).await
     }
 
@@ -45,7 +44,7 @@ impl Holder {
         Holder { process, notes, job: written_line(&jobs.file).await.trim().parse().expect("a process id") }
     }
 
-    fn signal(&self, sent: Signal) {
+    pub fn signal(&self, sent: Signal) {
         signal(self.process.0.id(), sent);
     }
 
@@ -62,7 +61,7 @@ impl Holder {
         assert!(found, "quorate did not say {text:?}");
     }
 
-    async fn job_ends(&self) {
+    pub async fn job_ends(&self) {
         let has_ended = async || if is_running(self.job) { Err("it runs".into()) } else { Ok(()) };
         eventually("the job ends", SOON, has_ended).await;
     }
@@ -233,37 +232,6 @@ async fn a_command_that_is_signalled_together_with_its_holder_has_not_succeeded(
 
     assert_eq!(holder.exit_code(), Some(1));
     jobs.run(&once, "exit 7").expect(7);
-}
-
-#[tokio::test]
-async fn a_command_gets_one_sigterm_whoever_sends_it() {
-    needs::require!(tool("bash"));
-    let counts =
-        r#"trap 'echo TERM >> "$0.signals"' TERM; echo $$ > "$0"; while :; do sleep 0.05; done 2>&-"#;
-
-    // What makes the first SIGTERM come, and what the holder gets after it. Without a signal, the cluster pauses.
-    let cases =
-        [(None, None), (Some(Signal::TERM), Some(Signal::KILL)), (Some(Signal::STOP), Some(Signal::CONT))];
-    let run = async |(first, second): (Option<Signal>, Option<Signal>)| {
-        let jobs = Jobs::new().await;
-        let signals = format!("{}.signals", jobs.file.display());
-        let holder =
-            Holder::start(&jobs, &["lock", "job", "--ttl", "12s", "--kill-after", "5s"], counts).await;
-
-        match first {
-            Some(first) => holder.signal(first),
-            None => jobs.cluster.pause(1),
-        }
-        written_line(signals.as_ref()).await;
-        if let Some(second) = second {
-            jobs.cluster.pause(1);
-            holder.signal(second);
-        }
-
-        holder.job_ends().await;
-        assert_eq!(fs::read_to_string(signals).expect("a file"), "TERM\n", "{first:?}, and then {second:?}");
-    };
-    join_all(cases.map(run)).await;
 }
 
 #[tokio::test]

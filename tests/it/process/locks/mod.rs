@@ -16,5 +16,6 @@ mod leftovers;
 mod listing;
 mod losses;
 mod once;
+mod sigterm;
 mod terminal;
 mod wire;

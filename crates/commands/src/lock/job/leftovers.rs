@@ -112,7 +112,7 @@ impl Leftovers<'_> {
     }
 
     fn terminate(&self, processes: Vec<Process>, why: &str) {
-        send(&self.sigterm.due_for(processes), Signal::TERM, why);
+        send(&self.sigterm.due_for(self.job, processes), Signal::TERM, why);
     }
 }
 

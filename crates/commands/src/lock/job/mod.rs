@@ -111,7 +111,7 @@ pub(super) async fn run_locked(
         code: exit_code(descendants),
         holder_was_signalled: was_signalled.load(SeqCst),
         took_ctrl_c,
-        watchdog_has_signalled: watched.sigterm.is_claimed_by_other(),
+        watchdog_has_signalled: watched.sigterm.group.is_taken_by_other(),
         watchdog_notice: watched.notices.take(),
         safe_until: (!remaining.is_zero()).then(|| Instant::now() + remaining),
     };
@@ -194,7 +194,7 @@ impl Job<'_> {
             cause = monitor => cause,
             _ = job.command_exit() => {
                 // While this process was paused, its watchdog may have ended the command to protect the lock.
-                if !self.sigterm.is_claimed_by_other() {
+                if !self.sigterm.group.is_taken_by_other() {
                     return None;
                 }
                 Interruption::LockExpiring

@@ -47,7 +47,7 @@ use super::{
     leftovers::exit_within,
     lock_watcher::LockWatcher,
     notices::{self, Notices},
-    sigterm::Sigterm,
+    sigterm::{Claim, Sigterm},
 };
 use crate::credentials::{is_secret, withhold};
 use crate::{
@@ -103,10 +103,13 @@ impl Watched {
 
         let (reports, lifeline) = inherited_pipe()?;
         let (notices, output) = Notices::open()?;
-        let (sigterm, shared_sigterm) = Sigterm::create()?;
+        let (group_claim, shared_group_claim) = Claim::create()?;
+        let (outside_claim, shared_outside_claim) = Claim::create()?;
+        let sigterm = Sigterm::new(group_claim, outside_claim);
         let mut watchdog = group_leader("guard-locked")?
             .args(["--lifeline", &reports.as_raw_fd().to_string()])
-            .args(["--sigterm", &shared_sigterm.as_raw_fd().to_string()])
+            .args(["--group-claim", &shared_group_claim.as_raw_fd().to_string()])
+            .args(["--outside-claim", &shared_outside_claim.as_raw_fd().to_string()])
             .args(["--ttl", &format!("{}ms", guard.ttl().as_millis())])
             .args(["--kill-after", &format!("{}ms", args.time_to_exit().as_millis())])
             .args(["--group", &group.as_raw_nonzero().to_string()])
@@ -211,7 +214,7 @@ pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
     let mut holder = Holder { reports, deadline: SystemClock.now() + args.ttl };
     let lock_watcher: LockWatcher = serde_json::from_reader(io::stdin().lock()).map_err(io::Error::from)?;
     let job = Descendants::of_another(group, &args.marker);
-    let sigterm = Sigterm::inherit(args.sigterm)?;
+    let sigterm = Sigterm::new(Claim::inherit(args.group_claim)?, Claim::inherit(args.outside_claim)?);
 
     let why = match holder.failure(&lock_watcher, args.ttl).await {
         Cause::LockBroken => Cause::LockBroken,
@@ -235,7 +238,7 @@ pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
     // The claim shows the holder that the command has not exited by itself.
     if matches!(why, Cause::LockBroken) {
         holder.tell_in_time(Notice::LockBroken);
-        sigterm.claim();
+        sigterm.group.take();
     }
 
     // Printing can block, so it comes last.
@@ -260,7 +263,7 @@ fn terminate(job: &Descendants, sigterm: &Sigterm) {
 
     outside.retain(|process| process.group != Some(job.group));
     sigterm.send_to_group(job);
-    for process in sigterm.due_for(outside) {
+    for process in sigterm.due_for(job, outside) {
         process.signal(Signal::TERM);
     }
 }
