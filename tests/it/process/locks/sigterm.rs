@@ -6,7 +6,7 @@ use futures::future::join_all;
 use rustix::process::Signal;
 
 use super::{command::written_line, job::Holder, leftovers::Jobs};
-use crate::support::needs;
+use crate::support::{cli, needs};
 
 /// A job that records each SIGTERM, and goes on.
 const JOB: &str = r#"trap 'echo TERM >> "$0.signals"; echo > "$0.stopping"' TERM; echo $$ > "$0"
@@ -67,4 +67,11 @@ async fn the_command_gets_one() {
 async fn a_job_outside_the_group_of_the_command_gets_one() {
     needs::require!(tool("bash"), setsid());
     assert_one_sigterm_in_each_ending(&behind("setsid")).await;
+}
+
+#[tokio::test]
+async fn a_job_under_a_nested_lock_gets_one() {
+    needs::require!(tool("bash"));
+    let nested = format!("'{}' lock inner --ttl 1h --kill-after 1h --", cli::binary().display());
+    assert_one_sigterm_in_each_ending(&behind(&nested)).await;
 }

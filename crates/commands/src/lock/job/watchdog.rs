@@ -30,7 +30,7 @@ use quorate_client::{
     env::{Clock, Moment, SystemClock},
     recipes::LockGuard,
 };
-use quorate_platform::{descriptor_path, this_program};
+use quorate_platform::{Process, descriptor_path, this_program};
 use rustix::{
     io::{FdFlags, fcntl_setfd, ioctl_fionread},
     process::{Pid, Signal},
@@ -65,6 +65,9 @@ const TERM_FRACTION: u32 = 8;
 
 /// A holder that sends no report for this long may be stopped, and would not notice a broken lock.
 const SILENCE_MAX: Duration = Duration::from_millis(500);
+
+/// The hidden subcommand that runs the watchdog.
+const SUBCOMMAND: &str = "guard-locked";
 
 /// The prefix of the environment variables that identify a command's descendants.
 const MARKER_PREFIX: &str = "QUORATE_HOLDER_";
@@ -106,7 +109,7 @@ impl Watched {
         let (group_claim, shared_group_claim) = Claim::create()?;
         let (outside_claim, shared_outside_claim) = Claim::create()?;
         let sigterm = Sigterm::new(group_claim, outside_claim);
-        let mut watchdog = group_leader("guard-locked")?
+        let mut watchdog = group_leader(SUBCOMMAND)?
             .args(["--lifeline", &reports.as_raw_fd().to_string()])
             .args(["--group-claim", &shared_group_claim.as_raw_fd().to_string()])
             .args(["--outside-claim", &shared_outside_claim.as_raw_fd().to_string()])
@@ -147,6 +150,10 @@ impl Watched {
         // Fails only if the watchdog has already exited.
         let _ = self.watchdog.kill();
     }
+}
+
+pub(super) fn is_watchdog(process: &Process) -> bool {
+    process.arguments().get(1).is_some_and(|subcommand| subcommand == SUBCOMMAND)
 }
 
 fn is_marker(variable: &OsStr) -> bool {
@@ -265,6 +272,7 @@ fn terminate(job: &Descendants, sigterm: &Sigterm) {
     sigterm.send_to_group(job);
     for process in sigterm.due_for(job, outside) {
         process.signal(Signal::TERM);
+        process.signal(Signal::CONT);
     }
 }
 
