@@ -16,7 +16,7 @@ use h2::{
     client::{Builder, SendRequest},
 };
 use http::{
-    HeaderMap, HeaderValue, Request, Version,
+    HeaderMap, HeaderValue, Request, Response, Version,
     header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, TE},
     response::Parts,
     uri::Authority,
@@ -110,11 +110,7 @@ impl UnaryClient {
         method: &Method,
         message: &impl Message,
     ) -> Result<A, Status> {
-        let requests = self.requests().await?;
-        let head = Request::clone(&method.0);
-        let (answer, mut request) = requests.send_request(head, false).map_err(unavailable)?;
-        request.send_data(frame(message), true).map_err(unavailable)?;
-        let (head, body) = answer.await.map_err(unavailable)?.into_parts();
+        let (head, body) = self.send(method, message, true).await?.into_parts();
         receive(&head, body).await
     }
 
@@ -127,17 +123,28 @@ impl UnaryClient {
         method: &Method,
         message: &impl Message,
     ) -> Result<BoxStream<'static, A>, Status> {
-        let requests = self.requests().await?;
-        let head = Request::clone(&method.0);
-        let (answer, mut request) = requests.send_request(head, false).map_err(unavailable)?;
-        request.send_data(frame(message), false).map_err(unavailable)?;
-        let body = answer.await.map_err(unavailable)?.into_body();
+        let body = self.send(method, message, false).await?.into_body();
 
         let answers = stream::unfold((body, BytesMut::new()), |(mut body, mut unread)| async move {
             let answer = next_message(&mut body, &mut unread).await?;
             Some((answer, (body, unread)))
         });
         Ok(answers.boxed())
+    }
+
+    /// Sends the first message of a call, and waits for the headers of the answer.
+    async fn send(
+        &mut self,
+        method: &Method,
+        message: &impl Message,
+        is_last: bool,
+    ) -> Result<Response<RecvStream>, Status> {
+        let requests = self.requests().await?;
+        let head = Request::clone(&method.0);
+
+        let (answer, mut request) = requests.send_request(head, false).map_err(unavailable)?;
+        request.send_data(frame(message), is_last).map_err(unavailable)?;
+        answer.await.map_err(unavailable)
     }
 
     /// Waits until the connection accepts another request.
@@ -268,7 +275,6 @@ mod tests {
         Reason,
         server::{self, SendResponse},
     };
-    use http::Response;
     use tokio::{
         net::{TcpListener, TcpStream},
         sync::Semaphore,
