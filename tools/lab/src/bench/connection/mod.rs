@@ -59,6 +59,7 @@ impl From<Error> for ErrorKind {
     }
 }
 
+/// A watch that fails before the run is reported with its whole cause. One that fails later is only counted.
 impl From<BenchError> for ErrorKind {
     fn from(error: BenchError) -> ErrorKind {
         match error {
@@ -175,7 +176,12 @@ impl Connection {
     }
 
     /// Watches a key, and waits until the watch is created.
-    pub async fn watch(&mut self, key: Bytes) -> Result<Values, BenchError> {
+    pub async fn watch(&mut self, key: Bytes, limit: Duration) -> Result<Values, BenchError> {
+        let late = |_| Error::Deadline { waiting_for: "a watch".into(), maybe_committed: false };
+        timeout(limit, self.create_watch(key)).await.map_err(late)?
+    }
+
+    async fn create_watch(&mut self, key: Bytes) -> Result<Values, BenchError> {
         if let Connection::Etcd(client, _) = self {
             return client.watch(key).await.map_err(|error| BenchError::Etcd(error.name));
         }

@@ -10,7 +10,6 @@ use std::{
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt, stream};
-use quorate_types::Error;
 use tokio::{
     sync::Semaphore,
     time::{sleep, timeout},
@@ -50,8 +49,7 @@ pub(super) async fn open(
     let open = |(number, connection): (usize, &Connection)| {
         let mut connection = connection.clone();
         threads.run_on(number, async move {
-            let late = Error::Deadline { waiting_for: "a watch".into(), maybe_committed: false };
-            let values = timeout(limit, connection.watch(KEY)).await.map_err(|_| late)??;
+            let values = connection.watch(KEY, limit).await?;
             Ok::<_, BenchError>((connection, values))
         })
     };
@@ -101,7 +99,7 @@ impl Watcher {
 
             values = loop {
                 sleep(FAILURE_PAUSE).await;
-                match self.connection.watch(KEY).await {
+                match self.connection.watch(KEY, self.shared.options.load.timeout).await {
                     Ok(values) => break values,
                     Err(error) => self.shared.record(self.number, Instant::now(), Err(error.into())).await,
                 }
