@@ -206,6 +206,11 @@ impl Options {
         matches!(self.consistency.level, Level::Lease | Level::LeaseOrIndex | Level::LeaderLocal)
     }
 
+    /// Whether the route differs from that of a write, which goes to the leader by default.
+    pub(super) fn has_special_route(&self) -> bool {
+        !matches!(self.consistency.route, Route::Any | Route::Leader)
+    }
+
     /// Whether operations share streams.
     pub(super) fn is_pipelined(&self) -> bool {
         self.pipeline || self.workload == Workload::Pipeline
@@ -222,7 +227,7 @@ impl Options {
 
         let conflict = if !is_read && level != Level::Linearizable {
             format!("--consistency does not apply to the {workload} workload")
-        } else if !is_read && !is_bare && !matches!(route, Route::Any | Route::Leader) {
+        } else if !is_read && !is_bare && self.has_special_route() {
             format!("--route {route} does not apply to the {workload} workload without --plain or --etcd")
         } else if workload == Workload::Lock && self.load.rate.is_some() {
             "--rate does not apply to the lock workload: each client takes the lock when it is free".into()

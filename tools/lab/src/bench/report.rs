@@ -1,6 +1,5 @@
 //! The report for a run. Scripts rely on the names, types and meanings of its JSON fields.
 
-use quorate_types::Route;
 use serde::Serialize;
 
 use super::{
@@ -101,7 +100,6 @@ impl Report {
         let per_op = |total: f64| (ops > 0).then(|| rounded(total / ops as f64));
         let Usage { before, after } = usage;
         let is_read = workload.is_read();
-        let goes_to_leader = matches!(consistency.route, Route::Any | Route::Leader);
 
         Report {
             workload: workload.name(),
@@ -115,7 +113,7 @@ impl Report {
             value_bytes: data.value_bytes,
             distribution: data.distribution.name(),
             consistency: is_read.then(|| level_name(*driver, consistency.level.name())),
-            route: (is_read || !goes_to_leader).then(|| consistency.route.to_string()),
+            route: (is_read || shared.options.has_special_route()).then(|| consistency.route.to_string()),
             rate: load.rate,
             ops,
             ops_per_s: rounded(ops as f64 / load.duration.as_secs_f64()),
