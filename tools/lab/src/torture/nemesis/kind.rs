@@ -165,11 +165,6 @@ impl Nemesis {
         )
     }
 
-    /// Whether the fault is recorded under the name of its kind, unlike a drill or a special case such as `power-cut`.
-    pub fn is_basic(self) -> bool {
-        self.recorded_name() == self.fault_kind().name()
-    }
-
     /// Whether the fault can disable its target. At most a minority of the members is disabled at a
     /// time.
     pub(super) fn disables_a_member(self) -> bool {

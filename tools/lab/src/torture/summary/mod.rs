@@ -287,9 +287,8 @@ fn shortfalls(options: &Options, history: &History, live: &LiveStats, tally: &Ta
     // The user's faults are judged one by one. The members of another store are not known.
     let has_own_members = options.endpoints.is_empty() && history.about.nodes.is_some();
     let (faults, landed) = (live.faults - tally.commands.0, live.landed - tally.commands.1);
-    let has_basic_fault = options.nemeses.iter().any(|nemesis| nemesis.is_basic());
-    let is_expected = (has_basic_fault || options.script.is_some()) && live.faults == 0;
-    if has_own_members && (is_expected || landed * 2 < faults) {
+    let wants_faults = !options.nemeses.is_empty() || options.script.is_some();
+    if has_own_members && ((wants_faults && live.faults == 0) || landed * 2 < faults) {
         reasons.push(format!("too few faults had an effect: {landed} of {faults}"));
     }
     reasons
