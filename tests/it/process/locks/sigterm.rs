@@ -22,11 +22,19 @@ const ENDINGS: [(Option<Signal>, Option<Signal>); 5] = [
     (Some(Signal::STOP), Some(Signal::CONT)),
 ];
 
-/// Returns a script that starts the job through `launcher`, passes no signal on, and exits once the job has had one.
-fn behind(launcher: &str) -> String {
-    let job = JOB.replace('\'', r"'\''");
+fn quoted(word: &str) -> String {
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
+
+fn nested_lock() -> String {
+    format!("{} lock inner --ttl 1h --kill-after 1h --", quoted(&cli::binary().to_string_lossy()))
+}
+
+/// Returns a script that starts `script` through `launcher`, passes no signal on, and exits once the job has had one.
+fn behind(launcher: &str, script: &str) -> String {
+    let script = quoted(script);
     format!(
-        r#"trap 'echo > "$0.stopping"' TERM; {launcher} bash -c '{job}' "$0" &
+        r#"trap 'echo > "$0.stopping"' TERM; {launcher} bash -c {script} "$0" &
         until [ -s "$0.signals" ]; do sleep 0.05; done 2>&-"#
     )
 }
@@ -66,12 +74,32 @@ async fn the_command_gets_one() {
 #[tokio::test]
 async fn a_job_outside_the_group_of_the_command_gets_one() {
     needs::require!(tool("bash"), setsid());
-    assert_one_sigterm_in_each_ending(&behind("setsid")).await;
+    assert_one_sigterm_in_each_ending(&behind("setsid", JOB)).await;
 }
 
 #[tokio::test]
 async fn a_job_under_a_nested_lock_gets_one() {
     needs::require!(tool("bash"));
-    let nested = format!("'{}' lock inner --ttl 1h --kill-after 1h --", cli::binary().display());
-    assert_one_sigterm_in_each_ending(&behind(&nested)).await;
+    assert_one_sigterm_in_each_ending(&behind(&nested_lock(), JOB)).await;
+}
+
+/// The outer holder kills the inner one, whose job is then among its leftovers.
+#[tokio::test]
+async fn a_job_that_outlasts_the_holder_of_its_nested_lock_gets_one() {
+    needs::require!(tool("bash"));
+    assert_one_sigterm_in_each_ending(&format!(r#"exec {} bash -c {} "$0""#, nested_lock(), quoted(JOB)))
+        .await;
+}
+
+/// The inner holder would signal the job only after its command, and that waits for the job.
+#[tokio::test]
+async fn the_outer_watchdog_signals_a_job_outside_the_group_of_a_nested_command() {
+    needs::require!(tool("bash"), setsid());
+    let jobs = Jobs::new().await;
+    let script = behind(&nested_lock(), &behind("setsid", JOB));
+    let holder = Holder::start(&jobs, &["lock", "job", "--ttl", "1h", "--kill-after", "5s"], &script).await;
+
+    holder.signal(Signal::KILL);
+    holder.job_ends().await;
+    assert!(jobs.file.with_extension("signals").exists(), "the job got only SIGKILL");
 }

@@ -20,7 +20,7 @@ use rustix::{
 
 use super::{
     descendants::{Descendants, Identity, identity},
-    watchdog::is_watchdog,
+    watchdog::group_watched_by,
 };
 
 pub(super) struct Sigterm {
@@ -47,37 +47,17 @@ impl Sigterm {
 
     /// Returns those of `processes` that are still to get their SIGTERM, which the caller must then send.
     pub fn due_for(&self, job: &Descendants, mut processes: Vec<Process>) -> Vec<Process> {
-        let nested = under_nested_locks(&job.running());
+        // The command may take another lock. That holder or its watchdog signals the group of its own command.
+        let nested_groups: Vec<_> = job.running().iter().filter_map(group_watched_by).collect();
+        processes.retain(|process| group_watched_by(process).is_none());
+        processes.retain(|process| process.group.is_none_or(|group| !nested_groups.contains(&group)));
 
         processes.retain(|process| {
-            let may_send = if process.group == Some(job.group) {
-                self.group.take()
-            } else {
-                !nested.contains(&identity(process)) && self.outside.take()
-            };
-            may_send && self.sent.borrow_mut().insert(identity(process))
+            let claim = if process.group == Some(job.group) { &self.group } else { &self.outside };
+            claim.take() && self.sent.borrow_mut().insert(identity(process))
         });
         processes
     }
-}
-
-/// Returns the processes below a `quorate lock` that the command has started. That holder passes its own SIGTERM on to them.
-fn under_nested_locks(running: &[Process]) -> HashSet<Identity> {
-    let watchdogs = running.iter().filter(|process| is_watchdog(process));
-    let mut parents: Vec<_> = watchdogs.filter_map(|watchdog| watchdog.parent).collect();
-
-    // A watchdog whose holder has died was adopted, perhaps by this process.
-    parents.retain(|parent| running.iter().any(|process| process.pid == *parent));
-
-    let mut found = HashSet::new();
-    while let Some(parent) = parents.pop() {
-        for child in running.iter().filter(|process| process.parent == Some(parent)) {
-            if found.insert(identity(child)) {
-                parents.push(child.pid);
-            }
-        }
-    }
-    found
 }
 
 /// A right that only one of two processes can take: they share a pipe with a single byte, and one of them reads it.

@@ -152,8 +152,15 @@ impl Watched {
     }
 }
 
-pub(super) fn is_watchdog(process: &Process) -> bool {
-    process.arguments().get(1).is_some_and(|subcommand| subcommand == SUBCOMMAND)
+/// If `process` is a watchdog, returns the process group of its command.
+pub(super) fn group_watched_by(process: &Process) -> Option<Pid> {
+    let arguments = process.arguments();
+    if arguments.get(1)? != SUBCOMMAND {
+        return None;
+    }
+
+    let group = arguments.iter().skip_while(|argument| *argument != "--group").nth(1)?;
+    Pid::from_raw(group.to_str()?.parse().ok()?)
 }
 
 fn is_marker(variable: &OsStr) -> bool {
