@@ -321,6 +321,30 @@ async fn sigkill_comes_after_the_chosen_time_and_is_announced() {
     assert_eq!(holder.exit_code(), Some(137));
 }
 
+/// In an outage, the holder of an outer lock sends such a signal.
+#[tokio::test]
+async fn a_first_signal_does_not_cut_short_a_clean_up_that_has_another_cause() {
+    needs::require!(tool("bash"));
+    let cleans_up = r#"trap 'echo > "$0.stopping"; sleep 2; echo clean > "$0"; exit' TERM
+        echo $$ > "$0"; while :; do sleep 0.05; done 2>&-"#;
+
+    // The command itself, and a leftover.
+    for script in [cleans_up.to_owned(), format!("({cleans_up}); true")] {
+        let jobs = Jobs::new().await;
+        let health = format!("test ! -e '{0}.sick' && echo > '{0}.well'", jobs.file.display());
+        let options =
+            ["lock", "job", "--kill-after", "1m", "--health", &health, "--health-interval", "200ms"];
+        let mut holder = Holder::start(&jobs, &options, &script).await;
+
+        written_line(&jobs.file.with_extension("well")).await;
+        fs::write(jobs.file.with_extension("sick"), "").expect("a file");
+        written_line(&jobs.file.with_extension("stopping")).await;
+        holder.signal(Signal::TERM);
+
+        assert_eq!((holder.exit_code(), &*jobs.written()), (Some(3), "clean\n"), "{script}");
+    }
+}
+
 /// The shell exits at once, so the service is a leftover. Those of a command that exits by itself get only 3 s.
 #[tokio::test]
 async fn a_service_behind_a_shell_gets_all_of_its_time_to_shut_down() {

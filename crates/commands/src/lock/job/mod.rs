@@ -61,14 +61,6 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 const SIGNAL_CODES: std::ops::Range<u8> = 129..160;
 
 impl Interruption {
-    /// Waits for a signal, or until less than 1/`fraction` of the lock's time to live remains.
-    async fn next(guard: &LockGuard<Client>, fraction: u32, signals: &mut Signals) -> Interruption {
-        tokio::select! {
-            () = remaining_below(guard, fraction) => Interruption::LockExpiring,
-            _ = signals.next() => Interruption::Signal,
-        }
-    }
-
     fn reason(self) -> &'static str {
         match self {
             Interruption::LockExpiring => "the lock is being lost",
@@ -97,7 +89,7 @@ pub(super) async fn run_locked(
     let watched = Watched::start(args, global, guard).map_err(failed)?;
     let descendants = &adoption.without(watched.watchdog()).of_command(watched.group, &watched.marker);
 
-    let job = Job { args, descendants, sigterm: &watched.sigterm, guard, signals };
+    let job = Job { args, descendants, sigterm: &watched.sigterm, guard, signals, signal_count: 0 };
     let (interruption, took_ctrl_c) = tokio::select! {
         biased;
         ended = job.run(monitor) => ended,
@@ -147,6 +139,8 @@ struct Job<'a> {
     sigterm: &'a Sigterm,
     guard: &'a LockGuard<Client>,
     signals: &'a mut Signals,
+    /// How many of `signals` have been taken.
+    signal_count: u32,
 }
 
 /// An interruption of the command, and how long its processes may take to exit from then on.
@@ -188,7 +182,7 @@ impl Job<'_> {
         &mut self,
         monitor: impl Future<Output = Interruption>,
     ) -> Option<Termination> {
-        let (job, guard) = (self.descendants, self.guard);
+        let job = self.descendants;
         let cause = tokio::select! {
             biased;
             cause = monitor => cause,
@@ -199,7 +193,7 @@ impl Job<'_> {
                 }
                 Interruption::LockExpiring
             }
-            cause = Interruption::next(guard, TERM_FRACTION, self.signals) => cause,
+            cause = self.interruption(TERM_FRACTION) => cause,
         };
 
         tracing::debug!("terminating the command: {}", cause.reason());
@@ -226,7 +220,7 @@ impl Job<'_> {
         let why = tokio::select! {
             biased;
             _ = job.command_exit() => return termination,
-            next = Interruption::next(guard, KILL_FRACTION, self.signals) => {
+            next = self.reason_to_kill(KILL_FRACTION) => {
                 termination.time = Duration::ZERO;
                 next.reason().to_owned()
             }
@@ -246,12 +240,13 @@ impl Job<'_> {
     /// Lets the leftovers finish, unless the command was interrupted or an interruption arrives now. Returns
     /// that interruption.
     async fn end_leftovers(&mut self, earlier: Option<Termination>, is_ctrl_c: bool) -> Option<Interruption> {
-        let leftovers = Leftovers { job: self.descendants, sigterm: self.sigterm };
+        let (args, job) = (self.args, self.descendants);
+        let leftovers = Leftovers { job, sigterm: self.sigterm };
         let finished = async {
             if is_ctrl_c {
-                leftovers.pass_on_ctrl_c(self.args.time_to_exit()).await;
+                leftovers.pass_on_ctrl_c(args.time_to_exit()).await;
             }
-            leftovers.finish(self.args.grace).await;
+            leftovers.finish(args.grace).await;
         };
         let (cause, time) = match earlier {
             // Those outside of the group have had no SIGTERM yet, so they get some time even if the command took all.
@@ -261,19 +256,40 @@ impl Job<'_> {
             None => tokio::select! {
                 biased;
                 () = finished => return None,
-                cause = Interruption::next(self.guard, TERM_FRACTION, self.signals) => {
-                    (cause, self.args.kill_after.unwrap_or(KILL_AFTER))
+                cause = self.interruption(TERM_FRACTION) => {
+                    (cause, args.kill_after.unwrap_or(KILL_AFTER))
                 }
             },
         };
         tokio::select! {
             biased;
-            next = Interruption::next(self.guard, LEFTOVERS_KILL_FRACTION, self.signals) => {
+            next = self.reason_to_kill(LEFTOVERS_KILL_FRACTION) => {
                 leftovers.kill(next.reason());
             }
-            () = leftovers.cut_short(earlier.map(|_| self.descendants.group), time, cause.reason()) => {}
+            () = leftovers.cut_short(earlier.map(|_| job.group), time, cause.reason()) => {}
         }
         Some(cause)
+    }
+
+    /// Waits for a signal, or until less than 1/`fraction` of the lock's time to live remains.
+    async fn interruption(&mut self, fraction: u32) -> Interruption {
+        tokio::select! {
+            () = remaining_below(self.guard, fraction) => Interruption::LockExpiring,
+            _ = self.signals.next() => {
+                self.signal_count += 1;
+                Interruption::Signal
+            }
+        }
+    }
+
+    /// Like [`Job::interruption`], but waits for a second signal. The first only asks for the stop that is under way.
+    async fn reason_to_kill(&mut self, fraction: u32) -> Interruption {
+        loop {
+            let next = self.interruption(fraction).await;
+            if next != Interruption::Signal || self.signal_count > 1 {
+                return next;
+            }
+        }
     }
 
     /// Kills what is left, and keeps the lock for the processes that cannot be killed. Once the lock is lost, a signal
