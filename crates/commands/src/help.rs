@@ -132,9 +132,9 @@ pub(super) const LOCK: &str = "\
 COMMAND runs in its own process group while the lock is held, with QUORATE_ENDPOINTS, QUORATE_LOCK_KEY and \
 QUORATE_FENCING_TOKEN in its environment. If the lock is being lost, or if quorate is \
 stopped, killed or told to terminate, that group gets SIGTERM. Processes that have left the group get it at the latest \
-when COMMAND has exited. SIGKILL follows for all after --kill-after or a second signal, and \
-before the lock expires. If the lock is revoked, they are killed at once. In a systemd unit, set KillMode=mixed, so that \
-they get only one SIGTERM.
+when COMMAND has exited. SIGKILL follows after --kill-after, and for those processes up to 3 s later. All are killed \
+before the lock expires, and at once on a second signal or if the lock is revoked. In a systemd unit, set KillMode=mixed, \
+so that they get only one SIGTERM.
 
 Without --wait, `lock` waits for a busy lock without a limit, but for a cluster that is down at the start only \
 until --timeout. With --once-per, it waits for such a cluster for up to an hour, and no wait lasts beyond the period.
