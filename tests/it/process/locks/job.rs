@@ -345,6 +345,28 @@ async fn a_first_signal_does_not_cut_short_a_clean_up_that_has_another_cause() {
     }
 }
 
+#[tokio::test]
+async fn a_second_signal_kills_the_command_and_its_leftovers() {
+    needs::require!(tool("bash"));
+    let goes_on =
+        r#"trap 'echo > "$0.stopping"' TERM; echo $BASHPID > "$0"; while :; do sleep 0.05; done 2>&-"#;
+
+    for script in [goes_on.to_owned(), format!("({goes_on}); true")] {
+        let jobs = Jobs::new().await;
+        let mut holder = Holder::start(&jobs, &["lock", "job", "--kill-after", "1m"], &script).await;
+
+        holder.signal(Signal::TERM);
+        written_line(&jobs.file.with_extension("stopping")).await;
+
+        // A signal within half a second counts as a copy of the first.
+        sleep(Duration::from_millis(600)).await;
+        holder.signal(Signal::TERM);
+
+        holder.job_ends().await;
+        holder.says("interrupted by a signal");
+    }
+}
+
 /// The shell exits at once, so the service is a leftover. Those of a command that exits by itself get only 3 s.
 #[tokio::test]
 async fn a_service_behind_a_shell_gets_all_of_its_time_to_shut_down() {
