@@ -359,3 +359,23 @@ pub(super) async fn load_keys(
     let loaded = stream::iter(puts).buffer_unordered(SETUP_CONCURRENCY).try_collect::<()>().await;
     loaded.map_err(|ErrorKind { name: kind, .. }| BenchError::Load(kind))
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_watch_on_a_silent_server_is_counted_as_a_timeout() {
+        let silent = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = silent.local_addr().expect("an address").to_string();
+        let limit = Duration::from_millis(50);
+        let mut connection =
+            Connection::Etcd(EtcdClient::new(&address, None, false).expect("a client"), limit);
+
+        let watch = connection.watch(Bytes::from_static(b"key"), limit);
+        let opened = timeout(Duration::from_secs(30), watch).await.expect("the watch gives up");
+        assert_eq!(opened.err().map(ErrorKind::from), Some(DEADLINE));
+    }
+}
