@@ -1,4 +1,4 @@
-//! A job gets exactly one SIGTERM, wherever it runs below `quorate lock`, and whoever ends it.
+//! How many SIGTERMs a job gets, for each place below `quorate lock` where it can run, and each way in which it ends.
 
 use std::fs;
 

@@ -249,7 +249,7 @@ impl Job<'_> {
             leftovers.finish(args.grace).await;
         };
         let (cause, time) = match earlier {
-            // Those outside of the group have had no SIGTERM yet, so they get some time even if the command took all.
+            // Those outside of the group may get their SIGTERM only now, so they get some time even if the command took all.
             Some(Termination { cause, began, time }) => {
                 (cause, time.saturating_sub(began.elapsed()).max(time.min(KILL_AFTER)))
             }

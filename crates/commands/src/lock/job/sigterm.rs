@@ -47,7 +47,7 @@ impl Sigterm {
 
     /// Returns those of `processes` that are still to get their SIGTERM, which the caller must then send.
     pub fn due_for(&self, job: &Descendants, mut processes: Vec<Process>) -> Vec<Process> {
-        // The command may take another lock. That holder or its watchdog signals the group of its own command.
+        // The command may run another `quorate lock`, which signals the group of its own command. Its watchdog ignores SIGTERM.
         let nested_groups: Vec<_> = job.running().iter().filter_map(group_watched_by).collect();
         processes.retain(|process| group_watched_by(process).is_none());
         processes.retain(|process| process.group.is_none_or(|group| !nested_groups.contains(&group)));
