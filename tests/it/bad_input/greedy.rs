@@ -63,11 +63,14 @@ async fn stored_values_do_not_exhaust_memory() {
     assert!(peak < 300, "{peak} MiB for 400 MB of values");
 }
 
-/// Waits until the member buffers data for its clients, and then gives it `time` in which to buffer too much.
+/// Waits until the status shows the greedy client and its data, and then gives the member `time` in which to buffer too much.
+///
+/// The data may be gone afterwards, because the member aborts calls that have stalled.
 async fn let_buffers_grow(cluster: &Cluster, time: Duration) {
     eventually("the member buffers data", SOON, async || {
-        let bytes = cluster.node(1).status().await.map_err(|error| error.to_string())?.client_bytes;
-        if bytes > 1 << 20 { Ok(()) } else { Err(format!("{bytes} bytes")) }
+        let status = cluster.node(1).status().await.map_err(|error| error.to_string())?;
+        let is_buffering = status.client_bytes > 1 << 20 && status.client_connections >= 2;
+        if is_buffering { Ok(()) } else { Err(format!("{status:?}")) }
     })
     .await;
     tokio::time::sleep(time).await;
@@ -123,8 +126,6 @@ async fn unread_answers_do_not_exhaust_memory() {
     assert_serving(&cluster).await;
     let after = cluster.peak_mib(1);
     assert!(after < before + 120, "{before} MiB before, {after} MiB with 280 MB of unread answers");
-    let status = cluster.node(1).status().await.expect("a status");
-    assert!(status.client_bytes > 1 << 20 && status.client_connections >= 2, "{status:?}");
 }
 
 /// Regression: every stream encoded its own copy of an event, regardless of the budget.
