@@ -98,9 +98,11 @@ def test_a_worker_of_uwsgi_cleans_up_at_exit(
 ) -> None:
     pytest.importorskip("pyuwsgi", reason="needs pyuwsgi")
     (tmp_path / "app.py").write_text(APPLICATION)
+    # With neither option, uWSGI may fork while another thread holds the GIL, and the worker then waits for it forever.
+    mode = "--lazy-apps" if is_lazy else "--py-call-uwsgi-fork-hooks"
     with socket.create_server(("127.0.0.1", 0)) as listener:
         options = f"--master --no-orphans --enable-threads --wsgi-file app.py --http-socket fd://{listener.fileno()}"
-        source = f"import pyuwsgi; pyuwsgi.run({options.split() + ['--lazy-apps'] * is_lazy})"
+        source = f"import pyuwsgi; pyuwsgi.run({[*options.split(), mode]})"
         server = python(source, cluster.env, cwd=tmp_path, pass_fds=[listener.fileno()])
         with build_opener(ProxyHandler({})).open("http://{}:{}".format(*listener.getsockname()), timeout=60) as page:
             assert page.read() == b"ok"
