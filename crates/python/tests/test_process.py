@@ -14,13 +14,22 @@ from support import ROOT, queued, until
 import quorate
 
 
-def test_a_forked_child_leaves_its_parents_handles_alone(python, cluster, client, tmp_path):
-    source = """
-        import asyncio, os, sys, quorate
+@pytest.mark.parametrize("fork", ["os.fork", "fork_without_hooks"])
+def test_a_forked_child_leaves_its_parents_handles_alone(python, cluster, client, tmp_path, fork):
+    source = f"""
+        import asyncio, ctypes, os, sys, threading, quorate
+
+        def fork_without_hooks():
+            # uWSGI forks like this. The child can hang if another thread wants the GIL, so the log thread ends first.
+            quorate._native.close_log()
+            for thread in set(threading.enumerate()) - {{threading.current_thread()}}:
+                thread.join()
+            return ctypes.PyDLL(None).fork()
+
         store, node = quorate.connect(), quorate.Node.start("data")
         events = store.watch("key")
         with store, node, store.lock("ledger") as lock:
-            if os.fork() == 0:
+            if {fork}() == 0:
                 assert not lock.held
                 start = lambda: quorate.Node.start("other")
                 for inherited in (start, node.ready, events.next, lambda: lock.put("key", "")):
