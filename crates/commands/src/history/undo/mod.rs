@@ -88,7 +88,7 @@ async fn take_back(
 
     // Planning has taken time.
     deletions.read_until(Kept::read(context, keys).await?.header.revision).await?;
-    Writer { context, deletions, report }.write_all(&mut steps).await
+    Writer { context, deletions, report, txn_ops_max: None }.write_all(&mut steps).await
 }
 
 fn check_kept(revisions: Revisions, kept: &Kept) -> Result<(), Failure> {

@@ -52,6 +52,9 @@ pub(super) struct Writer<'a, 'c> {
     pub context: &'a mut Context<'c>,
     pub deletions: LaterDeletions,
     pub report: &'a mut Report,
+    /// The limit on a transaction's operations, once a member has named it. Exceeding it again is not harmless: if the
+    /// connection breaks before the refusal arrives, the outcome is unknown, and the undo stops.
+    pub txn_ops_max: Option<u64>,
 }
 
 impl Writer<'_, '_> {
@@ -75,6 +78,10 @@ impl Writer<'_, '_> {
                 part.into_iter().partition(|step| step.is_conflict || self.is_deleted_later(step));
             self.report_all(&conflicts, Outcome::Conflict)?;
             if part.is_empty() {
+                continue;
+            }
+            if part.len() > 1 && self.txn_ops_max.is_some_and(|max| part.len() as u64 > max) {
+                parts.extend(halves(part));
                 continue;
             }
 
@@ -152,8 +159,16 @@ impl Writer<'_, '_> {
         Ok(steps.iter().try_for_each(|step| self.report.add(self.context, &step.key, outcome))?)
     }
 
-    async fn txn(&self, txn: Txn) -> Result<WriteAnswer<TxnResult>, Error> {
-        self.context.client.txn_with(txn, self.context.options()).await
+    /// Sends a transaction. If it has too many operations, remembers the limit.
+    async fn txn(&mut self, txn: Txn) -> Result<WriteAnswer<TxnResult>, Error> {
+        let answer = self.context.client.txn_with(txn, self.context.options()).await;
+
+        if let Err(error @ Error::TooLarge { limit, .. }) = &answer
+            && error.limit() == Some(Limit::TxnOps)
+        {
+            self.txn_ops_max = Some(*limit);
+        }
+        answer
     }
 }
 
