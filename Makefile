@@ -6,7 +6,7 @@ ROUNDS  ?=
 NODES   ?= 3
 DIR     ?= .cluster
 # The last release: `make upgrade-test` starts from it, and `make record-release` records it.
-FROM    ?= f5a2d13d
+FROM    ?= 1ac01849
 OLD     := target/upgrade/$(FROM)
 # A build of that release. It is built from the history unless this variable names one.
 QUORATE_OLD_BIN ?= $(OLD)/target/debug/quorate

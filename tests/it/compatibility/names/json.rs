@@ -39,6 +39,8 @@ const FIRST: &[&[&str]] = &[
     &["put", "k", "v"],
     &["del", "k", "--prev-kv"],
     &["lease", "revoke", "7"],
+    &["history", "k"],
+    &["undo", "7", "--dry-run"],
 ];
 
 /// Commands that run while the [`STREAMS`] hold their locks.
