@@ -46,7 +46,7 @@ const SMALL_HISTORY_BYTES: u64 = 128 << 20;
 const SMALL_HISTORY_INDEX_BYTES: u64 = 4 << 20;
 
 /// The least memory that an earlier value takes in the index.
-const INDEX_BYTES_PER_VALUE: u64 = 9;
+const INDEX_BYTES_PER_VALUE: u64 = 5;
 
 /// All that a plan depends on. Sizes are in bytes.
 #[derive(Clone, Copy, Debug)]

@@ -77,7 +77,7 @@ fn the_history_stays_if_a_follower_lacks_more_than_it_takes() {
 #[test]
 fn the_history_stays_if_something_else_fills_the_disk() {
     assert_eq!(compaction(Sizes { applied: 5000, ..full_disk(60) }), None, "the store is tiny");
-    let few_changes = IndexUse { live: MIB, history: 900 };
+    let few_changes = IndexUse { live: MIB, history: 500 };
     assert_eq!(compaction(Sizes { index: few_changes, ..full_disk(60) }), None, "the data is current");
 }
 

@@ -1,94 +1,18 @@
 //! The changes to one key, as the index keeps them in memory.
 //!
-//! Most changes only replace the value, so their metadata follows from the change before them. Such
-//! changes are stored in *runs*, at about 9 bytes each instead of 40.
+//! Most of a change's metadata follows from the change before it. So the changes are stored in [runs](super::run), at
+//! 5 to 10 bytes each instead of 40.
 
-use quorate_types::{LeaseId, Revision};
+use quorate_types::Revision;
 
+use super::run::{Packed, Run};
 use crate::state::format::block::{RecordId, RecordMeta};
-
-/// The maximum number of changes after the first in a run, chosen so that a run takes 64 bytes.
-const LATER_MAX: usize = 6;
 
 /// The changes to one key, in order. Never empty.
 #[derive(Clone, Debug)]
 pub(crate) enum KeyHistory {
     One(Packed),
     Many(Vec<Run>),
-}
-
-/// A [`RecordMeta`] in 40 bytes instead of 48. Revisions stay below 2^56, and versions below 2^48.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Packed {
-    lease: LeaseId,
-    sub: u32,
-    main: [u8; 7],
-    create: [u8; 7],
-    modified: [u8; 7],
-    version: [u8; 6],
-    tombstone: bool,
-}
-
-impl From<RecordMeta> for Packed {
-    fn from(RecordMeta { main, create, modified, version, lease, sub, tombstone }: RecordMeta) -> Packed {
-        let [main, create, modified] = [main, create, modified].map(narrow);
-        Packed { lease, sub, main, create, modified, version: narrow(version), tombstone }
-    }
-}
-
-impl Packed {
-    pub fn unpack(self) -> RecordMeta {
-        let Packed { lease, sub, main, create, modified, version, tombstone } = self;
-        let [main, create, modified] = [main, create, modified].map(widen);
-        RecordMeta { main, create, modified, version: widen(version), lease, sub, tombstone }
-    }
-}
-
-fn narrow<const N: usize>(number: u64) -> [u8; N] {
-    let mut bytes = [0; N];
-    bytes.copy_from_slice(&number.to_le_bytes()[..N]);
-    bytes
-}
-
-fn widen<const N: usize>(narrow: [u8; N]) -> u64 {
-    let mut bytes = [0; 8];
-    bytes[..N].copy_from_slice(&narrow);
-    u64::from_le_bytes(bytes)
-}
-
-/// Consecutive changes that differ only in their revision and their version.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Run {
-    first: Packed,
-    /// The revisions of the later changes, relative to that of `first`. 0 marks an unused element.
-    later: [u32; LATER_MAX],
-}
-
-impl Run {
-    fn new(first: Packed) -> Run {
-        Run { first, later: [0; LATER_MAX] }
-    }
-
-    fn changes(&self) -> impl Iterator<Item = RecordMeta> {
-        let later = self.later.iter().take_while(|offset| **offset != 0);
-        [self.first.unpack()]
-            .into_iter()
-            .chain(later.enumerate().map(|(at, offset)| self.change(at, *offset)))
-    }
-
-    /// Reconstructs the change at position `at` of `later` from its revision offset.
-    fn change(&self, at: usize, offset: u32) -> RecordMeta {
-        let first = self.first.unpack();
-        let main = first.main + u64::from(offset);
-        RecordMeta { main, modified: main, version: first.version + at as u64 + 1, ..first }
-    }
-
-    /// Appends a change. Returns `None` if the run is full or cannot represent it.
-    fn push(&mut self, change: RecordMeta) -> Option<()> {
-        let at = self.later.iter().position(|offset| *offset == 0)?;
-        let offset = u32::try_from(change.main.checked_sub(widen(self.first.main))?).ok()?;
-        (offset != 0 && self.change(at, offset) == change).then(|| self.later[at] = offset)
-    }
 }
 
 impl KeyHistory {
@@ -120,7 +44,7 @@ impl KeyHistory {
             *self = KeyHistory::Many(vec![Run::new(*first)]);
         }
         if let KeyHistory::Many(runs) = self
-            && runs.last_mut().and_then(|run| run.push(change)).is_none()
+            && !runs.last_mut().is_some_and(|run| run.push(change))
         {
             // Grow manually: `Vec` would jump from one run to four, which most keys never need.
             if runs.len() == runs.capacity() {
@@ -141,8 +65,7 @@ impl KeyHistory {
         match self {
             KeyHistory::One(change) => Some(change.unpack()).filter(is_visible),
             KeyHistory::Many(runs) => {
-                let id = |run: &Run| RecordId { main: widen(run.first.main), sub: run.first.sub };
-                let after = runs.partition_point(|run| id(run) < end);
+                let after = runs.partition_point(|run| run.first_id() < end);
                 runs[..after].last()?.changes().take_while(is_visible).last()
             }
         }
@@ -181,9 +104,10 @@ mod tests {
         match kind {
             _ if last.tombstone => RecordMeta { main, create: main, modified: main, ..FIRST },
             1 => RecordMeta::tombstone(RecordId { main, sub: 0 }),
-            2 => RecordMeta { lease: main, ..update },
-            3 => RecordMeta { sub: last.sub + 1, ..update },
+            2 => RecordMeta { lease: u64::MAX - main, ..update },
+            3 => RecordMeta { sub: last.sub + 1, main: last.main, modified: last.main, ..update },
             4 => RecordMeta { create: 2, modified: 2, version: 1 << 47, ..update },
+            5 => RecordMeta { sub: 3_999_999, lease: 0, ..update },
             _ => update,
         }
     }
@@ -203,6 +127,25 @@ mod tests {
         assert_eq!(size_of::<Option<KeyHistory>>(), 40);
         let (KeyHistory::Many(runs), _) = build(&[9; 1000]) else { panic!("expected several changes") };
         assert!(runs.capacity() * size_of::<Run>() < 14 * 1000, "{} runs", runs.capacity());
+    }
+
+    #[test]
+    fn a_first_update_or_a_deletion_with_its_undo_takes_one_run() {
+        let put = RecordMeta { sub: 127, lease: u64::MAX, ..FIRST };
+        // A restore advances the revision by about this much.
+        let main = 1 << 46;
+        let tombstone = RecordMeta::tombstone(RecordId { main, sub: 3_999_999 });
+        let later = RecordMeta { main: main + 5000, create: main + 5000, modified: main + 5000, ..put };
+
+        let update = RecordMeta { create: 2, version: 2, sub: 0, ..later };
+        let new_lease = RecordMeta { lease: u64::MAX - 1, ..update };
+        let without_lease = RecordMeta { lease: 0, ..later };
+        for changes in [vec![update], vec![new_lease], vec![tombstone, without_lease]] {
+            let mut history = KeyHistory::One(put.into());
+            changes.iter().for_each(|change| history.push(*change));
+            assert_eq!(history.heap_bytes(), 64, "{changes:?}");
+            assert!(history.changes().skip(1).eq(changes));
+        }
     }
 
     proptest! {

@@ -2,8 +2,8 @@
 //! opened.
 //!
 //! The index holds everything but the values, so counts, revision filters, most compares and the bookkeeping
-//! of a put never need to read a record. A key with a single change, the usual case, costs about 64 bytes
-//! plus the key.
+//! of a put never need to read a record. A key with a single change, the usual case, costs about 88 bytes
+//! plus the key. Its next few changes cost 64 bytes together, and its deletion costs nothing.
 //!
 //! Histories are stored in a slab next to the tree of keys. Walking the tree is the most expensive part of a
 //! put, because of cache misses; a [`Hint`] lets the put skip the walk. The slot of a removed key is reused,
@@ -12,6 +12,7 @@
 pub mod build;
 pub mod cache;
 pub mod key_history;
+mod run;
 pub mod tombstones;
 
 use std::{
@@ -51,7 +52,22 @@ impl IndexUse {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slot(pub u32);
 
-/// A slot that is believed to hold the history of a key. The hint is valid while `newest` is still the last
+/// What the index knows about a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Entry {
+    /// The slot of the history. That of a deleted key ends before `deletion`, unless only that tombstone is left.
+    pub slot: Slot,
+    /// The id of the tombstone, if that is the key's last change.
+    pub deletion: Option<RecordId>,
+}
+
+impl Entry {
+    fn existing(slot: Slot) -> Entry {
+        Entry { slot, deletion: None }
+    }
+}
+
+/// A slot that is believed to hold the history of an existing key. The hint is valid while `newest` is still the last
 /// change in that slot. Record ids are unique, so a slot that was reused for another key never matches.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Hint {
@@ -223,31 +239,37 @@ impl Index {
     /// Like [`Index::insert`], and also returns the lease that the key had before.
     pub fn replace(&mut self, key: &[u8], change: RecordMeta, hint: Option<Hint>) -> (Slot, LeaseId) {
         self.revision = self.revision.max(change.main);
-        let known = hint.filter(|hint| self.is_valid(hint)).map(|hint| hint.slot);
-        let known = known.or_else(|| self.slot(key));
-        self.bytes -= known.map_or(0, |slot| self.key_bytes(key, slot));
-        let (slot, replaced) = match known {
-            Some(slot) => (slot, self.push(slot, change)),
-            None => (self.histories.add(KeyHistory::One(change.into())), None),
+        let hinted = hint.filter(|hint| self.is_valid(hint)).map(|hint| Entry::existing(hint.slot));
+        let known = hinted.or_else(|| self.entry(key));
+        let existing = known.filter(|entry| entry.deletion.is_none());
+        let replaced = existing.and_then(|entry| self.histories.get(entry.slot)?.newest());
+
+        self.bytes -= known.map_or(0, |entry| self.key_bytes(key, entry.slot));
+        let slot = match known {
+            Some(entry) => self.extend_history(entry, change),
+            None => self.histories.add(KeyHistory::One(change.into())),
         };
         self.bytes += self.key_bytes(key, slot);
+
+        // Move the key between the two trees, and reuse its allocation.
         if change.tombstone {
             self.live_bytes -= replaced.map_or(0, |_| KEY_BYTES + key.len());
             let owned = self.keys.remove_entry(key).map_or_else(|| key.into(), |(owned, _)| owned);
-            self.deleted.insert(owned, slot, change.main);
+            self.deleted.insert(owned, slot, change.id());
         } else if replaced.is_none() {
             self.live_bytes += KEY_BYTES + key.len();
             let owned = known.and_then(|_| self.deleted.remove(key)).unwrap_or_else(|| key.into());
             self.keys.insert(owned, slot);
         }
+
         let old_lease = replaced.map_or(0, |replaced| replaced.lease);
         self.leased.move_key(key, old_lease, change.lease);
         (slot, old_lease)
     }
 
-    /// Returns the slot of a key's history if `newest` is its last change.
+    /// Returns the slot of an existing key's history if `newest` is its last change.
     pub fn slot_of(&self, key: &[u8], newest: RecordId) -> Option<Slot> {
-        let slot = self.slot(key)?;
+        let slot = *self.keys.get(key)?;
         self.is_valid(&Hint { slot, newest }).then_some(slot)
     }
 
@@ -256,20 +278,31 @@ impl Index {
         newest.is_some_and(|newest| newest.id() == hint.newest)
     }
 
-    /// Appends a change to a history. Returns the previous one, unless it was a tombstone.
-    fn push(&mut self, slot: Slot, change: RecordMeta) -> Option<RecordMeta> {
-        let history = self.histories.get_mut(slot)?.as_mut()?;
-        let newest = history.newest().filter(|newest| !newest.tombstone);
-        history.push(change);
-        newest
+    /// Appends a put to a key's history, after the deletion that it supersedes. A new deletion is not appended.
+    fn extend_history(&mut self, entry: Entry, change: RecordMeta) -> Slot {
+        if let Some(Some(history)) = self.histories.get_mut(entry.slot) {
+            if let Some(tombstone) = entry.deletion.map(RecordMeta::tombstone)
+                && history.newest() != Some(tombstone)
+            {
+                history.push(tombstone);
+            }
+            if !change.tombstone {
+                history.push(change);
+            }
+        }
+        entry.slot
     }
 
-    fn slot(&self, key: &[u8]) -> Option<Slot> {
-        self.keys.get(key).copied().or_else(|| self.deleted.get(key))
+    fn entry(&self, key: &[u8]) -> Option<Entry> {
+        self.keys.get(key).copied().map(Entry::existing).or_else(|| self.deleted.get(key))
     }
 
-    fn history(&self, key: &[u8]) -> Option<&KeyHistory> {
-        self.histories.get(self.slot(key)?)
+    /// Returns a key's last change whose id is below `end`. The change can be a tombstone.
+    fn before(&self, entry: Entry, end: RecordId) -> Option<RecordMeta> {
+        match entry.deletion {
+            Some(deletion) if deletion < end => Some(RecordMeta::tombstone(deletion)),
+            _ => self.histories.get(entry.slot)?.before(end),
+        }
     }
 
     /// Returns the newest change to a key, or `None` if the key does not exist.
@@ -279,7 +312,7 @@ impl Index {
 
     /// Returns the change to a key that is visible at a revision, or `None` if the key did not exist then.
     pub fn at(&self, key: &[u8], revision: Revision) -> Option<RecordMeta> {
-        self.history(key)?.at(revision).filter(|change| !change.tombstone)
+        self.before(self.entry(key)?, RecordId::after(revision)).filter(|change| !change.tombstone)
     }
 
     /// Returns the greatest key that exists at the newest revision.
@@ -310,34 +343,35 @@ impl Index {
     ) -> impl Iterator<Item = (&'a [u8], Option<RecordMeta>)> {
         let bounds = bounds(keys, after);
         let existing = bounds.into_iter().flat_map(|bounds| self.keys.range::<[u8], _>(bounds));
-        let mut existing = existing.map(|(key, slot)| (&**key, *slot)).peekable();
+        let mut existing = existing.map(|(key, slot)| (&**key, Entry::existing(*slot))).peekable();
         let deleted = match deleted {
             Deleted::Since(since) => bounds.map(|bounds| self.deleted.range(bounds, since)),
             Deleted::Skip => None,
         };
         let mut deleted = deleted.into_iter().flatten().peekable();
-        let slots = iter::from_fn(move || match (existing.peek(), deleted.peek()) {
+        let entries = iter::from_fn(move || match (existing.peek(), deleted.peek()) {
             (Some((next, _)), Some((deleted_key, _))) if next < deleted_key => existing.next(),
             (_, Some(_)) => deleted.next(),
             (_, None) => existing.next(),
         });
-        slots.map(move |(key, slot)| (key, self.histories.get(slot).and_then(|history| history.before(end))))
+        entries.map(move |(key, entry)| (key, self.before(entry, end)))
     }
 
     /// Returns whether a compaction to `revision` must keep a record.
     pub fn keeps(&self, key: &[u8], id: RecordId, revision: Revision) -> bool {
-        if id.main >= revision {
-            return true;
-        }
-        let current = self.history(key).and_then(|history| history.at(revision));
-        current.is_some_and(|change| change.id() == id && !change.tombstone)
+        id.main >= revision || self.at(key, revision).is_some_and(|change| change.id() == id)
     }
 
     /// Compacts the history of one key to `revision`.
     pub fn compact(&mut self, key: &[u8], revision: Revision) {
-        let Some(slot) = self.slot(key) else { return };
+        let Some(Entry { slot, deletion }) = self.entry(key) else { return };
         self.bytes -= self.key_bytes(key, slot);
-        let history = self.histories.get_mut(slot).and_then(Option::take);
+
+        let mut history = self.histories.get_mut(slot).and_then(Option::take);
+        if let Some(deletion) = deletion.filter(|deletion| deletion.main <= revision) {
+            history = Some(KeyHistory::One(RecordMeta::tombstone(deletion).into()));
+        }
+
         let compacted = history.and_then(|history| history.compacted(revision));
         if compacted.is_none() {
             self.deleted.remove(key);
@@ -363,6 +397,8 @@ fn bounds<'a>(keys: &'a KeyRange, after: Option<&'a [u8]>) -> Option<Bounds<'a>>
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
 
     fn put(main: Revision) -> RecordMeta {
@@ -374,7 +410,11 @@ mod tests {
     }
 
     fn changes(index: &Index, key: &[u8]) -> Vec<RecordMeta> {
-        index.history(key).into_iter().flat_map(KeyHistory::changes).collect()
+        let Some(entry) = index.entry(key) else { return Vec::new() };
+        let history = index.histories.get(entry.slot).unwrap().changes();
+        let mut changes: Vec<_> = history.chain(entry.deletion.map(RecordMeta::tombstone)).collect();
+        changes.dedup();
+        changes
     }
 
     #[test]
@@ -402,7 +442,7 @@ mod tests {
         index.compact(b"a", 3);
         assert_eq!(changes(&index, b"a"), [tombstone(3)], "the deletion can still be watched");
         index.compact(b"a", 4);
-        assert!(index.slot(b"a").is_none());
+        assert!(index.entry(b"a").is_none());
     }
 
     #[test]
@@ -434,12 +474,42 @@ mod tests {
         index.insert(&key, RecordMeta { lease: 7, ..put(2) }, None);
         assert_eq!(index.bytes(), 1088 + 1048);
         index.insert(&key, tombstone(3), None);
-        assert_eq!(index.bytes(), 1088 + 2 * 64);
+        assert_eq!(index.bytes(), 1088);
         index.compact(&key, 3);
         assert_eq!(index.bytes(), 0);
         index.insert(&key, put(4), None);
         index.compact(&key, 4);
         assert_eq!(index.bytes(), 1088);
+    }
+
+    proptest! {
+        #[test]
+        fn a_key_behaves_like_a_list_of_changes_and_a_delete_takes_no_memory(
+            steps in prop::collection::vec(0..4u8, 1..60),
+        ) {
+            let (mut index, mut list, mut compacted) = (Index::default(), Vec::<RecordMeta>::new(), 1);
+            for (main, step) in (2_u64..).zip(steps) {
+                let (existing, bytes) = (index.newest(b"a"), index.bytes());
+                match (step, existing) {
+                    (0, _) => compacted = main.midpoint(compacted),
+                    (1, Some(_)) => list.push(RecordMeta { sub: 9, ..tombstone(main) }),
+                    (_, Some(last)) => list.push(RecordMeta { create: last.create, version: last.version + 1, ..put(main) }),
+                    (_, None) => list.push(put(main)),
+                }
+                match list.last().filter(|change| change.main == main) {
+                    Some(change) => drop(index.insert(b"a", *change, None)),
+                    None => index.compact(b"a", compacted),
+                }
+
+                prop_assert!(index.newest(b"a").is_some() || index.bytes() <= bytes);
+                for revision in compacted..=main {
+                    let expected = list.iter().rfind(|change| change.main <= revision).filter(|it| !it.tombstone);
+                    prop_assert_eq!(index.at(b"a", revision), expected.copied());
+                }
+                let recent = |changes: &[RecordMeta]| Vec::from_iter(changes.iter().filter(|it| it.main >= compacted).copied());
+                prop_assert_eq!(recent(&changes(&index, b"a")), recent(&list));
+            }
+        }
     }
 
     #[test]

@@ -3,6 +3,9 @@
 //! Each member removes compacted tombstones at its own pace, so a command's [budget](crate::state::apply::budget) cannot
 //! count them. Skipping them must therefore be cheap. Tombstones are grouped into sorted chunks, and a range
 //! read skips a whole chunk if even its newest tombstone is too old to affect the result.
+//!
+//! The deletion is recorded here and not in the key's history. A tombstone takes no more memory than the entry that it
+//! replaces in the tree of existing keys, so a delete never makes the index grow.
 
 use std::{
     collections::BTreeMap,
@@ -14,15 +17,24 @@ use std::{
 
 use quorate_types::Revision;
 
-use super::{Bounds, Slot};
+use super::{Bounds, Entry, Slot};
+use crate::state::format::block::RecordId;
 
 /// A chunk is split in half when it reaches this many tombstones.
 const CHUNK_LEN_MAX: usize = 128;
 
+/// A deleted key. The fields of the deletion's [`RecordId`] are inlined to save their padding.
 struct Tombstone {
     key: Box<[u8]>,
     slot: Slot,
     deleted_at: Revision,
+    sub: u32,
+}
+
+impl Tombstone {
+    fn entry(&self) -> Entry {
+        Entry { slot: self.slot, deletion: Some(RecordId { main: self.deleted_at, sub: self.sub }) }
+    }
 }
 
 #[derive(Default)]
@@ -65,7 +77,7 @@ impl Chunk {
     }
 }
 
-/// Maps each deleted key to the slot of its history.
+/// Maps each deleted key to its deletion, and to the slot of its earlier history.
 #[derive(Default)]
 pub(crate) struct Tombstones {
     /// The chunks, by their inclusive lower bounds. No chunk is empty.
@@ -73,17 +85,17 @@ pub(crate) struct Tombstones {
 }
 
 impl Tombstones {
-    pub fn get(&self, key: &[u8]) -> Option<Slot> {
+    pub fn get(&self, key: &[u8]) -> Option<Entry> {
         let (_, chunk) = self.chunks.range::<[u8], _>(up_to(key)).next_back()?;
-        Some(chunk.entries[chunk.search(key).ok()?].slot)
+        Some(chunk.entries[chunk.search(key).ok()?].entry())
     }
 
-    pub fn insert(&mut self, key: Box<[u8]>, slot: Slot, deleted_at: Revision) {
+    pub fn insert(&mut self, key: Box<[u8]>, slot: Slot, deletion: RecordId) {
         let chunk = match self.chunks.range_mut::<[u8], _>(up_to(&key)).next_back() {
             Some((_, chunk)) => chunk,
             None => self.chunks.entry(Box::default()).or_default(),
         };
-        chunk.insert(Tombstone { key, slot, deleted_at });
+        chunk.insert(Tombstone { key, slot, deleted_at: deletion.main, sub: deletion.sub });
         if chunk.entries.len() == CHUNK_LEN_MAX {
             let upper = chunk.split();
             self.chunks.insert(upper.entries[0].key.clone(), upper);
@@ -109,13 +121,13 @@ impl Tombstones {
         &'a self,
         bounds: Bounds<'a>,
         since: Revision,
-    ) -> impl Iterator<Item = (&'a [u8], Slot)> {
+    ) -> impl Iterator<Item = (&'a [u8], Entry)> {
         self.chunks_since(bounds, since)
             .flat_map(|chunk| &chunk.entries)
             .filter(move |entry| {
                 entry.deleted_at >= since && RangeBounds::<[u8]>::contains(&bounds, &*entry.key)
             })
-            .map(|entry| (&*entry.key, entry.slot))
+            .map(|tombstone| (&*tombstone.key, tombstone.entry()))
     }
 
     /// Iterates over the chunks that [`Tombstones::range`] has to read.
@@ -145,14 +157,23 @@ mod tests {
         number.to_be_bytes().into()
     }
 
+    fn at(main: Revision) -> RecordId {
+        RecordId { main, sub: 7 }
+    }
+
+    #[test]
+    fn a_tombstone_fits_the_estimate_for_an_entry() {
+        assert!(size_of::<Tombstone>() * 3 / 2 <= super::super::ENTRY_BYTES);
+    }
+
     #[test]
     fn a_range_reads_only_chunks_with_recent_tombstones() {
         let mut tombstones = Tombstones::default();
-        (0..100_000).for_each(|number| tombstones.insert(key(2 * number), Slot(number), 5));
+        (0..100_000).for_each(|number| tombstones.insert(key(2 * number), Slot(number), at(5)));
         let chunks_read =
             |tombstones: &Tombstones| tombstones.chunks_since((Unbounded, Unbounded), 6).count();
         assert_eq!(chunks_read(&tombstones), 0);
-        tombstones.insert(key(777), Slot(0), 6);
+        tombstones.insert(key(777), Slot(0), at(6));
         assert_eq!(chunks_read(&tombstones), 1);
         tombstones.remove(&key(777));
         assert_eq!(chunks_read(&tombstones), 0);
@@ -168,9 +189,10 @@ mod tests {
             let (mut tombstones, mut model) = (Tombstones::default(), BTreeMap::new());
             for (revision, (inserts, first, count)) in (0..).zip(steps) {
                 for number in first..first + count {
-                    prop_assert_eq!(tombstones.get(&key(number)), model.get(&number).map(|_| Slot(number)));
+                    let expected = model.get(&number).map(|main| Entry { slot: Slot(number), deletion: Some(at(*main)) });
+                    prop_assert_eq!(tombstones.get(&key(number)), expected);
                     if inserts {
-                        tombstones.insert(key(number), Slot(number), revision);
+                        tombstones.insert(key(number), Slot(number), at(revision));
                         model.insert(number, revision);
                     } else {
                         let expected = model.remove(&number).map(|_| key(number));
@@ -179,7 +201,7 @@ mod tests {
                 }
                 let (low, high) = (key(start), key(start + len));
                 for (bound, first) in [(Included(&*low), start), (Excluded(&*low), start + 1)] {
-                    let found = tombstones.range((bound, Excluded(&*high)), since).map(|(_, slot)| slot.0);
+                    let found = tombstones.range((bound, Excluded(&*high)), since).map(|(_, entry)| entry.slot.0);
                     let expected = model.range(first..start + len).filter(|(_, at)| **at >= since);
                     prop_assert!(found.eq(expected.map(|(number, _)| *number)));
                 }
