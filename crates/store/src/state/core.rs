@@ -19,6 +19,7 @@ use quorate_types::{KeyRange, LeaseId, LogId, Revision, mutant::Mutant};
 use super::{
     Corruption, Membership, ReadError, View,
     auth::rules::Facts,
+    commit,
     compaction::Progress,
     format::{
         block::{Record, RecordId, RecordMeta, RecordReader},
@@ -159,6 +160,8 @@ impl Core {
     /// records to build the index, and tells `on_progress` the percentage that is done.
     pub fn open(engine: Arc<dyn Engine>, on_progress: &dyn Fn(u64)) -> Result<(Core, Journal), Corruption> {
         let (head, content) = Head::load(&*engine)?;
+        commit::discard_interrupted(&*engine, &head)?;
+
         let membership = head::load_membership(&*engine)?;
         let head = if Mutant::AppliedTwice.is_on() { one_entry_earlier(head) } else { head };
         let progress = Progress::load(&*engine)?;

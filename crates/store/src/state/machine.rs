@@ -2,25 +2,22 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use parking_lot::{RwLock, RwLockWriteGuard};
+use parking_lot::RwLock;
 use quorate_types::{LeaseId, LogId, mutant::Mutant, ttl_lease};
 
 use super::{
     ApplyBatch, Compactor, Corruption, Event, Membership, PinnedSnapshot, StateReader,
     apply::batch::Sweep,
+    commit::{add_to_index, pack, write_sweeps},
     core::{Core, Published, SharedCore},
     format::{
-        block::{BLOCK_BYTES, Packer, Record},
+        block::Record,
         digest::SetDigest,
         head::{self, ContentDigest, Head},
     },
-    index::cache::RecordCache,
     leases::{LeaseRecord, journal::Journal, op::LeaseOp},
 };
-use crate::storage::{Batch, Engine};
-
-/// A commit lets readers in after it has added this many records to the index.
-const INDEX_CHUNK_RECORDS: usize = 1024;
+use crate::storage::Engine;
 
 /// The changes that a commit made visible.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -148,12 +145,15 @@ impl StateMachine {
             added.add(id);
         }
 
+        // A sweep can be larger than the memory, so it is written ahead in steps, with the records that precede it.
+        let mut left_leases = Vec::new();
+        let records = write_sweeps(&batch, &mut left_leases)?;
+
         // Write to the engine first, because a reader fetches a record from there once the index has it.
-        self.write_to_engine(&batch, added)?;
+        self.write_to_engine(&batch, records, added)?;
 
         // Index the records. Readers do not see them yet, because they read at the head's revision or below.
-        let mut left_leases = Vec::new();
-        let mut published = add_to_index(&core, &batch, &mut left_leases)?;
+        let mut published = add_to_index(&core, records, &mut left_leases);
 
         // A key with a time to live has a lease of its own. Of the leases that such keys have left, keep those that
         // are now empty. They are reported as vacated.
@@ -186,12 +186,23 @@ impl StateMachine {
         Ok(Committed { events, leases, has_auth_changes })
     }
 
-    /// Writes a batch to the engine. `added` is the digest of all records ever added, including those of the batch.
-    fn write_to_engine(&mut self, batch: &ApplyBatch, added: SetDigest) -> Result<(), Corruption> {
+    /// Writes the last `records` of a batch to the engine, with all its other changes. `added` is the digest of all
+    /// records ever added, including those of the batch.
+    fn write_to_engine(
+        &mut self,
+        batch: &ApplyBatch,
+        records: &[Record],
+        added: SetDigest,
+    ) -> Result<(), Corruption> {
         let core = &batch.core;
 
-        // Encoding advances the journal, so read its checksum afterwards.
-        let mut writes = encode(batch, &mut self.journal);
+        let mut writes = pack(records);
+        if let Some((at, bytes)) = &batch.membership {
+            head::put_membership(&mut writes, *at, bytes);
+        }
+
+        // This advances the journal, so read its checksum afterwards.
+        self.journal.commit(&batch.lease_ops, &batch.leases, &mut writes);
         let content = ContentDigest { added, journal: self.journal.last_checksum };
 
         if Mutant::AppliedPositionSeparate.is_on() {
@@ -252,82 +263,4 @@ fn debug_assert_revisions(batch: &ApplyBatch) {
     let is_new = |record: &Record| base.revision < record.meta.main && record.meta.main <= head.revision;
     debug_assert!(changes.iter().all(is_new), "each record must have a revision of its batch");
     debug_assert!(changes.is_sorted_by(|a, b| a.meta.id() < b.meta.id()), "record ids must increase");
-}
-
-/// Splits the changes of a batch at its sweeps. Yields each run of records with the sweep that follows it.
-fn runs(batch: &ApplyBatch) -> impl Iterator<Item = (&[Record], Option<&Sweep>)> {
-    let mut rest = &batch.changes[..];
-    batch.sweeps.iter().map(Some).chain([None]).map(move |sweep| {
-        let count = rest.partition_point(|record| sweep.is_none_or(|sweep| record.meta.id() < sweep.first));
-        let (records, later) = rest.split_at(count);
-        rest = later;
-        (records, sweep)
-    })
-}
-
-/// Adds the records of a batch to the index and the cache, and returns the lock. Collects the leases of keys whose time
-/// to live has been replaced or removed.
-///
-/// The threads that send heartbeats also take the lock, so a large batch releases it again and again.
-fn add_to_index<'a>(
-    core: &'a Core,
-    batch: &ApplyBatch,
-    left_leases: &mut Vec<LeaseId>,
-) -> Result<RwLockWriteGuard<'a, Published>, Corruption> {
-    // Copy the values before taking the lock, so that readers do not wait for that.
-    let mut copies = batch.changes.iter().map(RecordCache::copy).collect::<Vec<_>>().into_iter();
-    let mut published = core.published.write();
-
-    let mut added = 0;
-    let mut add = |record: &Record, copy| {
-        let hint = published.cache.hint(&record.key);
-        let (slot, former_lease) = published.index.replace(&record.key, record.meta, hint);
-        if former_lease != record.meta.lease && ttl_lease::belongs_to(former_lease, &record.key) {
-            left_leases.push(former_lease);
-        }
-        published.cache.set(&record.key, copy, slot);
-
-        added += 1;
-        if added % INDEX_CHUNK_RECORDS == 0 {
-            RwLockWriteGuard::bump(&mut published);
-        }
-    };
-
-    for (records, sweep) in runs(batch) {
-        for record in records {
-            add(record, copies.next().flatten());
-        }
-        for block in sweep.iter().flat_map(|sweep| &sweep.blocks) {
-            for tombstone in &block.records()? {
-                add(tombstone, None);
-            }
-        }
-    }
-    Ok(published)
-}
-
-/// Encodes the changes of a batch, without its head.
-fn encode(batch: &ApplyBatch, journal: &mut Journal) -> Batch {
-    let mut packer = Packer::new(BLOCK_BYTES);
-    let mut writes = Batch::default();
-
-    // A sweep brings its own blocks. Close the open block before it, so that no two blocks overlap.
-    for (records, sweep) in runs(batch) {
-        for record in records {
-            packer.push(record);
-        }
-        packer.close();
-        for block in sweep.iter().flat_map(|sweep| &sweep.blocks) {
-            block.clone().put(&mut writes);
-        }
-    }
-    for block in packer.finish() {
-        block.put(&mut writes);
-    }
-
-    journal.commit(&batch.lease_ops, &batch.leases, &mut writes);
-    if let Some((at, bytes)) = &batch.membership {
-        head::put_membership(&mut writes, *at, bytes);
-    }
-    writes
 }

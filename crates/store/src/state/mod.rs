@@ -23,7 +23,7 @@
 //! [`StateMachine::begin`] starts an [`ApplyBatch`], which overlays the committed state.
 //! [`ApplyBatch::apply`] executes one command on the batch and reads only through it. A retry within a
 //! session returns the stored response. Otherwise the command's fencing guards are checked and its operation
-//! is executed. [`StateMachine::commit`] writes all changes in **one** engine batch and then makes them
+//! is executed. [`StateMachine::commit`] stores all changes **atomically** and then makes them
 //! visible to readers at **one** instant. How the log is divided into batches affects neither answers nor
 //! hashes.
 //!
@@ -48,7 +48,7 @@
 //!
 //! A command that visits, deletes or reads too much is refused, because all other writes would have
 //! to wait for it. The keys of a large lease are deleted in steps. A large answer is read after the command,
-//! by one member: see [`Plan`].
+//! by one member: see [`Plan`]. The memory that a delete takes does not depend on the number of its keys.
 //!
 //! # Versions
 //!
@@ -71,6 +71,7 @@
 mod apply;
 mod auth;
 mod command;
+mod commit;
 mod compaction;
 mod core;
 mod error;

@@ -15,6 +15,7 @@ const HEAD: u8 = 0x01;
 const MEMBERSHIP: u8 = 0x02;
 const COMPACTION: u8 = 0x03;
 const TIMES: u8 = 0x04;
+const WRITTEN_AHEAD: u8 = 0x05;
 
 /// A key in the storage engine.
 ///
@@ -44,6 +45,9 @@ pub enum Key {
     Compaction,
     /// `f0 04`: the recorded times of revisions.
     Times,
+    /// `f0 05`: the log position after which the last large commit began. If the head is still there, that commit was
+    /// interrupted.
+    WrittenAhead,
 }
 
 impl Key {
@@ -56,6 +60,7 @@ impl Key {
             Key::Membership => Bytes::from_static(&[META, MEMBERSHIP]),
             Key::Compaction => Bytes::from_static(&[META, COMPACTION]),
             Key::Times => Bytes::from_static(&[META, TIMES]),
+            Key::WrittenAhead => Bytes::from_static(&[META, WRITTEN_AHEAD]),
             Key::Leases { number } => [&[LEASES][..], &number.to_be_bytes()].concat().into(),
             Key::Block { main, sub } => {
                 [&[BLOCK][..], &main.to_be_bytes(), &sub.to_be_bytes()].concat().into()
@@ -71,6 +76,7 @@ impl Key {
             [META, MEMBERSHIP] => Some(Key::Membership),
             [META, COMPACTION] => Some(Key::Compaction),
             [META, TIMES] => Some(Key::Times),
+            [META, WRITTEN_AHEAD] => Some(Key::WrittenAhead),
             [LEASES, rest @ ..] => Some(Key::Leases { number: u64::from_be_bytes(rest.try_into().ok()?) }),
             [BLOCK, rest @ ..] => {
                 let (main, sub) = rest.split_first_chunk::<8>()?;
@@ -109,6 +115,7 @@ mod tests {
             Just(Key::Membership),
             Just(Key::Compaction),
             Just(Key::Times),
+            Just(Key::WrittenAhead),
             any::<u64>().prop_map(|number| Key::Leases { number }),
             (any::<u64>(), any::<u32>()).prop_map(|(main, sub)| Key::Block { main, sub }),
         ]
@@ -138,6 +145,6 @@ mod tests {
         let last = Key::Block { main: u64::MAX, sub: u32::MAX }.encode();
         assert!(last < Key::blocks_end());
         assert!(Key::blocks_end() < Key::Head.encode());
-        assert!(Key::Times.encode() < Key::end());
+        assert!(Key::WrittenAhead.encode() < Key::end());
     }
 }

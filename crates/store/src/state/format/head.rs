@@ -15,6 +15,7 @@ use crate::{
 /// Version 1 had no [`ContentDigest`].
 const HEAD_VERSION: u8 = 2;
 const MEMBERSHIP_VERSION: u8 = 1;
+const WRITTEN_AHEAD_VERSION: u8 = 1;
 
 /// The state's applied position and revisions. Written with every commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +79,23 @@ impl Head {
         out.extend_from_slice(&content.journal.to_le_bytes());
         batch.put(Key::Head.encode(), codec::seal(out, HEAD_VERSION));
     }
+}
+
+/// Notes that the records above the revision of `head` belong to a commit that is under way. The note is never removed,
+/// because it applies to no later head.
+pub(crate) fn put_written_ahead(batch: &mut Batch, head: &Head) {
+    batch.put(Key::WrittenAhead.encode(), written_ahead(head));
+}
+
+/// Whether a commit has begun to write records above the revision of `head`.
+pub(crate) fn is_written_ahead(engine: &dyn Engine, head: &Head) -> Result<bool, Corruption> {
+    Ok(engine.get(&Key::WrittenAhead.encode())? == Some(written_ahead(head)))
+}
+
+fn written_ahead(head: &Head) -> Bytes {
+    let mut out = codec::unsealed(32);
+    put_log_id(&mut out, head.applied);
+    codec::seal(out, WRITTEN_AHEAD_VERSION)
 }
 
 pub(crate) fn load_membership(engine: &dyn Engine) -> Result<Option<Membership>, Corruption> {

@@ -370,7 +370,7 @@ impl Facts for ApplyBatch {
 
 /// Converts an error from a read at the newest revision. Compaction cannot affect that revision, so
 /// any error means that the state is corrupt.
-fn unexpected(error: ReadError) -> Corruption {
+pub(crate) fn unexpected(error: ReadError) -> Corruption {
     match error {
         ReadError::Broken(corruption) => corruption,
         other => Corruption::Damaged(format!("the newest revision cannot be read: {other}")),

@@ -1,20 +1,19 @@
 //! The deletion of many keys, in a compact form.
 //!
 //! A record in a batch takes about 400 bytes with its entries in the batch's maps and its event, which is too
-//! much for millions of them. A *sweep* has only the encoded tombstones. To the rest of the batch it is one
-//! range in which every older version is deleted.
+//! much for millions of them. A *sweep* has no records. To the rest of the batch it is one range in which every
+//! older version is deleted, and the [commit](crate::state::commit) writes its tombstones a few at a time.
 
 use quorate_types::KeyRange;
 
-use crate::state::format::block::{Block, RecordId, RecordMeta};
+use crate::state::format::block::{RecordId, RecordMeta};
 
-/// The tombstones of all keys that existed in a range.
+/// The deletion of all keys that existed in a range.
 pub(crate) struct Sweep {
     pub keys: KeyRange,
-    /// The id of the first tombstone. The others follow it without gaps.
+    /// The id of the first tombstone. The others follow it without gaps, in the order of their keys.
     pub first: RecordId,
     pub count: u32,
-    pub blocks: Vec<Block>,
 }
 
 impl Sweep {

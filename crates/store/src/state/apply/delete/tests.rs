@@ -1,10 +1,18 @@
 //! A sweep must have the same effect as removing each key, which is what [`Rules::V1`] does.
 
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
 use quorate_types::{Compare, Delete, KeyRange, Limits, LogId, Op, Put, Range, Txn};
 
-use crate::state::{
-    EtcdOp, EtcdRange, EtcdTxn, Event, HistoryBounds, HistoryQuery, Operation, Outcome, Rules, StateMachine,
-    testing::{compact, finish, through_snapshot, with_lease},
+use crate::{
+    state::{
+        Corruption, EtcdOp, EtcdRange, EtcdTxn, Event, HistoryBounds, HistoryQuery, Operation, Outcome,
+        Rules, StateMachine,
+        testing::{self, compact, finish, through_snapshot, with_lease},
+    },
+    storage::{Batch, Engine, EngineError, Key, MemoryEngine, Pair, Pairs},
 };
 
 /// With keys of 1 KiB, this many are deleted by a sweep.
@@ -106,4 +114,97 @@ fn the_events_of_a_sweep_can_be_read_in_parts() {
         assert_eq!(part.page.events[0].kv.key, key(query.from_sub.into()));
         query.from_sub = next_sub;
     }
+}
+
+/// An engine that remembers its writes.
+#[derive(Default)]
+struct Recorder {
+    engine: MemoryEngine,
+    writes: Mutex<Vec<Batch>>,
+}
+
+impl Engine for Recorder {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.engine.get(key)
+    }
+
+    fn floor(&self, key: &[u8]) -> Result<Option<Pair>, EngineError> {
+        self.engine.floor(key)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8]) -> Pairs<'_> {
+        self.engine.scan(from, to)
+    }
+
+    fn write(&self, batch: &Batch) -> Result<(), EngineError> {
+        self.writes.lock().push(batch.clone());
+        self.engine.write(batch)
+    }
+
+    fn flush(&self) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn size(&self) -> u64 {
+        self.engine.size()
+    }
+}
+
+fn large_txn() -> Operation {
+    txn(vec![Op::put("a", ""), Op::delete(directory()), Op::put("z", "")])
+}
+
+/// Fills the directory with one write, and applies [`large_txn`]. Returns the state, and all writes to its engine.
+fn recorded_sweep() -> (StateMachine, Vec<Batch>) {
+    let recorder = Arc::new(Recorder::default());
+    let mut machine = StateMachine::open(recorder.clone()).unwrap();
+    testing::run(&mut machine, txn((0..KEYS).map(|number| Op::Put(put(key(number), 0))).collect()));
+    testing::run(&mut machine, large_txn());
+    (machine, recorder.writes.lock().clone())
+}
+
+fn open_after<'a>(writes: impl IntoIterator<Item = &'a Batch>) -> Result<StateMachine, Corruption> {
+    let engine = Arc::new(MemoryEngine::default());
+    writes.into_iter().for_each(|batch| engine.write(batch).unwrap());
+    StateMachine::open(engine)
+}
+
+#[test]
+fn a_sweep_reaches_the_engine_in_small_writes() {
+    let (_, writes) = recorded_sweep();
+    for batch in &writes[1..] {
+        let bytes: usize = batch.ops().iter().filter_map(|(_, value)| value.as_ref()).map(Bytes::len).sum();
+        assert!(bytes < 300 << 10, "{bytes} bytes");
+    }
+}
+
+#[test]
+fn a_crash_at_any_step_of_a_sweep_leaves_the_state_before_it() {
+    let (finished, writes) = recorded_sweep();
+    let before = open_after(&writes[..1]).unwrap();
+    assert!(writes.len() > 5);
+
+    for count in 2..writes.len() {
+        let mut machine = open_after(&writes[..count]).unwrap();
+        assert_eq!(machine.reader().view(), before.reader().view(), "after {count} writes");
+        assert_eq!(
+            machine.engine().scan(&[], &Key::blocks_end()).count(),
+            before.engine().scan(&[], &Key::blocks_end()).count()
+        );
+
+        testing::run(&mut machine, large_txn());
+        let reopened = StateMachine::open(machine.engine()).unwrap();
+        assert!(events(&reopened) == events(&finished), "after {count} writes");
+    }
+}
+
+#[test]
+fn records_above_the_head_are_damage_unless_a_sweep_was_interrupted_there() {
+    let (mut machine, mut writes) = recorded_sweep();
+    testing::put(&mut machine, "later");
+
+    // The block of the put has survived a power failure, and its head has not.
+    let (id, block) = machine.engine().floor(&Key::blocks_end()).unwrap().unwrap();
+    writes.last_mut().unwrap().put(id, block);
+    assert!(matches!(open_after(&writes), Err(Corruption::Damaged(_))));
 }
