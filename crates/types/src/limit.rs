@@ -119,7 +119,9 @@ impl Limit {
             Limit::KeysVisited => format!("the write visits at least {actual} keys"),
             Limit::KeysDeleted => format!("the write deletes at least {actual} keys and must be split up"),
             Limit::BytesRead => format!("the write reads at least {actual} bytes"),
-            Limit::BytesCopied => format!("the write copies at least {actual} bytes"),
+            Limit::BytesCopied => {
+                format!("the write copies at least {actual} bytes of stored values and must be split up")
+            }
             Limit::AnswerBytes => format!("the answer has at least {actual} bytes: ask for less"),
             Limit::SortedPairs => format!("the answer has at least {actual} sorted pairs: set a limit"),
             Limit::PrevKvAnswerBytes if self.is_lifted_by_upgrade(max) => {

@@ -28,6 +28,7 @@ use tracing_subscriber::filter::LevelFilter;
 
 mod auth;
 mod backup;
+mod copies;
 mod disk;
 mod identity;
 #[path = "../../../../tests/it/support/idle_time.rs"]

@@ -9,7 +9,7 @@ use quorate_raft::{
     space::{InFlight, Purpose},
     types::{Proposal, Retained},
 };
-use quorate_store::state::{self, CostEstimate, IndexUse, Need};
+use quorate_store::state::{self, Command, CostEstimate, IndexUse, Need, Operation};
 use quorate_types::{Error, Limit};
 
 use super::Writes;
@@ -25,6 +25,10 @@ const UNCOUNTED_END_BYTES: usize = 2 << 20;
 /// together with the ends of its ranges and the rest of its batch, and would then block the log.
 const REPLICATED_BYTES_MAX: usize = 28 << 20;
 const _: () = assert!(REPLICATED_BYTES_MAX + 2 * UNCOUNTED_END_BYTES <= MESSAGE_BYTES_MAX);
+
+/// One write may copy stored values up to this fraction of the smallest voter's limit on the index, which follows its
+/// memory. The engine needs several more copies of each value while it writes them.
+const COPIED_FRACTION: u64 = 8;
 
 /// When to repeat a put that has found the index full. The leader plans a compaction at least this often.
 const INDEX_RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -52,7 +56,7 @@ impl Writes {
     }
 
     /// Keeps a command out of the log if its ranges have too many keys. The state machine rejects any overly
-    /// expensive command that gets past this check. Returns the size of the tombstones that the command may write.
+    /// expensive command that gets past this check. Returns the estimate of the command's cost.
     ///
     /// A command in a session always passes, because it may be a retry that must get its stored response. So
     /// does every command on a new leader, which may not have applied earlier deletes yet.
@@ -62,12 +66,12 @@ impl Writes {
         &self,
         proposal: &Proposal,
         held: Option<Retained>,
-    ) -> Result<usize, Error> {
+    ) -> Result<CostEstimate, Error> {
         let command = proposal.command();
         if self.state.check(&command.caller, Need::Run(command)).is_err() {
             // The caller seems to lack permission. Leave the decision to the state machine, because a refusal from
             // this check would reveal how many keys the ranges have.
-            return Ok(0);
+            return Ok(CostEstimate::default());
         }
 
         let may_refuse = command.session.is_none() && self.leadership.has_applied_earlier_terms();
@@ -81,8 +85,21 @@ impl Writes {
 
         match checking.await.map_err(|panic| Error::Stopped(panic.to_string()))? {
             CostEstimate { refusal: Some(refusal), .. } if may_refuse => Err(refusal.into()),
-            CostEstimate { tombstone_bytes, .. } => Ok(tombstone_bytes),
+            cost => Ok(cost),
         }
+    }
+
+    /// Fails if applying a command might take more memory than the smallest voter has. Only copies of stored values
+    /// can: all else that a write keeps in memory is bounded by its own size, or by constants.
+    pub(super) fn check_memory(&self, cost: &CostEstimate) -> Result<(), Error> {
+        let limits = &self.base.config.limits;
+        let as_much_as_a_put = limits.request_bytes_max.max(limits.value_bytes_max) as u64;
+        let limit = (self.peers.summary().index_limit.bytes / COPIED_FRACTION).max(as_much_as_a_put);
+
+        if cost.copied_bytes <= limit {
+            return Ok(());
+        }
+        Err(Error::TooLarge { what: Limit::BytesCopied.into(), limit, actual: cost.copied_bytes })
     }
 
     /// Reserves disk space for a command. Fails if an older member cannot read the command, if it adds keys
@@ -111,6 +128,14 @@ impl Writes {
         let can_compact = self.base.config.history_kept_under_pressure().is_some();
         check_index(self.state.index_use(), self.peers.summary().index_limit.bytes, can_compact)
     }
+}
+
+/// Returns a command that changes nothing, but uses up the session's sequence number of a refused `command`.
+///
+/// The refused command may be a retry whose earlier attempt is applied, or is still on its way. The log decides which
+/// comes first: either the substitute gets that attempt's response, or no attempt can be applied any more.
+pub(super) fn substitute(command: &Command) -> Result<Proposal, Error> {
+    Ok(Proposal::new(Command { op: Operation::Marker, guards: Vec::new(), ..command.clone() })?)
 }
 
 /// Fails if the index is full. While history can make room, the index may exceed its limit by a quarter, and writers

@@ -170,7 +170,7 @@ impl Writes {
     }
 
     /// Proposes a command if this member is the leader.
-    pub async fn propose_here(&self, proposal: Proposal, call: &Call) -> Result<Applied, Attempt> {
+    pub async fn propose_here(&self, mut proposal: Proposal, call: &Call) -> Result<Applied, Attempt> {
         let mut held = Held { tracked: None, slow_permit: None, write_permit: call.permit.clone() };
         let op = &proposal.command().op;
 
@@ -187,15 +187,24 @@ impl Writes {
 
         // Refuse a command that is too much work before it reaches the log, and estimate the size of its tombstones.
         // This check is slow too, so it runs under the permit.
-        let mut tombstone_bytes = 0;
+        let (mut tombstone_bytes, mut refusal) = (0, None);
         if is_expensive {
-            tombstone_bytes = self.check_work(&proposal, held.permits()).await.map_err(Attempt::Final)?;
+            let cost = self.check_work(&proposal, held.permits()).await.map_err(Attempt::Final)?;
             call.check_time("the write to be checked").map_err(Attempt::Final)?;
+
+            match self.check_memory(&cost) {
+                Ok(()) => tombstone_bytes = cost.tombstone_bytes,
+                Err(error) if proposal.command().session.is_none() => return Err(Attempt::Final(error)),
+                Err(error) => {
+                    proposal = checks::substitute(proposal.command()).map_err(Attempt::Final)?;
+                    refusal = Some(Box::new(error));
+                }
+            }
         }
 
         // A revocation, a change of permissions or a put on a lease can race with a lease's renewal or expiry. Track
         // such a command until it is applied, and let an expiry that has already begun finish first.
-        held.tracked = self.deadlines.unapplied.track(op);
+        held.tracked = self.deadlines.unapplied.track(&proposal.command().op);
         if let Some(tracked) = &held.tracked {
             Box::pin(self.await_expiries(tracked, call)).await.map_err(Attempt::Final)?;
         }
@@ -216,6 +225,11 @@ impl Writes {
             return Err(Attempt::Final(Error::Protocol("a command returned no result".into())));
         };
         self.base.stages.record(Stage::Propose, began.elapsed());
+
+        // Any other outcome of a substitute is the stored response to an earlier attempt, or concerns the session.
+        if let Some(refusal) = refusal.filter(|_| applied.outcome == Outcome::Marker) {
+            return Err(Attempt::Final(*refusal));
+        }
 
         // The keys of a large lease are deleted in steps. Its revocation is answered only after the last one.
         if let Some(lease) = revoked {

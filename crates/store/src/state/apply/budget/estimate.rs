@@ -2,7 +2,7 @@
 
 use quorate_types::{Delete, KeyRange};
 
-use super::{Budget, may_be_large};
+use super::{BYTES_COPIED_MAX, Budget, may_be_large};
 use crate::state::{
     EtcdOp, EtcdTxn, Operation, Rejection, Rules,
     core::{Core, Walk},
@@ -19,6 +19,8 @@ pub struct CostEstimate {
     pub refusal: Option<Rejection>,
     /// The size of the tombstones that the command's first delete may write.
     pub tombstone_bytes: usize,
+    /// The size of the stored values that the command may copy. Counting stops beyond [`BYTES_COPIED_MAX`].
+    pub copied_bytes: u64,
 }
 
 pub(crate) fn estimate_cost(core: &Core, rules: Rules, op: &Operation) -> CostEstimate {
@@ -29,7 +31,35 @@ pub(crate) fn estimate_cost(core: &Core, rules: Rules, op: &Operation) -> CostEs
     if refusal.is_none() && estimator.tombstone_bytes == 0 {
         estimator.measure_first_delete(&txn);
     }
-    CostEstimate { refusal, tombstone_bytes: estimator.tombstone_bytes }
+    CostEstimate {
+        refusal,
+        tombstone_bytes: estimator.tombstone_bytes,
+        copied_bytes: copied_bytes(core, &txn),
+    }
+}
+
+/// Returns the size of the values that a transaction copies in its more expensive branch.
+fn copied_bytes(core: &Core, txn: &EtcdTxn) -> u64 {
+    let in_branch = |ops: &[EtcdOp]| {
+        let mut bytes = 0;
+        for op in ops {
+            bytes += match op {
+                _ if bytes > BYTES_COPIED_MAX => break,
+                EtcdOp::Put(put) if put.keep_value => value_bytes(core, &put.put.key).unwrap_or(0),
+                EtcdOp::Txn(nested) => copied_bytes(core, nested),
+                _ => 0,
+            };
+        }
+        bytes
+    };
+    in_branch(&txn.then_ops).max(in_branch(&txn.else_ops))
+}
+
+/// Returns the size of a key's value, if the key exists and can be read.
+fn value_bytes(core: &Core, key: &[u8]) -> Option<u64> {
+    let revision = core.published.read().head.revision;
+    let version = core.find(key, revision).ok()??;
+    Some(core.load(version, revision).ok()?.value.len() as u64)
 }
 
 struct Estimator<'a> {
