@@ -77,6 +77,8 @@ pub struct Status {
     pub index_bytes_max: u64,
     /// The voter that sets this limit.
     pub index_limited_by: NodeId,
+    /// Whether the index or the disks are so full that the cluster may compact even recent history to make room.
+    pub history_at_risk: bool,
     /// Whether the member has recovered, and a quorum has confirmed its position. A member is not ready
     /// while it is sick, or has lost contact with a quorum.
     pub ready: bool,
@@ -175,6 +177,7 @@ impl Node {
             index_bytes: node.state.index_bytes(),
             index_bytes_max: index_limit.bytes,
             index_limited_by: index_limit.member,
+            history_at_risk: node.capacity.is_history_at_risk(),
             ready: self.is_in_service() && sickness.is_none(),
             sickness,
             conflict: self.conflict(),

@@ -74,6 +74,7 @@ fn response(
         index_bytes: status.index_bytes,
         index_bytes_max: status.index_bytes_max,
         index_limited_by: status.index_limited_by,
+        history_at_risk: status.history_at_risk,
         voters_listed: status.voters_listed as u32,
         voters_reached: status.voters_reached as u32,
         backups: Some(backups(status.backups)),

@@ -76,6 +76,7 @@ pub(super) async fn status(context: &mut Context<'_>, stages: bool) -> Result<Ex
         print_low_space(context.out, &answers)?;
         print_write_refusals(context.out, &answers)?;
         print_index(context.out, &answers)?;
+        print_history_at_risk(context.out, &answers)?;
         print_failed_backups(context.out, &answers)?;
     }
 
@@ -165,6 +166,13 @@ fn print_index(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io
             status.index_limited_by
         )
     })
+}
+
+fn print_history_at_risk(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
+    if newest(successes(answers)).is_some_and(|status| status.history_at_risk) {
+        writeln!(out, "the index or the disks are nearly full, so even recent history may be compacted")?;
+    }
+    Ok(())
 }
 
 /// Returns the status with the newest state. Among equals, it prefers the leader's.

@@ -134,6 +134,7 @@ impl Serialize for StatusObject<'_> {
         object.serialize_entry("index_bytes", &status.index_bytes)?;
         object.serialize_entry("index_bytes_max", &Some(status.index_bytes_max).filter(|max| *max != 0))?;
         object.serialize_entry("index_limited_by", &Some(status.index_limited_by).filter(|id| *id != 0))?;
+        object.serialize_entry("history_at_risk", &status.history_at_risk)?;
         object.serialize_entry("voters_listed", &Some(status.voters_listed).filter(|count| *count != 0))?;
         object.serialize_entry("voters_reached", &status.voters_reached)?;
         let sickness = status.sickness.as_ref().map(|v1::status_response::Sickness { cause, delay_ms, description }| {

@@ -118,6 +118,11 @@ impl Capacity {
         }
     }
 
+    /// Whether the cluster may soon compact history that is younger than `history_kept`, to make room.
+    pub fn is_history_at_risk(&self) -> bool {
+        self.base.config.history_kept_under_pressure().is_some() && self.sizes(None, false).is_room_short()
+    }
+
     fn planner(&self) -> Planner {
         let mut planner = Planner::new(&self.base.config, self.state.view().compact_revision);
         let unix_ms = self.base.env.clock().since_1970().as_millis() as u64;

@@ -3734,6 +3734,9 @@ pub struct StatusResponse {
     /// The periodic backups that this member has taken since it started.
     #[prost(message, optional, tag = "40")]
     pub backups: ::core::option::Option<status_response::Backups>,
+    /// Whether the index or the disks are so full that the cluster may compact even recent history to make room.
+    #[prost(bool, tag = "41")]
+    pub history_at_risk: bool,
 }
 /// Nested message and enum types in `StatusResponse`.
 pub mod status_response {

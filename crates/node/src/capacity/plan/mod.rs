@@ -152,8 +152,31 @@ impl Sizes {
 
     /// Whether the history may take enough of the disk to end the shortage. This errs towards yes.
     fn may_history_free_disk(&self) -> bool {
-        self.history_bytes() * FILES_FACTOR
+        self.may_free_disk(self.history_bytes())
+    }
+
+    /// Whether discarding this much data may end the shortage.
+    fn may_free_disk(&self, bytes: u64) -> bool {
+        bytes * FILES_FACTOR
             >= self.reserve.saturating_sub(self.free).max(self.missing).max(HISTORY_FILE_BYTES_MIN)
+    }
+
+    fn index_left(&self) -> u64 {
+        self.index_limit.saturating_sub(self.index.total())
+    }
+
+    /// Returns the room in the index above which no step is needed.
+    fn index_ample(&self) -> u64 {
+        self.index_limit / 4
+    }
+
+    /// Whether the index or the disks are so full that the history of a large change may be compacted early. A delete
+    /// does not affect the answer, so a member can give it before it has applied the delete.
+    pub fn is_room_short(&self) -> bool {
+        let are_disks_short = !self.has_roomy_quorum
+            && self.cluster_left() < self.disk_ample()
+            && self.may_free_disk(self.snapshot + self.applied);
+        self.index_left() < self.index_ample() || are_disks_short
     }
 
     /// Whether puts would have noticeably more room without the history.
@@ -268,10 +291,10 @@ impl Planner {
         }
 
         let expendable = expendable.filter(|_| sizes.removed_upto >= compact_revision)?;
-        let index_left = index_limit.saturating_sub(sizes.index.total());
+        let index_left = sizes.index_left();
         let may_help_disk = is_disk_due && !sizes.has_roomy_quorum && sizes.may_history_free_disk();
         let (cause, left) =
-            if sizes.would_history_free_index() && self.index.needs_step(index_left, index_limit / 4) {
+            if sizes.would_history_free_index() && self.index.needs_step(index_left, sizes.index_ample()) {
                 (Cause::Index, index_left)
             } else if may_help_disk && self.disk.needs_step(sizes.cluster_left(), sizes.disk_ample()) {
                 (Cause::Disk, sizes.cluster_left())

@@ -162,6 +162,7 @@ proptest! {
         let sizes = Sizes { leads, has_roomy_quorum, is_tight, index, applied, free, ..roomy(second) };
         if let Some(Step::Compact(revision, cause)) = compaction(sizes) {
             prop_assert!(leads && revision > 1 && revision <= roomy(second - 10).revision);
+            prop_assert!(sizes.is_room_short(), "the member must announce an early compaction");
             prop_assert!(match cause {
                 Cause::Age => false,
                 Cause::Index => live <= 64 * MIB && live + history > 48 * MIB,
