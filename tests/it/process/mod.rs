@@ -22,6 +22,7 @@ mod local_cluster;
 mod locks;
 mod log;
 mod members;
+mod memory;
 mod monitoring;
 mod one_cluster;
 mod operator;

@@ -9,6 +9,7 @@ pub mod http;
 pub mod idle_time;
 pub mod load;
 pub mod members;
+pub mod memory_limit;
 pub mod needs;
 pub mod node;
 pub mod ports;

@@ -1,0 +1,89 @@
+//! The formula in `docs/sizing.md` leaves room to undo the deletion of all keys.
+
+use std::fs;
+
+use quorate_config::machine::index_bytes_max;
+
+use super::*;
+use crate::support::{
+    cluster::{Cluster, Spec},
+    load::connect,
+    repository::root,
+};
+
+const KEY_BYTES: usize = 100;
+
+/// Enough keys that the index gets more than its minimum.
+const KEYS: usize = 25_000;
+
+/// The numbers of the manual's formula.
+struct Formula {
+    key_overhead: f64,
+    factor: f64,
+    fixed_mib: f64,
+}
+
+impl Formula {
+    fn read() -> Formula {
+        let page = fs::read_to_string(root().join("docs/sizing.md")).unwrap();
+        let after =
+            |words: &str| page.split_once(words).expect(words).1.split(' ').next().unwrap().parse().unwrap();
+        Formula {
+            key_overhead: after("Allow each key its length plus "),
+            factor: after("Give each member "),
+            fixed_mib: after("times the index's size, plus "),
+        }
+    }
+
+    fn index(&self, keys: usize) -> f64 {
+        keys as f64 * (KEY_BYTES as f64 + self.key_overhead)
+    }
+
+    fn memory(&self, keys: usize) -> u64 {
+        (self.index(keys) * self.factor + self.fixed_mib * f64::from(1 << 20)) as u64
+    }
+}
+
+async fn filled(members: u64, index_bytes_max: u64, keys: usize, flags: &[&str]) -> Cluster {
+    let mut spec = Spec { members, ..Spec::stable_leader() };
+    spec.flags.extend(["--index-bytes-max".to_owned(), index_bytes_max.to_string()]);
+    spec.flags.extend(flags.iter().map(|flag| flag.to_string()));
+
+    let cluster = Cluster::start(spec).await;
+    load(&connect(&cluster), keys, KEY_BYTES, 0).await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_that_are_sized_by_the_manual_keep_the_history_of_a_delete_and_its_undo() {
+    let formula = Formula::read();
+    let limit = index_bytes_max(formula.memory(KEYS));
+    let cluster = filled(3, limit, KEYS, &["--history-kept-min", "0s"]).await;
+    let client = connect(&cluster);
+
+    let deleted = cluster.cli(&["del", PREFIX, "--prefix", "-o", "json", "--timeout", "30s"]).expect(0);
+    assert_eq!(deleted.stderr, "");
+    client.put("service", "v").await.unwrap();
+
+    let revision = deleted.json()["header"]["revision"].to_string();
+    cluster.cli(&["undo", &revision, PREFIX, "--prefix", "--timeout", "30s"]).expect(0);
+    assert_eq!(count(&client).await, KEYS);
+
+    for status in cluster.cli(&["status", "-o", "json"]).expect(0).json().as_array().unwrap() {
+        assert!(status["compact_revision"] == 1 && status["history_at_risk"] == false, "{status}");
+        assert!(status["index_bytes"].as_f64().unwrap() <= formula.index(KEYS + 1), "{status}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn del_says_if_its_history_may_be_discarded() {
+    // 200 keys take 37,600 bytes of the index.
+    let cases: [(u64, &[&str], bool); 3] =
+        [(48_000, &[], true), (52_000, &[], false), (48_000, &["--history-kept", "30m"], false)];
+
+    for (limit, flags, is_at_risk) in cases {
+        let cluster = filled(1, limit, 200, flags).await;
+        let deleted = cluster.cli(&["del", PREFIX, "--prefix"]).expect(0);
+        assert_eq!(deleted.stderr.contains("undo"), is_at_risk, "{limit} {flags:?}: {deleted:?}");
+    }
+}
