@@ -15,8 +15,8 @@ use tokio::time::timeout;
 use super::Writes;
 use crate::base::{IDLE_TICK, is_clock_set};
 
-/// The interval between records. A point-in-time restore can miss writes made up to one interval
-/// before the requested time.
+/// The interval between records. A restore to a recent time can miss the writes of up to one interval before it.
+/// The state keeps older times further apart.
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// The timeout for committing a record.

@@ -15,8 +15,7 @@ use crate::storage::{Batch, Engine, Key};
 
 const VERSION: u8 = 1;
 
-/// The maximum number of recorded times. When there are more, the time whose removal leaves the smallest gap
-/// is dropped. The times of a long history therefore stay roughly evenly spaced.
+/// The maximum number of recorded times. When there are more, [`least_useful`] chooses the one to drop.
 const TIMES_MAX: usize = 1024;
 
 /// A revision, and a time at which it was the newest.
@@ -40,7 +39,7 @@ impl RevisionTimes {
         self.0.last().copied()
     }
 
-    pub(super) fn as_slice(&self) -> &[RevisionTime] {
+    pub fn as_slice(&self) -> &[RevisionTime] {
         &self.0
     }
 
@@ -66,10 +65,11 @@ impl RevisionTimes {
             return;
         }
         times.push(time);
-        if times.len() > TIMES_MAX {
-            let gap_without = |at: &usize| times[at + 1].unix_ms - times[at - 1].unix_ms;
-            let closest = (1..times.len() - 1).min_by_key(gap_without);
-            closest.map(|at| times.remove(at));
+
+        if times.len() > TIMES_MAX
+            && let Some(at) = least_useful(times)
+        {
+            times.remove(at);
         }
     }
 
@@ -105,6 +105,21 @@ impl RevisionTimes {
         self.encode(&mut out);
         batch.put(Key::Times.encode(), codec::seal(out, VERSION));
     }
+}
+
+/// Returns the position of the time whose removal leaves the smallest gap in proportion to its age. Gaps therefore grow
+/// with age, and recent times stay precise however long the history is. The first and the last time are never chosen.
+///
+/// Unlike the other rules of `apply`, this one is not part of the log format, and members may differ in it. So no hash
+/// and no command's result may ever depend on the recorded times.
+fn least_useful(times: &[RevisionTime]) -> Option<usize> {
+    let newest_ms = times.last()?.unix_ms;
+    let relative_gap = |at: &usize| {
+        let (start_ms, end_ms) = (times[at - 1].unix_ms, times[at + 1].unix_ms);
+        // A fixed-point fraction. The age is not 0, because the newest time is later than all others.
+        (u128::from(end_ms - start_ms) << 32) / u128::from(newest_ms - start_ms)
+    };
+    (1..times.len() - 1).min_by_key(relative_gap)
 }
 
 #[cfg(test)]
@@ -147,12 +162,31 @@ mod tests {
     }
 
     #[test]
-    fn a_long_history_is_downsampled() {
-        let times: Vec<_> = (1..=10 * TIMES_MAX as u64).map(|at| (at, 1000 * at)).collect();
-        let times = recorded(&times, 1);
-        assert_eq!(times.0.len(), TIMES_MAX);
-        assert_eq!(times.first(), Some(RevisionTime { revision: 1, unix_ms: 1000 }));
-        assert!(times.0.windows(2).all(|pair| pair[1].revision - pair[0].revision <= 32));
+    fn gaps_grow_with_age_and_recent_times_stay_precise() {
+        // The history is about six hours, two weeks and a year long.
+        for interval_ms in [5000, 300_000, 8_000_000] {
+            let all: Vec<_> = (1..=4 * TIMES_MAX as u64).map(|at| (at, interval_ms * at)).collect();
+            let (newest, newest_ms) = all[all.len() - 1];
+
+            let times = recorded(&all, 1);
+            assert_eq!(times.0.len(), TIMES_MAX);
+            assert_eq!(times.first(), Some(RevisionTime { revision: 1, unix_ms: interval_ms }));
+            assert_eq!(times.last(), Some(RevisionTime { revision: newest, unix_ms: newest_ms }));
+
+            for pair in times.0.windows(2) {
+                let (gap_ms, age_ms) = (pair[1].unix_ms - pair[0].unix_ms, newest_ms - pair[0].unix_ms);
+                assert!(gap_ms <= interval_ms.max(age_ms / 100), "{gap_ms} ms at the age of {age_ms} ms");
+            }
+        }
+    }
+
+    #[test]
+    fn a_burst_after_a_long_history_keeps_its_times() {
+        let slow = (1..=2 * TIMES_MAX as u64).map(|at| (at, 600_000 * at));
+        let burst = Vec::from_iter((1..=60).map(|at| (10_000 + at, 2_000_000_000 + 5000 * at)));
+
+        let times = recorded(&Vec::from_iter(slow.chain(burst.clone())), 1);
+        assert_eq!(times.since(10_000), recorded(&burst, 1));
     }
 
     #[test]
