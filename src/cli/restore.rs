@@ -7,14 +7,13 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use quorate_backup::Location;
 use quorate_client::env::blocking;
 use quorate_commands::{
     Failure, OutputForm, note, output,
-    times::{TypedTime, utc},
+    times::{Selection, Timeline, TypedTime, utc},
 };
-use quorate_node::{RESTORE_REVISION_GAP, RestorePoint, RestoredCluster, inspect_backup, restore_with_bump};
-use quorate_store::state::snapshot::ENDED_LEASE_TTL_MS;
+use quorate_node::{PreparedRestore, RESTORE_REVISION_GAP, RestorePoint, RestoredCluster};
+use quorate_store::state::snapshot::{ENDED_LEASE_TTL_MS, backup::VerifiedBackup};
 use quorate_types::input::unquote;
 
 use super::{
@@ -36,20 +35,28 @@ pub(super) async fn run(
     let has_others = config.members.len() > 1;
     let has_replicas = config.peers.len() > 1;
     let data_dir = config.data_dir.clone();
-    let point = match (args.revision, args.time) {
-        (Some(revision), _) => RestorePoint::Revision(revision),
-        (_, Some(time)) => RestorePoint::Time(resolve(time, &args.file).await?),
-        _ => RestorePoint::Newest,
-    };
+
+    let preparing = blocking(move || PreparedRestore::new(&config, &args.file));
+    let prepared = preparing.await.map_err(Failure::other)??;
+    let last_time_ms = prepared.backup().summary.last_time_ms;
+
+    let selection = args.time.map(|time| select(prepared.backup(), time)).transpose()?;
+    let revision = args.revision.or(selection.as_ref().map(|selection| selection.revision));
+    let point = revision.map_or(RestorePoint::Newest, RestorePoint::Revision);
+
     let bump = args.bump.bump_revision;
-    let restoring = blocking(move || restore_with_bump(&config, &args.file, point, bump)).await;
-    let restored = restoring.map_err(Failure::other)??;
+    let mut restored = blocking(move || prepared.run(point, bump)).await.map_err(Failure::other)??;
+    restored.restored_time_ms = selection.as_ref().map(|selection| selection.reached_ms);
+
     match form {
         OutputForm::Json => output::json(out, &restored)?,
         _ => print(out, form, &restored.begins_with)?,
     }
-    if !matches!(point, RestorePoint::Newest) {
+    if revision.is_some() {
         note(describe_point(&restored));
+    }
+    if let Some(selection) = &selection {
+        note_missing_writes(selection, last_time_ms);
     }
     note_unknown_ttls(&restored.keys_with_unknown_ttl);
     note_deleted_locks(&restored);
@@ -73,30 +80,31 @@ pub(super) fn parse_bump(text: &str) -> Result<NonZeroU64, String> {
     bump.ok_or_else(|| format!("expected a whole number from 1 to {BUMP_MAX}, such as 1000000000"))
 }
 
-/// Returns the time to restore, in milliseconds since the Unix epoch.
-async fn resolve(time: TypedTime, backup: &Location) -> Result<u64, Failure> {
-    let why = match time {
-        TypedTime::At(unix_ms) => return Ok(unix_ms),
-        TypedTime::Ago(age) => {
-            return Ok(since_epoch(SystemTime::now()).saturating_sub(age).as_millis() as u64);
-        }
-        // Scripts rely on this meaning.
-        TypedTime::Ambiguous { why, in_utc_ms: Some(unix_ms) } => {
-            note(format_args!("warning: restoring to {}, but {why}", utc(unix_ms)));
-            return Ok(unix_ms);
-        }
-        TypedTime::Ambiguous { why, in_utc_ms: None } => why,
-    };
+/// Selects the backup's revision for a time.
+fn select(backup: &VerifiedBackup, time: TypedTime) -> Result<Selection, Failure> {
+    if backup.times.first().is_none() {
+        return Err(Failure::usage("the backup has no recorded times: select a revision instead"));
+    }
 
-    let backup = backup.clone();
-    let summary = blocking(move || inspect_backup(&backup)).await.map_err(Failure::other)??.summary;
-    Err(Failure::usage(match summary.first_time_ms.zip(summary.last_time_ms) {
-        Some((first_ms, last_ms)) => {
-            let (first, last) = (utc(first_ms.next_multiple_of(1000)), utc(last_ms.next_multiple_of(1000)));
-            format!("{why}. The backup's times are {first} to {last}")
-        }
-        None => format!("{why}. The backup has no recorded times, so select a revision instead"),
-    }))
+    let times = backup.times.as_slice().iter().map(|time| (time.revision, time.unix_ms));
+    let now_ms = since_epoch(SystemTime::now()).as_millis() as u64;
+    Timeline::new(times, backup.summary.revision, now_ms).select(time).map_err(Failure::usage)
+}
+
+/// Names the writes that may be earlier than the requested time, but are not restored.
+fn note_missing_writes(selection: &Selection, last_time_ms: Option<u64>) {
+    if let Some(left_out) = selection.left_out() {
+        note(left_out);
+    }
+
+    // A backup does not say when it was saved.
+    if let Some(last_ms) = last_time_ms.filter(|last_ms| *last_ms < selection.unix_ms) {
+        note(format_args!(
+            "the backup's times end at {}. If it was saved before {}, the writes since it was saved are missing",
+            utc(last_ms),
+            utc(selection.unix_ms)
+        ));
+    }
 }
 
 fn since_epoch(time: SystemTime) -> Duration {
@@ -106,7 +114,7 @@ fn since_epoch(time: SystemTime) -> Duration {
 /// Describes the restore point, and how many leases had to be granted again because they ended after it.
 fn describe_point(restored: &RestoredCluster) -> String {
     let RestoredCluster { restored_revision, restored_time_ms, leases_granted_again, .. } = restored;
-    let time = restored_time_ms.map_or(String::new(), |unix_ms| format!(", reached at {}", time(unix_ms)));
+    let time = restored_time_ms.map_or(String::new(), |unix_ms| format!(", reached by {}", time(unix_ms)));
     let leases = match leases_granted_again {
         0 => String::new(),
         1 => "; 1 lease had ended since then, and was granted again".to_owned(),

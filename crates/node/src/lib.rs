@@ -152,7 +152,7 @@ pub use self::call::Origin;
 pub use self::data_dir::contents::{IDENTITY, WORKERS_SOCKET};
 pub use self::data_dir::disaster_recovery::Survivor;
 pub use self::data_dir::restore_backup::{
-    RESTORE_REVISION_GAP, RestorePoint, RestoredCluster, inspect_backup, restore, restore_with_bump,
+    PreparedRestore, RESTORE_REVISION_GAP, RestorePoint, RestoredCluster, inspect_backup, restore,
 };
 pub use self::data_dir::sandbox::explain_tls;
 pub use self::data_dir::set_aside::set_aside;

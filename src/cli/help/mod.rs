@@ -134,9 +134,10 @@ to live. The data directory must be empty. Exit code 2 if it is not, or if the b
 A backup from standard input needs room for a temporary copy.
 
 --revision and --time restore the keys as they were earlier; `quorate backup inspect` prints the \
-possible values. While clients write, the time is recorded every 5 seconds, and less often in a long \
-history: about 2 minutes apart for each day of it, which --history-kept limits. \
---time selects the last recorded time at or before TIME. A key \
+possible values. While clients write, the time is recorded every 5 seconds. Older times are kept further \
+apart, by up to about 2 % of their age. --time takes the same forms as in `quorate export`, and rejects a \
+time in the future. It restores no later write, and names the revisions that it leaves out although they \
+may be earlier. A key \
 that was put with a time to live gets that time back. Other leases that have since ended are granted again \
 for 60 seconds, and their keys are listed.
 

@@ -1,8 +1,9 @@
 //! When revisions were written. A cluster knows that only within a range (docs/adr/0018-recorded-times.md).
 //!
-//! `range` describes such a range, and `typed` reads the times that people type.
+//! `range` describes such a range, `typed` reads the times that people type, and `select` turns them into revisions.
 
 mod range;
+mod select;
 #[cfg(test)]
 mod tests;
 mod typed;
@@ -12,27 +13,42 @@ use quorate_types::{CallOptions, Error, Revision};
 
 pub use self::{
     range::{TimeRange, utc},
+    select::Selection,
     typed::TypedTime,
 };
 
-/// The times that a member knows.
+/// The times that a member or a backup knows.
 #[derive(Clone, Debug)]
 pub struct Timeline {
     /// Times at which a revision was the newest, in ascending order.
     times: Vec<RevisionTime>,
-    /// The member's newest revision, and its clock.
+    /// The newest revision, and the present time.
     now: RevisionTime,
 }
 
 impl Timeline {
+    /// Creates the timeline of a store whose newest revision is `revision` at `now_ms`. Each of the `times` is a revision
+    /// and a time at which it was the newest, in ascending order.
+    pub fn new(
+        times: impl IntoIterator<Item = (Revision, u64)>,
+        revision: Revision,
+        now_ms: u64,
+    ) -> Timeline {
+        let times =
+            Vec::from_iter(times.into_iter().map(|(revision, unix_ms)| RevisionTime { revision, unix_ms }));
+
+        // This clock may be behind that of the leader which recorded the last time.
+        let unix_ms = now_ms.max(times.last().map_or(0, |last| last.unix_ms));
+        Timeline { times, now: RevisionTime { revision, unix_ms } }
+    }
+
     /// Reads the times. Returns `None` if the member is too old to tell them.
     pub(crate) async fn read(client: &Client, options: CallOptions) -> Result<Option<Timeline>, Error> {
         let Some(answer) = client.times(options).await? else { return Ok(None) };
 
-        // The member's clock may be behind that of the leader which recorded the last time.
-        let unix_ms = answer.now_ms.max(answer.times.last().map_or(0, |last| last.unix_ms));
+        let times = answer.times.iter().map(|time| (time.revision, time.unix_ms));
         let revision = answer.header.map_or(0, |header| header.revision);
-        Ok(Some(Timeline { times: answer.times, now: RevisionTime { revision, unix_ms } }))
+        Ok(Some(Timeline::new(times, revision, answer.now_ms)))
     }
 
     /// Reads the times for an answer that is useful without them. Call this after reading the answer's revisions.
@@ -50,18 +66,6 @@ impl Timeline {
         let (before, after) =
             self.times.split_at(self.times.partition_point(|time| time.revision < revision));
         TimeRange::new(before.last().map(|time| time.unix_ms), after.first().unwrap_or(&self.now).unix_ms)
-    }
-
-    /// Returns the newest revision that had certainly been written at a time, unless no time is known that early.
-    pub(crate) fn revision_at(&self, unix_ms: u64) -> Option<Revision> {
-        let known = self.times.iter().chain([&self.now]);
-        known.take_while(|time| time.unix_ms <= unix_ms).last().map(|time| time.revision)
-    }
-
-    /// Returns the first revision that was certainly written after a time. A revision between this one and
-    /// [`Timeline::revision_at`] may lie on either side.
-    pub(crate) fn first_revision_after(&self, unix_ms: u64) -> Revision {
-        self.times.iter().find(|time| time.unix_ms >= unix_ms).unwrap_or(&self.now).revision + 1
     }
 
     /// Returns the revisions that have a time, in ascending order. Some appear twice.

@@ -15,9 +15,9 @@ fn parse(text: &str, host_zone: &str) -> Result<TypedTime, String> {
     TypedTime::parse_at(text, now, &TimeZone::posix(host_zone).unwrap())
 }
 
-fn why_ambiguous(text: &str, host_zone: &str) -> (String, Option<u64>) {
+fn why_ambiguous(text: &str, host_zone: &str) -> String {
     match parse(text, host_zone) {
-        Ok(TypedTime::Ambiguous { why, in_utc_ms }) => (why, in_utc_ms),
+        Ok(TypedTime::Ambiguous(why)) => why,
         other => panic!("{text} is read as {other:?}"),
     }
 }
@@ -59,9 +59,8 @@ fn a_time_may_be_relative() {
 fn a_time_without_a_zone_is_clear_only_on_a_host_in_utc() {
     for text in ["2026-05-31 14:05", "14:05"] {
         assert_eq!(parse(text, "UTC0"), Ok(TypedTime::At(MEANT_MS)), "{text}");
+        assert!(why_ambiguous(text, BERLIN).contains("has no zone"), "{text}");
     }
-    assert_eq!(why_ambiguous("2026-05-31 14:05", BERLIN).1, Some(MEANT_MS));
-    assert_eq!(why_ambiguous("14:05", BERLIN).1, None);
 
     for text in ["2026-05-31 16:05 local", "16:05 CEST"] {
         assert_eq!(parse(text, BERLIN), Ok(TypedTime::At(MEANT_MS)), "{text}");
@@ -78,8 +77,8 @@ fn a_time_with_several_meanings_or_none_is_not_guessed() {
         ("2026-05-31", "add the time of day"),
         ("yesterday", "add the time of day"),
     ] {
-        let (why, in_utc_ms) = why_ambiguous(text, BERLIN);
-        assert!(why.contains(reason) && in_utc_ms.is_none(), "{text}: {why}");
+        let why = why_ambiguous(text, BERLIN);
+        assert!(why.contains(reason), "{text}: {why}");
     }
 
     let [Ok(TypedTime::At(first)), Ok(TypedTime::At(second))] =
@@ -114,8 +113,7 @@ fn other_text_is_refused() {
 
 /// Revision 10 was the newest from second 100 to 200, and revision 20 at second 205. It is now second 210.
 fn timeline() -> Timeline {
-    let time = |(revision, second): (u64, u64)| RevisionTime { revision, unix_ms: second * 1000 };
-    Timeline { times: [(10, 100), (10, 200), (20, 205)].map(time).into(), now: time((22, 210)) }
+    Timeline::new([(10, 100_000), (10, 200_000), (20, 205_000)], 22, 210_000)
 }
 
 #[test]
@@ -137,12 +135,30 @@ fn a_revision_lies_between_the_known_times_around_it() {
 
 #[test]
 fn a_time_selects_no_revision_that_may_be_later() {
-    let around =
-        |second: u64| (timeline().revision_at(second * 1000), timeline().first_revision_after(second * 1000));
+    let select = |second: u64| {
+        let selection = timeline().select(TypedTime::At(second * 1000)).unwrap();
+        (selection.revision, selection.doubtful.count())
+    };
     assert_eq!(
-        [99, 150, 202, 207, 210].map(around),
-        [(None, 11), (Some(10), 11), (Some(10), 21), (Some(20), 23), (Some(22), 23)]
+        [100, 150, 202, 205, 207, 210, 215].map(select),
+        [(10, 0), (10, 0), (10, 10), (20, 0), (20, 2), (22, 0), (22, 0)]
     );
+}
+
+#[test]
+fn a_selection_names_the_revisions_that_may_be_earlier() {
+    let left_out =
+        |seconds| timeline().select(TypedTime::Ago(Duration::from_secs(seconds))).unwrap().left_out();
+    assert!(left_out(8).unwrap().contains("leaves out revisions 11..20, "));
+    assert_eq!(left_out(60), None);
+}
+
+#[test]
+fn a_time_outside_the_known_ones_is_rejected() {
+    for (second, why) in [(99, "is too old"), (216, "is in the future")] {
+        let error = timeline().select(TypedTime::At(second * 1000)).unwrap_err();
+        assert!(error.contains(why) && error.contains("00:01:40 UTC to 1970-01-01 00:03:30 UTC"), "{error}");
+    }
 }
 
 #[test]

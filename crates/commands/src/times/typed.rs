@@ -21,13 +21,9 @@ pub enum TypedTime {
     At(u64),
     /// This long before the present.
     Ago(Duration),
-    /// The text has several meanings, or none in its zone. The command reports that with the times that it can offer.
-    Ambiguous {
-        /// The cause and the remedy.
-        why: String,
-        /// The meaning in UTC, if the text has a date and lacks only its zone.
-        in_utc_ms: Option<u64>,
-    },
+    /// The text has several meanings, or none in its zone. This holds the cause and the remedy, which the command
+    /// reports with the times that it can offer.
+    Ambiguous(String),
 }
 
 impl TypedTime {
@@ -99,7 +95,7 @@ impl<'a> WallTime<'a> {
 
     fn resolve(&self, now: Timestamp, local: &TimeZone) -> Result<TypedTime, String> {
         let Some(clock) = self.clock else {
-            return Ok(ambiguous("a day has many moments: add the time of day".to_owned()));
+            return Ok(TypedTime::Ambiguous("a day has many moments: add the time of day".to_owned()));
         };
         let on_its_day = |zone: &TimeZone| {
             let today = zone.to_datetime(now).date();
@@ -119,8 +115,7 @@ impl<'a> WallTime<'a> {
             }
 
             let why = format!("the time has no zone, and this host's is {offset}: add \"UTC\" or \"local\"");
-            let in_utc_ms = matches!(self.day, Day::Date(_)).then(|| unix_ms(in_utc));
-            return Ok(TypedTime::Ambiguous { why, in_utc_ms });
+            return Ok(TypedTime::Ambiguous(why));
         }
 
         match zone_of(self.zone, local)? {
@@ -188,7 +183,7 @@ fn in_zone(wall: DateTime, zone: &TimeZone) -> Result<TypedTime, String> {
     };
 
     let wall = wall.strftime("%F %T");
-    Ok(ambiguous(format!(
+    Ok(TypedTime::Ambiguous(format!(
         "the clocks of that zone {what} {wall}: write {before} or {after} instead of the zone"
     )))
 }
@@ -207,7 +202,7 @@ fn by_abbreviation(wall: DateTime, abbreviation: &str, local: &TimeZone) -> Resu
         }
     }
 
-    Ok(ambiguous(format!(
+    Ok(TypedTime::Ambiguous(format!(
         "{abbreviation} is not this host's zone at that time, and abbreviations are not unique: write an offset such \
          as +02:00, or a name such as Europe/Berlin"
     )))
@@ -224,14 +219,6 @@ fn instant(wall: DateTime, offset: Offset) -> Result<Timestamp, String> {
     offset.to_timestamp(wall).map_err(|_| FORMS.to_owned())
 }
 
-fn unix_ms(time: Timestamp) -> u64 {
-    u64::try_from(time.as_millisecond()).unwrap_or(0)
-}
-
 fn at(time: Timestamp) -> TypedTime {
-    TypedTime::At(unix_ms(time))
-}
-
-fn ambiguous(why: String) -> TypedTime {
-    TypedTime::Ambiguous { why, in_utc_ms: None }
+    TypedTime::At(u64::try_from(time.as_millisecond()).unwrap_or(0))
 }

@@ -10,15 +10,12 @@ use serde_json::json;
 use super::LeftOut;
 use crate::{
     Context, Failure,
-    args::{ExportArgs, Revisions},
+    args::ExportArgs,
     note,
     output::{self, BytesField},
     success_if,
     times::{Timeline, TypedTime, utc},
 };
-
-/// A time this far in the future still means the present, because this host's clock may be ahead.
-const CLOCK_SKEW_MS: u64 = 5000;
 
 #[derive(Serialize)]
 struct PairLine {
@@ -62,27 +59,10 @@ async fn revision_at(context: &Context<'_>, time: TypedTime) -> Result<Revision,
         return Err(Failure::other("the member is too old to tell times: upgrade it, or use --revision"));
     };
 
-    let (oldest_ms, now_ms) = (timeline.oldest_ms(), timeline.now_ms());
-    let refused = |why: String| {
-        let (oldest, now) = (utc(oldest_ms), utc(now_ms.max(oldest_ms)));
-        Failure::usage(format!("{why}. The available times are {oldest} to {now}"))
-    };
-    let unix_ms = match time {
-        TypedTime::At(unix_ms) => unix_ms,
-        TypedTime::Ago(age) => now_ms.saturating_sub(age.as_millis().try_into().unwrap_or(u64::MAX)),
-        TypedTime::Ambiguous { why, .. } => return Err(refused(why)),
-    };
-    if unix_ms > now_ms + CLOCK_SKEW_MS {
-        return Err(refused(format!("{} is in the future", utc(unix_ms))));
+    let selection = timeline.select(time).map_err(Failure::usage)?;
+    note(format_args!("exporting revision {}, for {}", selection.revision, utc(selection.unix_ms)));
+    if let Some(left_out) = selection.left_out() {
+        note(left_out);
     }
-    let revision =
-        timeline.revision_at(unix_ms).ok_or_else(|| refused(format!("{} is too old", utc(unix_ms))))?;
-
-    note(format_args!("exporting revision {revision}, for {}", utc(unix_ms)));
-    let doubtful = Revisions { first: revision + 1, last: timeline.first_revision_after(unix_ms) - 1 };
-    if doubtful.first <= doubtful.last {
-        let written = timeline.time_of(doubtful.last);
-        note(format_args!("this leaves out {doubtful}, which may be earlier or later ({written})"));
-    }
-    Ok(revision)
+    Ok(selection.revision)
 }

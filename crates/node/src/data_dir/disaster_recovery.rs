@@ -22,7 +22,7 @@ use super::{
     contents::{AsideReason, DATA, IDENTITY, RECOVERED, RECOVERY, remove_dir},
     crash_recovery::{RecoveredState, recover},
     identity::{DataDir, Identity},
-    restore_backup::{RestorePoint, RestoredCluster, restore_after},
+    restore_backup::{PreparedRestore, RestorePoint, RestoredCluster},
     restore_error::RestoreError,
     set_aside::move_entry,
     stores::{Disks, Stores},
@@ -113,7 +113,8 @@ impl Survivor {
             let backup =
                 Location::parse(&work.join(BACKUP).to_string_lossy()).map_err(RestoreError::Settings)?;
             let predecessors = identity.memory().origin.unwrap_or_default().inherited(identity.initialized);
-            let restored = restore_after(predecessors, &new, &backup, RestorePoint::Newest, bump)?;
+            let prepared = PreparedRestore::check(&new, &backup)?;
+            let restored = prepared.run_after(predecessors, RestorePoint::Newest, bump)?;
             dir.replace()?;
             Ok((restored, own))
         });

@@ -54,9 +54,6 @@ pub const RESTORE_REVISION_GAP: u64 = 1_000_000_000;
 pub enum RestorePoint {
     Newest,
     Revision(Revision),
-    /// The newest revision whose recorded time is at or before the given time, in milliseconds since the Unix
-    /// epoch.
-    Time(u64),
 }
 
 /// The initial state of a restored cluster. The field names are part of the CLI output.
@@ -66,7 +63,7 @@ pub struct RestoredCluster {
     pub begins_with: BackupSummary,
     /// The revision of the old cluster whose state was restored.
     pub restored_revision: Revision,
-    /// The recorded time of that revision, if [`RestorePoint::Time`] selected it.
+    /// A time by which that revision had been written. A caller that has selected the revision by time fills it in.
     pub restored_time_ms: Option<u64>,
     /// The number of expired or revoked leases that were granted again because keys at the restored
     /// revision belong to them.
@@ -79,68 +76,94 @@ pub struct RestoredCluster {
     pub deleted_keys: Vec<String>,
 }
 
+/// A restore whose settings and backup have been checked, and that has written nothing yet. The caller can look at the
+/// backup before it chooses a [`RestorePoint`], even if the source can be read only once.
+pub struct PreparedRestore {
+    config: Config,
+    file: BackupReader,
+    backup: VerifiedBackup,
+}
+
+impl PreparedRestore {
+    /// Checks the settings, and verifies the whole backup at `source`. This call blocks.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the backup or the configuration cannot be used. [`Error::NotReady`] if the machine or the
+    /// object store fails.
+    pub fn new(config: &Config, source: &Location) -> Result<PreparedRestore, Error> {
+        Ok(PreparedRestore::check(config, source)?)
+    }
+
+    pub fn backup(&self) -> &VerifiedBackup {
+        &self.backup
+    }
+
+    /// Restores the backup into the empty data directory. With a `bump`, the revisions begin that far above the
+    /// backup's, whatever the time is. This call blocks.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the backup lacks the revision, or the data directory cannot be used. [`Error::NotReady`] if
+    /// the machine or the object store fails.
+    pub fn run(self, point: RestorePoint, bump: Option<NonZeroU64>) -> Result<RestoredCluster, Error> {
+        Ok(self.run_after(BTreeSet::new(), point, bump)?)
+    }
+
+    pub(super) fn check(config: &Config, source: &Location) -> Result<PreparedRestore, RestoreError> {
+        let config = founder_config(config)?;
+
+        let mut file = BackupReader::open(source)?.rewindable(&config.data_dir)?;
+        let backup = inspect(&mut file, source)?;
+        file.rewind()?;
+        Ok(PreparedRestore { config, file, backup })
+    }
+
+    /// Like [`PreparedRestore::run`], for the backup of a cluster that has had these predecessors itself.
+    pub(super) fn run_after(
+        self,
+        mut predecessors: BTreeSet<ClusterId>,
+        point: RestorePoint,
+        bump: Option<NonZeroU64>,
+    ) -> Result<RestoredCluster, RestoreError> {
+        let PreparedRestore { config, file, backup } = self;
+        let revision = select(&backup.summary, point)?;
+
+        // Lock the directory, and clear away an interrupted restore. Any other member data is refused.
+        let dir = DataDir::open(&config, Arc::new(Disks))?;
+        dir.undo_restore().map_err(|error| dir.cannot("empty", dir.path(), error))?;
+        if dir.stored_identity()?.is_some() {
+            return Err(RestoreError::NotEmpty { dir: dir.path().into() });
+        }
+
+        // Write the data, and remove it again if that fails.
+        predecessors.insert(backup.summary.cluster_id);
+        let written = write(&config, file, revision, bump, predecessors, &dir).map_err(|why| {
+            let why = DataError::store("cannot restore", why).explain(dir.path());
+            match dir.abandon_restore() {
+                Ok(()) => RestoreError::DataDir(why),
+                Err(cleanup) => {
+                    RestoreError::Incomplete { source: Box::new(why), dir: dir.path().into(), cleanup }
+                }
+            }
+        })?;
+
+        Ok(RestoredCluster {
+            begins_with: written.summary(backup.summary.bytes),
+            restored_revision: revision,
+            restored_time_ms: None,
+            leases_granted_again: written.restored.leases_granted_again,
+            keys_with_unknown_ttl: escaped(&written.restored.keys_with_unknown_ttl),
+            lock_entries_deleted: written.restored.lock_entries_deleted,
+            deleted_keys: escaped(&written.restored.deleted_keys),
+        })
+    }
+}
+
 /// Restores the backup at `source` into the empty data directory of `config`. This call blocks.
 ///
 /// # Errors
-/// [`Error::Invalid`] if the backup, the configuration or the data directory cannot be used. [`Error::NotReady`] if the
-/// machine or the object store fails. Nothing is written unless the whole backup is intact.
+/// See [`PreparedRestore`]. Nothing is written unless the whole backup is intact.
 pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Result<RestoredCluster, Error> {
-    restore_with_bump(config, source, point, None)
-}
-
-/// Like [`restore`]. With a `bump`, the revisions begin that far above the backup's, whatever the time is.
-pub fn restore_with_bump(
-    config: &Config,
-    source: &Location,
-    point: RestorePoint,
-    bump: Option<NonZeroU64>,
-) -> Result<RestoredCluster, Error> {
-    Ok(restore_after(BTreeSet::new(), config, source, point, bump)?)
-}
-
-/// Like [`restore_with_bump`], for the backup of a cluster that has had these predecessors itself.
-pub(super) fn restore_after(
-    mut predecessors: BTreeSet<ClusterId>,
-    config: &Config,
-    source: &Location,
-    point: RestorePoint,
-    bump: Option<NonZeroU64>,
-) -> Result<RestoredCluster, RestoreError> {
-    // Check the settings and the whole backup before any data is written.
-    let config = &founder_config(config)?;
-    let mut file = BackupReader::open(source)?.rewindable(&config.data_dir)?;
-    let backup = inspect(&mut file, source)?;
-    file.rewind()?;
-    let (revision, time) = select(&backup, point)?;
-
-    // Lock the directory, and clear away an interrupted restore. Any other member data is refused.
-    let dir = DataDir::open(config, Arc::new(Disks))?;
-    dir.undo_restore().map_err(|error| dir.cannot("empty", dir.path(), error))?;
-    if dir.stored_identity()?.is_some() {
-        return Err(RestoreError::NotEmpty { dir: dir.path().into() });
-    }
-
-    // Write the data, and remove it again if that fails.
-    predecessors.insert(backup.summary.cluster_id);
-    let written = write(config, file, revision, bump, predecessors, &dir).map_err(|why| {
-        let why = DataError::store("cannot restore", why).explain(dir.path());
-        match dir.abandon_restore() {
-            Ok(()) => RestoreError::DataDir(why),
-            Err(cleanup) => {
-                RestoreError::Incomplete { source: Box::new(why), dir: dir.path().into(), cleanup }
-            }
-        }
-    })?;
-
-    Ok(RestoredCluster {
-        begins_with: written.summary(backup.summary.bytes),
-        restored_revision: revision,
-        restored_time_ms: time,
-        leases_granted_again: written.restored.leases_granted_again,
-        keys_with_unknown_ttl: escaped(&written.restored.keys_with_unknown_ttl),
-        lock_entries_deleted: written.restored.lock_entries_deleted,
-        deleted_keys: escaped(&written.restored.deleted_keys),
-    })
+    PreparedRestore::new(config, source)?.run(point, None)
 }
 
 /// Returns the settings with which this member founds the restored cluster. Fails if it is not the one to found it.
@@ -181,19 +204,13 @@ fn inspect(file: &mut BackupReader, location: &Location) -> Result<VerifiedBacku
     backup::inspect(content).map_err(|error| damaged(error.into()))
 }
 
-/// Returns the revision to restore, and its recorded time if it was selected by time.
-fn select(backup: &VerifiedBackup, point: RestorePoint) -> Result<(Revision, Option<u64>), RestoreError> {
-    let BackupSummary { compact_revision: first, revision: last, first_time_ms, last_time_ms, .. } =
-        backup.summary;
+/// Returns the revision to restore.
+fn select(backup: &BackupSummary, point: RestorePoint) -> Result<Revision, RestoreError> {
+    let (first, last) = (backup.compact_revision, backup.revision);
     match point {
-        RestorePoint::Newest => Ok((last, None)),
-        RestorePoint::Revision(revision) if (first..=last).contains(&revision) => Ok((revision, None)),
+        RestorePoint::Newest => Ok(last),
+        RestorePoint::Revision(revision) if (first..=last).contains(&revision) => Ok(revision),
         RestorePoint::Revision(revision) => Err(RestoreError::NoSuchRevision { revision, first, last }),
-        RestorePoint::Time(unix_ms) => match (backup.times.at(unix_ms), first_time_ms.zip(last_time_ms)) {
-            (Some(found), _) => Ok((found.revision, Some(found.unix_ms))),
-            (None, Some((first_ms, last_ms))) => Err(RestoreError::TooEarly { unix_ms, first_ms, last_ms }),
-            (None, None) => Err(RestoreError::NoTimes),
-        },
     }
 }
 

@@ -1,13 +1,8 @@
 //! Why a restore, a disaster recovery or setting data aside has failed. Only the public functions convert this to an
 //! [`Error`].
 
-use std::{
-    io,
-    path::PathBuf,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::{io, path::PathBuf};
 
-use humantime::{Rfc3339Timestamp, format_rfc3339_millis};
 use quorate_backup::StorageError;
 use quorate_common::env::is_machine_failure;
 use quorate_types::{Error, NodeId, Revision};
@@ -37,10 +32,6 @@ pub enum RestoreError {
     Damaged { location: String, source: BoxError },
     #[error("revision {revision} cannot be restored: the backup covers revisions {first} to {last}")]
     NoSuchRevision { revision: Revision, first: Revision, last: Revision },
-    #[error("the state at {} cannot be restored: the backup's recorded times begin at {}, and end at {}", time(*unix_ms), time(*first_ms), time(*last_ms))]
-    TooEarly { unix_ms: u64, first_ms: u64, last_ms: u64 },
-    #[error("the backup has no recorded times: select a revision instead")]
-    NoTimes,
 
     /// The data directory has a fault that would also keep a member from starting.
     #[error(transparent)]
@@ -67,8 +58,4 @@ impl From<RestoreError> for Error {
         }
         Error::invalid(error)
     }
-}
-
-fn time(unix_ms: u64) -> Rfc3339Timestamp {
-    format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(unix_ms))
 }

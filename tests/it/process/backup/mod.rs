@@ -231,7 +231,7 @@ async fn an_earlier_state_can_be_restored_by_revision_and_by_time() {
     old.cli(&["put", "held", "x", "--lease", "77"]).expect(0);
     let before = write_and_record_time(&old, &file, "good").await;
     old.cli(&["lease", "revoke", "77"]).expect(0);
-    write_and_record_time(&old, &file, "bad").await;
+    let after = write_and_record_time(&old, &file, "bad").await;
     let at =
         |unix_ms| humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(unix_ms)).to_string();
 
@@ -239,6 +239,7 @@ async fn an_earlier_state_can_be_restored_by_revision_and_by_time() {
         let mut new = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
         let restored = new.restore_with(1, &file, &[option, &value]).expect(0);
         assert_eq!(restored.json()["restored_revision"], 3, "{option}");
+        assert!(!restored.stderr.contains("leaves out"), "{restored:?}");
         assert!(restored.stderr.contains("1 lease had ended since then"), "{restored:?}");
         new.launch_all(&[]);
         new.wait_all_ready().await;
@@ -248,11 +249,22 @@ async fn an_earlier_state_can_be_restored_by_revision_and_by_time() {
     let new = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
     for (option, value, why) in [
         ("--revision", "99".to_owned(), "covers revisions 1 to "),
-        ("--time", at(0), "the backup's recorded times begin at "),
+        ("--time", at(0), "is too old. The available times are 20"),
+        ("--time", at(after + 600_000), "is in the future. The available times are 20"),
     ] {
         let refused = new.restore_with(1, &file, &[option, &value]).expect(2);
         assert!(refused.stderr.contains(why) && !new.data_dir(1).exists(), "{refused:?}");
     }
+
+    let mut without_zone = cli::command();
+    without_zone.env("TZ", "JST-9").args(["restore", text(&file), "--data-dir", text(&new.data_dir(1))]);
+    without_zone.args(["--time", at(before).trim_end_matches('Z')]);
+    assert!(cli::finish(without_zone).expect(2).stderr.contains("has no zone"));
+
+    // The revocation and the last write lie between the two recorded times.
+    let between = new.restore_with(1, &file, &["--time", &at(before + 1)]).expect(0);
+    assert_eq!([&between.json()["restored_revision"], &between.json()["restored_time_ms"]], [3, before]);
+    assert!(between.stderr.contains("this leaves out revision"), "{between:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
