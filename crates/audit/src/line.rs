@@ -62,6 +62,8 @@ pub struct Line {
     details: Map<String, Value>,
     /// The operations of a write, until its keys are listed in `details`.
     writes: Option<EtcdTxn>,
+    /// Whether the command imports pairs. Unlike that of other writes, its outcome does not show that keys have changed.
+    imports_pairs: bool,
     /// False if the call has changed nothing, or is going to be refused.
     may_have_changed: bool,
     /// Whether the line is left out if the call has another.
@@ -106,6 +108,7 @@ impl AuditedCall {
             outcome: UNKNOWN,
             details: Map::new(),
             writes: None,
+            imports_pairs: false,
             may_have_changed: true,
             is_fallback: false,
             is_superseded: false,
@@ -124,6 +127,7 @@ impl AuditedCall {
         };
         let mut line = self.line(event, command.caller.name(), &command.request_id);
         (line.details, line.writes) = (details, writes);
+        line.imports_pairs = matches!(&command.op, Operation::Import(import) if !import.pairs.is_empty());
         Some(line)
     }
 
@@ -208,26 +212,36 @@ impl Line {
         if let Outcome::Refused(refusal) = outcome {
             return self.ended::<()>(&Err(refusal.clone().into()));
         }
-        self.add("revision", revision.to_string());
-        self.outcome = if *deduplicated { REPLAYED } else { OK };
-        self.may_have_changed = match outcome {
-            _ if *deduplicated => false,
-            Outcome::Txn(result) | Outcome::Deferred(result) => self.list_writes(Some(result)),
-            Outcome::Delete(result) => result.deleted > 0,
-            Outcome::Revoke(revoked) => revoked.deleted > 0,
-            _ => true,
-        };
+
+        // A command that changes no key is answered with the store's revision, which another request has created.
+        let has_changed_keys = writes::has_changed_keys(outcome);
+        if *deduplicated {
+            self.outcome = REPLAYED;
+            self.may_have_changed = false;
+
+            // The line of the first attempt lacks the revision if its outcome was unknown.
+            if has_changed_keys {
+                self.add("replays", revision.to_string());
+            }
+            return;
+        }
+
+        self.outcome = OK;
+        self.may_have_changed = has_changed_keys || self.event == Event::Admin;
+        if has_changed_keys || self.imports_pairs {
+            self.add("revision", revision.to_string());
+        }
+        if let Outcome::Txn(result) | Outcome::Deferred(result) = outcome {
+            self.list_writes(Some(result));
+        }
     }
 
-    /// Adds the keys of a write to the details, and returns whether there are any. While the buffer is filling up,
-    /// only the first key is listed, so that long lines cannot crowd out others.
-    fn list_writes(&mut self, result: Option<&TxnResult>) -> bool {
-        let Some(txn) = self.writes.take() else { return true };
+    /// Adds the keys of a write to the details. While the buffer is filling up, only the first key is listed, so that
+    /// long lines cannot crowd out others.
+    fn list_writes(&mut self, result: Option<&TxnResult>) {
+        let Some(txn) = self.writes.take() else { return };
         let bytes_max = if self.call.log.saturation() < 0.25 { LISTED_BYTES_MAX } else { 1 };
-        let writes = Writes::list(&txn, result, bytes_max);
-        let has_keys = !writes.is_empty();
-        writes.add_to(&mut self.details);
-        has_keys
+        Writes::list(&txn, result, bytes_max).add_to(&mut self.details);
     }
 
     /// Cuts the names of a failed call at their colon. Users of etcdctl write `name:password`, which a client may send

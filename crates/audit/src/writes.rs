@@ -1,6 +1,6 @@
 //! Lists the keys that a command writes.
 
-use quorate_store::state::{EtcdOp, EtcdTxn, Operation};
+use quorate_store::state::{EtcdOp, EtcdTxn, Operation, Outcome};
 use quorate_types::{OpResult, TxnResult};
 use serde_json::{Map, Value};
 
@@ -13,6 +13,29 @@ pub(super) const LISTED_BYTES_MAX: usize = 16 << 10;
 pub(super) fn of(op: &Operation) -> Option<EtcdTxn> {
     let txn = if let Operation::Claim(claim) = op { Some((&claim.txn).into()) } else { EtcdTxn::of(op) };
     txn.filter(|txn| txn.any(&|op| !matches!(op, EtcdOp::Range(_))))
+}
+
+/// Whether an outcome shows that its command has put or deleted a key, and has therefore created a revision.
+pub(super) fn has_changed_keys(outcome: &Outcome) -> bool {
+    match outcome {
+        Outcome::Put(_) => true,
+        Outcome::Delete(result) => result.deleted > 0,
+        Outcome::Txn(result) | Outcome::Deferred(result) => result.results.iter().any(is_change),
+        Outcome::Revoke(revoked) => revoked.deleted > 0,
+        Outcome::Expire { deleted, .. } => *deleted > 0,
+        Outcome::Compact | Outcome::Marker | Outcome::Grant(_) | Outcome::SetAlarm | Outcome::Refused(_) => {
+            false
+        }
+    }
+}
+
+fn is_change(result: &OpResult) -> bool {
+    match result {
+        OpResult::Put(_) => true,
+        OpResult::Delete(result) => result.deleted > 0,
+        OpResult::Range(_) => false,
+        OpResult::Txn(nested) => nested.results.iter().any(is_change),
+    }
 }
 
 /// The fields `puts`, `deletes` and `omitted` of a line.
@@ -29,10 +52,6 @@ impl Writes {
         let mut writes = Writes { puts: Vec::new(), deletes: Vec::new(), omitted: 0, bytes_left: bytes_max };
         writes.add_txn(txn, result);
         writes
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.puts.is_empty() && self.deletes.is_empty() && self.omitted == 0
     }
 
     pub fn add_to(self, details: &mut Map<String, Value>) {

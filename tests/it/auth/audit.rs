@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{
     fixture::{Fixture, key},
-    wire::Caller,
+    wire::{Caller, method},
 };
 use crate::support::{SOON, embedded, eventually, ports};
 
@@ -112,6 +112,82 @@ async fn a_large_transaction_hides_neither_its_line_nor_its_key() {
     let [padded, large] = &lines.await[..] else { panic!("each write has one line") };
     assert_eq!((&padded["puts"], &padded["deletes"]), (&json!(["ann/real"]), &json!([])));
     assert_eq!(large["omitted"], 120 - large["puts"].as_array().unwrap().len());
+}
+
+/// Returns calls of each kind, in pairs where possible: one that changes keys, and one that does not.
+fn writes_with_and_without_effect(session: &Value) -> Vec<(&'static str, Value)> {
+    let numbered = |seq: u64| json!({ "session": { "session_id": session, "seq": seq } });
+    let put_once = json!({ "key": "once", "write_options": numbered(1) });
+    let delete_once = json!({ "keys": key("none"), "write_options": numbered(2) });
+    let fails = json!([{ "key": "none", "result": "GREATER", "version": 0 }]);
+    let (put, delete) =
+        (json!([{ "request_put": key("a") }]), json!([{ "request_delete_range": key("none") }]));
+    let lock = json!({ "name": "lock", "session_id": session });
+    vec![
+        ("Kv.Put", key("a")),
+        ("Kv.Delete", json!({ "keys": key("a") })),
+        ("Kv.Delete", json!({ "keys": key("a") })),
+        ("Kv.Put", put_once.clone()),
+        ("Kv.Put", put_once),
+        ("Kv.Delete", delete_once.clone()),
+        ("Kv.Delete", delete_once),
+        ("Kv.Txn", json!({ "txn": { "then_ops": [{ "put": key("a") }] } })),
+        ("Kv.Txn", json!({ "txn": { "else_ops": [{ "put": key("a") }] } })),
+        ("Kv.Pipeline", json!({ "calls": [{ "id": 1, "put": key("a") }] })),
+        ("KV.DeleteRange", key("a")),
+        ("KV.DeleteRange", key("a")),
+        ("KV.Txn", json!({ "compare": fails, "success": put })),
+        ("KV.Txn", json!({ "compare": fails, "failure": put })),
+        ("KV.Txn", json!({ "success": [{ "request_txn": { "success": put } }] })),
+        ("KV.Txn", json!({ "success": [{ "request_txn": { "success": delete } }] })),
+        ("LeaseGrant", json!({ "ID": 7, "TTL": 600 })),
+        ("LeaseRevoke", json!({ "ID": 7 })),
+        ("LeaseGrant", json!({ "ID": 8, "TTL": 600 })),
+        ("KV.Put", json!({ "key": "leased", "lease": 8 })),
+        ("Lock.Lock", json!({ "name": "mutex", "lease": 8 })),
+        ("Lock.Lock", json!({ "name": "mutex", "lease": 8 })),
+        ("Lock.Unlock", key("mutex/8")),
+        ("Lock.Unlock", key("mutex/8")),
+        ("Lease.Revoke", json!({ "id": 8 })),
+        ("Lock.Acquire", lock.clone()),
+        ("Lock.TryAcquire", lock),
+        ("Session.Close", json!({ "session_id": session })),
+        ("RoleAdd", json!({ "name": "new" })),
+        ("KV.Compact", json!({ "revision": 2 })),
+        ("Import", json!({ "pairs": [key("imported")] })),
+        ("Import", json!({ "deletions": ["none"] })),
+    ]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revision_is_credited_only_to_the_request_that_created_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("audit.log");
+    let Fixture { mut cluster, root, .. } =
+        Fixture::start_with(|config| (config.audit_log, config.audit_writes) = (path.clone(), true)).await;
+    let session = root.call("Session.Open", json!({ "ttl_ms": 600_000 })).await.served()["session_id"].take();
+    let newest =
+        async || root.call("KV.Range", key("a")).await.served()["header"]["revision"].as_u64().unwrap();
+
+    let mut created = Vec::new();
+    for (name, request) in writes_with_and_without_effect(&session) {
+        let before = newest().await;
+        root.call(name, request).await.served();
+
+        let method = method(name);
+        let path = format!("{}/{}", method.parent_service().full_name(), method.name());
+        created.extend((before + 1..=newest().await).map(|revision| json!([path, revision.to_string()])));
+    }
+    cluster.stop(1).await.unwrap();
+
+    let text = fs::read_to_string(path).unwrap();
+    let lines = Vec::from_iter(text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()));
+    let naming = |field: &str| {
+        let lines = lines.iter().filter(|line| line.get(field).is_some());
+        Vec::from_iter(lines.map(|line| json!([line["method"], line[field]])))
+    };
+    assert_eq!(naming("revision"), created);
+    assert_eq!(naming("replays"), [json!(["quorate.v1.Kv/Put", "4"])]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
