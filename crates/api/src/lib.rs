@@ -16,7 +16,7 @@
 //! # The path of a call
 //!
 //! 1. [`Pages`] answers probes itself, and turns a JSON request into a gRPC call. A JSON request therefore passes
-//!    the same checks as a gRPC call, after a few limits on its size.
+//!    the same checks as a gRPC call, after a few limits on its size. Requests of web pages are refused (`browser`).
 //! 2. [`RequestService`] gives the call an id and a deadline ([`request`]). It identifies the caller, and checks that
 //!    the caller may use the method (`access`). The node checks the permissions for keys later.
 //! 3. [`Services`] routes the call to a *handler*.
@@ -35,6 +35,7 @@
 #![allow(missing_docs, reason = "most items are public only for the other crates of a member")]
 
 mod access;
+mod browser;
 pub mod context;
 mod deadline;
 pub mod etcd;

@@ -5,6 +5,8 @@ use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines},
     net::TcpStream,
 };
+use tonic::{body::Body, transport::Channel};
+use tower::ServiceExt;
 
 use crate::{
     api::server::{self, Member},
@@ -13,10 +15,15 @@ use crate::{
 
 /// Sends a request and returns the connection, from which the caller reads the response.
 async fn send(member: &Member, request: &str, body: &str) -> BufReader<TcpStream> {
+    send_with(member, request, "Host: it", body).await
+}
+
+/// Like [`send`], with the given lines of headers.
+async fn send_with(member: &Member, request: &str, headers: &str, body: &str) -> BufReader<TcpStream> {
     let mut stream = TcpStream::connect(&member.address).await.expect("a connection");
     let length = body.len();
     let head =
-        format!("{request} HTTP/1.1\r\nHost: it\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n");
+        format!("{request} HTTP/1.1\r\n{headers}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n");
     stream.write_all(format!("{head}{body}").as_bytes()).await.expect("sent");
     BufReader::new(stream)
 }
@@ -120,4 +127,64 @@ async fn an_error_has_its_reason_in_a_header() {
     let mut connection = send(&member, "POST /v3/kv/put", r#"{"key":"YQ==","lease":7}"#).await;
     connection.read_to_string(&mut text).await.expect("an answer");
     assert!(text.contains("quorate-reason: lease_not_found"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn web_pages_are_rejected_and_programs_are_served() {
+    let member = server::start().await;
+    let client = embedded::connect([&member.address]);
+    let post = async |path: &str, headers: &str| {
+        let mut text = String::new();
+        let mut connection = send_with(&member, &format!("POST {path}"), headers, r#"{"key":"YQ=="}"#).await;
+        connection.read_to_string(&mut text).await.expect("an answer");
+        text
+    };
+
+    for headers in [
+        "Host: it\r\nOrigin: https://page.example\r\nContent-Type: text/plain",
+        "Host: it\r\nOrigin: null",
+        "Host: it\r\nSec-Fetch-Site: cross-site",
+        "Host: it\r\nSec-Fetch-Site: same-site",
+        // After DNS rebinding, the page is on the member's own host.
+        "Host: page.example\r\nOrigin: http://page.example",
+    ] {
+        for path in ["/v3/kv/put", "/v3beta/kv/put", "//v3//kv/put", "/v3/kv/range", "/v3/watch"] {
+            let answer = post(path, headers).await;
+            assert!(
+                answer.starts_with("HTTP/1.1 403") && answer.contains("quorate-reason: web_page"),
+                "{answer}"
+            );
+        }
+    }
+    assert!(client.get("a").await.expect("a read").kv.is_none());
+
+    for headers in [
+        "Host: it\r\nContent-Type: text/plain",
+        "Host: it\r\nSec-Fetch-Site: none",
+        // Node's `fetch` sends this header.
+        "Host: it\r\nSec-Fetch-Mode: cors",
+        "Host: balancer.example",
+    ] {
+        let answer = post("/v3/kv/put", headers).await;
+        assert!(answer.starts_with("HTTP/1.1 200"), "{headers}: {answer}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_web_page_cannot_imitate_a_grpc_call() {
+    let member = server::start().await;
+    let channel = Channel::from_shared(format!("http://{}", member.address)).expect("a URL").connect_lazy();
+    let client = embedded::connect([&member.address]);
+
+    // The second request is what a proxy for gRPC-Web forwards.
+    for (content_type, is_served) in [("text/plain", false), ("application/grpc", true)] {
+        let put_of_a = String::from("\0\0\0\0\x03\x0a\x01a");
+        let request = http::Request::post("/etcdserverpb.KV/Put")
+            .header("origin", "https://page.example")
+            .header("content-type", content_type);
+
+        let response = channel.clone().oneshot(request.body(Body::new(put_of_a)).expect("a request")).await;
+        assert_eq!(response.expect("a response").status().is_success(), is_served);
+        assert_eq!(client.get("a").await.expect("a read").kv.is_some(), is_served);
+    }
 }

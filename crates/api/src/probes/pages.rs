@@ -10,7 +10,7 @@ use std::{
 
 use futures::{
     FutureExt,
-    future::{BoxFuture, Either},
+    future::{self, BoxFuture, Either},
 };
 use http::{Method, Request, Response, StatusCode, Version, header, request::Parts};
 use quorate_node::Node;
@@ -24,6 +24,7 @@ use super::{
     metrics::{self, ClientPort},
 };
 use crate::{
+    browser,
     etcd::{Etcd, gateway},
     rest,
 };
@@ -60,10 +61,17 @@ where
         }
         let is_page = matches!(*request.method(), Method::HEAD | Method::OPTIONS);
         if !is_page && gateway::is_route(request.uri().path()) {
+            let (head, body) = request.into_parts();
+            if let Err(page) = browser::refuse_pages(&head, &self.node) {
+                return Either::Right(future::ok(gateway::forbidden(&page)).boxed());
+            }
+
+            let request = Request::from_parts(head, body);
             let bytes_max = crate::json_bytes_max(self.node.limits());
             return Either::Right(gateway::answer(self.grpc.clone(), request, bytes_max).map(Ok).boxed());
         }
-        if request.method() == Method::POST && request.version() == Version::HTTP_2 {
+        let is_grpc = request.method() == Method::POST && request.version() == Version::HTTP_2;
+        if is_grpc && !browser::imitates_grpc(request.headers()) {
             return Either::Left(self.grpc.call(request));
         }
         let (node, port, etcd) = (self.node.clone(), self.port.clone(), self.etcd.clone());

@@ -4,7 +4,6 @@
 //! Permissions, limits, the audit log and the metrics are therefore those of the native API.
 
 mod acquire;
-mod browser;
 mod cursor;
 mod grant;
 mod input;
@@ -29,7 +28,10 @@ use tonic::body::Body;
 
 use self::{input::Input, reply::Reply, rpc::Rpc};
 pub use self::{reply::HttpError, rpc::Grpc};
-use super::context::{REQUEST_ID_HEADER, random_id};
+use super::{
+    browser,
+    context::{REQUEST_ID_HEADER, random_id},
+};
 
 /// The beginning of the path of every route.
 pub const PREFIX: &str = "/v1/";

@@ -14,6 +14,8 @@ use quorate_types::{
 use serde::Serialize;
 use tonic::{Code, Status, body::Body};
 
+use crate::browser::FromPage;
+
 /// The result of a route.
 pub type Reply = Result<Response<Body>, HttpError>;
 
@@ -28,8 +30,8 @@ pub enum HttpError {
     Busy { ahead: u64 },
     #[error("{0}, so the cluster was rebuilt or replaced: list the keys again")]
     ForeignCursor(String),
-    #[error("web pages may not use this API: {0}")]
-    Page(String),
+    #[error(transparent)]
+    Page(#[from] FromPage),
     #[error("this path takes only {0}")]
     Method(&'static str),
     #[error("there is no such route: GET /v1/openapi.yaml lists them")]
@@ -56,7 +58,7 @@ impl HttpError {
             HttpError::Busy { .. } => (StatusCode::LOCKED, local("lock_busy")),
             // Every program that follows a prefix already starts again after this status and reason.
             HttpError::ForeignCursor(_) => (StatusCode::GONE, local("compacted")),
-            HttpError::Page(_) => (StatusCode::FORBIDDEN, local("web_page")),
+            HttpError::Page(_) => (StatusCode::FORBIDDEN, local(FromPage::REASON)),
             HttpError::Method(_) => (StatusCode::METHOD_NOT_ALLOWED, local("wrong_method")),
             HttpError::NoRoute => (StatusCode::NOT_FOUND, local("no_route")),
         };

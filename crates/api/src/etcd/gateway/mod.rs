@@ -23,7 +23,7 @@ use quorate_common::env::blocking;
 use quorate_transport::CallMemory;
 use quorate_types::Error;
 use tokio::time::{Instant, timeout};
-use tonic::{Code, Extensions, Status, Streaming, body::Body, client::Grpc};
+use tonic::{Code, Extensions, Status, Streaming, body::Body, client::Grpc, metadata::MetadataValue};
 use tower::Service;
 
 use self::codec::Codec;
@@ -32,6 +32,7 @@ pub use self::{
     routes::{ROUTES, is_route},
 };
 use crate::{
+    browser::FromPage,
     etcd::EtcdError,
     json_body::{BodyCharge, BodyLimits},
     large::Answer,
@@ -206,6 +207,13 @@ fn respond(status: StatusCode, body: Body) -> Response<Body> {
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
+}
+
+/// Answers the request of a web page.
+pub(crate) fn forbidden(page: &FromPage) -> Response<Body> {
+    let mut status = Status::permission_denied(page.to_string());
+    status.metadata_mut().insert("quorate-reason", MetadataValue::from_static(FromPage::REASON));
+    failure(&status)
 }
 
 pub(crate) fn failure(status: &Status) -> Response<Body> {
