@@ -10,18 +10,17 @@ use super::{quantity::Quantity, table::Row};
 /// Returns the default of each key, or `None` if it is unset. Nested keys are joined with a dot.
 pub fn defaults() -> BTreeMap<String, Option<Quantity>> {
     // Unlike TOML, JSON also has the keys whose value is `None`.
-    // The defaults of these two depend on the machine.
-    flatten(
-        String::new(),
-        &serde_json::to_value(Config { index_bytes_max: 0, value_cache_bytes: 0, ..Config::default() })
-            .expect("plain data"),
-    )
-    .into_iter()
-    .collect()
+    let mut config = serde_json::to_value(Config::default()).expect("plain data");
+
+    // The first two depend on the machine. Setting the third has an effect whatever its value is.
+    for key in ["index_bytes_max", "value_cache_bytes", "history_kept"] {
+        config[key] = Value::Null;
+    }
+    flatten(String::new(), &config).into_iter().collect()
 }
 
 fn flatten(key: String, value: &Value) -> Vec<(String, Option<Quantity>)> {
-    let unset = [Value::Null, json!(""), json!(0), json!(false), json!([]), json!({})];
+    let unset = [Value::Null, json!(""), json!(0), json!([]), json!({})];
     let nested = |name: &String| if key.is_empty() { name.clone() } else { format!("{key}.{name}") };
     match value {
         _ if unset.contains(value) => vec![(key, None)],
@@ -38,7 +37,7 @@ pub fn check_default(row: &Row, default: Option<&Quantity>) -> Option<String> {
         Some(default) => row.require("default", Quantity::parse(cell) == *default, default),
         None => {
             let is_words = cell.starts_with(|first: char| first.is_alphabetic() || first == '[');
-            row.require("default", is_words, "in words that it is unset, such as \"none\"")
+            row.require("default", is_words, "in words that it is unset, such as \"not set\"")
         }
     }
 }

@@ -94,7 +94,7 @@ pub struct ConfigFlags {
     #[arg(conflicts_with_all = ["id", "members"])]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     join: Vec<String>,
-    /// With --join: stay a read replica, without a vote
+    /// With --join: stay a read replica, without a vote [default: false]
     #[arg(long, env = "QUORATE_LEARNER", value_parser = BoolishValueParser::new())]
     #[arg(value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(hide_possible_values = true)]
@@ -183,7 +183,7 @@ struct UserFlags {
     /// created again when it has been moved away [default: no audit log]
     #[arg(long, env = "QUORATE_AUDIT_LOG", value_name = "FILE")]
     audit_log: Option<PathBuf>,
-    /// With --audit-log: also log each write, with its keys but without its values
+    /// With --audit-log: also log each write, with its keys but without its values [default: false]
     #[arg(long, env = "QUORATE_AUDIT_WRITES", value_parser = BoolishValueParser::new())]
     #[arg(value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(hide_possible_values = true)]
@@ -215,7 +215,7 @@ struct TimingFlags {
     /// Interval at which a follower updates its staleness bound [default: 100ms]
     #[arg(long, env = "QUORATE_STALENESS_INTERVAL", value_parser = duration, value_name = "TIME")]
     staleness_interval: Option<String>,
-    /// Serve lease reads without asking the leader; every write then waits for this member
+    /// Serve lease reads without asking the leader; every write then waits for this member [default: false]
     #[arg(long, env = "QUORATE_LOCAL_READS", value_parser = BoolishValueParser::new())]
     #[arg(value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(hide_possible_values = true)]
@@ -244,12 +244,13 @@ struct StorageFlags {
     /// Take a snapshot when the log has grown by this much [default: 64MiB]
     #[arg(long, env = "QUORATE_SNAPSHOT_LOG_BYTES", value_parser = byte_size::<u64>, value_name = "SIZE")]
     snapshot_log_bytes: Option<u64>,
-    /// How long earlier versions of keys stay readable; older ones are compacted automatically. 0 disables
-    /// automatic compaction [default: 1h]
+    /// Keep earlier versions of keys for this long, even if a full index or disk then refuses writes. 0 disables
+    /// automatic compaction. Without this option, a small history is kept at any age, a large one for an hour,
+    /// and either is discarded early to make room for writes [default: not set]
     #[arg(long, env = "QUORATE_HISTORY_KEPT", value_parser = duration, value_name = "TIME")]
     history_kept: Option<String>,
-    /// History that is kept even if a full index or disk then refuses writes [default: --history-kept if
-    /// that is set, else 10s]
+    /// History that is kept even if a full index or disk then refuses writes. Without this option, that is
+    /// all of --history-kept if it is set, and otherwise 10 seconds [default: not set]
     #[arg(long, env = "QUORATE_HISTORY_KEPT_MIN", value_parser = duration, value_name = "TIME")]
     history_kept_min: Option<String>,
     /// Log entries to keep after a snapshot, for slow followers [default: 10000]
@@ -294,7 +295,7 @@ struct BackupFlags {
 #[command(next_help_heading = "Monitoring")]
 struct MonitoringFlags {
     /// Address of an extra port that serves only /livez, /readyz, /health and /metrics, without TLS
-    /// [default: none]
+    /// [default: not set]
     #[arg(long, env = "QUORATE_LISTEN_PROBES", value_name = "HOST:PORT")]
     listen_probes: Option<String>,
     /// OpenTelemetry collector that takes traces as OTLP over gRPC, such as 127.0.0.1:4317. Needs a
@@ -313,7 +314,8 @@ struct LimitFlags {
     /// Maximum size of a key [default: 1536KiB]
     #[arg(long, env = "QUORATE_KEY_BYTES_MAX", value_parser = byte_size::<usize>, value_name = "SIZE")]
     key_bytes_max: Option<usize>,
-    /// Maximum size of a value [default: 1536KiB]
+    /// Maximum size of a value. Without this option, it is 1536KiB, and grows and shrinks with
+    /// --request-bytes-max [default: not set]
     #[arg(long, env = "QUORATE_VALUE_BYTES_MAX", value_parser = byte_size::<usize>, value_name = "SIZE")]
     value_bytes_max: Option<usize>,
     /// Maximum size of a request [default: 2MiB]
@@ -339,8 +341,8 @@ struct LimitFlags {
     /// [default: 8192]
     #[arg(long, env = "QUORATE_INFLIGHT_READS_MAX", value_name = "COUNT")]
     inflight_reads_max: Option<usize>,
-    /// Maximum memory for the calls of all clients on this member [default: 128MiB, but from 1/8
-    /// to 1/4 of the memory]
+    /// Maximum memory for the calls of all clients on this member [default: between 1/8 and 1/4 of the
+    /// memory, as close to 128MiB as possible]
     #[arg(long, env = "QUORATE_CLIENT_BYTES_MAX", value_parser = byte_size::<usize>, value_name = "SIZE")]
     client_bytes_max: Option<usize>,
     /// Maximum number of client connections on this member [default: as many as memory and open files allow]
