@@ -175,11 +175,7 @@ fn variables(cluster: &LocalCluster) -> Vec<(&'static str, String)> {
 
 /// Quotes a word for a shell, if it needs quotes.
 pub(super) fn quoted(word: impl AsRef<Path>) -> String {
-    let word = word.as_ref().to_string_lossy();
-    match word.chars().all(|c| c.is_alphanumeric() || "/._-+:,@".contains(c)) {
-        true => word.into_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
+    output::shell_word(word.as_ref().as_os_str().as_encoded_bytes())
 }
 
 /// Names the faults that `start` leaves in place.

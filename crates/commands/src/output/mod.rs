@@ -3,6 +3,7 @@
 mod json;
 mod lease;
 mod lock;
+mod shell;
 mod table;
 mod terminal;
 mod watch;
@@ -23,6 +24,7 @@ pub(crate) use self::{
 };
 pub use self::{
     json::{ErrorObject, FailureObject},
+    shell::shell_word,
     table::{bytes, duration, keys, ranked_table, size, table},
     terminal::{comment, is_terminal, width},
 };
