@@ -43,10 +43,11 @@ Examples:
   quorate put -- -5 minus-five";
 
 pub(super) const DEL: &str = "\
-Exit code 1 if no key was deleted. A range of more than 4,000,000 keys is deleted in several revisions, with a \
-warning; other clients can see and change the remaining keys in the meantime.
+Exit code 1 if no key was deleted. `quorate undo` reverts a deletion.
 
-With --prev-kv, such a range is refused instead. `quorate undo` takes a deletion back.
+A range that is too large for one write is deleted in several revisions, with a warning. Other clients can see and change \
+the remaining keys in the meantime. `del` prints exactly its own revisions, even if it fails or is interrupted. With \
+--prev-kv, such a range is rejected instead.
 
 Examples:
   quorate del greeting
@@ -196,7 +197,7 @@ Examples:
 
 pub(super) const HISTORY: &str = "\
 Prints one line for each revision that has changed the keys, newest first. A line for many keys names the lowest and \
-the highest. Exit code 1 if the kept history has no change.
+the highest. The `quorate undo` command for the same keys follows on standard error. Exit code 1 if the kept history has no change.
 
 The cluster knows a time only within a range, which is usually a few seconds long. After a change of leader, the \
 range of any earlier change can reach back to the write before it. TIME is - if the member is too old to tell.
@@ -206,23 +207,32 @@ Examples:
   quorate history app/ --prefix --limit 0 -o json";
 
 pub(super) const UNDO: &str = "\
-Gives each key the value that it had before the revision, and deletes the keys that the revision has created. \
-`quorate history` finds the revision. A range takes back the writes of all clients in it, so look at --dry-run \
-first. To keep some of those writes, narrow the prefix, or undo the other revisions one by one.
+Reverts what the listed revisions did to the selected keys: each key gets back its earlier value, or is deleted if \
+they created it. Select keys as for `history` and `del`. `quorate history` shows the revisions, and `load`, `del` and \
+`undo` print exactly their own. A range includes the writes of other clients, so prefer those lists. Undo several mistakes \
+in one command, by joining their revisions with commas.
 
-A key that was changed again since, even while `undo` runs, stays as it is, and is listed as a conflict. An undo is a \
-change too, so take several changes of one key back with a single range. The exit \
-code is then 1, as it is if the revision has changed no key. Like `export`, it leaves out keys that expired or would \
-expire, the queues of locks, and the records of --once-per.
+If an unlisted revision has changed a key again, that change stays, and the key is listed as a conflict. An earlier undo \
+is such a change too. `undo` then names the revisions in the way, what they changed, and the command that would discard them too.
 
-`undo` first checks the history and the permissions: it must read all keys with the prefix, and write the changed \
-ones. It then writes new revisions, which watches see, and which can be undone too. It is not atomic, but can be \
-repeated. Above 16 MiB, it keeps the old values in a temporary file.
+A key returns to its lease if that is still alive. These keys are listed and left out:
+  - entries of locks and elections
+  - keys whose lease has ended
+  - keys that were created on a lease, or taken over by another lease
+  - a --once-per record, unless it is missing and was the latest
+
+Exit code 1 if a key is in conflict or left out, unless it is a lock's entry, or if the revisions changed no selected key.
+
+`undo` needs permission to read the selected keys and to write the changed ones. It first collects all old values, above \
+16 MiB in a temporary file. From then on, it waits out an outage, overload, or a full index or disk, until Ctrl-C. It writes \
+new revisions, which can be undone too. It is not atomic, but can be repeated.
 
 Examples:
-  quorate history app/ --prefix
-  quorate undo 57
-  quorate undo 57..60 app/ --dry-run";
+  quorate history app/port
+  quorate undo 57,60 app/port
+  quorate undo 61..70,72..75 app/ --prefix --dry-run
+  quorate load wrong.jsonl -o json > load.json
+  jq -r .revisions load.json | quorate undo - app/ --prefix";
 
 pub(super) const COMPACT: &str = "\
 Discards the history before the revision, which itself stays readable. Reads of earlier revisions fail \
@@ -278,7 +288,8 @@ the records of --once-per.
 local, an offset such as +02:00, or a name such as Europe/Berlin.
 
 `load` first checks the whole file, the sizes and the permissions. It then puts the keys whose values differ. It is \
-not atomic, but can be repeated.
+not atomic, but can be repeated. It prints exactly the revisions that it wrote, even if it fails or is interrupted. To \
+revert it, run `quorate undo REVISIONS PREFIX --prefix` with that list.
 
 `load` drops Consul's flags. It refuses a file without keys, and output of etcdctl that is truncated or has no \
 values. To copy etcd's leases and users too, use `quorate import`.

@@ -1,4 +1,4 @@
-//! `get`, `put`, `del`, `txn`, `scan` and `compact`.
+//! `get`, `put`, `txn`, `scan` and `compact`.
 
 use std::{
     ffi::OsStr,
@@ -14,17 +14,15 @@ use quorate_client::{
     requests::PutRequest,
 };
 use quorate_types::{
-    CallOptions, Consistency, Delete, DeleteResult, Error, KeyRange, KeyValue, Limit, OpResult, Range,
-    RangeAnswer, RangeResult, Revision, Scan, Txn, TxnResult, WriteAnswer,
+    Error, KeyRange, KeyValue, Limit, OpResult, Range, RangeAnswer, RangeResult, Revision, Scan, Txn,
+    TxnResult,
 };
 
 use super::{
     Context, Failure,
-    args::{DelArgs, GetArgs, KeyArgs, OutputForm, PutArgs, ScanArgs, TxnArgs},
+    args::{GetArgs, KeyArgs, OutputForm, PutArgs, ScanArgs, TxnArgs},
     evidence, hint, note,
-    output::{
-        self, AnswerObject, DeleteObject, PairObject, PutObject, RangeObject, ScanEndObject, TxnObject,
-    },
+    output::{self, AnswerObject, PairObject, PutObject, RangeObject, ScanEndObject, TxnObject},
     success_if, txn,
 };
 
@@ -157,26 +155,6 @@ pub(super) async fn put(context: &mut Context<'_>, args: PutArgs) -> Result<Exit
     Ok(ExitCode::SUCCESS)
 }
 
-pub(super) async fn del(context: &mut Context<'_>, args: DelArgs) -> Result<ExitCode, Failure> {
-    let delete = Delete { keys: args.keys.range(), prev_kv: args.prev_kv };
-    let options = context.guarded(args.guards);
-    let answer = match context.client.delete_with(delete.clone(), options.clone()).await {
-        Err(error @ Error::TooLarge { limit, .. })
-            if error.limit() == Some(Limit::KeysDeleted) && !delete.prev_kv =>
-        {
-            note(format_args!("more than {limit} keys: deleting them in several revisions"));
-            delete_in_batches(context, delete.keys, options, limit).await?
-        }
-        answer => answer?,
-    };
-    let deleted = answer.result.deleted;
-    context.print_write(answer, DeleteObject::from, |context, answer| {
-        writeln!(context.out, "{deleted} deleted, revision {}", answer.header.revision)?;
-        context.print_pairs(&answer.result.prev_kvs, false)
-    })?;
-    Ok(success_if(deleted > 0 || args.missing_ok))
-}
-
 pub(super) async fn compact(context: &mut Context<'_>, revision: Revision) -> Result<ExitCode, Failure> {
     let compacted = context.client.compact(revision, context.options()).await;
     let answer = compacted.map_err(|error| match error {
@@ -187,35 +165,6 @@ pub(super) async fn compact(context: &mut Context<'_>, revision: Revision) -> Re
     let print = |context: &mut Context<'_>, _: &_| writeln!(context.out, "compacted at revision {revision}");
     context.print_write(answer, |()| (), print)?;
     Ok(ExitCode::SUCCESS)
-}
-
-/// Deletes a range of any size, in several revisions. Returns the last answer, with the total
-/// number of deleted keys.
-async fn delete_in_batches(
-    context: &Context<'_>,
-    KeyRange { mut start, end }: KeyRange,
-    options: CallOptions,
-    limit: u64,
-) -> Result<WriteAnswer<DeleteResult>, Error> {
-    let mut deleted = 0;
-    loop {
-        // Use half the limit, because other clients may add keys in the meantime.
-        let rest = KeyRange::interval(start.clone(), end.clone());
-        let page = Range { keys_only: true, limit: limit / 2, ..Range::new(rest) };
-        let found = context.client.range_with(page, Consistency::default(), context.options()).await?.result;
-        let next =
-            found.kvs.last().filter(|_| found.more).and_then(|last| KeyRange::key(last.key.clone()).end);
-        let keys = KeyRange::interval(start, next.clone().or_else(|| end.clone()));
-        let mut answer = context.client.delete_with(Delete { keys, prev_kv: false }, options.clone()).await?;
-        deleted += answer.result.deleted;
-        match next {
-            Some(next) => start = next,
-            None => {
-                answer.result.deleted = deleted;
-                return Ok(answer);
-            }
-        }
-    }
 }
 
 pub(super) async fn txn(context: &mut Context<'_>, args: TxnArgs) -> Result<ExitCode, Failure> {
@@ -326,7 +275,7 @@ fn print_chunk(context: &mut Context<'_>, kvs: Vec<KeyValue>, keys_only: bool) -
 }
 
 /// Reads all of standard input.
-fn read_stdin() -> Result<Vec<u8>, Failure> {
+pub(super) fn read_stdin() -> Result<Vec<u8>, Failure> {
     if io::stdin().is_terminal() {
         note("reading from the terminal: end the input with Ctrl-D");
     }

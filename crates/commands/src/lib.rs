@@ -13,12 +13,14 @@ pub mod byte_size;
 mod cluster;
 mod context;
 mod credentials;
+mod del;
 pub mod evidence;
 pub mod exit_code;
 mod failure;
 mod help;
 mod history;
 mod import;
+mod interrupt;
 mod kv;
 pub mod launcher;
 mod lease;
@@ -26,6 +28,7 @@ mod lock;
 mod member;
 pub mod output;
 pub mod progress;
+mod revisions;
 pub mod signals;
 pub mod times;
 mod transfer;
@@ -79,7 +82,7 @@ impl ClientCommand {
             match self {
                 Self::Get(args) => kv::get(context, args).await,
                 Self::Put(args) => kv::put(context, args).await,
-                Self::Del(args) => kv::del(context, args).await,
+                Self::Del(args) => del::del(context, args).await,
                 Self::Txn(args) => kv::txn(context, args).await,
                 Self::Watch(args) => watch::watch(context, args).await,
                 Self::History(args) => history::list(context, args).await,

@@ -1,12 +1,12 @@
 //! The arguments of the commands that read the history.
 
-use std::{ffi::OsString, fmt};
+use std::ffi::OsString;
 
 use clap::Args;
-use quorate_types::{Revision, input::unquote};
+use quorate_types::Revision;
 
 use super::KeyArgs;
-use crate::times::TypedTime;
+use crate::{revisions::Revisions, times::TypedTime};
 
 #[derive(Debug, Args)]
 pub struct HistoryArgs {
@@ -19,16 +19,19 @@ pub struct HistoryArgs {
 
 #[derive(Debug, Args)]
 pub struct UndoArgs {
-    /// The revision to take back, or a range such as 57..60, which includes both ends.
-    #[arg(value_name = "REVISION", value_parser = Revisions::parse)]
-    pub revisions: Revisions,
-    /// Take back only the changes of keys that start with PREFIX. A range needs it.
-    #[arg(value_name = "PREFIX")]
-    pub prefix: Option<OsString>,
-    /// Accepted for symmetry with `del`; PREFIX is a prefix with or without it.
-    #[arg(id = "is_prefix", long = "prefix", hide = true, requires = "prefix")]
-    pub is_prefix: bool,
-    /// List what would change, and check the permissions, but write nothing.
+    /// A revision, a range such as 57..60 (with both ends), or a list such as 57..60,63. `-` reads standard input.
+    #[arg(value_name = "REVISIONS", value_parser = RevisionsArg::parse)]
+    pub revisions: RevisionsArg,
+    /// The key; with --prefix or --range-end, the start of the range. Needed if the revisions changed several keys.
+    #[arg(value_name = "KEY")]
+    pub key: Option<OsString>,
+    /// Select all keys that start with KEY.
+    #[arg(long, requires = "key", conflicts_with = "range_end")]
+    pub prefix: bool,
+    /// Select all keys from KEY up to END (exclusive). An empty END means no upper bound.
+    #[arg(long, requires = "key", value_name = "END")]
+    pub range_end: Option<OsString>,
+    /// List the keys with their current and old values, and check the permissions, but write nothing.
     #[arg(long)]
     pub dry_run: bool,
 }
@@ -46,40 +49,23 @@ pub struct ExportArgs {
     pub time: Option<TypedTime>,
 }
 
-/// Consecutive revisions, including both ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Revisions {
-    pub first: Revision,
-    pub last: Revision,
-}
-
-impl Revisions {
-    /// Returns the revisions from the first of `earlier` up to `last`.
-    pub fn up_to(earlier: Option<Revisions>, last: Revision) -> Revisions {
-        Revisions { first: earlier.map_or(last, |earlier| earlier.first), last }
-    }
-
-    fn parse(text: &str) -> Result<Revisions, String> {
-        let text = unquote(text);
-        let (first, last) = text.split_once("..").or_else(|| text.split_once('-')).unwrap_or((text, text));
-
-        let revision = |text: &str| text.parse::<Revision>().ok().filter(|revision| *revision > 0);
-        match (revision(first), revision(last)) {
-            (Some(first), Some(last)) if first <= last => Ok(Revisions { first, last }),
-            (Some(first), Some(last)) => {
-                Err(format!("the lower revision comes first: write {last}..{first}"))
-            }
-            _ => {
-                Err("expected a revision such as 57, or a range such as 57..60: `quorate history` lists them"
-                    .into())
-            }
-        }
+impl UndoArgs {
+    /// Returns the selected keys, if there is a selection.
+    pub fn keys(&self) -> Option<KeyArgs> {
+        Some(KeyArgs { key: self.key.clone()?, prefix: self.prefix, range_end: self.range_end.clone() })
     }
 }
 
-impl fmt::Display for Revisions {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Revisions { first, last } = self;
-        if first == last { write!(out, "revision {first}") } else { write!(out, "revisions {first}..{last}") }
+/// The revisions to undo.
+#[derive(Clone, Debug)]
+pub enum RevisionsArg {
+    Listed(Revisions),
+    /// The list is on standard input, because it may be too long for an argument.
+    Stdin,
+}
+
+impl RevisionsArg {
+    fn parse(text: &str) -> Result<RevisionsArg, String> {
+        if text == "-" { Ok(RevisionsArg::Stdin) } else { text.parse().map(RevisionsArg::Listed) }
     }
 }

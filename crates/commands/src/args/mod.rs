@@ -52,7 +52,7 @@ pub enum ClientCommand {
     /// List the past changes of keys, with their times.
     #[command(after_help = help::HISTORY)]
     History(HistoryArgs),
-    /// Take back the changes of a revision, but keep all later ones.
+    /// Revert the changes of some revisions, but keep all later ones.
     #[command(after_help = help::UNDO)]
     Undo(UndoArgs),
     /// Manage leases, which delete their keys when they expire.

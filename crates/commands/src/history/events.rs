@@ -90,6 +90,18 @@ impl Events {
         Ok(self.early.take_if(|part| part.revision <= last))
     }
 
+    /// Returns the first revision that has not been received completely.
+    pub fn position(&self) -> Revision {
+        self.watch.start_revision
+    }
+
+    /// Continues at a later revision, after a compaction has discarded the next events.
+    pub fn skip_to(&mut self, revision: Revision) {
+        self.watch.start_revision = revision;
+        self.received = 0;
+        self.stream = None;
+    }
+
     /// Receives one response.
     async fn receive(&mut self) -> Result<(), Error> {
         let stream = match &mut self.stream {

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use quorate_types::{Error, KeyRange, Revision, Watch, WatchEvent};
 use serde::Serialize;
 
-use super::{Kept, events::Events};
+use super::{Kept, command::undo_command, events::Events};
 use crate::{
     Context, Failure, OutputForm,
     args::HistoryArgs,
-    hint, note,
+    note,
     output::{self, AnswerObject, BytesField},
     progress::Progress,
     success_if,
@@ -150,17 +150,21 @@ fn print(
     changes: &[Change],
     timeline: Option<&Timeline>,
 ) -> io::Result<()> {
-    if changes.is_empty() {
+    let Some(newest) = changes.first() else {
         let is_folder = keys.single().is_some_and(|key| key.ends_with(b"/"));
         let advice = if is_folder { "; for the keys that start with it, add --prefix" } else { "" };
         note(format_args!("the kept history has no change of {}{advice}", output::keys(keys)));
         return Ok(());
-    }
+    };
 
     let rows = changes.iter().map(|change| change.row(timeline));
     context.print_rows(&["REVISION", "TIME", "CHANGE", "KEY", "VALUE"], rows)?;
     context.out.flush()?;
-    hint("to take a change back, run `quorate undo REVISION [PREFIX]`");
+
+    let command = undo_command(&context.global, &newest.revision.into(), keys);
+    note(format_args!(
+        "to undo the newest change, run `{command}`; for others, list their revisions with commas"
+    ));
     Ok(())
 }
 
@@ -227,7 +231,7 @@ impl Change {
 }
 
 /// Formats a value, and cuts a long one between two characters.
-fn beginning(value: &[u8]) -> String {
+pub(super) fn beginning(value: &[u8]) -> String {
     if value.len() <= VALUE_BYTES_SHOWN {
         return output::bytes(value);
     }

@@ -1,8 +1,9 @@
 //! `history` and `undo`.
 //!
 //! Both replay past revisions (`events`), so they also work with members that know no times. `list` prints the
-//! changes, and `undo` takes them back.
+//! changes, and `undo` reverts them. Both print an `undo` command for the user to run (`command`).
 
+mod command;
 mod events;
 mod list;
 mod undo;

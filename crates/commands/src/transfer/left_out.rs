@@ -1,4 +1,4 @@
-//! The pairs that `export`, `load` and `undo` leave out.
+//! The pairs that `export` and `load` leave out.
 
 use std::collections::BTreeMap;
 

@@ -16,9 +16,7 @@ use super::{
     formats::{self, Contents},
 };
 use crate::{
-    Context, Failure, OutputForm,
-    args::{LoadFormat, Revisions},
-    hint, note, output,
+    Context, Failure, OutputForm, args::LoadFormat, interrupt::Interrupt, note, output, revisions::Written,
 };
 
 /// The number of pairs per transaction. It is lowered if the cluster finds one too large.
@@ -36,22 +34,32 @@ pub async fn load(
     let contents = file::read(path, bytes_max).and_then(|text| formats::parse(&text, format));
     let Contents { pairs, left_out, flagged } =
         contents.map_err(|why| Failure::usage(format!("{}: {why}; nothing was loaded", path.display())))?;
-    let (pairs, mut loader) =
-        (Vec::from_iter(pairs), Loader { context, batch_pairs: BATCH_PAIRS, revisions: None });
-    let written = loader.write(&pairs).await;
-    if let Some(revisions) = loader.revisions {
-        hint(format_args!("wrote {revisions}"));
-    }
+    let pairs = Vec::from_iter(pairs);
+
+    let mut loader = Loader { context, batch_pairs: BATCH_PAIRS, put: 0, written: Written::default() };
+    let outcome = loader.write(&pairs).await;
+    let Loader { put, written, .. } = loader;
     // A session that stays open expires by itself.
     leave(Instant::now(), context.client.close_session()).await;
-    let (loaded, unchanged) = (pairs.len(), pairs.len() - written?);
 
+    if let Err(failure) = outcome {
+        if written.is_nothing() {
+            return Err(failure);
+        }
+        let progress = format!("writing {put} keys");
+        return Err(written.stopped_by(context, failure, &progress, json!({ "written": put })));
+    }
+
+    let (loaded, unchanged) = (pairs.len(), pairs.len() - put);
+    if !written.revisions.is_empty() {
+        note(format_args!("wrote {}", written.revisions));
+    }
     left_out.report(loaded);
     if flagged > 0 {
         note(format_args!("Quorate stores no flags, so it dropped the flags of {flagged} key(s)"));
     }
     if context.global.output == OutputForm::Json {
-        let counts = json!({ "loaded": loaded, "unchanged": unchanged, "left_out": left_out.total() });
+        let counts = json!({ "loaded": loaded, "unchanged": unchanged, "left_out": left_out.total(), "revisions": written.revisions });
         output::json(context.out, &counts)?;
     } else {
         if unchanged > 0 {
@@ -87,17 +95,18 @@ impl Step {
 struct Loader<'a, 'c> {
     context: &'a Context<'c>,
     batch_pairs: usize,
-    /// The revisions that were written, which `undo` needs.
-    revisions: Option<Revisions>,
+    /// The number of pairs that were written.
+    put: usize,
+    written: Written,
 }
 
 impl Loader<'_, '_> {
-    /// Returns the number of pairs that it had to write.
-    async fn write(&mut self, pairs: &[Pair]) -> Result<usize, Failure> {
+    async fn write(&mut self, pairs: &[Pair]) -> Result<(), Failure> {
         let changed = self.changed(pairs).await?;
         self.check(&changed).await?;
-        self.send_all(Step::Put, &changed).await?;
-        Ok(changed.len())
+
+        let interrupt = Interrupt::default();
+        interrupt.run(self.put_all(&changed, &interrupt)).await
     }
 
     /// Returns the pairs that the store does not hold yet. A key that expires differs from one that does not.
@@ -131,27 +140,39 @@ impl Loader<'_, '_> {
             Vec::from_iter(sizes.iter().filter_map(|size| pairs.iter().max_by_key(|pair| size(pair))));
         largest.dedup();
         for pair in largest {
-            self.send_all(Step::Rehearse, std::slice::from_ref(pair)).await?;
+            self.rehearse(std::slice::from_ref(pair)).await?;
         }
         if !pairs.is_empty() && self.context.client.auth_status(self.context.options()).await?.enabled {
             let keys: Vec<Pair> = pairs.iter().map(|(key, _)| (key.clone(), Bytes::new())).collect();
-            self.send_all(Step::Rehearse, &keys).await?;
+            self.rehearse(&keys).await?;
         }
         Ok(())
     }
 
-    async fn send_all(&mut self, step: Step, pairs: &[Pair]) -> Result<(), Failure> {
-        let mut done = 0;
-        while let Some((first, _)) = pairs.get(done) {
-            match self.send(step, &pairs[done..]).await {
-                (count, Ok(_)) => done += count,
-                (_, Err(error)) if step == Step::Put => {
-                    let (first, total) = (printable(first), pairs.len());
-                    note(format_args!("stopped at {first}, after {done} of {total} keys"));
-                    return Err(error.into());
-                }
-                (_, Err(error)) => return Err(refused(first, error)),
+    async fn rehearse(&mut self, mut pairs: &[Pair]) -> Result<(), Failure> {
+        while let Some((first, _)) = pairs.first() {
+            let (count, results) = self.send(Step::Rehearse, pairs).await;
+            results.map_err(|error| refused(first, error))?;
+            pairs = &pairs[count..];
+        }
+        Ok(())
+    }
+
+    async fn put_all(&mut self, pairs: &[Pair], interrupt: &Interrupt) -> Result<(), Failure> {
+        while let Some((first, _)) = pairs.get(self.put) {
+            interrupt.check()?;
+
+            let (count, results) = self.send(Step::Put, &pairs[self.put..]).await;
+            if let Err(error) = results {
+                note(format_args!(
+                    "stopped at {}, after {} of {} keys",
+                    printable(first),
+                    self.put,
+                    pairs.len()
+                ));
+                return Err(error.into());
             }
+            self.put += count;
         }
         Ok(())
     }
@@ -161,14 +182,16 @@ impl Loader<'_, '_> {
     async fn send(&mut self, step: Step, pairs: &[Pair]) -> (usize, Result<Vec<OpResult>, Error>) {
         loop {
             let batch = batch(pairs, self.batch_pairs);
-            match self.context.client.txn_with(step.txn(batch), self.context.options()).await {
+            let txn = self.context.client.txn_with(step.txn(batch), self.context.options());
+            let outcome = if step == Step::Put { self.written.track(txn).await } else { txn.await };
+            match outcome {
                 Err(error) if batch.len() > 1 && concerns_one_pair(step, &error) => {
                     self.batch_pairs = batch.len() / 2
                 }
                 Err(error) => return (batch.len(), Err(error)),
                 Ok(answer) => {
                     if step == Step::Put {
-                        self.revisions = Some(Revisions::up_to(self.revisions, answer.header.revision));
+                        self.written.revisions.push(answer.header.revision);
                     }
                     return (batch.len(), Ok(answer.result.results));
                 }

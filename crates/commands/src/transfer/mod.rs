@@ -12,8 +12,8 @@ mod mistakes;
 #[cfg(test)]
 mod tests;
 
+use self::left_out::LeftOut;
 pub(super) use self::{
     export::export,
-    left_out::LeftOut,
     load::{BATCH_BYTES, BATCH_PAIRS, load},
 };

@@ -3,16 +3,18 @@
 
 mod history;
 mod undo;
+mod undo_interrupted;
+mod undo_leases;
 mod undo_model;
 
-use std::fs;
+use std::{fs, process::Command};
 
 use quorate::bytes;
 use serde_json::json;
 
 use crate::support::{
     NEVER,
-    cli::Done,
+    cli::{self, Done},
     cluster::{Cluster, Spec},
     load::connect,
 };
@@ -51,6 +53,19 @@ fn enable_users(cluster: &Cluster, rights: &[(&str, &str)]) -> tempfile::NamedTe
 /// Runs a command that writes, and returns its revision.
 fn write(cluster: &Cluster, arguments: &[&str]) -> String {
     cluster.cli(&[arguments, &["-o", "json"]].concat()).expect(0).json()["header"]["revision"].to_string()
+}
+
+/// Returns the keys below `app/`, as `scan` prints them.
+fn keys(cluster: &Cluster, options: &[&str]) -> String {
+    cluster.cli(&[&["scan", "app/"], options].concat()).stdout
+}
+
+/// Runs the last `undo` command that a message offers, as a user would by pasting it into a shell.
+fn run_offered(message: &str) -> Done {
+    let offered = message.split('`').rfind(|text| text.starts_with("quorate undo ")).expect(message);
+    let mut shell = cli::isolated(Command::new("bash"));
+    shell.args(["-c", &offered.replacen("quorate", "\"$0\"", 1)]).arg(cli::binary());
+    cli::finish(shell)
 }
 
 /// Returns the pairs of `count` numbered keys, for `load`.
@@ -108,9 +123,12 @@ async fn only_keys_that_differ_are_written() {
     client.put("expiring", "1").ttl(NEVER).await.unwrap();
     let before = client.put("same", "1").await.unwrap().header.revision;
     let file = lines(&["a1", "a2", "a3", "a4", "expiring", "new", "same"].map(|key| (key, "1")));
-    for unchanged in [1, 7] {
+    for (unchanged, revisions) in [(1, Some((before + 1).to_string())), (7, None)] {
         let counts = load(&cluster, &file, &["-o", "json"]).expect(0).json();
-        assert_eq!(counts, json!({ "loaded": 7, "unchanged": unchanged, "left_out": 0 }));
+        assert_eq!(
+            counts,
+            json!({ "loaded": 7, "unchanged": unchanged, "left_out": 0, "revisions": revisions })
+        );
         assert_eq!(client.get("same").await.unwrap().header.revision, before + 1);
     }
     assert_eq!(cluster.cli(&["get", "expiring", "-o", "json"]).json()["kvs"][0]["lease"], 0);

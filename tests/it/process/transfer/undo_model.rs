@@ -1,7 +1,7 @@
 //! Compares `undo` with a model, while other clients write and a fault strikes.
 //!
 //! The model is a map that replays the events of a watch. The test knows the revisions of its own writes, so all other
-//! revisions are those of `undo`.
+//! revisions are those of `undo`. Each round names a list of revisions with gaps, and one of the ways to select keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,7 +47,8 @@ struct Writer {
     client: Client,
     random: StdRng,
     prefix: String,
-    lease: LeaseId,
+    /// The leases for new writes.
+    leases: Vec<LeaseId>,
     revisions: BTreeSet<Revision>,
 }
 
@@ -60,7 +61,8 @@ impl Writer {
     /// There are few values, so that a key often gets its old one again.
     fn put(&mut self, number: u16) -> Op {
         let value = vec![self.random.random_range(253..=255); self.random.random_range(0..3)].into();
-        let lease = if self.random.random_ratio(1, 10) { self.lease } else { 0 };
+        let has_lease = self.random.random_ratio(1, 4);
+        let lease = if has_lease { self.leases[self.random.random_range(0..self.leases.len())] } else { 0 };
         Op::Put(Put { key: self.key(number), value, lease, prev_kv: false })
     }
 
@@ -98,17 +100,17 @@ impl Writer {
         }
     }
 
-    /// Makes the changes to undo, and returns their first and last revision.
-    async fn make_mistake(&mut self) -> (Revision, Revision) {
+    /// Makes the changes to undo, with other changes between them, and returns their revisions.
+    async fn make_mistake(&mut self) -> BTreeSet<Revision> {
         let start = self.random.random_range(0..KEYS / 3);
         let most_keys = KeyRange::interval(self.key(start), Some(self.key(start + KEYS * 3 / 5)));
         let first = self.write(vec![Op::delete(most_keys)]).await;
 
-        let mut last = first;
-        for _ in 0..self.random.random_range(5..20) {
-            last = self.change(TXN_OPS as u16 - 1).await;
+        for _ in 0..self.random.random_range(10..30) {
+            self.change(TXN_OPS as u16 - 1).await;
         }
-        (first, last)
+        let later = self.revisions.range(first + 1..).filter(|_| self.random.random_ratio(2, 3));
+        later.copied().chain([first]).collect()
     }
 }
 
@@ -133,64 +135,133 @@ async fn follow(client: &Client) -> (watch::Receiver<Model>, AbortOnDropHandle<(
 
 /// What a round has done, apart from the changes in the model.
 struct Round {
-    prefix: String,
-    mistake: (Revision, Revision),
+    selection: KeyRange,
+    mistake: BTreeSet<Revision>,
+    ended_lease: LeaseId,
     /// The revisions that the test has written.
     own: BTreeSet<Revision>,
-    /// The keys that `undo` has listed as conflicts.
-    conflicts: BTreeSet<Bytes>,
+    /// The newest revision when `undo` began.
+    began: Revision,
+    /// The keys that `undo` has listed as conflicts, or as left out.
+    listed: BTreeSet<Bytes>,
 }
 
-impl Round {
-    fn check(&self, key: &Bytes, changes: &[(Revision, State)]) {
-        let at =
-            |revision| changes.iter().rfind(|(at, _)| *at <= revision).and_then(|(_, state)| state.clone());
-        let (before, after, end) = (at(self.mistake.0 - 1), at(self.mistake.1), at(Revision::MAX));
-        let later = changes.iter().filter(|(revision, _)| *revision > self.mistake.1);
-        let (by_others, by_undo): (Vec<_>, Vec<_>) =
-            later.partition(|(revision, _)| self.own.contains(revision));
+type Change = (Revision, State);
 
-        let expires = before.as_ref().or(after.as_ref()).is_some_and(|(_, lease)| *lease != 0);
-        let is_due = key.starts_with(self.prefix.as_bytes()) && before != after && !expires;
-        let is_listed = self.conflicts.contains(key);
+impl Round {
+    fn check(&self, key: &Bytes, changes: &[Change]) {
+        let (earlier, during) = changes.split_at(changes.partition_point(|(at, _)| *at <= self.began));
+        let (by_others, by_undo): (Vec<_>, Vec<_>) = during.iter().partition(|(at, _)| self.own.contains(at));
         let story = format!("{key:?} in {:?}: {changes:?}, of which undo wrote {by_undo:?}", self.mistake);
 
-        assert!(is_due || (by_undo.is_empty() && !is_listed), "none of undo's business: {story}");
+        let (target, must_be_listed) =
+            if self.selection.contains(key) { self.expected(earlier) } else { (None, false) };
+        let is_listed = self.listed.contains(key);
+        assert!(is_listed || !must_be_listed, "not listed: {story}");
+        assert!(target.is_some() || by_undo.is_empty(), "none of undo's business: {story}");
+        assert!(
+            !is_listed || must_be_listed || (target.is_some() && !by_others.is_empty()),
+            "listed: {story}"
+        );
+
         let Some((_, last_by_others)) = by_others.last() else {
-            assert_eq!(end, if is_due { before } else { after }, "{story}");
-            assert!(!is_listed, "listed without a later change: {story}");
+            assert_eq!(state_after(changes), target.unwrap_or(state_after(earlier)), "{story}");
             return;
         };
+        assert_eq!(state_after(changes), *last_by_others, "a later change is lost: {story}");
+        if let Some(target) = target {
+            let was_restored = !by_undo.is_empty() || by_others.iter().any(|(_, state)| *state == target);
+            assert!(was_restored || is_listed, "neither restored nor listed: {story}");
+        }
+    }
 
-        assert_eq!(end, *last_by_others, "a later change is lost: {story}");
-        let was_restored = !by_undo.is_empty() || by_others.iter().any(|(_, state)| *state == before);
-        assert!(!is_due || was_restored || is_listed, "neither restored nor listed: {story}");
+    /// Returns the state that `undo` must write for a selected key, if any, and whether it must list the key.
+    fn expected(&self, changes: &[Change]) -> (Option<State>, bool) {
+        let is_named = |(at, _): &Change| self.mistake.contains(at);
+        let Some(last) = changes.iter().rposition(is_named) else { return (None, false) };
+        let first = changes[..last].iter().rposition(|change| !is_named(change)).map_or(0, |other| other + 1);
+        let is_interleaved = changes[..first].iter().any(is_named);
+
+        let (old, now) = (state_after(&changes[..first]), state_after(changes));
+        if old == now || old == changes[last].1 {
+            return (None, is_interleaved);
+        }
+
+        let lease = |state: &State| state.as_ref().map_or(0, |(_, lease)| *lease);
+        let is_creation =
+            |index: &usize| changes[*index].1.is_some() && state_after(&changes[..*index]).is_none();
+        let creations = Vec::from_iter((first..changes.len()).filter(is_creation));
+        let was_created_on_lease = creations.iter().any(|index| lease(&changes[*index].1) != 0);
+        let is_claimed = match &old {
+            None => was_created_on_lease || lease(&now) != 0,
+            Some((_, 0)) => !creations.is_empty() && lease(&now) != 0,
+            Some((_, own)) => was_created_on_lease || ![0, *own].contains(&lease(&now)),
+        };
+
+        let has_later_change = last + 1 < changes.len();
+        if is_claimed || has_later_change || lease(&old) == self.ended_lease {
+            return (None, true);
+        }
+        (Some(old), is_interleaved)
     }
 }
 
-fn listed_keys(stdout: &str) -> BTreeSet<Bytes> {
+fn state_after(changes: &[Change]) -> State {
+    changes.last().and_then(|(_, state)| state.clone())
+}
+
+fn listed_keys(lines: &[Value]) -> BTreeSet<Bytes> {
     use base64::{Engine, engine::general_purpose::STANDARD};
 
-    let lines = stdout.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-    lines.filter_map(|line| Some(STANDARD.decode(line["key_base64"].as_str()?).unwrap().into())).collect()
+    lines
+        .iter()
+        .filter_map(|line| Some(STANDARD.decode(line["key_base64"].as_str()?).unwrap().into()))
+        .collect()
+}
+
+/// Expands a list such as `3..5,8`.
+fn expand(list: &str) -> BTreeSet<Revision> {
+    let run = |run: &str| {
+        let (first, last) = run.split_once("..").unwrap_or((run, run));
+        first.parse::<Revision>().unwrap()..=last.parse().unwrap()
+    };
+    list.split(',').flat_map(run).collect()
 }
 
 async fn play(cluster: &mut Cluster, client: &Client, random: StdRng, fault: Fault) {
     let (mut model, _following) = follow(client).await;
-    let grant = Grant { id: 0, ttl: NEVER, session: false };
-    let lease = client.grant(grant, CallOptions::default()).await.unwrap().result.id;
+    let mut leases = Vec::new();
+    for _ in 0..3 {
+        let grant = Grant { id: 0, ttl: NEVER, session: false };
+        leases.push(client.grant(grant, CallOptions::default()).await.unwrap().result.id);
+    }
     let prefix = format!("{fault:?}/");
     let mut writer =
-        Writer { client: client.clone(), random, prefix: prefix.clone(), lease, revisions: BTreeSet::new() };
+        Writer { client: client.clone(), random, prefix: prefix.clone(), leases, revisions: BTreeSet::new() };
 
     writer.fill().await;
     let mistake = writer.make_mistake().await;
+    let ended_lease = writer.leases.pop().unwrap();
+    client.revoke(ended_lease, CallOptions::default()).await.unwrap();
     for _ in 0..10 {
         writer.change(2).await;
     }
 
     let mut undo = cli::command();
-    undo.args(["undo", &format!("{}..{}", mistake.0, mistake.1), &prefix, "-o", "json", "--timeout", "30s"]);
+    undo.args(["undo", &Vec::from_iter(mistake.iter().map(u64::to_string)).join(","), &prefix]);
+    let selection = match fault {
+        Fault::Compaction => {
+            undo.arg("--prefix");
+            KeyRange::prefix(prefix)
+        }
+        Fault::KilledLeader => {
+            // This is the first key with a number above 255.
+            let end = format!("{prefix}\x01");
+            undo.args(["--range-end", &end]);
+            KeyRange::interval(prefix, Some(end.into()))
+        }
+    };
+    undo.args(["-o", "json", "--timeout", "30s"]);
     undo.args(["--endpoints", &cluster.endpoints().join(",")]);
     let leader = cluster.leader().await;
     let undo = spawn_blocking(|| cli::finish(undo));
@@ -220,13 +291,21 @@ async fn play(cluster: &mut Cluster, client: &Client, random: StdRng, fault: Fau
     let undone = undo.await.unwrap();
     stop.cancel();
     let (own, end) = writing.await.unwrap();
-    let round = Round { prefix, mistake, own, conflicts: listed_keys(&undone.stdout) };
-    assert_eq!(undone.code, Some(i32::from(!round.conflicts.is_empty())), "{undone:?}");
+    let lines =
+        Vec::from_iter(undone.stdout.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()));
+    let round = Round { selection, mistake, ended_lease, own, began: newest, listed: listed_keys(&lines) };
+    assert_eq!(undone.code, Some(i32::from(!round.listed.is_empty())), "{undone:?}");
 
+    // The undo may have ended after the other writes.
+    let printed = expand(lines.last().unwrap()["revisions"].as_str().unwrap());
+    let end = end.max(*printed.last().unwrap());
     let model = model.wait_for(|model| model.revision >= end).await.unwrap();
     for (key, changes) in &model.changes {
         round.check(key, changes);
     }
+
+    let by_undo = (newest + 1..=model.revision).filter(|revision| !round.own.contains(revision));
+    assert_eq!(printed, by_undo.collect());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,16 +1,12 @@
-//! Follows the deletions after the revisions that are undone.
+//! Follows the deletions after the plan was made.
 //!
 //! A key that was created again and then deleted on purpose must stay deleted. To a transaction, it looks like any
 //! other missing key, so only its events tell.
 
-use std::{
-    collections::HashSet,
-    hash::{BuildHasher, RandomState},
-};
-
 use quorate_types::{Error, KeyRange, Revision, Watch};
 
-use crate::{Context, history::events::Events};
+use super::{key_id::KeySet, patience::Patience};
+use crate::{Context, Failure, history::events::Events};
 
 /// The watch is read at least after this many revisions, so that it does not fall behind a compaction.
 const UNREAD_REVISIONS_MAX: u64 = 16;
@@ -18,10 +14,7 @@ const UNREAD_REVISIONS_MAX: u64 = 16;
 pub(super) struct LaterDeletions {
     /// `None` if no key has to be created again.
     events: Option<Events>,
-    /// Hashes, so that a million keys take about 20 MiB, however long they are. A collision is very unlikely, and would
-    /// only report a key as changed.
-    keys: HashSet<u64>,
-    hasher: RandomState,
+    keys: KeySet,
     /// The watch was read up to this revision.
     read: Revision,
     /// All revisions after `read`, up to this one, were written by the undo itself.
@@ -29,17 +22,46 @@ pub(super) struct LaterDeletions {
 }
 
 impl LaterDeletions {
-    pub fn new(context: &Context<'_>, keys: Option<KeyRange>, after: Revision) -> LaterDeletions {
+    /// Starts to watch `keys` for deletions after a revision.
+    pub async fn watch(
+        context: &Context<'_>,
+        keys: Option<KeyRange>,
+        after: Revision,
+    ) -> Result<LaterDeletions, Error> {
         let watch = keys.map(|keys| Watch { start_revision: after + 1, no_put: true, ..Watch::new(keys) });
         let events = watch.map(|watch| Events::new(context, watch));
-        LaterDeletions { events, keys: HashSet::new(), hasher: RandomState::new(), read: after, own: after }
+
+        let mut deletions = LaterDeletions { events, keys: KeySet::default(), read: after, own: after };
+        deletions.try_read_until(after).await?;
+        Ok(deletions)
     }
 
-    /// Adds the deletions up to a revision, and no later ones.
-    pub async fn read_until(&mut self, last: Revision) -> Result<(), Error> {
+    /// Adds the deletions up to a revision, and no later ones. If the watch has broken and a compaction has passed it, it
+    /// continues behind the gap, because the plan is then the only copy of the old values.
+    pub async fn read_until(&mut self, last: Revision, patience: &Patience<'_>) -> Result<(), Failure> {
+        loop {
+            match (self.try_read_until(last).await, &mut self.events) {
+                (Ok(()), _) => return Ok(()),
+                (Err(Error::Compacted { compacted, .. }), Some(events)) if compacted > events.position() => {
+                    if compacted > events.position().max(self.own + 1) {
+                        patience.note(format_args!(
+                            "a compaction has discarded changes that were made during this undo: if one of the missing \
+                             keys was created and deleted again just now, it is restored anyway"
+                        ));
+                    }
+                    events.skip_to(compacted);
+                }
+                (Err(error), _) => patience.wait_out(error).await?,
+            }
+        }
+    }
+
+    async fn try_read_until(&mut self, last: Revision) -> Result<(), Error> {
         let Some(events) = &mut self.events else { return Ok(()) };
         while let Some(part) = events.next_until(last).await? {
-            self.keys.extend(part.events.iter().map(|event| self.hasher.hash_one(&event.kv.key[..])));
+            for event in part.events {
+                self.keys.insert(&event.kv.key);
+            }
         }
 
         (self.read, self.own) = (last, last);
@@ -48,15 +70,19 @@ impl LaterDeletions {
 
     /// Adds the deletions before a revision that the undo has just written. That needs no round trip if no other client
     /// has written since its last one.
-    pub async fn read_until_own(&mut self, revision: Revision) -> Result<(), Error> {
+    pub async fn read_until_own(
+        &mut self,
+        revision: Revision,
+        patience: &Patience<'_>,
+    ) -> Result<(), Failure> {
         if revision == self.own + 1 && revision - self.read <= UNREAD_REVISIONS_MAX {
             self.own = revision;
             return Ok(());
         }
-        self.read_until(revision).await
+        self.read_until(revision, patience).await
     }
 
     pub fn contains(&self, key: &[u8]) -> bool {
-        !self.keys.is_empty() && self.keys.contains(&self.hasher.hash_one(key))
+        self.keys.contains(key)
     }
 }

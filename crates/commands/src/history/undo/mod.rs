@@ -1,134 +1,210 @@
-//! `undo`: takes back the changes of some revisions, with ordinary reads and transactions.
+//! `undo`: reverts the changes that the named revisions have made to the selected keys, with ordinary reads and
+//! transactions.
 //!
-//! 1. `scope` replays the revisions, to learn which keys to look at.
-//! 2. `plan` compares those keys (`pairs`) before the revisions, after them, and now. It stores its `steps`, so that
-//!    from the first write on, a compaction takes away no value that is still needed.
-//! 3. `write` has the cluster check the permissions, and then takes the steps. Each is conditional on the state that the
-//!    revisions have left behind. `deletions` finds the later changes that no condition can detect.
+//! 1. `changes` replays the history, to learn which keys to look at, and whether other revisions have changed them too.
+//! 2. `plan` compares those keys (`pairs`) before the revisions and now. It stores its `steps`, so that from here on a
+//!    compaction takes away no value that is still needed, and temporary errors are waited out (`patience`).
+//! 3. After a check of the `permissions`, `write` takes the steps. Each is conditional on the state that the plan has seen.
+//!    `deletions` finds the later changes that no condition can detect, and `leases` the keys that would have expired.
+//! 4. `obstacles` explains the conflicts.
 //!
 //! docs/adr/0040-undo.md has the reasons.
 
+mod changes;
 mod deletions;
+mod key_id;
+mod leases;
+mod lost_write;
+mod obstacles;
 mod pairs;
+mod patience;
+mod permissions;
 mod plan;
 mod report;
-mod scope;
 mod steps;
 mod write;
 
-use std::{os::unix::ffi::OsStringExt, process::ExitCode};
+use std::{process::ExitCode, time::Duration};
 
 use quorate_client::recipes::leave;
 use quorate_types::{Error, FIRST_REVISION, KeyRange, Refusal};
 use tokio::time::Instant;
 
 use self::{
-    deletions::LaterDeletions,
-    report::{Outcome, Report},
-    scope::Scope,
-    steps::Steps,
-    write::{Writer, check_permissions},
+    changes::Changes, deletions::LaterDeletions, leases::Leases, obstacles::Obstacles, patience::Patience,
+    report::Report, steps::Steps, write::Writer,
 };
 use super::Kept;
 use crate::{
     Context, Failure,
-    args::{Revisions, UndoArgs},
-    exit_code, output,
+    args::{RevisionsArg, UndoArgs},
+    exit_code,
+    interrupt::Interrupt,
+    kv::read_stdin,
+    output,
+    progress::Progress,
+    revisions::Revisions,
 };
 
-pub async fn undo(context: &mut Context<'_>, args: UndoArgs) -> Result<ExitCode, Failure> {
-    let UndoArgs { revisions, prefix, dry_run, .. } = args;
-    if revisions.first != revisions.last && prefix.is_none() {
-        return Err(Failure::usage(
-            "a range of revisions also has the writes of other clients: add a PREFIX, or \"\" for all keys",
-        ));
-    }
-    let keys = KeyRange::prefix(prefix.unwrap_or_default().into_vec());
+/// The interval between progress lines when standard error is not a terminal.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-    let mut report = Report::new(dry_run);
-    let undone = take_back(context, revisions, &keys, &mut report).await;
+const HOW_TO_SELECT: &str = "add KEY, PREFIX --prefix, or KEY --range-end END";
+
+/// Everything that the writes need from the history.
+struct Plan {
+    /// The selected keys, or the only key that the revisions have changed.
+    keys: KeyRange,
+    steps: Steps,
+    deletions: LaterDeletions,
+}
+
+pub async fn undo(context: &mut Context<'_>, args: UndoArgs) -> Result<ExitCode, Failure> {
+    let selection = args.keys().map(|keys| keys.range());
+    let named = match args.revisions {
+        RevisionsArg::Listed(revisions) => revisions,
+        RevisionsArg::Stdin => {
+            let parsed = String::from_utf8_lossy(&read_stdin()?).parse();
+            parsed.map_err(|why: String| Failure::usage(format!("standard input: {why}")))?
+        }
+    };
+
+    let progress = Progress::new(PROGRESS_INTERVAL);
+    let mut report = Report::new(args.dry_run, &progress);
+    let interrupt = Interrupt::default();
+    let patience = Patience::new(&interrupt, &progress, args.dry_run);
+
+    let undone = match make_plan(context, &named, selection, &progress, &mut report).await {
+        // A dry run has written nothing, so a signal can simply end it.
+        Ok(plan) if args.dry_run => carry_out(context, plan, &named, &patience, &mut report).await,
+        Ok(plan) => interrupt.run(carry_out(context, plan, &named, &patience, &mut report)).await,
+        Err(failure) => Err(failure),
+    };
     // A session that stays open expires by itself.
     leave(Instant::now(), context.client.close_session()).await;
 
     match undone {
-        Ok(()) => Ok(report.finish(context, revisions)?),
-        Err(failure) => Err(report.stopped_by(failure)),
+        Ok(()) => Ok(report.finish(context)?),
+        Err(failure) => Err(report.stopped_by(context, failure)),
     }
 }
 
-async fn take_back(
-    context: &mut Context<'_>,
-    revisions: Revisions,
-    keys: &KeyRange,
-    report: &mut Report,
-) -> Result<(), Failure> {
-    let unreadable = |error| unreadable(error, keys);
-    let kept = Kept::read(context, keys).await.map_err(unreadable)?;
-    check_kept(revisions, &kept)?;
+async fn make_plan(
+    context: &Context<'_>,
+    named: &Revisions,
+    selection: Option<KeyRange>,
+    progress: &Progress,
+    report: &mut Report<'_>,
+) -> Result<Plan, Failure> {
+    let unreadable = |error| unreadable(error, selection.is_some());
+    let searched = selection.clone().unwrap_or_else(KeyRange::all);
+    let kept = Kept::read(context, &searched).await.map_err(unreadable)?;
+    check_kept(named, &kept)?;
 
-    let Some(scope) = Scope::read(context, revisions, keys, report).await.map_err(unreadable)? else {
-        let place =
-            if *keys == KeyRange::all() { String::new() } else { format!(" with {}", output::keys(keys)) };
-        return Err(Failure::new(exit_code::NEGATIVE, format!("{revisions} changed no key{place}")));
-    };
+    let mut changes = Changes::read(context, named, &searched, progress).await.map_err(unreadable)?;
+    let keys = selected_keys(named, selection, &changes)?;
 
     let now = kept.header.revision;
-    let mut deletions = LaterDeletions::new(context, scope.deleted(), revisions.last);
-    deletions.read_until(now).await?;
-    let mut steps = plan::plan(context, revisions, now, scope.ranges(), &deletions, report).await?;
+    let deletions = LaterDeletions::watch(context, changes.deleted(), now).await?;
+    changes.read_later(context, named, now, progress).await?;
 
-    // A user who may only read still sees what would change.
-    if report.is_dry_run {
-        show(context, &mut steps, report)?;
-    }
-    check_permissions(context, &mut steps, report).await?;
-    if report.is_dry_run {
-        return Ok(());
-    }
-
-    // Planning has taken time.
-    deletions.read_until(Kept::read(context, keys).await?.header.revision).await?;
-    Writer { context, deletions, report, txn_ops_max: None }.write_all(&mut steps).await
+    let steps = plan::plan(context, &changes, named.first() - 1, now, report).await?;
+    Ok(Plan { keys, steps, deletions })
 }
 
-fn check_kept(revisions: Revisions, kept: &Kept) -> Result<(), Failure> {
-    let (oldest, newest) = (kept.oldest, kept.header.revision);
-    if revisions.last > newest {
-        return Err(Failure::usage(format!(
-            "revision {} does not exist: the newest is {newest}",
-            revisions.last
-        )));
+async fn carry_out<'p>(
+    context: &mut Context<'_>,
+    Plan { keys, mut steps, deletions }: Plan,
+    named: &Revisions,
+    patience: &Patience<'p>,
+    report: &mut Report<'p>,
+) -> Result<(), Failure> {
+    // A user who may only read still sees what would change.
+    if report.is_dry_run {
+        show(context, &mut steps, patience, report).await?;
     }
-    if revisions.first == FIRST_REVISION {
+    permissions::check(context, &mut steps, patience, report).await?;
+
+    if !report.is_dry_run {
+        let newest = patience.retry(|| Kept::read(context, &keys)).await??.header.revision;
+        Writer::new(context, report, patience, deletions, newest).write_all(&mut steps).await?;
+    }
+
+    if report.conflicts.count() > 0 {
+        report.obstacles = Some(Obstacles::find(context, named, &keys, report).await);
+    }
+    Ok(())
+}
+
+fn check_kept(named: &Revisions, kept: &Kept) -> Result<(), Failure> {
+    let (first, last) = (named.first(), named.last());
+    let (oldest, newest) = (kept.oldest, kept.header.revision);
+    if last > newest {
+        return Err(Failure::usage(format!("revision {last} does not exist: the newest is {newest}")));
+    }
+    if first == FIRST_REVISION {
         return Err(Failure::usage("revision 1 is the empty store: the first change has revision 2"));
     }
-    if revisions.first > oldest {
+    if first > oldest {
         return Ok(());
     }
 
     let message = format!(
-        "the keys from before revision {} are compacted: only the revisions after {oldest} can be undone. A backup may \
-         still have them",
-        revisions.first
+        "the keys from before revision {first} are compacted: only the revisions after {oldest} can be undone. A backup \
+         may still have them"
     );
-    Err(Failure { message, ..Error::Compacted { requested: revisions.first - 1, compacted: oldest }.into() })
+    Err(Failure { message, ..Error::Compacted { requested: first - 1, compacted: oldest }.into() })
 }
 
-/// Tells a user who may not read all keys to name a prefix.
-fn unreadable(error: Error, keys: &KeyRange) -> Failure {
-    if error.refusal() != Some(Refusal::PermissionDenied) || *keys != KeyRange::all() {
+/// Fails if the revisions have changed no selected key, or several keys without a selection.
+fn selected_keys(
+    named: &Revisions,
+    selection: Option<KeyRange>,
+    changes: &Changes,
+) -> Result<KeyRange, Failure> {
+    let no_change = |details: &str| Failure::new(exit_code::NEGATIVE, format!("{named} {details}"));
+    match (selection, changes.bounds()) {
+        (Some(keys), Some(_)) => Ok(keys),
+        (None, Some((lowest, highest))) if lowest == highest => Ok(KeyRange::key(lowest.clone())),
+        (None, Some((lowest, highest))) => Err(Failure::usage(format!(
+            "{named} changed {} keys, from {} to {}, so select those to undo: {HOW_TO_SELECT}",
+            changes.count(),
+            output::bytes(lowest),
+            output::bytes(highest),
+        ))),
+        (Some(keys), None) if keys.single().is_some() => Err(no_change(&format!(
+            "did not change the {}; for the keys that start with it, add --prefix",
+            output::keys(&keys)
+        ))),
+        (Some(keys), None) if keys != KeyRange::all() => {
+            Err(no_change(&format!("changed no key with {}", output::keys(&keys))))
+        }
+        (_, None) => Err(no_change("changed no key")),
+    }
+}
+
+/// Tells a user who may not read all keys to select some.
+fn unreadable(error: Error, has_selection: bool) -> Failure {
+    if has_selection || error.refusal() != Some(Refusal::PermissionDenied) {
         return error.into();
     }
 
-    let message =
-        "permission denied: this user may not read all keys, so add a PREFIX, as in `quorate undo 57 app/`";
-    Failure { message: message.to_owned(), ..error.into() }
+    let message = format!("permission denied: this user may not read all keys, so {HOW_TO_SELECT}");
+    Failure { message, ..error.into() }
 }
 
-fn show(context: &mut Context<'_>, steps: &mut Steps, report: &mut Report) -> Result<(), Failure> {
+async fn show(
+    context: &mut Context<'_>,
+    steps: &mut Steps,
+    patience: &Patience<'_>,
+    report: &mut Report<'_>,
+) -> Result<(), Failure> {
+    let mut leases = Leases::default();
     for batch in steps.batches()? {
-        for step in batch? {
-            report.add(context, &step.key, Outcome::of(&step))?;
+        let mut batch = batch?;
+        leases.check(context, patience, &mut batch).await?;
+        for step in &batch {
+            report.add(context, step)?;
         }
     }
     Ok(())

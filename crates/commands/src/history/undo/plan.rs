@@ -1,76 +1,66 @@
 //! Decides what happens to each key.
 
-use quorate_types::{KeyRange, KeyValue, LockKey, Revision};
+use bytes::Bytes;
+use quorate_client::{api::KvApi, recipes::once};
+use quorate_types::{Consistency, Error, KeyRange, KeyValue, LockKey, Range, Revision, ttl_lease};
 
 use super::{
-    deletions::LaterDeletions,
+    changes::{Changes, Trace},
     pairs::Pairs,
     report::Report,
-    steps::{Step, StepWriter, Steps},
+    steps::{Action, Step, StepWriter, Steps},
 };
-use crate::{Context, Failure, args::Revisions, note, output, transfer::LeftOut};
+use crate::{Context, Failure};
 
 /// The number of keys between two reports of progress.
 const PROGRESS_KEYS: u64 = 1024;
 
-/// A key at three revisions.
+/// A key that the named revisions have changed.
 struct Versions {
-    before: Option<KeyValue>,
-    after: Option<KeyValue>,
+    key: Bytes,
+    /// The pair that the named revisions have replaced.
+    old: Option<KeyValue>,
     now: Option<KeyValue>,
+    trace: Trace,
 }
 
-enum Decision {
-    /// The revisions have not changed the key.
-    Untouched,
-    LeftOut(&'static str),
-    /// The key used to expire, so it is left out. But the revisions have made it permanent, with their value.
-    LostLease,
-    /// The key already is as it was.
-    Unchanged,
-    Conflict,
-    Write,
-}
-
-/// Compares the keys of `ranges` before the revisions, after them, and at the revision `now`.
+/// Compares the changed keys at the revision `start`, which precedes the named ones, and at the revision `now`. A key
+/// that needs nothing gets no step.
 pub(super) async fn plan(
     context: &Context<'_>,
-    revisions: Revisions,
+    changes: &Changes,
+    start: Revision,
     now: Revision,
-    ranges: Vec<KeyRange>,
-    deletions: &LaterDeletions,
-    report: &mut Report,
+    report: &mut Report<'_>,
 ) -> Result<Steps, Failure> {
-    let (mut steps, mut compared) = (StepWriter::new(), 0_u64);
-    for range in ranges {
-        let mut scans =
-            [revisions.first - 1, revisions.last, now].map(|revision| Pairs::new(&range, revision));
+    let mut steps = StepWriter::new();
+    let mut compared = 0_u64;
+    let mut planned = 0;
+
+    for range in changes.ranges() {
+        let mut scans = [start, now].map(|revision| Pairs::new(&range, revision));
+        let mut late_starts = changes.late_starts(&range).peekable();
         loop {
             for scan in &mut scans {
                 scan.fill(context).await?;
             }
-            let Some(key) = scans.iter().filter_map(Pairs::key).min().cloned() else { break };
-            let [before, after, now] = scans.each_mut().map(|scan| scan.take(&key));
-            let versions = Versions { before, after, now };
+            let next_late = late_starts.peek().map(|(key, _)| *key);
+            let Some(key) = scans.iter().filter_map(Pairs::key).chain(next_late).min().cloned() else {
+                break;
+            };
 
-            match versions.decide(deletions.contains(&key)) {
-                Decision::Untouched => {}
-                Decision::LeftOut(kind) => report.left_out.add(kind),
-                Decision::LostLease => {
-                    report.left_out.add("keys that have lost their lease");
-                    note(format_args!(
-                        "{} has lost its lease, and keeps its new value: put it again, or delete it",
-                        output::bytes(&key)
-                    ));
+            let [mut old, now] = scans.each_mut().map(|scan| scan.take(&key));
+            if let Some((_, revision)) = late_starts.next_if(|(late, _)| **late == key) {
+                old = read_key(context, &key, *revision).await?;
+            }
+
+            if let Some(trace) = changes.trace(&key) {
+                let versions = Versions { key, old, now, trace };
+                let actions = versions.decide(changes);
+                planned += u64::from(!actions.is_empty());
+                for action in actions {
+                    steps.push(&versions.step(*action, report.is_dry_run))?;
                 }
-                Decision::Unchanged => report.unchanged += 1,
-                Decision::Conflict => steps.push(&Step { key, is_conflict: true, ..Step::default() })?,
-                Decision::Write => steps.push(&Step {
-                    key,
-                    value: versions.before.map(|pair| pair.value),
-                    mod_revision: versions.after.map_or(0, |pair| pair.mod_revision),
-                    is_conflict: false,
-                })?,
             }
 
             compared += 1;
@@ -79,43 +69,96 @@ pub(super) async fn plan(
             }
         }
     }
+
+    report.unchanged = changes.count() - planned;
     steps.finish()
 }
 
+/// Reads a key at a revision, where 0 means the latest.
+pub(super) async fn read_key(
+    context: &Context<'_>,
+    key: &Bytes,
+    revision: Revision,
+) -> Result<Option<KeyValue>, Error> {
+    let range = Range { revision, ..Range::new(KeyRange::key(key.clone())) };
+    let mut answer = context.client.range_with(range, Consistency::default(), context.options()).await?;
+    Ok(answer.result.kvs.pop())
+}
+
 impl Versions {
-    fn decide(&self, is_deleted_later: bool) -> Decision {
-        let Versions { before, after, now } = self;
-        if before == after {
-            return Decision::Untouched;
-        }
-        let has_lease = |pair: &Option<KeyValue>| pair.as_ref().map(|pair| pair.lease != 0);
-        if has_lease(before) == Some(true) && has_lease(after) == Some(false) && now == after {
-            return Decision::LostLease;
-        }
-        if let Some(kind) = self.left_out() {
-            return Decision::LeftOut(kind);
+    fn decide(&self, changes: &Changes) -> &'static [Action] {
+        let Versions { old, now, trace, .. } = self;
+        let has_old_value = contents(now) == contents(old) || changes.was_left_as(*trace, old.as_ref());
+        if has_old_value && !trace.is_interleaved {
+            return &[];
         }
 
-        let old_value = before.as_ref().map(|pair| &pair.value[..]);
-        if is_restored(after.as_ref(), old_value) || is_restored(now.as_ref(), old_value) {
-            Decision::Unchanged
-        } else if now != after || (after.is_none() && is_deleted_later) {
-            Decision::Conflict
-        } else {
-            Decision::Write
+        // These come before conflicts, because naming more revisions would not change them.
+        if self.is_lock_entry() {
+            return &[Action::LeaveLockEntry];
+        }
+        if self.would_rewind_record() {
+            return &[Action::LeaveRecord];
+        }
+        if self.belongs_to_later_lease() {
+            return &[Action::LeaveOnLease];
+        }
+        if trace.has_later_change || has_old_value {
+            return &[Action::Conflict];
+        }
+
+        // An interleaved key returns to what the unnamed revision wrote. That revision is in the way of the earlier ones.
+        match (old, trace.is_interleaved) {
+            (Some(_), false) => &[Action::Restore],
+            (None, false) => &[Action::Delete],
+            (Some(_), true) => &[Action::Restore, Action::Conflict],
+            (None, true) => &[Action::Delete, Action::Conflict],
         }
     }
 
-    /// Names the kind of a key that is no data. A permanent key is data even if the mistake has attached it to a lease,
-    /// unless that has made it the entry of a lock.
-    fn left_out(&self) -> Option<&'static str> {
-        let is_entry = self.after.as_ref().is_some_and(|pair| LockKey::of_entry(pair).is_some());
-        let pair = self.before.as_ref().or(self.after.as_ref())?;
-        LeftOut::kind_of(&pair.key, &pair.value, pair.lease != 0).or(is_entry.then_some(LeftOut::LOCKS))
+    fn is_lock_entry(&self) -> bool {
+        self.trace.was_lock_entry
+            || LockKey::decode(&self.key).is_some()
+            || self.old.as_ref().is_some_and(|old| LockKey::of_entry(old).is_some())
+    }
+
+    /// An older record would make its job run again. So a record is restored only if it is missing, and was the last one.
+    fn would_rewind_record(&self) -> bool {
+        let was_record = self.old.as_ref().is_some_and(|old| once::is_record(&old.key, &old.value));
+        self.trace.has_new_record || (was_record && self.now.is_some())
+    }
+
+    /// Whether a process may have claimed the key with its lease, as a leader or a registered service does. That process
+    /// would not notice that it has lost the key.
+    fn belongs_to_later_lease(&self) -> bool {
+        let leased = self.now.as_ref().filter(|now| now.lease != 0);
+        match &self.old {
+            None => self.trace.was_created_on_lease || leased.is_some(),
+            Some(old) if old.lease == 0 => {
+                leased.is_some_and(|now| now.create_revision != old.create_revision)
+            }
+            Some(old) => {
+                // The lease of a `put --ttl` belongs to the key, and not to a process.
+                let is_other_holder =
+                    |now: &KeyValue| now.lease != old.lease && !ttl_lease::belongs_to(now.lease, &now.key);
+                self.trace.was_created_on_lease || leased.is_some_and(is_other_holder)
+            }
+        }
+    }
+
+    fn step(&self, action: Action, is_dry_run: bool) -> Step {
+        let (old, now) = (self.old.as_ref(), self.now.as_ref());
+        Step {
+            key: self.key.clone(),
+            action: action.into(),
+            value: old.map(|old| old.value.clone()),
+            lease: old.map_or(0, |old| old.lease),
+            mod_revision: now.map_or(0, |now| now.mod_revision),
+            current_value: now.filter(|_| is_dry_run).map(|now| now.value.clone()),
+        }
     }
 }
 
-/// Whether a key permanently has its old value, or is missing if it had none.
-pub(super) fn is_restored(pair: Option<&KeyValue>, old_value: Option<&[u8]>) -> bool {
-    pair.map(|pair| (&pair.value[..], pair.lease)) == old_value.map(|value| (value, 0))
+fn contents(pair: &Option<KeyValue>) -> Option<(&Bytes, u64)> {
+    pair.as_ref().map(|pair| (&pair.value, pair.lease))
 }

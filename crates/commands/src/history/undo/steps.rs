@@ -7,8 +7,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use prost::Message;
-use quorate_types::Revision;
+use prost::{Enumeration, Message};
+use quorate_types::{KeyValue, LeaseId, Revision};
 use tempfile::{SpooledTempFile, spooled_tempfile};
 
 use crate::{
@@ -19,20 +19,47 @@ use crate::{
 /// A plan up to this size stays in memory.
 const MEMORY_BYTES_MAX: usize = 16 << 20;
 
+/// What happens to a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Enumeration)]
+#[repr(i32)]
+pub(super) enum Action {
+    Restore = 0,
+    Delete = 1,
+    /// An unnamed revision has changed the key again.
+    Conflict = 2,
+    /// The cluster's limits reject the old value.
+    TooLarge = 3,
+    /// The key is an entry in the queue of a lock.
+    LeaveLockEntry = 4,
+    /// Writing the key would rewind a `--once-per` record.
+    LeaveRecord = 5,
+    /// The key was created or taken over on a lease.
+    LeaveOnLease = 6,
+    /// The lease of the old value has ended.
+    LeaveExpired = 7,
+    /// The user may not attach keys to the lease of the old value.
+    LeaveDenied = 8,
+}
+
 /// What to do with one key.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Step {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
-    /// The value to put, or `None` to delete the key.
+    /// The old value, or `None` if the key did not exist.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub value: Option<Bytes>,
     /// The mod revision that the key must still have. 0 means that it must be missing.
     #[prost(uint64, tag = "3")]
     pub mod_revision: Revision,
-    /// Whether the key was changed again, and is only reported.
-    #[prost(bool, tag = "4")]
-    pub is_conflict: bool,
+    #[prost(enumeration = "Action", tag = "4")]
+    pub action: i32,
+    /// The lease of the old value, or 0.
+    #[prost(uint64, tag = "5")]
+    pub lease: LeaseId,
+    /// The value that the key has now. Only a dry run keeps it.
+    #[prost(bytes = "bytes", optional, tag = "6")]
+    pub current_value: Option<Bytes>,
 }
 
 pub(super) struct StepWriter {
@@ -76,7 +103,7 @@ impl Steps {
             while batch.len() < BATCH_PAIRS
                 && let Some(next) = steps.peek()
             {
-                bytes += next.as_ref().map_or(0, Step::request_bytes);
+                bytes += next.as_ref().map_or(0, Step::bytes);
                 if bytes > BATCH_BYTES && !batch.is_empty() {
                     break;
                 }
@@ -88,9 +115,24 @@ impl Steps {
 }
 
 impl Step {
-    /// A transaction has the key in its condition too.
-    fn request_bytes(&self) -> usize {
-        2 * self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
+    pub fn is_write(&self) -> bool {
+        matches!(self.action(), Action::Restore | Action::Delete)
+    }
+
+    /// Whether the step attaches its key to a lease.
+    pub fn needs_lease(&self) -> bool {
+        self.lease != 0 && self.action() == Action::Restore
+    }
+
+    /// Whether a key is as this step would leave it. `None` stands for a missing key.
+    pub fn has_led_to(&self, pair: Option<&KeyValue>) -> bool {
+        pair.map(|pair| (&pair.value, pair.lease)) == self.value.as_ref().map(|value| (value, self.lease))
+    }
+
+    /// Returns the step's share of a batch. A transaction has the key in its condition too.
+    fn bytes(&self) -> usize {
+        let values = [&self.value, &self.current_value].into_iter().flatten();
+        2 * self.key.len() + values.map(Bytes::len).sum::<usize>()
     }
 }
 

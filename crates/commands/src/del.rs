@@ -1,0 +1,173 @@
+//! `del`. A range that is too large for one write is deleted in batches.
+
+use std::process::ExitCode;
+
+use quorate_client::api::KvApi;
+use quorate_types::{
+    CallOptions, Consistency, Delete, DeleteResult, Error, KeyRange, Limit, Range, WriteAnswer,
+};
+use serde::Serialize;
+use serde_json::json;
+
+use crate::{
+    Context, Failure,
+    args::DelArgs,
+    interrupt::Interrupt,
+    note,
+    output::DeleteObject,
+    revisions::{Revisions, Written},
+    success_if,
+};
+
+/// The result of a `del` that was split.
+#[derive(Serialize)]
+struct SplitObject<'a> {
+    #[serde(flatten)]
+    total: DeleteObject,
+    revisions: &'a Revisions,
+}
+
+pub(super) async fn del(context: &mut Context<'_>, args: DelArgs) -> Result<ExitCode, Failure> {
+    let delete = Delete { keys: args.keys.range(), prev_kv: args.prev_kv };
+    let options = context.guarded(args.guards);
+
+    let deleted = match context.client.delete_with(delete.clone(), options.clone()).await {
+        Ok(answer) => print_whole(context, answer)?,
+        Err(error) => match keys_that_fit(&error) {
+            Some(limit) if !delete.prev_kv => split(context, delete.keys, options, limit).await?,
+            _ => return Err(error.into()),
+        },
+    };
+    Ok(success_if(deleted > 0 || args.missing_ok))
+}
+
+/// If a delete was rejected for its number of keys, returns how many would have been accepted at that moment.
+fn keys_that_fit(error: &Error) -> Option<u64> {
+    match error {
+        Error::TooLarge { limit, .. } if error.limit() == Some(Limit::KeysDeleted) => Some(*limit),
+        _ => None,
+    }
+}
+
+/// Prints the result of a delete that took one write, and returns the number of deleted keys.
+fn print_whole(context: &mut Context<'_>, answer: WriteAnswer<DeleteResult>) -> Result<u64, Failure> {
+    let deleted = answer.result.deleted;
+    context.print_write(answer, DeleteObject::from, |context, answer| {
+        writeln!(context.out, "{deleted} deleted, revision {}", answer.header.revision)?;
+        context.print_pairs(&answer.result.prev_kvs, false)
+    })?;
+    Ok(deleted)
+}
+
+/// Deletes a range in batches, prints the result, and returns the number of deleted keys.
+async fn split(
+    context: &mut Context<'_>,
+    keys: KeyRange,
+    options: CallOptions,
+    limit: u64,
+) -> Result<u64, Failure> {
+    note(format_args!("more than {limit} keys: deleting them in several revisions"));
+
+    let interrupt = Interrupt::default();
+    let mut batches = Batches { options, deleted: 0, written: Written::default() };
+    let outcome = interrupt.run(batches.delete_all(context, keys, limit, &interrupt)).await;
+
+    let Batches { deleted, written, .. } = batches;
+    let mut answer = match outcome {
+        Ok(answer) if deleted == 0 => return print_whole(context, answer),
+        Ok(answer) => answer,
+        Err(failure) if written.is_nothing() => return Err(failure),
+        Err(failure) => {
+            let progress = format!("deleting {deleted} keys");
+            return Err(written.stopped_by(context, failure, &progress, json!({ "deleted": deleted })));
+        }
+    };
+
+    answer.result.deleted = deleted;
+    let revisions = &written.revisions;
+    let object = |total: DeleteResult| SplitObject { total: total.into(), revisions };
+    context
+        .print_write(answer, object, |context, _| writeln!(context.out, "{deleted} deleted, {revisions}"))?;
+    Ok(deleted)
+}
+
+/// The state of a delete that is split.
+struct Batches {
+    options: CallOptions,
+    deleted: u64,
+    written: Written,
+}
+
+impl Batches {
+    /// Returns the answer to the last batch. The leader's limit depends on its free memory, so a batch shrinks after a
+    /// rejection, and grows again after a success.
+    async fn delete_all(
+        &mut self,
+        context: &Context<'_>,
+        mut rest: KeyRange,
+        limit: u64,
+        interrupt: &Interrupt,
+    ) -> Result<WriteAnswer<DeleteResult>, Failure> {
+        // Use half the limit, because other clients may add keys in the meantime.
+        let mut keys_max = limit / 2;
+        loop {
+            let batch = Batch::read(context, &rest, keys_max.max(1)).await?;
+            interrupt.check()?;
+
+            match self.delete(context, batch.keys.clone()).await {
+                Ok(answer) => {
+                    let Some(next) = batch.rest else { return Ok(answer) };
+                    rest = next;
+                    keys_max = batch.count + batch.count.div_ceil(4);
+                }
+                Err(error) => match keys_that_fit(&error) {
+                    Some(limit) if batch.keys.single().is_none() => keys_max = limit.min(batch.count) / 2,
+                    _ => return Err(error.into()),
+                },
+            }
+        }
+    }
+
+    async fn delete(
+        &mut self,
+        context: &Context<'_>,
+        keys: KeyRange,
+    ) -> Result<WriteAnswer<DeleteResult>, Error> {
+        let delete = context.client.delete_with(Delete { keys, prev_kv: false }, self.options.clone());
+        let answer = self.written.track(delete).await?;
+
+        // A delete that finds no key creates no revision. Its header has that of another client's write.
+        if answer.result.deleted > 0 {
+            self.deleted += answer.result.deleted;
+            self.written.revisions.push(answer.header.revision);
+        }
+        Ok(answer)
+    }
+}
+
+/// The first keys of a range.
+struct Batch {
+    keys: KeyRange,
+    /// The number of keys when they were read.
+    count: u64,
+    /// The part of the range that follows, unless it had no keys.
+    rest: Option<KeyRange>,
+}
+
+impl Batch {
+    async fn read(context: &Context<'_>, range: &KeyRange, keys_max: u64) -> Result<Batch, Error> {
+        let page = Range { keys_only: true, limit: keys_max, ..Range::new(range.clone()) };
+        let found = context.client.range_with(page, Consistency::default(), context.options()).await?.result;
+
+        let last = found.kvs.last().filter(|_| found.more);
+        let next = last.and_then(|last| KeyRange::key(last.key.clone()).end);
+        let keys = match &found.kvs[..] {
+            // No other client can make this batch larger.
+            [only] => KeyRange::key(only.key.clone()),
+            _ => KeyRange::interval(range.start.clone(), next.clone().or_else(|| range.end.clone())),
+        };
+
+        let rest = next.map(|next| KeyRange::interval(next, range.end.clone()));
+        Ok(Batch { keys, count: found.kvs.len() as u64, rest })
+    }
+}
