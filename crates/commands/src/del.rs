@@ -32,21 +32,14 @@ pub(super) async fn del(context: &mut Context<'_>, args: DelArgs) -> Result<Exit
     let options = context.guarded(args.guards);
 
     let deleted = match context.client.delete_with(delete.clone(), options.clone()).await {
-        Ok(answer) => print_whole(context, answer)?,
-        Err(error) => match keys_that_fit(&error) {
-            Some(limit) if !delete.prev_kv => split(context, delete.keys, options, limit).await?,
-            _ => return Err(error.into()),
-        },
+        Err(error @ Error::TooLarge { limit, .. })
+            if error.limit() == Some(Limit::KeysDeleted) && !delete.prev_kv =>
+        {
+            split(context, delete.keys, options, limit).await?
+        }
+        answer => print_whole(context, answer?)?,
     };
     Ok(success_if(deleted > 0 || args.missing_ok))
-}
-
-/// If a delete was rejected for its number of keys, returns how many would have been accepted at that moment.
-fn keys_that_fit(error: &Error) -> Option<u64> {
-    match error {
-        Error::TooLarge { limit, .. } if error.limit() == Some(Limit::KeysDeleted) => Some(*limit),
-        _ => None,
-    }
 }
 
 /// Prints the result of a delete that took one write, and returns the number of deleted keys.
@@ -99,8 +92,7 @@ struct Batches {
 }
 
 impl Batches {
-    /// Returns the answer to the last batch. The leader's limit depends on its free memory, so a batch shrinks after a
-    /// rejection, and grows again after a success.
+    /// Returns the answer to the last batch.
     async fn delete_all(
         &mut self,
         context: &Context<'_>,
@@ -108,23 +100,14 @@ impl Batches {
         limit: u64,
         interrupt: &Interrupt,
     ) -> Result<WriteAnswer<DeleteResult>, Failure> {
-        // Use half the limit, because other clients may add keys in the meantime.
-        let mut keys_max = limit / 2;
         loop {
-            let batch = Batch::read(context, &rest, keys_max.max(1)).await?;
+            // Use half the limit, because other clients may add keys in the meantime.
+            let batch = Batch::read(context, &rest, limit / 2).await?;
             interrupt.check()?;
 
-            match self.delete(context, batch.keys.clone()).await {
-                Ok(answer) => {
-                    let Some(next) = batch.rest else { return Ok(answer) };
-                    rest = next;
-                    keys_max = batch.count + batch.count.div_ceil(4);
-                }
-                Err(error) => match keys_that_fit(&error) {
-                    Some(limit) if batch.keys.single().is_none() => keys_max = limit.min(batch.count) / 2,
-                    _ => return Err(error.into()),
-                },
-            }
+            let answer = self.delete(context, batch.keys).await?;
+            let Some(next) = batch.rest else { return Ok(answer) };
+            rest = next;
         }
     }
 
@@ -148,8 +131,6 @@ impl Batches {
 /// The first keys of a range.
 struct Batch {
     keys: KeyRange,
-    /// The number of keys when they were read.
-    count: u64,
     /// The part of the range that follows, unless it had no keys.
     rest: Option<KeyRange>,
 }
@@ -161,13 +142,9 @@ impl Batch {
 
         let last = found.kvs.last().filter(|_| found.more);
         let next = last.and_then(|last| KeyRange::key(last.key.clone()).end);
-        let keys = match &found.kvs[..] {
-            // No other client can make this batch larger.
-            [only] => KeyRange::key(only.key.clone()),
-            _ => KeyRange::interval(range.start.clone(), next.clone().or_else(|| range.end.clone())),
-        };
+        let keys = KeyRange::interval(range.start.clone(), next.clone().or_else(|| range.end.clone()));
 
         let rest = next.map(|next| KeyRange::interval(next, range.end.clone()));
-        Ok(Batch { keys, count: found.kvs.len() as u64, rest })
+        Ok(Batch { keys, rest })
     }
 }

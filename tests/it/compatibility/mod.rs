@@ -15,5 +15,6 @@ mod replicas;
 mod rolling_upgrade;
 mod rotation;
 mod rust_api;
+mod split_delete;
 mod stored_data;
 mod users;
