@@ -1,7 +1,8 @@
 //! `del`. A range that is too large for one write is deleted in batches.
 
-use std::process::ExitCode;
+use std::{process::ExitCode, time::Duration};
 
+use futures::future::select_ok;
 use quorate_client::api::KvApi;
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, KeyRange, Limit, Range, WriteAnswer,
@@ -19,6 +20,9 @@ use crate::{
     success_if,
 };
 
+/// How long `del` waits for a member to say whether the history is at risk.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The result of a `del` that was split.
 #[derive(Serialize)]
 struct SplitObject<'a> {
@@ -30,6 +34,7 @@ struct SplitObject<'a> {
 pub(super) async fn del(context: &mut Context<'_>, args: DelArgs) -> Result<ExitCode, Failure> {
     let delete = Delete { keys: args.keys.range(), prev_kv: args.prev_kv };
     let options = context.guarded(args.guards);
+    let is_range = delete.keys.single().is_none();
 
     let deleted = match context.client.delete_with(delete.clone(), options.clone()).await {
         Err(error @ Error::TooLarge { limit, .. })
@@ -39,7 +44,27 @@ pub(super) async fn del(context: &mut Context<'_>, args: DelArgs) -> Result<Exit
         }
         answer => print_whole(context, answer?)?,
     };
+
+    if is_range && deleted > 0 {
+        context.out.flush()?;
+        warn_if_history_is_at_risk(context).await;
+    }
     Ok(success_if(deleted > 0 || args.missing_ok))
+}
+
+/// Warns if the cluster may soon discard the history that `undo` needs. Any member can tell, so the first answer counts.
+async fn warn_if_history_is_at_risk(context: &Context<'_>) {
+    let options =
+        CallOptions { timeout: Some(STATUS_TIMEOUT.min(context.global.timeout)), ..context.options() };
+    let endpoints = context.client.endpoints();
+    let statuses = endpoints.iter().map(|endpoint| context.client.status(endpoint, options.clone()));
+
+    if select_ok(statuses).await.is_ok_and(|(status, _)| status.history_at_risk) {
+        note(
+            "warning: the index or the disks are nearly full, so the cluster may discard the old values within seconds. \
+             If this delete was a mistake, run `quorate undo` or `quorate backup save` now",
+        );
+    }
 }
 
 /// Prints the result of a delete that took one write, and returns the number of deleted keys.

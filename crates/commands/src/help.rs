@@ -43,7 +43,8 @@ Examples:
   quorate put -- -5 minus-five";
 
 pub(super) const DEL: &str = "\
-Exit code 1 if no key was deleted. `quorate undo` reverts a deletion.
+Exit code 1 if no key was deleted. `quorate undo` reverts a deletion while the cluster keeps its history. After \
+deleting a range, `del` warns if the cluster is so full that it may discard that history within seconds.
 
 A range that is too large for one write is deleted in several revisions, with a warning. Other clients can see and change \
 the remaining keys in the meantime. `del` prints exactly its own revisions, even if it fails or is interrupted. With \
