@@ -30,7 +30,7 @@ impl Formula {
             |words: &str| page.split_once(words).expect(words).1.split(' ').next().unwrap().parse().unwrap();
         Formula {
             key_overhead: after("Allow each key its length plus "),
-            factor: after("Give each member "),
+            factor: after("2. Give each member "),
             fixed_mib: after("times the index's size, plus "),
         }
     }
