@@ -195,7 +195,10 @@ impl Round {
         let is_claimed = match &old {
             None => was_created_on_lease || lease(&now) != 0,
             Some((_, 0)) => !creations.is_empty() && lease(&now) != 0,
-            Some((_, own)) => was_created_on_lease || ![0, *own].contains(&lease(&now)),
+            Some((_, own)) => {
+                was_created_on_lease
+                    || changes[first..].iter().any(|change| ![0, *own].contains(&lease(&change.1)))
+            }
         };
 
         let has_later_change = last + 1 < changes.len();

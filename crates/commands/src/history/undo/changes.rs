@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use quorate_client::recipes::once;
-use quorate_types::{Error, KeyRange, KeyValue, LockKey, Revision, Watch, WatchEvent};
+use quorate_types::{Error, KeyRange, KeyValue, LeaseId, LockKey, Revision, Watch, WatchEvent, ttl_lease};
 
 use super::key_id::{KeyId, KeyIds};
 use crate::{Context, history::events::Events, progress::Progress, revisions::Revisions};
@@ -44,6 +44,9 @@ pub(super) struct Trace {
     pub was_created_on_lease: bool,
     /// A `--once-per` record was written to the key.
     pub has_new_record: bool,
+    /// The first lease of a process on which the key was put, or 0.
+    first_holder: LeaseId,
+    has_several_holders: bool,
 }
 
 /// The lowest and the highest of some keys.
@@ -191,6 +194,19 @@ impl Trace {
             self.was_created_on_lease |= kv.version == 1 && kv.lease != 0;
             self.has_new_record |= once::is_record(&kv.key, &kv.value);
         }
+
+        // The lease of a `put --ttl` belongs to the key, and not to a process.
+        if !deleted && kv.lease != 0 && !ttl_lease::belongs_to(kv.lease, &kv.key) {
+            if self.first_holder == 0 {
+                self.first_holder = kv.lease;
+            }
+            self.has_several_holders |= kv.lease != self.first_holder;
+        }
+    }
+
+    /// Whether a process has put the key on another lease than this one, even if the key has left that lease since.
+    pub fn was_taken_from(&self, lease: LeaseId) -> bool {
+        self.has_several_holders || ![0, lease].contains(&self.first_holder)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_client::{api::KvApi, recipes::once};
-use quorate_types::{Consistency, Error, KeyRange, KeyValue, LockKey, Range, Revision, ttl_lease};
+use quorate_types::{Consistency, Error, KeyRange, KeyValue, LockKey, Range, Revision};
 
 use super::{
     changes::{Changes, Trace},
@@ -137,12 +137,7 @@ impl Versions {
             Some(old) if old.lease == 0 => {
                 leased.is_some_and(|now| now.create_revision != old.create_revision)
             }
-            Some(old) => {
-                // The lease of a `put --ttl` belongs to the key, and not to a process.
-                let is_other_holder =
-                    |now: &KeyValue| now.lease != old.lease && !ttl_lease::belongs_to(now.lease, &now.key);
-                self.trace.was_created_on_lease || leased.is_some_and(is_other_holder)
-            }
+            Some(old) => self.trace.was_created_on_lease || self.trace.was_taken_from(old.lease),
         }
     }
 

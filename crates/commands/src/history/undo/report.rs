@@ -240,7 +240,7 @@ fn reason(action: Action) -> Option<Reason> {
         Action::LeaveLockEntry => ("lock_entry", "an entry of a lock or an election"),
         Action::LeaveRecord => ("once_per_record", "a --once-per record, which is never rewound"),
         Action::LeaveOnLease => {
-            ("claimed_by_lease", "created or taken over on a lease, so a process may rely on it")
+            ("claimed_by_lease", "a process has created it or taken it over with its lease")
         }
         Action::LeaveExpired => ("lease_ended", "its former lease has ended"),
         Action::LeaveDenied => ("lease_denied", "this user may not use its former lease"),
