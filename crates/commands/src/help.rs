@@ -217,7 +217,7 @@ If an unlisted revision has changed a key again, that change stays, and the key 
 is such a change too. `undo` then names the revisions in the way, what they changed, and the command that would discard them too.
 
 A key returns to its lease if that is still alive. These keys are listed and left out:
-  - entries of locks and elections
+  - entries of locks and elections, which include any key that ends with / and its own lease's id in hex, as etcd's do
   - keys whose lease has ended
   - keys that were created on a lease, or taken over by another lease
   - a --once-per record, unless it is missing and was the latest

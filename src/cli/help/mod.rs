@@ -137,7 +137,8 @@ A backup from standard input needs room for a temporary copy.
 possible values. While clients write, the time is recorded every 5 seconds. Older times are kept further \
 apart, by up to about 2 % of their age. --time takes the same forms as in `quorate export`, and rejects a \
 time in the future. It restores no later write, and names the revisions that it leaves out although they \
-may be earlier. A key \
+may be earlier. A running cluster knows more times than its backups, so `quorate export --time` can name a \
+later revision, which you can pass to --revision. A key \
 that was put with a time to live gets that time back. Other leases that have since ended are granted again \
 for 60 seconds, and their keys are listed.
 

@@ -16,12 +16,15 @@ use crate::{
 const CHANGES_NAMED_MAX: usize = 5;
 
 /// The unnamed revisions that have changed a key in conflict after a named revision did.
+#[derive(Default)]
 pub(super) struct Obstacles {
     pub revisions: Revisions,
     /// The command that undoes them together with the named revisions.
     command: String,
     /// What they have done. Revisions with the same description, such as the puts of a heartbeat, share an entry.
     changes: HashMap<String, Revisions>,
+    /// Whether one of them has changed many keys. It may be a batch of a `load`, whose other batches are not in the way.
+    has_batches: bool,
 }
 
 /// What one unnamed revision has done to the selected keys.
@@ -52,8 +55,7 @@ impl Obstacles {
         let watch = Watch { start_revision: named.first(), ..Watch::new(keys.clone()) };
         let mut events = Events::new(context, watch);
 
-        let mut obstacles =
-            Obstacles { revisions: Revisions::default(), command: String::new(), changes: HashMap::new() };
+        let mut obstacles = Obstacles::default();
         // The keys in conflict that a named revision has changed so far.
         let mut affected = KeySet::default();
         let mut later = LaterRevision::default();
@@ -101,6 +103,8 @@ impl Obstacles {
         } else {
             format!("{}; and of other keys: {}", later.in_the_way.describe(), later.others.describe())
         };
+        self.has_batches |=
+            !own.contains(later.revision) && later.in_the_way.count + later.others.count > CHANGES_NAMED_MAX;
         self.revisions.push(later.revision);
         self.changes.entry(description).or_default().push(later.revision);
     }
@@ -116,8 +120,12 @@ impl Obstacles {
             note(format_args!("  {revisions}: {description}"));
         }
 
+        if self.has_batches {
+            note("if some of these revisions come from a wrong `load`, undo the whole list that it printed");
+        }
         note(format_args!(
-            "to discard them, run `{}`. Remove from its list any revision that must stay, and add --dry-run to see the values",
+            "to discard them, run `{}`. Remove from its list any revision that must stay. To see the values first, add \
+             --dry-run after `undo`",
             self.command
         ));
     }
