@@ -35,8 +35,8 @@ impl<T, F: Future<Output = Result<T, Error>> + Send> AsyncResult<T> for F {}
 /// }
 /// ```
 pub trait KvApi: Send + Sync {
-    /// Reads a range of keys. If the requested consistency level cannot be met, the read fails rather than
-    /// falling back to a weaker one.
+    /// Reads one page of a range, even if it has no limit, and sets `more` if pairs remain. If the requested consistency
+    /// level cannot be met, the read fails rather than falling back to a weaker one.
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {

@@ -81,6 +81,8 @@ limits! {
     EtcdRangePairs = "pairs in a range without a limit",
     /// The bytes that a range of the etcd API returns if it sets no limit. Only older members report it.
     EtcdRangeBytes = "bytes in a range without a limit",
+    /// The memory that a client or an embedded node collects for a range without a limit.
+    WholeRangeBytes = "of a whole range",
     /// The members of a cluster.
     Members = "members",
     /// The length of a member's address.
@@ -124,6 +126,9 @@ impl Limit {
             }
             Limit::AnswerBytes => format!("the answer has at least {actual} bytes: ask for less"),
             Limit::SortedPairs => format!("the answer has at least {actual} sorted pairs: set a limit"),
+            Limit::WholeRangeBytes => {
+                format!("the range takes at least {actual} bytes of memory: stream it, or set a limit")
+            }
             Limit::PrevKvAnswerBytes if self.is_lifted_by_upgrade(max) => {
                 format!("the answer to the write has at least {actual} bytes")
             }
@@ -157,6 +162,7 @@ impl Limit {
             Limit::BytesCopied => "the limit on bytes copied by one write",
             Limit::AnswerBytes => "the limit on an answer",
             Limit::SortedPairs => "the limit on sorted pairs in an answer",
+            Limit::WholeRangeBytes => "the limit on a whole range",
             Limit::PrevKvAnswerBytes => "the limit on the answer with prev_kv",
             Limit::MessageParts => "the limit on a message",
             Limit::UnfragmentedRevisionBytes => "the limit on a watch without fragment",

@@ -40,7 +40,7 @@ async fn a_stream_is_longer_than_a_page_and_stays_at_its_revision() -> Result<()
     for key in ["1", "2", "3", "4"] {
         store.put(key, vec![0; 900_000]).await?;
     }
-    let page = store.range(KeyRange::all()).await?;
+    let page = store.range(KeyRange::all()).limit(4).await?;
     assert!(page.result.more);
 
     let up = store.range(KeyRange::all()).stream().await?;
@@ -51,6 +51,34 @@ async fn a_stream_is_longer_than_a_page_and_stays_at_its_revision() -> Result<()
         assert_eq!(stream.revision(), page.header.revision);
         assert_eq!(stream.map_ok(|pair| pair.key[0]).try_collect::<Vec<_>>().await?, expected);
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_range_without_a_limit_is_whole_and_at_one_revision() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    let text = "x".repeat(900_000);
+    let mut revision = 0;
+    for key in ["1", "2", "3", "4", "5"] {
+        revision = store.typed().put(key, &text).await?.header.revision;
+    }
+    store.delete("5").await?;
+
+    let range = || store.range(KeyRange::all());
+    for (request, expected) in [
+        (range(), "1234"),
+        (range().descending(), "4321"),
+        (range().revision(revision), "12345"),
+        (range().revision(revision).after("1"), "2345"),
+        (range().revision(revision).descending(), "54321"),
+    ] {
+        let result = request.await?.result;
+        let keys: String = result.kvs.iter().map(|pair| char::from(pair.key[0])).collect();
+        assert_eq!((keys.as_str(), result.count, result.more), (expected, expected.len() as u64, false));
+    }
+
+    let typed = store.typed::<String>().range(KeyRange::all()).await?;
+    assert_eq!((typed.kvs.len(), typed.more), (4, false));
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Lists a range of any size: the methods that raw and typed ranges share, and the stream of their pairs.
+//! Reads a range that may exceed a page, as one answer or as a stream. Raw and typed ranges share these methods.
 
 use std::{
     fmt,
@@ -11,7 +11,8 @@ use futures::{
     Stream, StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
-use quorate_types::{CallOptions, Consistency, Error, KeyValue, Range, RangeAnswer, Revision, Scan};
+use quorate_types::{CallOptions, Consistency, Error, KeyValue, Limit, Range, RangeAnswer, Revision, Scan};
+use tokio::time::{Instant, timeout};
 
 #[cfg(feature = "serde")]
 use super::typed;
@@ -25,6 +26,9 @@ use crate::{
     any_store::{AnyStore, erase},
     api::AsyncResult,
 };
+
+/// The memory that the answer to a range without a limit may take. A larger range must be streamed.
+const WHOLE_RANGE_BYTES_MAX: usize = 256 << 20;
 
 /// Defines the methods of a range whose pairs have the type `$pair`.
 macro_rules! list_methods {
@@ -73,6 +77,28 @@ impl<A: Store> RangeRequest<'_, A> {
 #[cfg(feature = "serde")]
 impl<A: Store, T: serde::de::DeserializeOwned> ReadRequest<'_, A, typed::RangeAnswer<T>> {
     list_methods!(typed::Pair<T>, typed::Pair::try_from);
+}
+
+impl<'a, A: Store> IntoFuture for RangeRequest<'a, A> {
+    type Output = Result<RangeAnswer, Error>;
+    type IntoFuture = Answer<'a, RangeAnswer>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Listing::of(self).into_answer()
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<'a, A: Store, T: serde::de::DeserializeOwned + 'a> IntoFuture
+    for ReadRequest<'a, A, typed::RangeAnswer<T>>
+{
+    type Output = Result<typed::RangeAnswer<T>, Error>;
+    type IntoFuture = Answer<'a, typed::RangeAnswer<T>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let reading = Listing::of(self).into_answer();
+        Box::pin(async move { typed::RangeAnswer::decode(reading.await?) })
+    }
 }
 
 /// The pairs of a range at one revision. The list is complete if the stream ends without an error. A typed stream reports
@@ -130,7 +156,7 @@ impl<A: Store> Scanner for A {
     }
 }
 
-/// A stream in progress.
+/// A read of a range in progress.
 struct Listing {
     api: AnyStore,
     scanner: Box<dyn Scanner>,
@@ -161,6 +187,32 @@ impl Listing {
             is_truncated: false,
             has_advanced: false,
         }
+    }
+
+    /// Reads one page if the range has a limit, and all pairs otherwise. The first page supplies the revision, the count
+    /// and the evidence.
+    fn into_answer(mut self) -> Answer<'static, RangeAnswer> {
+        Box::pin(async move {
+            let began = Instant::now();
+            let first = rest_of(self.range.clone(), self.after.clone());
+            let mut answer = self.api.range_with(first, self.consistency, self.options.clone()).await?;
+            if self.range.limit > 0 || !answer.result.more {
+                return Ok(answer);
+            }
+
+            self.after = answer.result.kvs.last().map(|last| last.key.clone()).or(self.after);
+            self.fix_revision(answer.header.revision);
+
+            let time_left = self.api.effective_timeout(self.options.timeout).saturating_sub(began.elapsed());
+            let appending = async {
+                let (_, rest) = self.start().await?;
+                append(&mut answer.result.kvs, rest).await
+            };
+            timeout(time_left, appending).await.map_err(|_| Error::deadline("the rest of the range"))??;
+
+            answer.result.more = false;
+            Ok(answer)
+        })
     }
 
     fn start(mut self) -> Answer<'static, (Revision, RawPairs)> {
@@ -198,10 +250,15 @@ impl Listing {
             answer.header
         };
 
-        if self.range.revision == 0 {
-            self.range.revision = header.revision;
-        }
+        self.fix_revision(header.revision);
         Ok(())
+    }
+
+    /// Makes all further requests read at `revision`, unless the revision is already fixed.
+    fn fix_revision(&mut self, revision: Revision) {
+        if self.range.revision == 0 {
+            self.range.revision = revision;
+        }
     }
 
     async fn next_chunk(&mut self) -> Result<Option<Vec<KeyValue>>, Error> {
@@ -220,5 +277,39 @@ impl Listing {
             }
             self.request_rest().await?;
         }
+    }
+}
+
+/// Appends `rest` to `pairs`, and fails once they exceed [`WHOLE_RANGE_BYTES_MAX`] together.
+async fn append(pairs: &mut Vec<KeyValue>, mut rest: RawPairs) -> Result<(), Error> {
+    let memory_of = |pair: &KeyValue| size_of::<KeyValue>() + pair.key.len() + pair.value.len();
+    let mut bytes: usize = pairs.iter().map(memory_of).sum();
+
+    while let Some(pair) = rest.try_next().await? {
+        bytes += memory_of(&pair);
+        if bytes > WHOLE_RANGE_BYTES_MAX {
+            return Err(Error::too_large(Limit::WholeRangeBytes, WHOLE_RANGE_BYTES_MAX, bytes));
+        }
+        pairs.push(pair);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_whole_range_fails_above_its_limit_and_points_to_streaming() {
+        let value = Bytes::from(vec![0; 1 << 20]);
+        let pair =
+            KeyValue { key: "k".into(), value, create_revision: 2, mod_revision: 2, version: 1, lease: 0 };
+        let rest = |count| stream::repeat(Ok(pair.clone())).take(count).boxed();
+
+        assert_eq!(append(&mut vec![pair.clone()], rest(254)).await, Ok(()));
+
+        let error = append(&mut vec![pair.clone()], rest(255)).await.unwrap_err();
+        assert_eq!(error.limit(), Some(Limit::WholeRangeBytes));
+        assert!(error.to_string().contains("stream it"), "{error}");
     }
 }

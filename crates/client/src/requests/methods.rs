@@ -34,7 +34,8 @@ macro_rules! request_methods {
             $crate::requests::GetRequest::new(self, $crate::KeyRange::key(key))
         }
 
-        /// Reads a range of keys at one revision. Awaiting the request returns one page, and `.stream()` returns all pairs.
+        /// Reads all keys of a range at one revision. With `.limit()`, it returns one page instead, and `.stream()` reads
+        /// a range of any size.
         ///
         /// ```no_run
         /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -47,7 +48,9 @@ macro_rules! request_methods {
         /// ```
         ///
         /// # Errors
-        /// The same as for [`get`](Self::get).
+        /// The same as for [`get`](Self::get). Without a limit, [`Error::TooLarge`]($crate::Error::TooLarge) if the pairs
+        /// take more than 256 MiB, and [`Error::Compacted`]($crate::Error::Compacted) if their revision is compacted
+        /// during the read.
         $($public)? fn range(
             &self,
             keys: impl Into<$crate::KeyRange>,

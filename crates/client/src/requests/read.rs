@@ -170,8 +170,8 @@ pub(super) fn rest_of(range: Range, after: Option<Bytes>) -> Range {
 }
 
 impl<A> RangeRequest<'_, A> {
-    /// Returns at most this many pairs. An answer never exceeds the member's limits (by default 10,000 pairs
-    /// and 3 MiB). If the result is truncated, `more` is set. [`stream`](Self::stream) reads a range of any size.
+    /// Returns one page of at most this many pairs. A page never exceeds the member's limits (by default 10,000 pairs
+    /// and 3 MiB). If the result is truncated, `more` is set. Default: 0, which reads the whole range.
     pub fn limit(mut self, pairs: u64) -> Self {
         self.range.limit = pairs;
         self
@@ -184,11 +184,11 @@ impl<A> RangeRequest<'_, A> {
     }
 }
 
-impl<'a, A: KvApi, T: From<RangeAnswer> + Send + 'a> IntoFuture for ReadRequest<'a, A, T> {
-    type Output = Result<T, Error>;
-    type IntoFuture = Answer<'a, T>;
+impl<'a, A: KvApi> IntoFuture for GetRequest<'a, A> {
+    type Output = Result<GetAnswer, Error>;
+    type IntoFuture = Answer<'a, GetAnswer>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { self.send().await.map(T::from) })
+        Box::pin(async move { self.send().await.map(GetAnswer::from) })
     }
 }

@@ -3,7 +3,7 @@
 //! Values are stored as JSON, so `quorate get` and programs in other languages can read them. A value that cannot
 //! be converted results in [`Error::Invalid`], which names the key, the type and the cause.
 //!
-//! Such a value fails a whole page, while a stream or a watch reports it and continues. JSON lacks NaN and infinity,
+//! Such a value fails a whole range, while a stream or a watch reports it and continues. JSON lacks NaN and infinity,
 //! so they are written as `null` and cannot be read back.
 //!
 //! ```no_run
@@ -81,8 +81,8 @@ impl<A, T: DeserializeOwned> Typed<A, T> {
         ReadRequest::new(&self.api, KeyRange::key(key))
     }
 
-    /// Reads a range of keys at one revision. Fails if any of their values is not a `T`. Awaiting the request returns one
-    /// page, and `.stream()` returns all pairs.
+    /// Reads a range of keys at one revision, like [`Client::range`](crate::Client::range). Fails if any of their
+    /// values is not a `T`.
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {

@@ -93,24 +93,18 @@ pub struct RangeAnswer<T> {
 }
 
 impl<A, T> ReadRequest<'_, A, RangeAnswer<T>> {
-    /// Returns at most this many pairs. If the result is truncated, `more` is set.
+    /// Returns one page of at most this many pairs. If the result is truncated, `more` is set. Default: 0, which reads
+    /// the whole range.
     pub fn limit(mut self, pairs: u64) -> Self {
         self.range.limit = pairs;
         self
     }
 }
 
-impl<'a, A: KvApi, T: DeserializeOwned + 'a> IntoFuture for ReadRequest<'a, A, RangeAnswer<T>> {
-    type Output = Result<RangeAnswer<T>, Error>;
-    type IntoFuture = Answer<'a, RangeAnswer<T>>;
-
-    fn into_future(self) -> Self::IntoFuture {
-        let reading = self.send();
-        Box::pin(async move {
-            let crate::RangeAnswer { header, result, evidence } = reading.await?;
-            let RangeResult { kvs, count, more } = result;
-            let kvs = kvs.into_iter().map(Pair::try_from).collect::<Result<_, _>>()?;
-            Ok(RangeAnswer { header, kvs, count, more, evidence })
-        })
+impl<T: DeserializeOwned> RangeAnswer<T> {
+    pub(crate) fn decode(raw: crate::RangeAnswer) -> Result<Self, Error> {
+        let RangeResult { kvs, count, more } = raw.result;
+        let kvs = kvs.into_iter().map(Pair::try_from).collect::<Result<_, _>>()?;
+        Ok(RangeAnswer { header: raw.header, kvs, count, more, evidence: raw.evidence })
     }
 }
