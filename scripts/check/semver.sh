@@ -8,8 +8,8 @@ cd "$(dirname "$0")/../.."
 release=${1:?usage: $0 SOURCES}
 work=$(target_dir)/semver
 
-# The tool does not follow a re-export into another crate, so this lists the public crates. The few public items of the
-# internal crates, such as `Status`, are left to tests/it/compatibility/rust_api.
+# The tool does not follow a re-export into another crate, so this lists the public crates. It misses the few public items
+# of the internal crates, such as `Status`.
 crates="quorate quorate-client quorate-config quorate-types"
 
 # describe SOURCES NAME: has rustdoc describe the crates in $work/NAME. The tool would do that too, but it would

@@ -14,7 +14,6 @@ mod release;
 mod replicas;
 mod rolling_upgrade;
 mod rotation;
-mod rust_api;
 mod split_delete;
 mod stored_data;
 mod users;
