@@ -92,11 +92,11 @@ pub use quorate_store::log::Kind as LogStoreKind;
 pub use quorate_types::{
     Access, Acquire, Alarm, AuthChange, AuthStatus, CallOptions, ClusterId, Compare, CompareTarget,
     Consistency, Delete, DeleteResult, ElectionLeader, Error, Evidence, Grant, Granted, Guard, Header, Held,
-    KeptAlive, KeyRange, KeyValue, LeaderHint, LeaseId, LeaseInfo, LeaseList, LeaseOwner, LeaseSummary,
-    Level, Limit, Limits, LockEntry, LockMode, LockProgress, LockState, Mechanism, MemberChange, MemberRole,
-    NewMember, NodeId, Op, OpResult, Operator, Permission, Put, Range, RangeAnswer, RangeResult, Refusal,
-    Revision, Revoked, Role, Route, Scan, Secret, SessionSeq, SortBy, Txn, TxnResult, User, Waited, Watch,
-    WatchEvent, WatchUpdate, WorkError, WriteAnswer, WriteEvidence, bytes,
+    IntoBytes, KeptAlive, KeyRange, KeyValue, LeaderHint, LeaseId, LeaseInfo, LeaseList, LeaseOwner,
+    LeaseSummary, Level, Limit, Limits, LockEntry, LockMode, LockProgress, LockState, Mechanism,
+    MemberChange, MemberRole, NewMember, NodeId, Op, OpResult, Operator, Permission, Put, Range, RangeAnswer,
+    RangeResult, Refusal, Revision, Revoked, Role, Route, Scan, Secret, SessionSeq, SortBy, Txn, TxnResult,
+    User, Waited, Watch, WatchEvent, WatchUpdate, WorkError, WriteAnswer, WriteEvidence, bytes,
 };
 
 #[doc(inline)]

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{LeaseId, Revision};
+use super::{IntoBytes, LeaseId, Revision};
 
 /// A range of keys, `start <= key < end`. Without an end, the range has no upper bound.
 ///
@@ -37,8 +37,8 @@ impl KeyRange {
     /// let alice = KeyRange::key("user/alice");
     /// assert!(alice.contains(b"user/alice") && !alice.contains(b"user/alice2"));
     /// ```
-    pub fn key(key: impl Into<Bytes>) -> Self {
-        let start = key.into();
+    pub fn key(key: impl IntoBytes) -> Self {
+        let start = key.into_bytes();
         let mut end = Vec::with_capacity(start.len() + 1);
         end.extend_from_slice(&start);
         end.push(0);
@@ -46,8 +46,8 @@ impl KeyRange {
     }
 
     /// All keys that begin with `prefix`. An empty prefix selects all keys.
-    pub fn prefix(prefix: impl Into<Bytes>) -> Self {
-        let start = prefix.into();
+    pub fn prefix(prefix: impl IntoBytes) -> Self {
+        let start = prefix.into_bytes();
         let end = start.iter().rposition(|byte| *byte != 0xff).map(|last| {
             let mut end = start[..=last].to_vec();
             end[last] += 1;
@@ -78,8 +78,8 @@ impl KeyRange {
     /// let january = KeyRange::interval("log/01-01", Some("log/02-01".into()));
     /// assert!(january.contains(b"log/01-01") && !january.contains(b"log/02-01"));
     /// ```
-    pub fn interval(start: impl Into<Bytes>, end: Option<Bytes>) -> Self {
-        KeyRange { start: start.into(), end }
+    pub fn interval(start: impl IntoBytes, end: Option<Bytes>) -> Self {
+        KeyRange { start: start.into_bytes(), end }
     }
 
     /// Returns the key if the range contains exactly one.
@@ -117,7 +117,7 @@ impl KeyRange {
 }
 
 /// Converts a key into the range that contains only that key.
-impl<K: Into<Bytes>> From<K> for KeyRange {
+impl<K: IntoBytes> From<K> for KeyRange {
     fn from(key: K) -> Self {
         KeyRange::key(key)
     }
@@ -169,20 +169,6 @@ impl KeyValue {
         str::from_utf8(&self.value)
             .map_err(|_| crate::Error::Invalid(format!("the value of {:?} is not UTF-8", self.key)))
     }
-}
-
-/// Copies a borrowed key or value, such as a `&str`, a `&String` or a `&[u8]`, so that a request can own it.
-///
-/// ```
-/// # use quorate_types as quorate;
-/// use quorate::{Op, bytes};
-///
-/// fn book(seat: &str, guest: &[u8]) -> Op {
-///     Op::put(bytes(seat), bytes(guest))
-/// }
-/// ```
-pub fn bytes(borrowed: impl AsRef<[u8]>) -> Bytes {
-    Bytes::copy_from_slice(borrowed.as_ref())
 }
 
 /// A request to set a key.
@@ -437,18 +423,18 @@ impl Compare {
     /// let exists = Compare::exists("leader");
     /// assert_eq!((exists.operator, exists.target), (Operator::Greater, CompareTarget::Version(0)));
     /// ```
-    pub fn exists(key: impl Into<Bytes>) -> Self {
+    pub fn exists(key: impl IntoBytes) -> Self {
         Compare::one(key, Operator::Greater, CompareTarget::Version(0))
     }
 
     /// True if the key does not exist.
-    pub fn missing(key: impl Into<Bytes>) -> Self {
+    pub fn missing(key: impl IntoBytes) -> Self {
         Compare::one(key, Operator::Equal, CompareTarget::Version(0))
     }
 
     /// True if the key exists and has this value.
-    pub fn value(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
-        Compare::one(key, Operator::Equal, CompareTarget::Value(value.into()))
+    pub fn value(key: impl IntoBytes, value: impl IntoBytes) -> Self {
+        Compare::one(key, Operator::Equal, CompareTarget::Value(value.into_bytes()))
     }
 
     /// True if the key was last modified at this revision.
@@ -460,11 +446,11 @@ impl Compare {
     /// // Unlike a comparison of values, this detects a key that was changed and changed back.
     /// let unchanged = Compare::mod_revision("balance", 42);
     /// ```
-    pub fn mod_revision(key: impl Into<Bytes>, revision: Revision) -> Self {
+    pub fn mod_revision(key: impl IntoBytes, revision: Revision) -> Self {
         Compare::one(key, Operator::Equal, CompareTarget::ModRevision(revision))
     }
 
-    fn one(key: impl Into<Bytes>, operator: Operator, target: CompareTarget) -> Self {
+    fn one(key: impl IntoBytes, operator: Operator, target: CompareTarget) -> Self {
         Compare { keys: KeyRange::key(key), operator, target }
     }
 }
@@ -493,8 +479,8 @@ pub enum Op {
 
 impl Op {
     /// Sets a key.
-    pub fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
-        Op::Put(Put { key: key.into(), value: value.into(), ..Put::default() })
+    pub fn put(key: impl IntoBytes, value: impl IntoBytes) -> Self {
+        Op::Put(Put { key: key.into_bytes(), value: value.into_bytes(), ..Put::default() })
     }
 
     /// Deletes one key or a range of keys.

@@ -12,6 +12,7 @@ pub mod caller;
 pub mod error;
 mod error_class;
 pub mod input;
+mod into_bytes;
 #[cfg(feature = "json")]
 pub mod json;
 mod kv;
@@ -41,9 +42,10 @@ pub use self::auth::{
 };
 pub use self::call::CallOptions;
 pub use self::error::{Error, LeaderHint};
+pub use self::into_bytes::{IntoBytes, bytes};
 pub use self::kv::{
     Compare, CompareTarget, Delete, DeleteResult, KeyRange, KeyValue, Op, OpResult, Operator, Put, Range,
-    RangeResult, Scan, SortBy, Txn, TxnResult, bytes,
+    RangeResult, Scan, SortBy, Txn, TxnResult,
 };
 pub use self::lease::{
     Acquire, ElectionLeader, Grant, Granted, Guard, Held, KeptAlive, LeaseInfo, LeaseList, LeaseSummary,

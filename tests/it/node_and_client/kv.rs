@@ -114,3 +114,22 @@ async fn a_write_in_the_session_of_the_caller_is_applied_once() -> Result<(), Er
     assert_eq!(error(put(id, 3).await), Error::SessionExpired(id));
     Ok(())
 }
+
+#[tokio::test]
+async fn keys_and_values_can_be_borrowed() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    let owned = String::from("key");
+    let (key, text, raw): (&String, &str, &[u8]) = (&owned, &owned, owned.as_bytes());
+
+    store.put(key, raw).await?;
+    store.update(text, |_| text).await?;
+    store.update_many([key], |_| Ok::<_, Error>([Some(raw)])).await?;
+    assert!(store.txn().when(Compare::value(raw, key)).then(Op::put(text, [b'1'])).await?.result.succeeded);
+    assert_eq!(store.get(key).await?.text()?, Some("1"));
+    assert_eq!(store.typed::<u8>().get(text).await?.into_value(), Some(1));
+    assert_eq!(store.range(KeyRange::prefix(text)).after(raw).count().await?, 0);
+
+    store.elect(text).value(key).await?.proclaim(raw).await?;
+    assert_eq!(store.delete(key).await?.result.deleted, 1);
+    Ok(())
+}

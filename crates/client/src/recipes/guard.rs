@@ -3,7 +3,7 @@
 use std::{fmt, marker::PhantomData, ops::Deref, time::Duration};
 
 use bytes::Bytes;
-use quorate_types::{Error, Guard, Held, LeaseId, Revision};
+use quorate_types::{Error, Guard, Held, IntoBytes, LeaseId, Revision};
 use tokio_util::sync::CancellationToken;
 
 use super::{holding::Holding, loss::Loss, tenure::Tenure};
@@ -223,7 +223,7 @@ impl<A: Api> Leadership<A> {
     ///
     /// # Errors
     /// `LockLost` if the leadership has ended.
-    pub async fn proclaim(&self, value: impl Into<Bytes>) -> Result<(), Error> {
+    pub async fn proclaim(&self, value: impl IntoBytes) -> Result<(), Error> {
         self.guard.tenure().proclaim(value).await
     }
 

@@ -2,8 +2,7 @@
 
 use std::future::{Future, pending};
 
-use bytes::Bytes;
-use quorate_types::{CallOptions, Error, LockMode, LockProgress, Revision};
+use quorate_types::{CallOptions, Error, IntoBytes, LockMode, LockProgress, Revision};
 
 use super::{
     acquire::{Policy, acquire, log_interruptions},
@@ -234,8 +233,8 @@ pub trait Recipes: Api {
     ///
     /// # Errors
     /// The same as for [`election::observe`].
-    fn observe(&self, name: impl Into<Bytes> + Send, after: Revision) -> impl AsyncResult<LeaderStream> {
-        let name = name.into();
+    fn observe(&self, name: impl IntoBytes + Send, after: Revision) -> impl AsyncResult<LeaderStream> {
+        let name = name.into_bytes();
         async move { election::observe(self, &name, after, CallOptions::default()).await }
     }
 }

@@ -4,7 +4,7 @@ use std::{process, time::Duration};
 
 use bytes::Bytes;
 use nix::unistd::gethostname;
-use quorate_types::LockMode;
+use quorate_types::{IntoBytes, LockMode};
 
 use crate::env::is_simulated;
 
@@ -38,9 +38,9 @@ pub struct LockOptions {
 
 impl LockOptions {
     /// Options for an exclusive lock with a 10 s lease and no wait timeout.
-    pub fn new(name: impl Into<Bytes>) -> LockOptions {
+    pub fn new(name: impl IntoBytes) -> LockOptions {
         LockOptions {
-            name: name.into(),
+            name: name.into_bytes(),
             mode: LockMode::Exclusive,
             ttl: Duration::from_secs(10),
             wait: None,

@@ -10,8 +10,7 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
-use quorate_types::{CallOptions, Error, Guard, LeaseId, Revision};
+use quorate_types::{CallOptions, Error, Guard, IntoBytes, LeaseId, Revision};
 
 use super::{
     election,
@@ -94,9 +93,9 @@ impl<A: Api> Tenure<A> {
     ///
     /// # Errors
     /// `LockLost` if the tenure has ended.
-    pub async fn proclaim(&self, value: impl Into<Bytes>) -> Result<(), Error> {
+    pub async fn proclaim(&self, value: impl IntoBytes) -> Result<(), Error> {
         let options = CallOptions::default();
-        election::proclaim(self.store(), self.guard(), value.into(), options).await.map(drop)
+        election::proclaim(self.store(), self.guard(), value.into_bytes(), options).await.map(drop)
     }
 
     /// Runs `work` until the tenure ends, and then drops it and returns `None`. The holder's key is followed from now on.

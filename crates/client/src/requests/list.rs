@@ -11,7 +11,9 @@ use futures::{
     Stream, StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
-use quorate_types::{CallOptions, Consistency, Error, KeyValue, Limit, Range, RangeAnswer, Revision, Scan};
+use quorate_types::{
+    CallOptions, Consistency, Error, IntoBytes, KeyValue, Limit, Range, RangeAnswer, Revision, Scan,
+};
 use tokio::time::{Instant, timeout};
 
 #[cfg(feature = "serde")]
@@ -35,8 +37,8 @@ macro_rules! list_methods {
     ($pair:ty, $convert:expr) => {
         /// Continues after this key, which is usually the last one of the previous page. With
         /// [`descending`](Self::descending), the lower keys follow.
-        pub fn after(mut self, key: impl Into<Bytes>) -> Self {
-            self.after = Some(key.into());
+        pub fn after(mut self, key: impl IntoBytes) -> Self {
+            self.after = Some(key.into_bytes());
             self
         }
 

@@ -3,7 +3,7 @@
 use std::{future::pending, marker::PhantomData, time::Duration};
 
 use bytes::Bytes;
-use quorate_types::{Error, LockMode, WorkError};
+use quorate_types::{Error, IntoBytes, LockMode, WorkError};
 
 use super::answer::Answer;
 use crate::{
@@ -79,8 +79,8 @@ impl<'a, A, G> AcquireRequest<'a, A, G> {
 
     /// Publishes a value that describes this process, such as its address. Without one, a lock names its host and
     /// process.
-    pub fn value(mut self, value: impl Into<Bytes>) -> Self {
-        self.lock.value = value.into();
+    pub fn value(mut self, value: impl IntoBytes) -> Self {
+        self.lock.value = value.into_bytes();
         self
     }
 }

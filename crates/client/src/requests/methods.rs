@@ -15,7 +15,7 @@ macro_rules! request_methods {
         }
     };
     (@with $($public:ident)?) => {
-        /// Reads one key. Wrap a borrowed key or value in [`bytes`]($crate::bytes()), here and in all other requests.
+        /// Reads one key.
         ///
         /// ```no_run
         /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -30,7 +30,7 @@ macro_rules! request_methods {
         /// # Errors
         /// The read fails if its consistency level cannot be met, and [`Error`]($crate::Error)
         /// says why. It never returns a weaker answer.
-        $($public)? fn get(&self, key: impl Into<$crate::Bytes>) -> $crate::requests::GetRequest<'_, Self> {
+        $($public)? fn get(&self, key: impl $crate::IntoBytes) -> $crate::requests::GetRequest<'_, Self> {
             $crate::requests::GetRequest::new(self, $crate::KeyRange::key(key))
         }
 
@@ -73,10 +73,10 @@ macro_rules! request_methods {
         /// applied to this cluster.
         $($public)? fn put(
             &self,
-            key: impl Into<$crate::Bytes>,
-            value: impl Into<$crate::Bytes>,
+            key: impl $crate::IntoBytes,
+            value: impl $crate::IntoBytes,
         ) -> $crate::requests::PutRequest<'_, Self> {
-            let (key, value) = (key.into(), value.into());
+            let (key, value) = (key.into_bytes(), value.into_bytes());
             $crate::requests::PutRequest::new(self, $crate::Put { key, value, ..Default::default() })
         }
 
@@ -94,12 +94,12 @@ macro_rules! request_methods {
         /// # Errors
         /// The same as for [`put`](Self::put). [`Error::Deadline`]($crate::Error::Deadline) if other
         /// writers win every attempt until the deadline, or if this handle's earlier updates of the key take that long.
-        $($public)? fn update<'a, V: Into<$crate::Bytes>>(
+        $($public)? fn update<'a, V: $crate::IntoBytes>(
             &'a self,
-            key: impl Into<$crate::Bytes>,
+            key: impl $crate::IntoBytes,
             change: impl FnMut(Option<$crate::Bytes>) -> V + Send + 'a,
         ) -> $crate::requests::UpdateRequest<'a, Self> {
-            $crate::requests::UpdateRequest::new(self, key.into(), change)
+            $crate::requests::UpdateRequest::new(self, key.into_bytes(), change)
         }
 
         /// Like [`update`](Self::update), but `change` can decline with `Ok(None)` or fail with an error of
@@ -120,12 +120,12 @@ macro_rules! request_methods {
         ///
         /// # Errors
         /// The error of `change`, or those of [`update`](Self::update).
-        $($public)? fn try_update<'a, V: Into<$crate::Bytes>, E: From<$crate::Error>>(
+        $($public)? fn try_update<'a, V: $crate::IntoBytes, E: From<$crate::Error>>(
             &'a self,
-            key: impl Into<$crate::Bytes>,
+            key: impl $crate::IntoBytes,
             change: impl FnMut(Option<$crate::Bytes>) -> Result<Option<V>, E> + Send + 'a,
         ) -> $crate::requests::TryUpdateRequest<'a, Self, $crate::Bytes, E> {
-            $crate::requests::TryUpdateRequest::new(self, key.into(), change)
+            $crate::requests::TryUpdateRequest::new(self, key.into_bytes(), change)
         }
 
         /// Like [`update`](Self::update), for several keys at once. `change` receives their values at one revision,
@@ -143,12 +143,12 @@ macro_rules! request_methods {
         /// The error of `change`, or those of [`update`](Self::update). [`Error::Invalid`]($crate::Error::Invalid)
         /// if a key is named twice. [`Error::TooLarge`]($crate::Error::TooLarge) if the keys and their new values do not
         /// fit in one transaction, which by default has up to 128 operations and 2 MiB.
-        $($public)? fn update_many<'a, V: Into<$crate::Bytes>, E: From<$crate::Error>, const N: usize>(
+        $($public)? fn update_many<'a, V: $crate::IntoBytes, E: From<$crate::Error>, const N: usize>(
             &'a self,
-            keys: [impl Into<$crate::Bytes>; N],
+            keys: [impl $crate::IntoBytes; N],
             change: impl FnMut([Option<$crate::Bytes>; N]) -> Result<[Option<V>; N], E> + Send + 'a,
         ) -> $crate::requests::UpdateManyRequest<'a, Self, $crate::Bytes, E, N> {
-            $crate::requests::UpdateManyRequest::new(self, keys.map(Into::into), change)
+            $crate::requests::UpdateManyRequest::new(self, keys.map($crate::IntoBytes::into_bytes), change)
         }
 
         /// Deletes one key or a range of keys, all at one revision. Deleting a missing key is
@@ -230,8 +230,8 @@ macro_rules! request_methods {
         /// # Errors
         /// The same as for [`range`](Self::range), and [`Error::TooLarge`]($crate::Error::TooLarge) if the keys exceed the
         /// mirror's memory limit.
-        $($public)? fn mirror(&self, prefix: impl Into<$crate::Bytes>) -> $crate::requests::MirrorRequest<'_, Self> {
-            $crate::requests::MirrorRequest::new(self, prefix.into())
+        $($public)? fn mirror(&self, prefix: impl $crate::IntoBytes) -> $crate::requests::MirrorRequest<'_, Self> {
+            $crate::requests::MirrorRequest::new(self, prefix.into_bytes())
         }
 
         /// Puts a key, and keeps it until the returned [`Registration`]($crate::recipes::Registration) is
@@ -241,10 +241,10 @@ macro_rules! request_methods {
         /// The same as for [`put`](Self::put). The user must be allowed to read and write the key.
         $($public)? fn register(
             &self,
-            key: impl Into<$crate::Bytes>,
-            value: impl Into<$crate::Bytes>,
+            key: impl $crate::IntoBytes,
+            value: impl $crate::IntoBytes,
         ) -> $crate::requests::RegisterRequest<'_, Self> {
-            $crate::requests::RegisterRequest::new(self, key.into(), value.into())
+            $crate::requests::RegisterRequest::new(self, key.into_bytes(), value.into_bytes())
         }
 
         /// Waits for a lock, and keeps its lease alive in the background. Dropping the returned
@@ -261,8 +261,8 @@ macro_rules! request_methods {
         /// # Errors
         /// [`Error::Deadline`]($crate::Error::Deadline) if the lock was not acquired within the
         /// time that [`LockRequest::wait`]($crate::requests::LockRequest::wait) allows.
-        $($public)? fn lock(&self, name: impl Into<$crate::Bytes>) -> $crate::requests::LockRequest<'_, Self> {
-            $crate::requests::LockRequest::new(self, name.into())
+        $($public)? fn lock(&self, name: impl $crate::IntoBytes) -> $crate::requests::LockRequest<'_, Self> {
+            $crate::requests::LockRequest::new(self, name.into_bytes())
         }
 
         /// Campaigns in an election, and returns once this process is the leader. The leader resigns when
@@ -278,8 +278,8 @@ macro_rules! request_methods {
         ///
         /// # Errors
         /// The same as for [`lock`](Self::lock).
-        $($public)? fn elect(&self, name: impl Into<$crate::Bytes>) -> $crate::requests::ElectRequest<'_, Self> {
-            $crate::requests::ElectRequest::new(self, name.into())
+        $($public)? fn elect(&self, name: impl $crate::IntoBytes) -> $crate::requests::ElectRequest<'_, Self> {
+            $crate::requests::ElectRequest::new(self, name.into_bytes())
         }
 
         /// Waits until the cluster has a leader and a quorum, and serves linearizable reads through this

@@ -28,7 +28,7 @@ mod watch;
 use std::{fmt, marker::PhantomData};
 
 use bytes::Bytes;
-use quorate_types::{Delete, Error, KeyRange, KeyValue, Put};
+use quorate_types::{Delete, Error, IntoBytes, KeyRange, KeyValue, Put};
 use serde::{Serialize, de::DeserializeOwned};
 
 use self::json::{decode, encode};
@@ -77,7 +77,7 @@ impl<A, T: DeserializeOwned> Typed<A, T> {
     /// let price: Option<u32> = store.typed().get("prices/tea").await?.into_value();
     /// # Ok(()) }
     /// ```
-    pub fn get(&self, key: impl Into<Bytes>) -> ReadRequest<'_, A, GetAnswer<T>> {
+    pub fn get(&self, key: impl IntoBytes) -> ReadRequest<'_, A, GetAnswer<T>> {
         ReadRequest::new(&self.api, KeyRange::key(key))
     }
 
@@ -123,8 +123,8 @@ impl<A, T: Serialize> Typed<A, T> {
     /// store.typed().put("offers/tea", &[250, 199]).ttl(Duration::from_secs(3600)).await?;
     /// # Ok(()) }
     /// ```
-    pub fn put(&self, key: impl Into<Bytes>, value: &T) -> PutRequest<'_, A> {
-        let mut request = PutRequest::new(&self.api, Put { key: key.into(), ..Put::default() });
+    pub fn put(&self, key: impl IntoBytes, value: &T) -> PutRequest<'_, A> {
+        let mut request = PutRequest::new(&self.api, Put { key: key.into_bytes(), ..Put::default() });
         match encode(&request.write.key, value) {
             Ok(encoded) => request.write.value = encoded,
             Err(error) => request.refusal = Some(error),
@@ -144,10 +144,10 @@ impl<A, T: Serialize + DeserializeOwned> Typed<A, T> {
     /// ```
     pub fn update<'a>(
         &'a self,
-        key: impl Into<Bytes>,
+        key: impl IntoBytes,
         mut change: impl FnMut(Option<T>) -> T + Send + 'a,
     ) -> UpdateRequest<'a, A, T> {
-        let key = key.into();
+        let key = key.into_bytes();
         let name = key.clone();
         let change = move |old| new_value(&name, change(old_value(old)?));
         UpdateRequest::of_pair(&self.api, key, Box::new(change))
@@ -165,10 +165,10 @@ impl<A, T: Serialize + DeserializeOwned> Typed<A, T> {
     /// ```
     pub fn try_update<'a, E: From<Error>>(
         &'a self,
-        key: impl Into<Bytes>,
+        key: impl IntoBytes,
         mut change: impl FnMut(Option<T>) -> Result<Option<T>, E> + Send + 'a,
     ) -> TryUpdateRequest<'a, A, T, E> {
-        let key = key.into();
+        let key = key.into_bytes();
         let name = key.clone();
         let change = move |old| Ok(change(old_value(old)?)?.map(|new| new_value(&name, new)).transpose()?);
         TryUpdateRequest::of_pair(&self.api, key, Box::new(change))
@@ -187,10 +187,10 @@ impl<A, T: Serialize + DeserializeOwned> Typed<A, T> {
     /// ```
     pub fn update_many<'a, E: From<Error>, const N: usize>(
         &'a self,
-        keys: [impl Into<Bytes>; N],
+        keys: [impl IntoBytes; N],
         mut change: impl FnMut([Option<T>; N]) -> Result<[Option<T>; N], E> + Send + 'a,
     ) -> UpdateManyRequest<'a, A, T, E, N> {
-        let keys: [Bytes; N] = keys.map(Into::into);
+        let keys: [Bytes; N] = keys.map(IntoBytes::into_bytes);
         let names = keys.clone();
         let change = move |old| {
             let new = change(convert_each(old, |_, pair| decode(&pair))?)?;

@@ -5,7 +5,7 @@ mod attempts;
 use std::array;
 
 use bytes::Bytes;
-use quorate_types::{CallOptions, Error, KeyValue, Level, WriteAnswer};
+use quorate_types::{CallOptions, Error, IntoBytes, KeyValue, Level, WriteAnswer};
 
 pub(super) use self::attempts::NewValue;
 use self::attempts::Update;
@@ -39,7 +39,7 @@ pub struct UpdateRequest<'a, A, T = Bytes> {
 
 impl<'a, A> UpdateRequest<'a, A> {
     #[doc(hidden)]
-    pub fn new<V: Into<Bytes>>(
+    pub fn new<V: IntoBytes>(
         api: &'a A,
         key: Bytes,
         mut change: impl FnMut(Option<Bytes>) -> V + Send + 'a,
@@ -93,7 +93,7 @@ pub struct TryUpdateRequest<'a, A, T, E> {
 
 impl<'a, A, E> TryUpdateRequest<'a, A, Bytes, E> {
     #[doc(hidden)]
-    pub fn new<V: Into<Bytes>>(
+    pub fn new<V: IntoBytes>(
         api: &'a A,
         key: Bytes,
         mut change: impl FnMut(Option<Bytes>) -> Result<Option<V>, E> + Send + 'a,
@@ -150,7 +150,7 @@ pub struct UpdateManyRequest<'a, A, T, E, const N: usize> {
 
 impl<'a, A, E, const N: usize> UpdateManyRequest<'a, A, Bytes, E, N> {
     #[doc(hidden)]
-    pub fn new<V: Into<Bytes>>(
+    pub fn new<V: IntoBytes>(
         api: &'a A,
         keys: [Bytes; N],
         mut change: impl FnMut([Option<Bytes>; N]) -> Result<[Option<V>; N], E> + Send + 'a,
@@ -204,7 +204,7 @@ impl<E: From<Error>> From<Error> for Unwritten<E> {
     }
 }
 
-fn raw(value: impl Into<Bytes>) -> NewValue<Bytes> {
-    let value = value.into();
+fn raw(value: impl IntoBytes) -> NewValue<Bytes> {
+    let value = value.into_bytes();
     NewValue { encoded: value.clone(), value }
 }
