@@ -7,7 +7,7 @@
 //! let node = quorate::Node::start(quorate::Config::standalone("data")).await?;
 //! node.put("greeting", "hello").await?;
 //! let answer = node.get("greeting").at(quorate::Level::Lease).await?;
-//! println!("{:?}, proved by {:?}", answer.value(), answer.evidence);
+//! println!("{:?}: {}", answer.text()?, answer.evidence);
 //! # Ok(()) }
 //! ```
 //!

@@ -11,11 +11,11 @@ use crate::env::blocking;
 ///
 /// ```
 /// # use quorate_client as quorate;
-/// use quorate::{ClientBuilder, Credentials};
+/// use quorate::{Client, Credentials};
 ///
 /// let credentials = Credentials::password("checkout", "open sesame");
 /// assert!(!format!("{credentials:?}").contains("sesame"));
-/// let client = ClientBuilder::new(["10.0.0.1:7401"]).credentials(credentials).build();
+/// let client = Client::builder(["10.0.0.1:7401"]).credentials(credentials).build();
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials {

@@ -159,9 +159,9 @@ struct Inner {
 /// ```no_run
 /// # async fn example() -> Result<(), quorate_client::Error> {
 /// # use std::time::Duration;
-/// use quorate_client::ClientBuilder;
+/// use quorate_client::Client;
 ///
-/// let client = ClientBuilder::new(["10.0.0.1:7401", "10.0.0.2:7401"])
+/// let client = Client::builder(["10.0.0.1:7401", "10.0.0.2:7401"])
 ///     .timeout(Duration::from_secs(2))
 ///     .connect_timeout(Duration::from_millis(300))
 ///     .retry_budget(10)
@@ -255,9 +255,9 @@ impl ClientBuilder {
     /// refer to the working directory at the time of this call. Default: no encryption.
     ///
     /// ```no_run
-    /// use quorate_client::{ClientBuilder, TlsFiles};
+    /// use quorate_client::{Client, TlsFiles};
     /// let files = TlsFiles { ca: "certs/ca.pem".into(), ..TlsFiles::default() };
-    /// let client = ClientBuilder::new(["db1.example.com:7401"]).tls(files).build();
+    /// let client = Client::builder(["db1.example.com:7401"]).tls(files).build();
     /// ```
     pub fn tls(mut self, files: impl Into<Option<TlsFiles>>) -> ClientBuilder {
         self.tls = files.into().map(TlsFiles::with_absolute_paths).map(Tls::Files);
@@ -268,8 +268,8 @@ impl ClientBuilder {
     ///
     /// ```no_run
     /// # fn example(ca: String, cert: String, key: String) {
-    /// use quorate_client::{ClientBuilder, TlsPem};
-    /// let client = ClientBuilder::new(["db1:7401"]).tls_pem(TlsPem::new(ca).identity(cert, key)).build();
+    /// use quorate_client::{Client, TlsPem};
+    /// let client = Client::builder(["db1:7401"]).tls_pem(TlsPem::new(ca).identity(cert, key)).build();
     /// # }
     /// ```
     pub fn tls_pem(mut self, pem: TlsPem) -> ClientBuilder {
@@ -290,10 +290,10 @@ impl ClientBuilder {
     /// ```no_run
     /// # async fn example(simulated_net: std::sync::Arc<dyn quorate_client::env::Net>)
     /// # -> Result<(), quorate_client::Error> {
-    /// use quorate_client::{ClientBuilder, env::Env};
+    /// use quorate_client::{Client, env::Env};
     ///
     /// let env = Env::real().with_net(simulated_net);
-    /// let client = ClientBuilder::new(["member-1:7401"]).env(env).build()?;
+    /// let client = Client::builder(["member-1:7401"]).env(env).build()?;
     /// # Ok(()) }
     /// ```
     pub fn env(mut self, env: Env) -> ClientBuilder {
@@ -382,6 +382,12 @@ impl Client {
     /// The same as for [`ClientBuilder::build`].
     pub fn connect<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> Result<Client, Error> {
         ClientBuilder::new(endpoints).build()
+    }
+
+    /// Begins a client with other settings than the defaults, such as TLS, credentials or a timeout. The endpoints are
+    /// those of [`Client::connect`].
+    pub fn builder<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> ClientBuilder {
+        ClientBuilder::new(endpoints)
     }
 
     /// The configured endpoints, without duplicates. Once a call has looked up `srv:NAME`, its targets take its place.

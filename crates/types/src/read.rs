@@ -415,6 +415,20 @@ impl Evidence {
     }
 }
 
+/// Formats one line for a log, such as `lease read by member 2 (follower), proved by lease, at most 1.5ms stale`.
+impl fmt::Display for Evidence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} read by member {} ({})", self.level_served, self.served_by, self.role.name())?;
+        if self.mechanism != Mechanism::Local {
+            write!(f, ", proved by {}", self.mechanism.name())?;
+        }
+        if let Some(bound) = self.staleness_bound {
+            write!(f, ", at most {bound:?} stale")?;
+        }
+        Ok(())
+    }
+}
+
 /// The time that a read spent waiting, by cause.
 ///
 /// ```

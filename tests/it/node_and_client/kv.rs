@@ -133,3 +133,18 @@ async fn keys_and_values_can_be_borrowed() -> Result<(), Error> {
     assert_eq!(store.delete(key).await?.result.deleted, 1);
     Ok(())
 }
+
+#[tokio::test]
+async fn evidence_is_displayed_in_one_line() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    let mut evidence = store.get("a").await?.evidence;
+
+    evidence.staleness_bound = Some(std::time::Duration::from_micros(1500));
+    let proved = "linearizable read by member 1 (leader), proved by read_index, at most 1.5ms stale";
+    assert_eq!(evidence.to_string(), proved);
+
+    evidence = store.get("a").at(Level::Eventual).await?.evidence;
+    evidence.staleness_bound = None;
+    assert_eq!(evidence.to_string(), "eventual read by member 1 (leader)");
+    Ok(())
+}

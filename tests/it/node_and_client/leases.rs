@@ -52,3 +52,15 @@ async fn bad_grants_are_refused() -> Result<(), Error> {
     assert_refused(request(0, Duration::MAX).await, "invalid", "lease_ttl_max");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_kept_lease_takes_its_keys_along_when_it_ends() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    let lease = store.lease(LONG).await?;
+    store.put("a", "").lease(lease.id()).await?;
+    assert_eq!(lease.ttl(), LONG);
+
+    lease.end().await;
+    assert_eq!(store.get("a").await?.kv, None);
+    Ok(())
+}

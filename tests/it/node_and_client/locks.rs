@@ -108,3 +108,14 @@ async fn a_job_runs_once_per_period_and_again_after_a_failure() -> Result<(), Er
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn the_leader_of_an_election_is_read_with_its_value() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    assert_eq!(store.leader("scheduler").await?.leader, None);
+
+    let leadership = store.elect("scheduler").value("a:1").await?;
+    let leader = store.leader("scheduler").await?.leader.expect("a leader");
+    assert_eq!((leader.text()?, leader.create_revision), ("a:1", leadership.token()));
+    Ok(())
+}

@@ -68,18 +68,7 @@ pub async fn proclaim<A: Api>(
     Ok(WriteAnswer { header: answer.header, result: (), write: answer.write })
 }
 
-/// Reads the current leader of an election.
-///
-/// ```no_run
-/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-/// use quorate_client::{CallOptions, recipes::election};
-///
-/// match election::leader(store, &"scheduler".into(), CallOptions::default()).await?.leader {
-///     Some(kv) => println!("the scheduler is at {:?}", kv.value),
-///     None => println!("the election has no leader"),
-/// }
-/// # Ok(()) }
-/// ```
+/// Reads the current leader of an election, like [`Client::leader`](crate::Client::leader).
 ///
 /// # Errors
 /// `Invalid` for an empty name; any error from a linearizable read.

@@ -17,9 +17,7 @@ use crate::{any_store::erase, api::Api, env::Moment};
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 /// # use std::time::Duration;
-/// use quorate_client::{CallOptions, recipes::KeptLease};
-///
-/// let lease = KeptLease::grant(store, Duration::from_secs(10), CallOptions::default()).await?;
+/// let lease = store.lease(Duration::from_secs(10)).await?;
 /// lease.hold().await?;
 /// if lease.is_held() {
 ///     println!("lease {} has {:?} of {:?} left", lease.id(), lease.remaining(), lease.ttl());
@@ -37,18 +35,7 @@ impl<A: Api> KeptLease<A> {
         KeptLease { lease, store: PhantomData }
     }
 
-    /// Grants a lease and keeps it alive.
-    ///
-    /// ```no_run
-    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// # use std::time::Duration;
-    /// use quorate_client::{CallOptions, recipes::KeptLease};
-    ///
-    /// // The key is deleted when `lease` is dropped, or about 10 s after this process dies.
-    /// let lease = KeptLease::grant(store, Duration::from_secs(10), CallOptions::default()).await?;
-    /// store.put("workers/1", "10.0.0.1:9000").lease(lease.id()).await?;
-    /// # Ok(()) }
-    /// ```
+    /// Grants a lease and keeps it alive, like [`Client::lease`](crate::Client::lease).
     ///
     /// # Errors
     /// `Invalid` if `ttl` is not between `limits.lease_ttl_min` and `limits.lease_ttl_max`; any error from a

@@ -23,7 +23,7 @@ macro_rules! request_methods {
         /// use quorate::Level;
         ///
         /// let answer = store.get("greeting").at(Level::Lease).await?;
-        /// println!("{:?}, proved by {:?}", answer.value(), answer.evidence.mechanism);
+        /// println!("{:?}: {}", answer.text()?, answer.evidence);
         /// # Ok(()) }
         /// ```
         ///
@@ -247,6 +247,24 @@ macro_rules! request_methods {
             $crate::requests::RegisterRequest::new(self, key.into_bytes(), value.into_bytes())
         }
 
+        /// Grants a lease, and keeps it alive until the returned value is dropped. Keys that are attached to the lease are
+        /// deleted then, or about `ttl` after this process dies.
+        ///
+        /// ```no_run
+        /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+        /// # use std::time::Duration;
+        /// let lease = store.lease(Duration::from_secs(10)).await?;
+        /// store.put("workers/1", "10.0.0.1:9000").lease(lease.id()).await?;
+        /// # Ok(()) }
+        /// ```
+        ///
+        /// # Errors
+        /// The same as for [`put`](Self::put). [`Error::Invalid`]($crate::Error::Invalid) if `ttl` is not between
+        /// `limits.lease_ttl_min` and `limits.lease_ttl_max`.
+        $($public)? fn lease(&self, ttl: std::time::Duration) -> $crate::requests::LeaseRequest<'_, Self> {
+            $crate::requests::LeaseRequest::new(self, ttl)
+        }
+
         /// Waits for a lock, and keeps its lease alive in the background. Dropping the returned
         /// guard releases the lock.
         ///
@@ -280,6 +298,22 @@ macro_rules! request_methods {
         /// The same as for [`lock`](Self::lock).
         $($public)? fn elect(&self, name: impl $crate::IntoBytes) -> $crate::requests::ElectRequest<'_, Self> {
             $crate::requests::ElectRequest::new(self, name.into_bytes())
+        }
+
+        /// Reads the current leader of an election, with the value that it has published.
+        ///
+        /// ```no_run
+        /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+        /// if let Some(leader) = store.leader("scheduler").await?.leader {
+        ///     println!("the scheduler is at {}", leader.text()?);
+        /// }
+        /// # Ok(()) }
+        /// ```
+        ///
+        /// # Errors
+        /// The same as for [`get`](Self::get).
+        $($public)? fn leader(&self, name: impl $crate::IntoBytes) -> $crate::requests::LeaderRequest<'_, Self> {
+            $crate::requests::LeaderRequest::new(self, name.into_bytes())
         }
 
         /// Waits until the cluster has a leader and a quorum, and serves linearizable reads through this

@@ -36,6 +36,8 @@ macro_rules! guard_method {
 }
 
 mod answer;
+mod leader;
+mod lease;
 mod list;
 mod lock;
 mod methods;
@@ -53,6 +55,8 @@ mod watch;
 mod write;
 
 pub use self::{
+    leader::LeaderRequest,
+    lease::LeaseRequest,
     list::PairStream,
     lock::{AcquireRequest, ElectRequest, JobRequest, LockRequest},
     methods::Store,

@@ -6,7 +6,7 @@ use futures::{FutureExt, TryStreamExt, future::LocalBoxFuture};
 use quorate::{
     AuthApi, AuthChange, Bytes, Client, Consistency, Delete, Error, Grant, KeyRange, LeaseId, Level,
     MemberChange, NewMember, Node, Op, Put, Range, Scan, Store, Tenure, Txn, Watch, WatchUpdate,
-    recipes::{KeptLease, LockOptions, Recipes, once::YEAR},
+    recipes::{LockOptions, Recipes, once::YEAR},
 };
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -249,7 +249,7 @@ fn leases<S: Store>() -> Vec<Row<S>> {
             let lease = it.lease().await?;
             it.begin().await.time_to_live(lease, None, options()).await?
         };
-        "grant (kept)", Disk, |it| { KeptLease::grant(it.begin().await, LONG, options()).await? };
+        "lease", Disk, |it| { it.begin().await.lease(LONG).await? };
         "register", Room, |it| { let _registration = it.begin().await.register(it.key(), "").await?; };
     }
 }
@@ -290,6 +290,7 @@ fn streams<S: Store>() -> Vec<Row<S>> {
             it.begin().await;
             while mirror.changed().await?.is_empty() {}
         };
+        "leader", Quorum, |it| { it.begin().await.leader(it.key()).await? };
         "observe", Quorum, |it| { let _leaders = it.begin().await.observe(it.key(), 0).await?; };
         "observe (open)", Patience, |it| {
             let mut leaders = it.store.observe(TAKEN, 0).await?;
