@@ -73,6 +73,24 @@ async fn a_watch_decodes_its_events_and_continues_after_a_bad_value() -> Result<
 }
 
 #[tokio::test]
+async fn a_mirror_reports_a_bad_value_and_keeps_following() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    let numbers = store.typed::<u8>();
+    store.put("n/bad", "x").await?;
+    numbers.put("n/good", &1).await?;
+
+    let mut mirror = numbers.mirror("n/").await?;
+    let first = mirror.snapshot();
+    assert_eq!((first.value("n/good")?, first.value("n/missing")?), (Some(1), None));
+    assert_refused(first.value("n/bad"), "invalid", "key \"n/bad\"");
+    assert_eq!(Vec::from_iter(first.iter().map(|pair| Some(pair.ok()?.value))), [None, Some(1)]);
+
+    numbers.put("n/bad", &2).await?;
+    assert_eq!(soon(mirror.changed()).await?.value("n/bad")?, Some(2));
+    Ok(())
+}
+
+#[tokio::test]
 async fn floats_are_read_as_they_were_written() -> Result<(), Error> {
     let (store, _member) = start().await;
     let (floats, written) = (store.typed::<Vec<f64>>(), (1..100).map(|n| 1.0 / f64::from(n)).collect());

@@ -42,7 +42,7 @@ pub const CLIENT: Layers = Layers(&[
     ("rpc/", "write kv lease auth cluster import scan backup history mod"),
     ("watch/", "cursor mailbox stream resume mod"),
     ("requests/", "answer steps read write ttl_put ttl update watch ready mirror register lease lock leader"),
-    ("requests/typed/", "json read watch mod"),
+    ("requests/typed/", "json read watch mirror mod"),
     ("requests/", "methods list mod"),
 ]);
 

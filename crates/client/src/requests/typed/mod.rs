@@ -3,7 +3,7 @@
 //! Values are stored as JSON, so `quorate get` and programs in other languages can read them. A value that cannot
 //! be converted results in [`Error::Invalid`], which names the key, the type and the cause.
 //!
-//! Such a value fails a whole range, while a stream or a watch reports it and continues. JSON lacks NaN and infinity,
+//! Such a value fails a whole range, while a stream, a watch or a mirror reports it and continues. JSON lacks NaN and infinity,
 //! so they are written as `null` and cannot be read back.
 //!
 //! ```no_run
@@ -22,6 +22,7 @@
 //! ```
 
 mod json;
+mod mirror;
 mod read;
 mod watch;
 
@@ -33,6 +34,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use self::json::{decode, encode};
 pub use self::{
+    mirror::{Mirror, MirrorRequest, Snapshot},
     read::{GetAnswer, Pair, RangeAnswer},
     watch::{Event, EventStream, WatchRequest},
 };
@@ -111,6 +113,18 @@ impl<A, T: DeserializeOwned> Typed<A, T> {
     /// ```
     pub fn watch(&self, keys: impl Into<KeyRange>) -> WatchRequest<'_, A, T> {
         WatchRequest::new(&self.api, keys.into())
+    }
+
+    /// Copies all keys under a prefix into memory, and keeps the copy up to date.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// let prices = store.typed::<u32>().mirror("prices/").await?;
+    /// let tea: Option<u32> = prices.snapshot().value("prices/tea")?;
+    /// # Ok(()) }
+    /// ```
+    pub fn mirror(&self, prefix: impl IntoBytes) -> MirrorRequest<'_, A, T> {
+        MirrorRequest::new(&self.api, prefix.into_bytes())
     }
 }
 
