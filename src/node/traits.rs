@@ -10,11 +10,9 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use quorate_client::{
     ScanAnswer,
-    abandoned::Abandoned,
-    api::{Api, AsyncResult, AuthApi, KvApi, LeaseApi, WatchApi, WatchStream},
+    api::{Api, AsyncResult, AuthApi, Internals, KvApi, LeaseApi, WatchApi, WatchStream},
     env::Env,
-    recipes::Holders,
-    requests::{Store, Turns},
+    requests::Store,
 };
 use quorate_types::{
     AuthChange, AuthStatus, CallOptions, Consistency, Delete, DeleteResult, Grant, Granted, KeptAlive,
@@ -146,20 +144,8 @@ impl Api for Node {
         self.inner.required_backoff(retry_after)
     }
 
-    fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
-        self.inner.effective_timeout(timeout)
-    }
-
-    fn holders(&self) -> Option<&Holders> {
-        self.inner.holders()
-    }
-
-    fn abandoned_leases(&self) -> Option<&Abandoned> {
-        self.inner.abandoned_leases()
-    }
-
-    fn update_turns(&self) -> Option<&Turns> {
-        self.inner.update_turns()
+    fn internals(&self) -> Internals<'_> {
+        self.inner.internals()
     }
 
     fn wait_for_contenders(&self, key: &Bytes) -> Option<BoxFuture<'static, ()>> {
@@ -178,16 +164,12 @@ impl Api for Node {
         self.inner.confirm_ready()
     }
 
-    fn leased_txn(&self, grant: Grant, txn: Txn) -> impl AsyncResult<WriteAnswer<TxnResult>> {
-        self.inner.call(move |node| async move { node.leased_txn(grant, txn).await })
-    }
-
-    fn leased_txn_within(
+    fn leased_txn(
         &self,
         grant: Grant,
         txn: Txn,
         timeout: Option<Duration>,
     ) -> impl AsyncResult<WriteAnswer<TxnResult>> {
-        self.inner.call(move |node| async move { node.leased_txn_within(grant, txn, timeout).await })
+        self.inner.call(move |node| async move { node.leased_txn(grant, txn, timeout).await })
     }
 }

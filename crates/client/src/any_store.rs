@@ -12,11 +12,8 @@ use quorate_types::{
 use tokio::sync::Notify;
 
 use crate::{
-    abandoned::Abandoned,
-    api::{Api, WatchStream},
+    api::{Api, Internals, WatchStream},
     env::Env,
-    holders::Holders,
-    turns::Turns,
 };
 
 pub(crate) type AnyStore = Arc<dyn DynStore>;
@@ -42,7 +39,7 @@ pub(crate) trait DynStore: Send + Sync {
         after: Option<Bytes>,
         options: CallOptions,
     ) -> Reply<'_, LeaseInfo>;
-    fn leased_txn_within(
+    fn leased_txn(
         &self,
         grant: Grant,
         txn: Txn,
@@ -56,10 +53,7 @@ pub(crate) trait DynStore: Send + Sync {
     fn lock_permits_max(&self) -> u32;
     fn fails_over(&self) -> bool;
     fn required_backoff(&self, retry_after: Duration) -> Duration;
-    fn effective_timeout(&self, timeout: Option<Duration>) -> Duration;
-    fn holders(&self) -> Option<&Holders>;
-    fn abandoned_leases(&self) -> Option<&Abandoned>;
-    fn update_turns(&self) -> Option<&Turns>;
+    fn internals(&self) -> Internals<'_>;
     fn wait_for_contenders(&self, key: &Bytes) -> Option<BoxFuture<'static, ()>>;
     fn unbound(&self) -> Option<AnyStore>;
     fn confirm_ready(&self) -> bool;
@@ -104,13 +98,13 @@ impl<A: Api> DynStore for Erased<A> {
         self.0.time_to_live(lease, after, options).boxed()
     }
 
-    fn leased_txn_within(
+    fn leased_txn(
         &self,
         grant: Grant,
         txn: Txn,
         timeout: Option<Duration>,
     ) -> Reply<'_, WriteAnswer<TxnResult>> {
-        self.0.leased_txn_within(grant, txn, timeout).boxed()
+        self.0.leased_txn(grant, txn, timeout).boxed()
     }
 
     fn watch_with(&self, watch: Watch) -> Reply<'_, WatchStream> {
@@ -137,20 +131,8 @@ impl<A: Api> DynStore for Erased<A> {
         self.0.required_backoff(retry_after)
     }
 
-    fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
-        self.0.effective_timeout(timeout)
-    }
-
-    fn holders(&self) -> Option<&Holders> {
-        self.0.holders()
-    }
-
-    fn abandoned_leases(&self) -> Option<&Abandoned> {
-        self.0.abandoned_leases()
-    }
-
-    fn update_turns(&self) -> Option<&Turns> {
-        self.0.update_turns()
+    fn internals(&self) -> Internals<'_> {
+        self.0.internals()
     }
 
     fn wait_for_contenders(&self, key: &Bytes) -> Option<BoxFuture<'static, ()>> {

@@ -334,28 +334,10 @@ pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
         retry_after
     }
 
-    /// The time that a call gets if it asks for `timeout`. Requests that make several calls share it among them.
+    /// Returns the state that all requests of this handle share.
     #[doc(hidden)]
-    fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
-        timeout.unwrap_or(DEFAULT_TIMEOUT)
-    }
-
-    /// The leases that an embedded member ends when it shuts down.
-    #[doc(hidden)]
-    fn holders(&self) -> Option<&Holders> {
-        None
-    }
-
-    /// The queues in which this handle's updates of one key wait for each other.
-    #[doc(hidden)]
-    fn update_turns(&self) -> Option<&Turns> {
-        None
-    }
-
-    /// Returns the leases of locks that this store has failed to revoke.
-    #[doc(hidden)]
-    fn abandoned_leases(&self) -> Option<&Abandoned> {
-        None
+    fn internals(&self) -> Internals<'_> {
+        Internals::default()
     }
 
     /// Returns a wait for the other writers that keep losing at `key`, if this store knows of any.
@@ -383,20 +365,49 @@ pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
     }
 
     /// Grants a lease with an id of the caller's choice, and runs a transaction that uses it, in one round of
-    /// replication. After a refusal, make the two writes separately: the member may lack this shortcut.
+    /// replication. After a refusal, make the two writes separately, which gives each its own error.
     #[doc(hidden)]
-    fn leased_txn(&self, grant: Grant, txn: Txn) -> impl AsyncResult<WriteAnswer<TxnResult>> {
-        self.leased_txn_within(grant, txn, None)
-    }
-
-    /// Like [`Api::leased_txn`], with a timeout. `None` stands for the default.
-    #[doc(hidden)]
-    fn leased_txn_within(
+    fn leased_txn(
         &self,
         _grant: Grant,
         _txn: Txn,
         _timeout: Option<Duration>,
     ) -> impl AsyncResult<WriteAnswer<TxnResult>> {
         async { Err(Error::Protocol("a lease must be granted before it is used".into())) }
+    }
+}
+
+/// The state that the requests of one client or embedded member share.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct Internals<'a> {
+    /// The timeout of a call that sets none.
+    pub default_timeout: Duration,
+    /// The longest timeout that a call gets.
+    pub timeout_max: Duration,
+    /// The leases that an embedded member ends when it shuts down.
+    pub holders: Option<&'a Holders>,
+    /// The queues in which the updates of one key wait for each other.
+    pub update_turns: Option<&'a Turns>,
+    /// The leases of locks that could not be revoked.
+    pub abandoned_leases: Option<&'a Abandoned>,
+}
+
+impl Internals<'_> {
+    /// The time that a call gets if it asks for `timeout`. Requests that make several calls share it among them.
+    pub fn timeout(self, timeout: Option<Duration>) -> Duration {
+        timeout.unwrap_or(self.default_timeout).min(self.timeout_max)
+    }
+}
+
+impl Default for Internals<'_> {
+    fn default() -> Self {
+        Internals {
+            default_timeout: DEFAULT_TIMEOUT,
+            timeout_max: Duration::MAX,
+            holders: None,
+            update_turns: None,
+            abandoned_leases: None,
+        }
     }
 }

@@ -425,16 +425,13 @@ impl api::Api for Client {
         retry_after.min(self.view().backoff_left(Instant::now()))
     }
 
-    fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
-        timeout.unwrap_or(self.inner.settings.timeout)
-    }
-
-    fn abandoned_leases(&self) -> Option<&Abandoned> {
-        Some(&self.inner.abandoned)
-    }
-
-    fn update_turns(&self) -> Option<&Turns> {
-        Some(&self.inner.update_turns)
+    fn internals(&self) -> api::Internals<'_> {
+        api::Internals {
+            default_timeout: self.inner.settings.timeout,
+            update_turns: Some(&self.inner.update_turns),
+            abandoned_leases: Some(&self.inner.abandoned),
+            ..Default::default()
+        }
     }
 
     fn unbound(&self) -> Option<Client> {
@@ -445,7 +442,7 @@ impl api::Api for Client {
         self.start_watch(watch, prompt)
     }
 
-    fn leased_txn_within(
+    fn leased_txn(
         &self,
         grant: Grant,
         txn: Txn,

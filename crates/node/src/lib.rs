@@ -119,7 +119,7 @@ use futures::future::BoxFuture;
 use quorate_audit::{AuditLog, AuditedCall};
 use quorate_client::{
     abandoned::Abandoned,
-    api::{Api, AsyncResult, KvApi, LeaseApi, WatchStream},
+    api::{Api, AsyncResult, Internals, KvApi, LeaseApi, WatchStream},
     recipes::Holders,
     requests::Turns,
     session::Sessions,
@@ -385,20 +385,14 @@ impl Api for Node {
         false
     }
 
-    fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
-        timeout.unwrap_or(self.inner.base.config.default_timeout).min(self.inner.base.config.timeout_max)
-    }
-
-    fn holders(&self) -> Option<&Holders> {
-        Some(&*self.inner.holders).filter(|_| self.origin == Origin::Program)
-    }
-
-    fn abandoned_leases(&self) -> Option<&Abandoned> {
-        Some(&self.inner.abandoned)
-    }
-
-    fn update_turns(&self) -> Option<&Turns> {
-        Some(&self.inner.update_turns)
+    fn internals(&self) -> Internals<'_> {
+        Internals {
+            default_timeout: self.config().default_timeout,
+            timeout_max: self.config().timeout_max,
+            holders: Some(&*self.inner.holders).filter(|_| self.origin == Origin::Program),
+            update_turns: Some(&self.inner.update_turns),
+            abandoned_leases: Some(&self.inner.abandoned),
+        }
     }
 
     fn wait_for_contenders(&self, key: &Bytes) -> Option<BoxFuture<'static, ()>> {
@@ -413,7 +407,7 @@ impl Api for Node {
         self.inner.base.lifecycle.is_ready()
     }
 
-    fn leased_txn_within(
+    fn leased_txn(
         &self,
         grant: Grant,
         txn: Txn,

@@ -337,8 +337,8 @@ impl Store {
     /// The seconds that a request gets if it asks for `timeout`.
     fn effective_timeout(&self, timeout: Arg<Option<Duration>>) -> PyResult<f64> {
         let timeout = match self.backend()?.1 {
-            Backend::Client(client) => client.effective_timeout(timeout.0),
-            Backend::Member(node) => node.effective_timeout(timeout.0),
+            Backend::Client(client) => client.internals().timeout(timeout.0),
+            Backend::Member(node) => node.internals().timeout(timeout.0),
         };
         Ok(timeout.as_secs_f64())
     }

@@ -64,7 +64,7 @@ impl Mirror {
             Ok(Mirror {
                 published: follower.subscribe(),
                 contact: follower.contact(),
-                timeout: api.effective_timeout(None),
+                timeout: api.internals().timeout(None),
                 _following: Arc::new(AbortOnDropHandle::new(tokio::spawn(follower.run()))),
             })
         })

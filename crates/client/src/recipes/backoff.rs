@@ -60,7 +60,7 @@ impl Backoff {
 
         tokio::select! {
             biased;
-            cause = holders::end(api.holders()) => Err(cause),
+            cause = holders::end(api.internals().holders) => Err(cause),
             () = sleep(self.next_pause().max(required)) => Ok(()),
         }
     }

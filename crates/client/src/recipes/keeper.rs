@@ -144,7 +144,7 @@ impl OwnedLease {
             ended: CancellationToken::new(),
         });
 
-        let counted = api.holders().map(Holders::count_lease);
+        let counted = api.internals().holders.map(Holders::count_lease);
         OwnedLease { shared, runtime: Handle::current(), revoke_on_drop: true, tasks: None, counted }
     }
 
@@ -365,8 +365,9 @@ fn check_interval(ttl: Duration) -> Duration {
 /// the lease was requested.
 async fn keep_until_lost(shared: Arc<SharedLease>, sent: Moment) {
     let tasks = async {
-        let dismissed = dismissal(shared.api.holders()).map(|()| shared.lose(Loss::ShuttingDown));
-        let refused = refusal(shared.api.holders()).map(|error| shared.lose(Loss::NotRenewed(Some(error))));
+        let dismissed = dismissal(shared.api.internals().holders).map(|()| shared.lose(Loss::ShuttingDown));
+        let refused =
+            refusal(shared.api.internals().holders).map(|error| shared.lose(Loss::NotRenewed(Some(error))));
         tokio::join!(send_keep_alives(&shared, sent), check_clock(&shared), dismissed, refused)
     };
     shared.lost.run_until_cancelled(tasks).await;
@@ -420,7 +421,7 @@ async fn revoke(shared: Arc<SharedLease>, time_limit: Duration) -> bool {
     for _ in 0..REVOKE_ATTEMPTS {
         let Err(error) = revoke_once(&shared.api, shared.id, None).await else { return true };
         tracing::debug!(lease = shared.id, %error, "cannot revoke a lease");
-        if let Some((abandoned, lock)) = shared.api.abandoned_leases().zip(shared.lock.get()) {
+        if let Some((abandoned, lock)) = shared.api.internals().abandoned_leases.zip(shared.lock.get()) {
             abandoned.add(lock, shared.id);
         }
 
@@ -441,7 +442,7 @@ pub(super) async fn revoke_abandoned(
     lock: &Bytes,
     timeout: Option<Duration>,
 ) -> Result<(), Error> {
-    let Some(abandoned) = api.abandoned_leases() else { return Ok(()) };
+    let Some(abandoned) = api.internals().abandoned_leases else { return Ok(()) };
     while let Some(lease) = abandoned.first_of(lock) {
         match revoke_once(api, lease, timeout).await {
             Err(error) if error.is_outage(api.fails_over()) => return Err(error),
@@ -453,7 +454,7 @@ pub(super) async fn revoke_abandoned(
 
 /// Revokes the leases of `lock` that this handle abandons while one of its callers is in the queue.
 pub(super) async fn revoke_when_abandoned(api: &AnyStore, lock: &Bytes) -> Infallible {
-    let Some(abandoned) = api.abandoned_leases() else { return pending().await };
+    let Some(abandoned) = api.internals().abandoned_leases else { return pending().await };
     loop {
         abandoned.wait_for(lock).await;
         if revoke_abandoned(api, lock, None).await.is_err() {
@@ -468,7 +469,7 @@ async fn revoke_once(api: &AnyStore, lease: LeaseId, timeout: Option<Duration>) 
         Err(error) => return Err(error),
     }
 
-    if let Some(abandoned) = api.abandoned_leases() {
+    if let Some(abandoned) = api.internals().abandoned_leases {
         abandoned.forget(lease);
     }
     Ok(())

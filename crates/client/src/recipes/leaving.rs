@@ -21,5 +21,5 @@ pub async fn leave<T>(since: Instant, step: impl Future<Output = T>) -> Option<T
 /// cancelled, because a cancelled call cannot report why it failed. Within the client's own timeout, it gets at least
 /// [`LEAVING_TIME_MAX`], so that a very short wait can still take a free lock.
 pub(super) fn call_timeout(api: &AnyStore, time_left: Option<Duration>) -> Option<Duration> {
-    time_left.map(|left| left.max(LEAVING_TIME_MAX).min(api.effective_timeout(None)))
+    time_left.map(|left| left.max(LEAVING_TIME_MAX).min(api.internals().timeout(None)))
 }

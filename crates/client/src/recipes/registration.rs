@@ -91,7 +91,7 @@ impl RegisteredKey {
             key.put(&[]).await?;
 
             let task = tokio::spawn(async move {
-                let dismissed = dismissal(api.holders());
+                let dismissed = dismissal(api.internals().holders);
                 tokio::select! {
                     biased;
                     () = stop.cancelled() => {}

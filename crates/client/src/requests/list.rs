@@ -205,7 +205,8 @@ impl Listing {
             self.after = answer.result.kvs.last().map(|last| last.key.clone()).or(self.after);
             self.fix_revision(answer.header.revision);
 
-            let time_left = self.api.effective_timeout(self.options.timeout).saturating_sub(began.elapsed());
+            let time_left =
+                self.api.internals().timeout(self.options.timeout).saturating_sub(began.elapsed());
             let appending = async {
                 let (_, rest) = self.start().await?;
                 append(&mut answer.result.kvs, rest).await

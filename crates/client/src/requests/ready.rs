@@ -53,7 +53,7 @@ impl<'a, A: Api> IntoFuture for ReadyRequest<'a, A> {
 fn wait_within(api: AnyStore, limit: Duration) -> Answer<'static, ()> {
     Box::pin(async move {
         // An attempt must end before the request does, or its error could not be reported.
-        let attempt_time = api.effective_timeout(None).min(limit / 2);
+        let attempt_time = api.internals().timeout(None).min(limit / 2);
         let mut cause = None;
         let waited = timeout(limit, wait(&api, attempt_time, &mut cause)).await;
         let cause = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();

@@ -19,7 +19,7 @@ pub(super) struct Steps {
 impl Steps {
     /// Begins a request now.
     pub fn begin(api: &AnyStore, mut options: CallOptions) -> Steps {
-        let deadline = Instant::now() + api.effective_timeout(options.timeout).min(TIMEOUT_MAX);
+        let deadline = Instant::now() + api.internals().timeout(options.timeout).min(TIMEOUT_MAX);
         options.request_id.get_or_insert_with(|| api.env().request_id());
         Steps { options, deadline }
     }

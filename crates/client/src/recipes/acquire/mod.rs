@@ -86,7 +86,7 @@ fn wait_for_lock<'a>(
         // Every stage of every attempt shares one future that says when the wait has ended.
         let began = Instant::now();
         let time_up = sleep(options.wait.unwrap_or(Duration::MAX));
-        let dismissed = dismissal(api.holders()).shared();
+        let dismissed = dismissal(api.internals().holders).shared();
         let end = async {
             let deadline = time_up.deadline();
             tokio::select! {

@@ -65,7 +65,7 @@ impl Cluster {
     /// Takes as long as a call takes in the current state, and fails as a client's call does.
     async fn call(&self, is_write: bool, options: &CallOptions) -> Result<(), Error> {
         let (endpoint, why) = ("a:1".to_owned(), "refused".to_owned());
-        let timeout = self.effective_timeout(options.timeout);
+        let timeout = self.internals().timeout(options.timeout);
         let (time, outcome) = match self.state() {
             "killed" => (timeout, Err(Error::Connection { endpoint, why, maybe_committed: false })),
             "paused" => (timeout, Err(Error::Deadline { waiting_for: endpoint, maybe_committed: is_write })),
@@ -193,7 +193,7 @@ impl Api for Cluster {
         true
     }
 
-    async fn leased_txn_within(
+    async fn leased_txn(
         &self,
         _: Grant,
         txn: Txn,

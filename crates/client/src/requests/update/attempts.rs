@@ -97,7 +97,7 @@ impl<'a> Update<'a> {
         Box::pin(async move {
             // All updates take their keys in the same order, so no two wait for each other.
             let keys = self.sorted_keys()?;
-            let Some(turns) = self.api.update_turns() else { return Ok(Vec::new()) };
+            let Some(turns) = self.api.internals().update_turns else { return Ok(Vec::new()) };
 
             // A write that begins just before the deadline would have an unknown outcome.
             let time = self.steps.left();
