@@ -242,8 +242,8 @@ impl ClientBuilder {
 
     /// Sends key-value calls over one shared stream per connection (`Kv.Pipeline`) while at least this many
     /// are in flight. This saves most of the cost of a gRPC call. Guarantees and errors stay the same, but a
-    /// call whose future is dropped continues on the member until its deadline. Requests above 16 KiB, those
-    /// that can return several pairs, and those to members without pipeline support are sent as separate calls.
+    /// call whose future is dropped continues on the member until its deadline. Requests above 16 KiB, and
+    /// those that can return several pairs, are sent as separate calls.
     /// 0 always pipelines; `usize::MAX` never does. Default: 32.
     pub fn pipeline_above(mut self, calls: usize) -> ClientBuilder {
         self.pipeline_above = calls;

@@ -13,10 +13,7 @@ use std::{
     collections::HashMap,
     future::Future,
     pin::Pin,
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Weak},
     task::{Context, Poll},
     time::Duration,
 };
@@ -117,18 +114,16 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    /// Sends a request through the pipeline if `pipelined` is set, the request and its response are small, and
-    /// the member supports it. Otherwise sends a separate call.
+    /// Sends a request through the pipeline if `pipelined` is set, and the request and its response are small.
+    /// Otherwise sends a separate call.
     pub async fn send<R: Pipelined>(
         self,
         request: Request<R>,
         pipelined: bool,
     ) -> Result<Response<R::Answer>, Status> {
         let is_small = || request.get_ref().encoded_len() <= CALL_BYTES_MAX && !request.get_ref().is_large();
-        if pipelined
-            && is_small()
-            && let Some(queue) = self.pipeline.queue(&self.channel, self.token.as_ref(), self.cluster).await?
-        {
+        if pipelined && is_small() {
+            let queue = self.pipeline.queue(&self.channel, self.token.as_ref(), self.cluster).await?;
             return self.send_pipelined(queue, request).await;
         }
         R::send_unary(services::kv(self.channel), request).await
@@ -166,8 +161,6 @@ pub(crate) struct Pipeline {
     /// The open stream. Locked while a stream is being opened, so that concurrent calls open only one.
     #[expect(clippy::disallowed_types, reason = "each call runs in a task")]
     stream: tokio::sync::Mutex<Option<PipelineStream>>,
-    /// Whether the member has turned out not to implement `Kv.Pipeline`.
-    is_unsupported: AtomicBool,
 }
 
 struct PipelineStream {
@@ -187,12 +180,11 @@ type AnswerSender = oneshot::Sender<Result<Answer, Status>>;
 
 impl Pipeline {
     pub fn new(address: String) -> Pipeline {
-        Pipeline { address, stream: Default::default(), is_unsupported: AtomicBool::new(false) }
+        Pipeline { address, stream: Default::default() }
     }
 
-    /// Returns the queue of the open stream, opening a stream if necessary. Returns `None` if the member does
-    /// not support pipelining. Waits for the member to accept the stream, so that no call is queued for a
-    /// member that cannot serve it.
+    /// Returns the queue of the open stream, opening a stream if necessary. Waits for the member to accept the
+    /// stream, so that no call is queued for a member that cannot serve it.
     ///
     /// A stream keeps its token, so a newer token gets a new stream. The old one ends after its last response.
     async fn queue(
@@ -200,16 +192,13 @@ impl Pipeline {
         channel: &Channel,
         token: Option<&Token>,
         cluster: Option<ClusterId>,
-    ) -> Result<Option<mpsc::Sender<QueuedCall>>, Status> {
-        if self.is_unsupported.load(Ordering::Relaxed) {
-            return Ok(None);
-        }
+    ) -> Result<mpsc::Sender<QueuedCall>, Status> {
         let mut stream = self.stream.lock().await;
         let generation = token.map(|token| token.generation);
         let is_usable =
             |open: &&PipelineStream| open.generation >= generation && !open.unanswered.lock().has_ended;
         if let Some(stream) = stream.as_ref().filter(is_usable) {
-            return Ok(Some(stream.queue.clone()));
+            return Ok(stream.queue.clone());
         }
         let (queue, queued) = mpsc::channel(QUEUED_MAX);
         let unanswered = Arc::new(Mutex::default());
@@ -219,12 +208,10 @@ impl Pipeline {
                 tokio::spawn(deliver_answers(answers.into_inner(), unanswered.clone()));
                 let _retirement = AbortOnDropHandle::new(tokio::spawn(retire_stream(Arc::downgrade(self))));
                 *stream = Some(PipelineStream { generation, queue: queue.clone(), unanswered, _retirement });
-                Ok(Some(queue))
+                Ok(queue)
             }
-            Err(status) if status.code() == Code::Unimplemented => {
-                self.is_unsupported.store(true, Ordering::Relaxed);
-                Ok(None)
-            }
+            // The caller turns this into a hint about a wrong port.
+            Err(status) if status.code() == Code::Unimplemented => Err(status),
             Err(status) if from_status(&status, &self.address, RequestKind::Read).refusal().is_some() => {
                 Err(status)
             }

@@ -106,10 +106,7 @@ impl Client {
             let (mut owners, mut next_after) = (BTreeMap::new(), Some(0));
             while let Some(after) = next_after {
                 let request = v1::ListLeaseOwnersRequest { after };
-                let page = client
-                    .read_auth(request, options.clone(), send, |all| &all.header)
-                    .await
-                    .map_err(if_older)?;
+                let page = client.read_auth(request, options.clone(), send, |all| &all.header).await?;
                 owners.extend(page.owners.into_iter().map(|(lease, name)| (lease, owner(name))));
                 next_after = page.next_after;
             }
@@ -145,7 +142,7 @@ impl Client {
         let send = |to: Transport, request| async move {
             AuthAdminClient::new(to.channel).declare_user(request).await
         };
-        self.write(options, &request, send, changed).await.map(drop).map_err(if_older)
+        self.write(options, &request, send, changed).await.map(drop)
     }
 
     async fn rotate_signing_key(&self, options: CallOptions) -> Result<(), Error> {
@@ -153,7 +150,7 @@ impl Client {
         let send = |to: Transport, request| async move {
             AuthAdminClient::new(to.channel).rotate_signing_key(request).await
         };
-        self.write(options, &request, send, changed).await.map(drop).map_err(if_older)
+        self.write(options, &request, send, changed).await.map(drop)
     }
 
     /// Sends a read to any member, and checks that the answer comes from the client's cluster.
@@ -179,16 +176,6 @@ impl Client {
 fn changed(response: v1::AuthChangeResponse) -> Result<WriteAnswer<()>, Error> {
     let header = answer::header(response.header).map_err(|error| Error::UnknownOutcome(error.to_string()))?;
     Ok(WriteAnswer { header, result: (), write: Default::default() })
-}
-
-/// Adds the likely cause to the error from a member that does not have the service `AuthAdmin`.
-fn if_older(error: Error) -> Error {
-    match error {
-        Error::Protocol(why) => {
-            Error::Protocol(format!("this call needs members of version 0.1.1 or later: {why}"))
-        }
-        error => error,
-    }
 }
 
 fn unreadable(error: Error) -> Error {

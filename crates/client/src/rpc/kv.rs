@@ -7,7 +7,7 @@ use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Header, KeyValue, Level, Put, Range,
     RangeAnswer, Revision, Route, Txn, TxnResult, WriteAnswer,
 };
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 use super::write::WriteMessage;
 use crate::{
@@ -141,7 +141,9 @@ impl Client {
         self.in_task(move |client| async move {
             let txn = v1::TxnRequest { txn: Some(txn.into()), write_options: None };
             let request = v1::LeasedTxnRequest { grant: Some(grant.into()), txn: Some(txn) };
-            client.write(options, &request, send_grant_and_txn, answer::txn).await
+            let send =
+                |to: Transport, request| async move { LeasedKvClient::new(to.channel).txn(request).await };
+            client.write(options, &request, send, answer::txn).await
         })
     }
 
@@ -176,24 +178,6 @@ impl Client {
         view.learn_term(header.term);
         Ok(())
     }
-}
-
-/// Makes one attempt of a leased transaction. A hedge sends the two writes separately, because a member of 0.1.4 revokes
-/// the lease if the transaction of its copy comes too late.
-async fn send_grant_and_txn(
-    to: Transport,
-    request: Request<v1::LeasedTxnRequest>,
-) -> Result<Response<v1::TxnResponse>, Status> {
-    if !to.is_hedge {
-        return LeasedKvClient::new(to.channel).txn(request).await;
-    }
-
-    let (metadata, extensions, both) = request.into_parts();
-    let grant = Request::from_parts(metadata.clone(), extensions.clone(), both.grant.unwrap_or_default());
-    services::lease(to.channel.clone()).grant(grant).await?;
-
-    let txn = Request::from_parts(metadata, extensions, both.txn.unwrap_or_default());
-    services::kv(to.channel).txn(txn).await
 }
 
 /// Refuses an answer from before the revision `oldest`, so that a hedge does not take the client back in time.

@@ -217,7 +217,7 @@ impl Kv for Member {
         &self,
         _: Request<tonic::Streaming<v1::PipelineRequest>>,
     ) -> Result<Response<Self::PipelineStream>, Status> {
-        Err(Status::unimplemented("an older version"))
+        Err(Status::unimplemented("not scripted"))
     }
 }
 
@@ -307,7 +307,8 @@ fn frozen() -> (StdListener, String) {
 
 /// A client that tries the endpoints in this order.
 fn client(endpoints: &[&str]) -> Client {
-    let client = ClientBuilder::new(endpoints.iter().copied()).sessions(false).build().expect("a client");
+    let client = ClientBuilder::new(endpoints.iter().copied()).sessions(false).pipeline_above(usize::MAX);
+    let client = client.build().expect("a client");
     *client.view() = ClusterView::new(endpoints.iter().map(|endpoint| (*endpoint).to_owned()).collect(), 0);
     client
 }
@@ -335,14 +336,12 @@ async fn a_write_that_was_not_sent_is_retried_on_another_member() {
 }
 
 #[tokio::test]
-async fn a_member_without_pipelines_gets_separate_calls() {
+async fn a_server_without_pipelines_is_reported_as_a_wrong_port() {
     use_idle_time();
-    let (member, address) = Member::start(1, []).await;
-    let builder = ClientBuilder::new([address]).sessions(false).retry_budget(0).pipeline_above(0);
-    let client = builder.build().expect("a client");
-    client.put_with(put(), within(5000)).await.expect("written");
-    client.range_with(range(), Level::Linearizable.into(), within(5000)).await.expect("read");
-    assert_eq!(member.received().len(), 2);
+    let (_member, address) = Member::start(1, []).await;
+    let client = ClientBuilder::new([address]).sessions(false).pipeline_above(0).build().expect("a client");
+    let error = client.put_with(put(), within(5000)).await.expect_err("not served");
+    assert!(error.to_string().contains("is it a peer port"), "{error}");
 }
 
 #[tokio::test]

@@ -1,9 +1,8 @@
 //! The record of a lock's last run, and of each job's last success. It is stored as lines of `name: text`, an empty
 //! line, and the runner's value.
 //!
-//! Releases up to 0.1.2 know only one success per lock, the line `last-success`, and drop the lines `job` and
-//! `success` when they write the record. Their success may be that of any job, so it counts for all. Conversely,
-//! `last-success` always holds the latest success of any job, so that those releases repeat none.
+//! A record of a release up to 0.1.2 has the line `last-success` instead of the lines `job` and `success`. That success
+//! may be the one of any job, so it counts for all.
 
 use std::{fmt, time::SystemTime};
 
@@ -169,13 +168,11 @@ impl LastRun {
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        let latest = self.successes.iter().map(|success| success.due).max();
         let fields = [
             ("state", Some(self.state.to_string())),
             ("token", Some(self.token.to_string())),
             ("started", Some(encode_time(self.started))),
             ("finished", self.finished.map(encode_time)),
-            ("last-success", latest.map(encode_time)),
             ("job", self.job.as_ref().map(Job::encode)),
         ];
         let successes = self.successes.iter().map(|success| ("success", Some(success.encode())));
@@ -257,7 +254,7 @@ mod tests {
         let run = succeed(job(1), "2027-01-05T03:00:00Z", Some(run)).unwrap();
         let run = succeed(job(24).named("full backup").unwrap(), "2027-01-05T02:59:00Z", Some(run)).unwrap();
         let expected = "state: succeeded\ntoken: 9\nstarted: 2027-01-05T02:59:00.000Z\n\
-                        finished: 2027-01-05T02:59:00.000Z\nlast-success: 2027-01-05T03:00:00.000Z\n\
+                        finished: 2027-01-05T02:59:00.000Z\n\
                         job: 86400 full backup\nsuccess: 2027-01-04T02:00:00.000+01:00 - -\n\
                         success: 2027-01-05T03:00:00.000Z 00000abc 3600\n\
                         success: 2027-01-05T02:59:00.000Z 00000abc 86400 full backup\n\nhost";

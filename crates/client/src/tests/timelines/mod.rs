@@ -304,7 +304,9 @@ impl Timeline {
         let endpoints = std::iter::from_fn(|| args.next_pos()).map(|name| format!("{name}{port}"));
         let net = FakeNet { world: self.world.clone(), port: port.clone() };
         let env = Env::new(Arc::new(SystemClock), Arc::new(net), Arc::new(|| 0));
-        self.client = Some(ClientBuilder::new(endpoints).timeout(timeout).sessions(false).env(env).build()?);
+        let client =
+            ClientBuilder::new(endpoints).timeout(timeout).sessions(false).pipeline_above(usize::MAX);
+        self.client = Some(client.env(env).build()?);
         Ok(())
     }
 
