@@ -64,15 +64,13 @@ fn durations_are_read_as_people_write_them() {
 }
 
 /// Returns `text` in every encoding.
-fn encodings(text: &str) -> [Vec<u8>; 6] {
+fn encodings(text: &str) -> [Vec<u8>; 4] {
     let marked = format!("\u{feff}{text}");
     [
         text.into(),
         marked.clone().into(),
         marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        marked.chars().flat_map(|c| u32::from(c).to_le_bytes()).collect(),
     ]
 }
 
@@ -91,7 +89,13 @@ fn text_is_the_same_however_it_was_saved() {
 
 #[test]
 fn what_is_not_text_is_named() {
-    for (bytes, cause) in [(&b"\x1f\x8b\x08"[..], "gzip"), (b"a\n\xe9", "line 2"), (b"\xff\xfea", "UTF-16")] {
+    for (bytes, cause) in [
+        (&b"\x1f\x8b\x08"[..], "gzip"),
+        (b"a\n\xe9", "line 2"),
+        (b"\xff\xfea", "UTF-16"),
+        (b"a\0b\0", "zero bytes"),
+        (b"\xff\xfe\0\0a\0\0\0", "zero bytes"),
+    ] {
         assert!(text::decode(bytes).unwrap_err().contains(cause), "{cause}");
     }
 }

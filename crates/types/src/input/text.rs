@@ -1,4 +1,4 @@
-//! Text as editors and shells save it: UTF-8, UTF-16 or UTF-32, with or without a byte order mark, and with
+//! Text as editors and shells save it: UTF-8, or UTF-16 with a byte order mark, and with
 //! LF, CRLF or CR at the ends of lines. It is returned as UTF-8 with LF.
 //!
 //! The values of keys are bytes, and never pass through here.
@@ -72,7 +72,12 @@ pub fn unreadable(path: &Path, error: &io::Error) -> String {
 /// # Errors
 /// Fails with the cause and the remedy if `bytes` is not text in one of the encodings.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
-    decode_keeping_line_ends(bytes).map(|text| text.replace("\r\n", "\n").replace('\r', "\n"))
+    let text = decode_keeping_line_ends(bytes)?;
+    // Other encodings can pass for UTF-8, and a password would then be misread silently.
+    if text.contains('\0') {
+        return Err("it contains zero bytes, so it is not UTF-8 text: save it as UTF-8".to_owned());
+    }
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 /// Decodes a whole text, for a format in which a CR can be data.
@@ -183,49 +188,35 @@ impl<R: Read> BufRead for Reader<R> {
 enum Encoding {
     Utf8,
     Utf16(fn([u8; 2]) -> u16),
-    Utf32(fn([u8; 4]) -> u32),
 }
 
 impl Encoding {
-    /// Returns the encoding of a text, and the length of its byte order mark. Without a mark, the zeros
-    /// beside the first ASCII characters give UTF-16 away.
+    /// Returns the encoding of a text, and the length of its byte order mark.
     fn of(start: &[u8]) -> (Encoding, usize) {
         match start {
             [0xef, 0xbb, 0xbf, ..] => (Encoding::Utf8, 3),
-            [0xff, 0xfe, 0, 0, ..] => (Encoding::Utf32(u32::from_le_bytes), 4),
-            [0, 0, 0xfe, 0xff, ..] => (Encoding::Utf32(u32::from_be_bytes), 4),
             [0xff, 0xfe, ..] => (Encoding::Utf16(u16::from_le_bytes), 2),
             [0xfe, 0xff, ..] => (Encoding::Utf16(u16::from_be_bytes), 2),
-            [1..=127, 0, 1..=127, 0, ..] => (Encoding::Utf16(u16::from_le_bytes), 0),
-            [0, 1..=127, 0, 1..=127, ..] => (Encoding::Utf16(u16::from_be_bytes), 0),
             _ => (Encoding::Utf8, 0),
         }
     }
 
     /// Appends the whole characters in `raw` to `text`, and returns how many bytes they took.
     fn convert(self, raw: &[u8], text: &mut Vec<u8>) -> io::Result<usize> {
-        let (converted, used) = match self {
-            Encoding::Utf8 => {
-                text.extend_from_slice(raw);
-                return Ok(raw.len());
-            }
-            Encoding::Utf16(unit) => {
-                let mut units: Vec<u16> = raw.as_chunks().0.iter().copied().map(unit).collect();
-                // The first half of a surrogate pair waits for the second.
-                units.pop_if(|last| (0xd800..0xdc00).contains(last));
-                (String::from_utf16(&units).ok(), units.len() * 2)
-            }
-            Encoding::Utf32(unit) => {
-                let units = raw.as_chunks().0;
-                (units.iter().map(|bytes| char::from_u32(unit(*bytes))).collect(), units.len() * 4)
-            }
+        let Encoding::Utf16(unit) = self else {
+            text.extend_from_slice(raw);
+            return Ok(raw.len());
         };
-        text.extend_from_slice(converted.ok_or_else(broken)?.as_bytes());
-        Ok(used)
+
+        let mut units: Vec<u16> = raw.as_chunks().0.iter().copied().map(unit).collect();
+        // The first half of a surrogate pair waits for the second.
+        units.pop_if(|last| (0xd800..0xdc00).contains(last));
+        text.extend_from_slice(String::from_utf16(&units).map_err(|_| broken())?.as_bytes());
+        Ok(units.len() * 2)
     }
 }
 
 fn broken() -> io::Error {
-    let why = "it begins as UTF-16 or UTF-32 text, but does not continue so: save it as UTF-8";
+    let why = "it begins as UTF-16 text, but does not continue so: save it as UTF-8";
     io::Error::new(ErrorKind::InvalidData, why)
 }

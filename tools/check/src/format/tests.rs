@@ -234,7 +234,7 @@ fn the_format_is_detected_from_the_first_bytes() {
         assert_eq!(history(text).expect("a history"), 1);
         assert_eq!(history(&[b"\xef\xbb\xbf", text].concat()).expect("the BOM is skipped"), 1);
         let with_cr = text.iter().map(|byte| if *byte == b'\n' { b'\r' } else { *byte });
-        let utf16: Vec<u8> = with_cr.flat_map(|byte| [byte, 0]).collect();
+        let utf16: Vec<u8> = [0xff, 0xfe].into_iter().chain(with_cr.flat_map(|byte| [byte, 0])).collect();
         assert_eq!(history(&utf16).expect("UTF-16 is decoded"), 1);
     }
     assert_eq!(history(format!("# a run\n\n{jsonl}// the end").as_bytes()).expect("comments are skipped"), 1);
