@@ -40,15 +40,15 @@ async fn serve(name: &str, endpoints: &str) -> Result<(), Box<dyn Error>> {
     let terminated = async {
         terminate.recv().await;
     };
-    let election = client.elect(ELECTION).value(name.to_owned()).ttl(TTL);
-    election.lead_until(terminated, |tenure| work(&client, name, tenure)).await?;
+    let election = client.elect(ELECTION).value(name).ttl(TTL);
+    election.run_until(terminated, async |tenure| work(name, tenure).await).await?;
     Ok(())
 }
 
 /// The work of the leader. It is dropped when the leadership ends, and the guard fences a write that is late.
-async fn work(client: &Client, name: &str, tenure: Tenure<Client>) -> Result<(), quorate::Error> {
+async fn work(name: &str, tenure: Tenure<Client>) -> Result<(), quorate::Error> {
     loop {
-        client.put("service/heartbeat", name.to_owned()).guarded(&tenure).await?;
+        tenure.store().put("service/heartbeat", name).guarded(&tenure).await?;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

@@ -77,9 +77,12 @@ pub use quorate_client::{
     BackupAnswer, BackupStream, Client, ClientBuilder, Credentials, GetAnswer, Mirror, ScanAnswer,
     ScanStream, Snapshot, Store, TlsFiles, TlsPem,
     api::{AuthApi, KvApi, LeaseApi, WatchApi, WatchStream},
-    pb::v1::{
-        ChangeMembersResponse as ChangedMembers, Member,
-        status_response::{Lag, Stage},
+    pb::{
+        self,
+        v1::{
+            ChangeMembersResponse as ChangedMembers, Member,
+            status_response::{Lag, Stage},
+        },
     },
     recipes::{self, Leadership, LockGuard, Loss, Registration, Tenure},
     requests,

@@ -25,7 +25,8 @@ impl<T, F: Future<Output = Result<T, Error>> + Send> AsyncResult<T> for F {}
 /// Key-value operations.
 ///
 /// ```
-/// use quorate_client::{CallOptions, Consistency, Error, KeyRange, Range, api::KvApi};
+/// # use quorate_client as quorate;
+/// use quorate::{CallOptions, Consistency, Error, KeyRange, KvApi, Range};
 ///
 /// // This function accepts a client or an embedded node.
 /// async fn count(store: &impl KvApi, keys: KeyRange) -> Result<u64, Error> {
@@ -40,7 +41,8 @@ pub trait KvApi: Send + Sync {
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// use quorate_client::{CallOptions, Consistency, KeyRange, Range, SortBy, api::KvApi};
+    /// # use quorate_client as quorate;
+    /// use quorate::{CallOptions, Consistency, KeyRange, KvApi, Range, SortBy};
     ///
     /// let jobs = Range::new(KeyRange::prefix("jobs/"));
     /// let oldest = Range { sort_by: SortBy::CreateRevision, limit: 1, ..jobs };
@@ -58,7 +60,8 @@ pub trait KvApi: Send + Sync {
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// use quorate_client::{CallOptions, Put, api::KvApi};
+    /// # use quorate_client as quorate;
+    /// use quorate::{CallOptions, KvApi, Put};
     ///
     /// let put = Put { key: "greeting".into(), value: "hello".into(), prev_kv: true, ..Put::default() };
     /// let replaced = store.put_with(put, CallOptions::default()).await?.result;
@@ -70,7 +73,8 @@ pub trait KvApi: Send + Sync {
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// use quorate_client::{CallOptions, Delete, KeyRange, api::KvApi};
+    /// # use quorate_client as quorate;
+    /// use quorate::{CallOptions, Delete, KeyRange, KvApi};
     ///
     /// let delete = Delete { keys: KeyRange::prefix("cache/"), prev_kv: false };
     /// let deleted = store.delete_with(delete, CallOptions::default()).await?.result.deleted;
@@ -86,7 +90,8 @@ pub trait KvApi: Send + Sync {
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// use quorate_client::{CallOptions, Op, Txn, api::KvApi};
+    /// # use quorate_client as quorate;
+    /// use quorate::{CallOptions, KvApi, Op, Txn};
     ///
     /// // A transaction without conditions is an atomic batch.
     /// let then_ops = vec![Op::delete("jobs/42"), Op::put("done/42", "ok")];
@@ -100,7 +105,8 @@ pub trait KvApi: Send + Sync {
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// use quorate_client::{CallOptions, KeyRange, api::KvApi};
+    /// # use quorate_client as quorate;
+    /// use quorate::{CallOptions, KeyRange, KvApi};
     ///
     /// let revision = store.delete(KeyRange::prefix("cache/")).await?.header.revision;
     /// // The deleted values stay in the history until it is compacted.
@@ -115,7 +121,8 @@ pub trait KvApi: Send + Sync {
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 /// # use std::time::Duration;
-/// use quorate_client::{CallOptions, Grant, api::LeaseApi};
+/// # use quorate_client as quorate;
+/// use quorate::{CallOptions, Grant, LeaseApi};
 ///
 /// let grant = Grant { id: 0, ttl: Duration::from_secs(10), session: false };
 /// let lease = store.grant(grant, CallOptions::default()).await?.result.id;
@@ -130,7 +137,8 @@ pub trait LeaseApi: Send + Sync {
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
     /// # use std::time::Duration;
-    /// use quorate_client::{CallOptions, Grant, api::LeaseApi};
+    /// # use quorate_client as quorate;
+    /// use quorate::{CallOptions, Grant, LeaseApi};
     ///
     /// // Without keep-alives, the key expires after a minute.
     /// let grant = Grant { id: 0, ttl: Duration::from_secs(60), session: false };
@@ -148,7 +156,8 @@ pub trait LeaseApi: Send + Sync {
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client, lease: u64) -> Result<(), quorate_client::Error> {
-    /// use quorate_client::{CallOptions, api::LeaseApi};
+    /// # use quorate_client as quorate;
+    /// use quorate::{CallOptions, LeaseApi};
     ///
     /// let answer = store.revoke(lease, CallOptions::default()).await?;
     /// println!("{} keys deleted", answer.result.deleted);
@@ -164,7 +173,8 @@ pub trait LeaseApi: Send + Sync {
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client, lease: u64) -> Result<(), quorate_client::Error> {
-    /// use quorate_client::{CallOptions, api::LeaseApi};
+    /// # use quorate_client as quorate;
+    /// use quorate::{CallOptions, LeaseApi};
     ///
     /// loop {
     ///     let renewed = store.keep_alive(lease, CallOptions::default()).await?;
@@ -183,7 +193,8 @@ pub trait LeaseApi: Send + Sync {
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client, lease: u64) -> Result<(), quorate_client::Error> {
-    /// use quorate_client::{CallOptions, api::LeaseApi};
+    /// # use quorate_client as quorate;
+    /// use quorate::{CallOptions, LeaseApi};
     ///
     /// let info = store.time_to_live(lease, Some("".into()), CallOptions::default()).await?;
     /// println!("{:?} expire in {:?}", info.keys, info.remaining);
@@ -204,7 +215,8 @@ pub trait LeaseApi: Send + Sync {
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// use quorate_client::{CallOptions, api::LeaseApi};
+    /// # use quorate_client as quorate;
+    /// use quorate::{CallOptions, LeaseApi};
     ///
     /// for lease in store.leases(0, 100, CallOptions::default()).await?.leases {
     ///     println!("lease {} has {} keys", lease.id, lease.key_count);
@@ -219,7 +231,8 @@ pub trait LeaseApi: Send + Sync {
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-/// use quorate_client::{Access, AuthChange, CallOptions, KeyRange, Permission, api::AuthApi};
+/// # use quorate_client as quorate;
+/// use quorate::{Access, AuthApi, AuthChange, CallOptions, KeyRange, Permission};
 ///
 /// let permission = Permission::new(Access::ReadWrite, KeyRange::prefix("shop/"));
 /// for change in [
@@ -260,7 +273,8 @@ pub trait AuthApi: Send + Sync {
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 /// use futures::TryStreamExt;
-/// use quorate_client::api::WatchStream;
+/// # use quorate_client as quorate;
+/// use quorate::WatchStream;
 ///
 /// let mut updates: WatchStream = store.watch("config").await?;
 /// while let Some(update) = updates.try_next().await? {
@@ -273,7 +287,8 @@ pub type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchUpdate, Error>> + S
 /// Watch operations.
 ///
 /// ```
-/// use quorate_client::{Error, KeyRange, Watch, api::{WatchApi, WatchStream}};
+/// # use quorate_client as quorate;
+/// use quorate::{Error, KeyRange, Watch, WatchApi, WatchStream};
 ///
 /// // This function accepts a client or an embedded node.
 /// async fn watch_config(store: &impl WatchApi) -> Result<WatchStream, Error> {
@@ -287,7 +302,8 @@ pub trait WatchApi: Send + Sync {
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// use quorate_client::{KeyRange, Watch, api::WatchApi};
+    /// # use quorate_client as quorate;
+    /// use quorate::{KeyRange, Watch, WatchApi};
     ///
     /// let deletions = Watch { no_put: true, ..Watch::new(KeyRange::prefix("workers/")) };
     /// let departures = store.watch_with(deletions).await?;

@@ -24,18 +24,16 @@
 //! A client binds to the first cluster that serves. It checks each new connection before it sends a request, and
 //! fails with [`Error::WrongCluster`] if all its endpoints lead to another cluster. One reachable endpoint is enough,
 //! also if it is a load balancer or a tunnel.
-//!
-//! # Layers
-//!
-//! A module uses only the modules below it, also within a folder. `tests/it/tidy/layers.rs` has the order, and checks it.
-//!
-//! 1. The whole client: [`Client`] and its methods. `requests` builds the calls, and `rpc` and `watch` send them. `call`
-//!    has the retry loop, hedges, logins and exactly-once writes.
-//! 2. The *parts* of a client, none of which knows the `Client`. `connection` is one connection to a member. The lower
-//!    modules of `call`, such as `retry`, `breaker` and `routing`, decide when to try again, and at which member.
-//! 3. What is built on any store, so that it also runs on an embedded node: `recipes` (locks and elections) and `mirror`.
-//! 4. What every store has: the traits of `api`, and `any_store`, which hides a store's type. `env`, `tls` and `pb` come
-//!    from `quorate-common`, because members use them too.
+
+// A module uses only the modules below it, also within a folder. `tests/it/tidy/layers.rs` has the order, and checks it.
+//
+// 1. The whole client: `Client` and its methods. `requests` builds the calls, and `rpc` and `watch` send them. `call`
+//    has the retry loop, hedges, logins and exactly-once writes.
+// 2. The *parts* of a client, none of which knows the `Client`. `connection` is one connection to a member. The lower
+//    modules of `call`, such as `retry`, `breaker` and `routing`, decide when to try again, and at which member.
+// 3. What is built on any store, so that it also runs on an embedded node: `recipes` (locks and elections) and `mirror`.
+// 4. What every store has: the traits of `api`, and `any_store`, which hides a store's type. `env`, `tls` and `pb` come
+//    from `quorate-common`, because members use them too.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 #[doc(hidden)]
@@ -63,6 +61,9 @@ use std::{
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
+#[doc(inline)]
+pub use self::api::{AuthApi, KvApi, LeaseApi, WatchApi, WatchStream};
+#[doc(hidden)]
 pub use self::call::retry::unreachable;
 #[doc(hidden)]
 pub use self::call::{session, uploads};
@@ -75,12 +76,13 @@ pub use self::requests::typed;
 pub use self::requests::{GetAnswer, Store};
 pub use self::rpc::backup::{BackupAnswer, BackupStream};
 pub use self::rpc::scan::{ScanAnswer, ScanStream};
+#[doc(inline)]
 pub use self::tls::{TlsFiles, TlsPem};
 pub use bytes::Bytes;
-#[doc(hidden)]
-pub use quorate_common::log_limit;
 #[doc(inline)]
-pub use quorate_common::{env, pb, tls};
+pub use quorate_common::pb;
+#[doc(hidden)]
+pub use quorate_common::{env, log_limit, tls};
 pub use quorate_types::*;
 
 use self::{
@@ -111,7 +113,8 @@ const ENDPOINTS_MAX: usize = 64;
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), quorate_client::Error> {
-/// use quorate_client::Client;
+/// # use quorate_client as quorate;
+/// use quorate::Client;
 ///
 /// let client = Client::connect(["10.0.0.1:7401", "10.0.0.2:7401", "10.0.0.3:7401"])?;
 /// client.put("greeting", "hello").await?;
@@ -159,7 +162,8 @@ struct Inner {
 /// ```no_run
 /// # async fn example() -> Result<(), quorate_client::Error> {
 /// # use std::time::Duration;
-/// use quorate_client::Client;
+/// # use quorate_client as quorate;
+/// use quorate::Client;
 ///
 /// let client = Client::builder(["10.0.0.1:7401", "10.0.0.2:7401"])
 ///     .timeout(Duration::from_secs(2))
@@ -255,7 +259,8 @@ impl ClientBuilder {
     /// refer to the working directory at the time of this call. Default: no encryption.
     ///
     /// ```no_run
-    /// use quorate_client::{Client, TlsFiles};
+    /// # use quorate_client as quorate;
+    /// use quorate::{Client, TlsFiles};
     /// let files = TlsFiles { ca: "certs/ca.pem".into(), ..TlsFiles::default() };
     /// let client = Client::builder(["db1.example.com:7401"]).tls(files).build();
     /// ```
@@ -268,7 +273,8 @@ impl ClientBuilder {
     ///
     /// ```no_run
     /// # fn example(ca: String, cert: String, key: String) {
-    /// use quorate_client::{Client, TlsPem};
+    /// # use quorate_client as quorate;
+    /// use quorate::{Client, TlsPem};
     /// let client = Client::builder(["db1:7401"]).tls_pem(TlsPem::new(ca).identity(cert, key)).build();
     /// # }
     /// ```
@@ -286,16 +292,7 @@ impl ClientBuilder {
     }
 
     /// Replaces the clock, network and randomness, for simulations. Default: [`Env::real`].
-    ///
-    /// ```no_run
-    /// # async fn example(simulated_net: std::sync::Arc<dyn quorate_client::env::Net>)
-    /// # -> Result<(), quorate_client::Error> {
-    /// use quorate_client::{Client, env::Env};
-    ///
-    /// let env = Env::real().with_net(simulated_net);
-    /// let client = Client::builder(["member-1:7401"]).env(env).build()?;
-    /// # Ok(()) }
-    /// ```
+    #[doc(hidden)]
     pub fn env(mut self, env: Env) -> ClientBuilder {
         self.env = env;
         self
@@ -370,7 +367,8 @@ impl Client {
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), quorate_client::Error> {
-    /// use quorate_client::Client;
+    /// # use quorate_client as quorate;
+    /// use quorate::Client;
     ///
     /// // If the cluster is unreachable, the first request fails rather than this call.
     /// let client = Client::connect("10.0.0.1:7401,10.0.0.2:7401".split(','))?;

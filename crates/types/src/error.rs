@@ -341,12 +341,14 @@ fn excess(what: &str, limit: u64, actual: u64) -> String {
 const PRINTABLE_BYTES_MAX: usize = 64;
 
 /// Formats a key for an error message: quoted, escaped, and truncated to 64 bytes.
+#[doc(hidden)]
 pub fn printable(key: &[u8]) -> String {
     let ellipsis = if key.len() > PRINTABLE_BYTES_MAX { "…" } else { "" };
     format!("\"{}{ellipsis}\"", key[..key.len().min(PRINTABLE_BYTES_MAX)].escape_ascii())
 }
 
 /// The message of a caught panic, or "no message" if its payload is not text.
+#[doc(hidden)]
 pub fn panic_text(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or(panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")

@@ -2,7 +2,7 @@
 //!
 //! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
 //!
-//! These types validate individual values. Only [`input`] performs I/O.
+//! These types validate individual values. Only `input` performs I/O.
 
 mod alarm;
 mod auth;
@@ -11,9 +11,11 @@ mod call;
 pub mod caller;
 pub mod error;
 mod error_class;
+#[doc(hidden)]
 pub mod input;
 mod into_bytes;
 #[cfg(feature = "json")]
+#[doc(hidden)]
 pub mod json;
 mod kv;
 mod lease;
@@ -52,8 +54,12 @@ pub use self::lease::{
     LockEntry, LockMode, LockProgress, LockState, Revoked, SESSION_RESPONSES_MAX, SessionSeq,
 };
 pub use self::limit::Limit;
-pub use self::limits::{Limits, MESSAGE_PARTS_MAX, work};
+pub use self::limits::Limits;
+#[doc(hidden)]
+pub use self::limits::{MESSAGE_PARTS_MAX, work};
+#[doc(hidden)]
 pub use self::lock_key::LockKey;
+#[doc(hidden)]
 pub use self::log_id::LogId;
 pub use self::member::{MemberChange, NewMember};
 pub use self::read::{

@@ -178,7 +178,8 @@ impl Client {
     ///
     /// ```no_run
     /// # async fn example(client: quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// use quorate_client::{ClientBuilder, Credentials};
+    /// # use quorate_client as quorate;
+    /// use quorate::{ClientBuilder, Credentials};
     ///
     /// let credentials = client.token().await?.map(Credentials::token);
     /// let without_password = ClientBuilder::new(client.endpoints()).credentials(credentials).build()?;

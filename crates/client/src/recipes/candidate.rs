@@ -18,7 +18,7 @@ use super::{
 };
 use crate::api::Api;
 
-/// Stays in an election until `work` returns or `stop` resolves. [`Recipes::lead`](super::Recipes::lead) has the rules.
+/// Stays in an election until `work` returns or `stop` resolves. `ElectRequest::run` has the rules.
 pub(crate) async fn lead<A: Api, T, E: WorkError, W: Future<Output = Result<T, E>>>(
     api: &A,
     options: LockOptions,

@@ -28,7 +28,8 @@ use crate::{
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 /// use futures::TryStreamExt;
-/// use quorate_client::{recipes::Recipes, recipes::election::LeaderStream};
+/// # use quorate_client as quorate;
+/// use quorate::{recipes::Recipes, recipes::election::LeaderStream};
 ///
 /// let mut leaders: LeaderStream = store.observe("scheduler", 0).await?;
 /// while let Some(change) = leaders.try_next().await? {
@@ -43,7 +44,8 @@ pub type LeaderStream = Pin<Box<dyn Stream<Item = Result<ElectionLeader, Error>>
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client, leader: quorate_client::Guard)
 /// # -> Result<(), quorate_client::Error> {
-/// use quorate_client::{CallOptions, recipes::election};
+/// # use quorate_client as quorate;
+/// use quorate::{CallOptions, recipes::election};
 ///
 /// // Any process that has the leader's guard can change the value.
 /// election::proclaim(store, leader, "10.0.0.1:9001".into(), CallOptions::default()).await?;
@@ -89,7 +91,8 @@ pub async fn leader<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Resu
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-/// use quorate_client::{CallOptions, recipes::election};
+/// # use quorate_client as quorate;
+/// use quorate::{CallOptions, recipes::election};
 ///
 /// let name = "scheduler".into();
 /// let current = election::leader(store, &name, CallOptions::default()).await?;

@@ -121,7 +121,8 @@ impl<A: Api> LockGuard<A> {
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
     /// # let lock = store.lock("jobs/backup").await?;
-    /// use quorate_client::Error;
+    /// # use quorate_client as quorate;
+    /// use quorate::Error;
     ///
     /// match lock.release().await {
     ///     Err(Error::LockLost { .. }) => println!("another process may have run the job too"),

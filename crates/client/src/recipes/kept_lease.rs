@@ -45,18 +45,7 @@ impl<A: Api> KeptLease<A> {
     }
 
     /// Keeps a granted lease alive. `sent` is the moment before the grant was requested.
-    ///
-    /// ```no_run
-    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// # use std::time::Duration;
-    /// use quorate_client::{CallOptions, Grant, api::{Api, LeaseApi}, recipes::KeptLease};
-    ///
-    /// let grant = Grant { id: 42, ttl: Duration::from_secs(10), session: false };
-    /// let sent = store.env().now();
-    /// let granted = store.grant(grant, CallOptions::default()).await?.result;
-    /// let lease = KeptLease::keep(store, granted, sent);
-    /// # Ok(()) }
-    /// ```
+    #[doc(hidden)]
     pub fn keep(api: &A, granted: Granted, sent: Moment) -> KeptLease<A> {
         KeptLease::new(OwnedLease::keep(&erase(api), granted, sent))
     }

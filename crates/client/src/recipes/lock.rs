@@ -34,7 +34,8 @@ use crate::{
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 /// # use std::time::Duration;
-/// use quorate_client::{Error, recipes::lock::THE_LOCK};
+/// # use quorate_client as quorate;
+/// use quorate::{Error, recipes::lock::THE_LOCK};
 ///
 /// match store.lock("jobs/backup").wait(Duration::from_secs(1)).await {
 ///     Ok(lock) => lock.release().await?,
@@ -56,7 +57,8 @@ const INSPECT_BYTES_MAX: usize = 2 << 20;
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client, session: u64)
 /// # -> Result<(), quorate_client::Error> {
-/// use quorate_client::{Acquire, CallOptions, LockMode, recipes::lock};
+/// # use quorate_client as quorate;
+/// use quorate::{Acquire, CallOptions, LockMode, recipes::lock};
 ///
 /// // `session` is the id of a lease that the caller keeps alive.
 /// let request = Acquire { name: "schema".into(), session, mode: LockMode::Shared, value: "".into() };
@@ -102,7 +104,8 @@ pub(super) fn join_queue(
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client, session: u64)
 /// # -> Result<(), quorate_client::Error> {
-/// use quorate_client::{Acquire, CallOptions, LockMode, recipes::lock};
+/// # use quorate_client as quorate;
+/// use quorate::{Acquire, CallOptions, LockMode, recipes::lock};
 ///
 /// let request = Acquire { name: "schema".into(), session, mode: LockMode::Exclusive, value: "".into() };
 /// if let (_, Some(held)) = lock::try_acquire(store, request, CallOptions::default()).await? {
@@ -172,7 +175,8 @@ pub(super) fn take_if_free(
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client, held: quorate_client::Held)
 /// # -> Result<(), quorate_client::Error> {
-/// use quorate_client::{CallOptions, recipes::lock};
+/// # use quorate_client as quorate;
+/// use quorate::{CallOptions, recipes::lock};
 ///
 /// // The session and its other locks are not affected.
 /// lock::release(store, held.guard(), CallOptions::default()).await?;
@@ -207,7 +211,8 @@ pub async fn release<A: Api>(
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-/// use quorate_client::{CallOptions, recipes::lock};
+/// # use quorate_client as quorate;
+/// use quorate::{CallOptions, recipes::lock};
 ///
 /// for entry in lock::inspect(store, &"jobs/backup".into(), CallOptions::default()).await?.entries {
 ///     println!("{:?} {}", entry.kv.value, if entry.holds { "holds the lock" } else { "is waiting" });

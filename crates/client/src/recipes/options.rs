@@ -12,7 +12,8 @@ use crate::env::is_simulated;
 ///
 /// ```
 /// # use std::time::Duration;
-/// use quorate_client::{LockMode, recipes::LockOptions};
+/// # use quorate_client as quorate;
+/// use quorate::{LockMode, recipes::LockOptions};
 ///
 /// let reader = LockOptions { mode: LockMode::Shared, ..LockOptions::new("schema") };
 /// assert_eq!(reader.ttl, Duration::from_secs(10));

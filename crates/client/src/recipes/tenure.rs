@@ -20,7 +20,7 @@ use super::{
 use crate::{any_store::AnyStore, api::Api};
 
 /// One period of leadership, from the election to the loss or the resignation.
-/// [`Recipes::lead`](super::Recipes::lead) passes it to the leader's work.
+/// [`run`](crate::requests::ElectRequest::run) passes it to the leader's work.
 ///
 /// A tenure is cheap to clone. Keeping a clone does not prolong it, and dropping one does not end it.
 ///

@@ -19,7 +19,8 @@ use crate::{any_store::AnyStore, api::Api};
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client, request: quorate_client::Acquire)
 /// # -> Result<(), quorate_client::Error> {
-/// use quorate_client::{CallOptions, LockProgress, recipes::lock};
+/// # use quorate_client as quorate;
+/// use quorate::{CallOptions, LockProgress, recipes::lock};
 ///
 /// let mut waiter = lock::acquire(store, request, CallOptions::default()).await?;
 /// match waiter.next().await? {
@@ -45,7 +46,8 @@ impl<A: Api> Waiter<A> {
     /// ```no_run
     /// # async fn example(mut waiter: quorate_client::recipes::lock::Waiter<quorate_client::Client>)
     /// # -> Result<(), quorate_client::Error> {
-    /// use quorate_client::LockProgress;
+    /// # use quorate_client as quorate;
+    /// use quorate::LockProgress;
     ///
     /// let held = loop {
     ///     match waiter.next().await? {
@@ -92,7 +94,8 @@ impl<A: Api> Waiter<A> {
     /// ```no_run
     /// # async fn example(mut waiter: quorate_client::recipes::lock::Waiter<quorate_client::Client>)
     /// # -> Result<(), quorate_client::Error> {
-    /// use quorate_client::LockProgress;
+    /// # use quorate_client as quorate;
+    /// use quorate::LockProgress;
     ///
     /// // With ten or more entries ahead, the wait would be too long.
     /// if let LockProgress::Queued { position: 10.., .. } = waiter.next().await? {

@@ -114,7 +114,7 @@ impl<A: Api> LockRequest<'_, A> {
     /// ```
     ///
     /// # Errors
-    /// The error of `work`, or of [`Recipes::lock_with`]. `LockLost` if the lock is lost before the success is
+    /// The error of `work`, or of [`Client::lock`](crate::Client::lock). `LockLost` if the lock is lost before the success is
     /// recorded, in which case the job may run again. `Invalid` unless the lock is exclusive and the period is a
     /// whole number of seconds, or if the last success lies far in the future.
     pub async fn once_per<T, E: From<Error>, W: Future<Output = Result<T, E>>>(
@@ -164,8 +164,19 @@ impl<A: Api> JobRequest<'_, A> {
 }
 
 impl<A: Api> ElectRequest<'_, A> {
-    /// Stays in the election like [`lead`](Self::lead), with work that can own and change its state, and has an error
-    /// type of its own.
+    /// Stays in the election, and runs `work` whenever this process is the leader.
+    ///
+    /// - If the leadership is lost, the work is dropped, and the loop campaigns again.
+    /// - If the work returns `Ok`, the loop resigns and returns the value.
+    /// - If the work or a campaign fails with an error that can heal, such as `NoQuorum` or `LockLost`, the
+    ///   loop resigns, pauses, and campaigns again. Any other error ends the loop.
+    ///
+    /// The work is dropped before the lease can expire. If the process is paused beyond that time, the
+    /// work is dropped without being polled again. Code that is already running cannot be stopped, and
+    /// neither can spawned tasks, so guard the leader's writes with the tenure.
+    ///
+    /// Dropping the loop drops the work, and then resigns in the background. A process that is about to
+    /// exit should use [`run_until`](Self::run_until).
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -180,7 +191,9 @@ impl<A: Api> ElectRequest<'_, A> {
     /// ```
     ///
     /// # Errors
-    /// The error of `work`, unless it [comes from the store](WorkError) and can heal; those of [`Recipes::lead`].
+    /// The error of `work`, unless it [comes from the store](WorkError) and can heal. A campaign's error that
+    /// cannot heal, such as `Invalid`, or `ShuttingDown` from an embedded node. `Deadline` if one campaign takes longer than
+    /// [`wait`](Self::wait) allows.
     pub async fn run<T, E: WorkError>(
         self,
         work: impl AsyncFnMut(Tenure<A>) -> Result<T, E>,
@@ -206,23 +219,8 @@ impl<A: Api> ElectRequest<'_, A> {
             .await
     }
 
-    /// Stays in the election: runs `work` whenever this process is the leader, drops it when the leadership
-    /// is lost, and campaigns again. Returns when `work` returns `Ok`. [`Recipes::lead`] has the details.
-    ///
-    /// ```no_run
-    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// # async fn next_job() -> Option<String> { None }
-    /// store.elect("scheduler").value("10.0.0.1:9000").lead(async |tenure| {
-    ///     while let Some(job) = next_job().await {
-    ///         store.put(job, "worker-1").guarded(&tenure).await?;
-    ///     }
-    ///     Ok(())
-    /// }).await?;
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    /// The same as for [`Recipes::lead`].
+    /// Like [`run`](Self::run), for a closure that returns a future.
+    #[doc(hidden)]
     pub async fn lead<T: Send, W: AsyncResult<T>>(
         self,
         work: impl FnMut(Tenure<A>) -> W + Send,
@@ -230,19 +228,8 @@ impl<A: Api> ElectRequest<'_, A> {
         self.api.lead(self.lock, work).await
     }
 
-    /// Stays in the election like [`lead`](Self::lead), until `stop` resolves. It then drops the work, resigns
-    /// or leaves the queue, and returns `None`.
-    ///
-    /// ```no_run
-    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// # async fn schedule_jobs(token: u64) -> Result<(), quorate_client::Error> { Ok(()) }
-    /// let stop = async { tokio::signal::ctrl_c().await.expect("cannot listen for Ctrl-C") };
-    /// store.elect("scheduler").lead_until(stop, |tenure| schedule_jobs(tenure.token())).await?;
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    /// The same as for [`Recipes::lead`].
+    /// Like [`run_until`](Self::run_until), for a closure that returns a future.
+    #[doc(hidden)]
     pub async fn lead_until<T: Send, W: AsyncResult<T>>(
         self,
         stop: impl Future<Output = ()> + Send,

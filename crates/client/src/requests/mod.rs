@@ -1,7 +1,7 @@
 //! Requests as builders: `client.get("greeting").at(Level::Lease).await?`.
 //!
-//! [`request_methods!`](crate::request_methods) gives [`Client`](crate::Client) and the embedded
-//! `quorate::Node` the same methods, so that a program can switch from one to the other.
+//! [`Client`](crate::Client) and the embedded `quorate::Node` have the same methods, so that a program can
+//! switch from one to the other.
 
 /// Defines the builder methods shared by reads and writes.
 macro_rules! call_methods {

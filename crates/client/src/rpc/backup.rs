@@ -55,7 +55,8 @@ impl Client {
     /// # -> Result<(), Box<dyn std::error::Error>> {
     /// # use std::io::Write;
     /// use futures::TryStreamExt;
-    /// use quorate_client::{CallOptions, Consistency};
+    /// # use quorate_client as quorate;
+    /// use quorate::{CallOptions, Consistency};
     ///
     /// let mut backup = client.backup(Consistency::default(), CallOptions::default()).await?;
     /// while let Some(part) = backup.parts.try_next().await? {

@@ -41,7 +41,8 @@ impl Client {
     ///
     /// ```no_run
     /// # async fn example(client: quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// use quorate_client::CallOptions;
+    /// # use quorate_client as quorate;
+    /// use quorate::CallOptions;
     ///
     /// for member in client.members(CallOptions::default()).await?.members {
     ///     println!("member {} serves clients at {}", member.id, member.client_addr);
@@ -68,7 +69,8 @@ impl Client {
     ///
     /// ```no_run
     /// # async fn example(client: quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// use quorate_client::{CallOptions, MemberChange};
+    /// # use quorate_client as quorate;
+    /// use quorate::{CallOptions, MemberChange};
     /// client.change_members(MemberChange::Remove(3), false, CallOptions::default()).await?;
     /// # Ok(()) }
     /// ```
@@ -112,7 +114,8 @@ impl Client {
     ///
     /// ```no_run
     /// # async fn example(client: quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// use quorate_client::CallOptions;
+    /// # use quorate_client as quorate;
+    /// use quorate::CallOptions;
     ///
     /// for endpoint in client.endpoints() {
     ///     let status = client.status(&endpoint, CallOptions::default()).await?;
@@ -156,7 +159,8 @@ impl Client {
     /// ```no_run
     /// # async fn example(client: quorate_client::Client, revision: u64)
     /// # -> Result<(), quorate_client::Error> {
-    /// use quorate_client::CallOptions;
+    /// # use quorate_client as quorate;
+    /// use quorate::CallOptions;
     ///
     /// let first = client.state_hash("10.0.0.1:7401", revision, CallOptions::default()).await?;
     /// let second = client.state_hash("10.0.0.2:7401", revision, CallOptions::default()).await?;

@@ -59,7 +59,8 @@ impl Client {
     /// ```no_run
     /// # async fn example(client: quorate_client::Client) -> Result<(), quorate_client::Error> {
     /// use futures::TryStreamExt;
-    /// use quorate_client::{CallOptions, Consistency, KeyRange, Scan};
+    /// # use quorate_client as quorate;
+    /// use quorate::{CallOptions, Consistency, KeyRange, Scan};
     ///
     /// let users = Scan { keys: KeyRange::prefix("users/"), revision: 0, keys_only: false };
     /// let mut scan = client.scan(users, Consistency::default(), CallOptions::default()).await?;

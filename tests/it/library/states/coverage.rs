@@ -29,8 +29,8 @@ const EXEMPT: [(&str, &str); 4] = [
     ("transfer_leadership", "only the leader can make it"),
 ];
 
-/// Returns the names of the documented public methods in `source` that return a future or a request.
-fn calls_in(source: &str) -> Vec<String> {
+/// Returns the names of the public methods in `source` that return a future or a request.
+fn calls_in(source: &str, with_hidden: bool) -> Vec<String> {
     let mut calls = Vec::new();
     let mut is_in_public_trait = false;
     let mut is_hidden = false;
@@ -51,7 +51,7 @@ fn calls_in(source: &str) -> Vec<String> {
             .iter()
             .any(|it| signature.contains(it));
 
-        if is_method && is_public && is_call && !is_hidden {
+        if is_method && is_public && is_call && (with_hidden || !is_hidden) {
             calls.push(after.split(['(', '<']).next().unwrap().to_owned());
         }
     }
@@ -62,7 +62,10 @@ fn calls_in(source: &str) -> Vec<String> {
 fn every_call_has_a_row() {
     let paths = SOURCES.iter().map(|path| root().join(path));
     let paths = paths.flat_map(|path| if path.is_dir() { files(&path, "rs") } else { vec![path] });
-    let calls: BTreeSet<_> = paths.flat_map(|path| calls_in(&fs::read_to_string(path).unwrap())).collect();
+    let sources = Vec::from_iter(paths.map(|path| fs::read_to_string(path).unwrap()));
+    let [documented, calls] = [false, true].map(|with_hidden| {
+        BTreeSet::from_iter(sources.iter().flat_map(|source| calls_in(source, with_hidden)))
+    });
 
     let mut names = Vec::from_iter(EXEMPT.map(|(names, _)| names));
     names.extend(Node::rows().iter().map(|row| row.name));
@@ -73,7 +76,7 @@ fn every_call_has_a_row() {
         .map(str::to_owned)
         .collect();
 
-    let missing = calls.difference(&covered).map(|name| format!("`{name}` has no row"));
+    let missing = documented.difference(&covered).map(|name| format!("`{name}` has no row"));
     let unknown = covered.difference(&calls).map(|name| format!("`{name}` has a row, but is no call"));
     report(missing.chain(unknown).collect());
 }

@@ -48,7 +48,8 @@ use super::{
 /// Cheap to clone. Its requests have the same options as those for bytes.
 ///
 /// ```
-/// use quorate_client::{Client, typed::Typed};
+/// # use quorate_client as quorate;
+/// use quorate::{Client, typed::Typed};
 ///
 /// struct Shop {
 ///     prices: Typed<Client, u32>,
