@@ -93,6 +93,7 @@ pub use self::{
         port::ProbePages,
     },
     request::RequestService,
+    rest::HttpError,
     services::Services,
 };
 

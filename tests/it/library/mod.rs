@@ -3,6 +3,7 @@
 mod busy_key;
 mod cluster;
 mod conflicts;
+mod errors;
 mod exactly_once;
 mod failed_starts;
 mod faults;
