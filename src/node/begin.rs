@@ -32,8 +32,8 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the configuration, the data directory, its disk or an address cannot
-    /// be used. The message gives the reason. [`Node::try_start`] gives it as a type, with the I/O error as its source.
+    /// [`Error::Start`] if the configuration, the data directory, its disk or an address cannot
+    /// be used. It has the cause as a type, and any I/O error as its source.
     pub fn start(config: Config) -> impl Future<Output = Result<Node, Error>> + Send + 'static {
         Node::try_start(config).err_into()
     }

@@ -48,6 +48,7 @@ use crate::node::Node;
 /// # Ok(()) }
 /// ```
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ServerError {
     /// The configuration is invalid. The error names the field.
     #[error("{0}")]

@@ -87,7 +87,7 @@ impl Cluster {
     /// Starts a cluster of `size` members, and waits until all of them are ready.
     ///
     /// # Errors
-    /// [`Error::Invalid`] unless `size` is 1 to 15, or if a member refuses its settings. [`Error::Stopped`] if the
+    /// [`Error::Invalid`] unless `size` is 1 to 15. [`Error::Start`] if a member refuses its settings. [`Error::Stopped`] if the
     /// machine fails, as when it has no port or disk space left. [`Error::Deadline`] after a minute.
     pub async fn start(size: usize) -> Result<Cluster, Error> {
         Cluster::start_with(size, |_| ()).await
@@ -315,7 +315,7 @@ async fn with_timeout<T>(what: &str, future: impl Future<Output = Result<T, Erro
 fn blame_paused_clock(error: Error) -> Error {
     let before = Instant::now();
     thread::sleep(Duration::from_millis(1));
-    if Instant::now() > before || matches!(error, Error::Invalid(_) | Error::Stopped(_)) {
+    if Instant::now() > before || error.is_invalid() || matches!(error, Error::Stopped(_)) {
         return error;
     }
     Error::Invalid(

@@ -72,7 +72,7 @@ impl Location {
                 Err(format!("expected a path, or a URL that begins with file:///, {schemes}://"))
             }
         };
-        Ok(Location { place: place.map_err(Error::invalid)?, shown: text.to_owned() })
+        Ok(Location { place: place.map_err(Error::Invalid)?, shown: text.to_owned() })
     }
 
     /// Returns the file `name` in this directory.

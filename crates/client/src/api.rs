@@ -246,7 +246,7 @@ pub trait LeaseApi: Send + Sync {
 /// # Ok(()) }
 /// ```
 ///
-/// [`Error::refusal`] tells the errors of these methods apart.
+/// These methods fail with [`Error::Refused`] if, for example, a user exists already.
 pub trait AuthApi: Send + Sync {
     /// Makes one change. No request that begins after the answer is judged by the earlier permissions, unless it
     /// reads at a level that allows stale data.

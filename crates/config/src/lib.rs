@@ -35,7 +35,7 @@ use quorate_backup::Location;
 use quorate_common::tls::TlsFiles;
 use quorate_store::log;
 use quorate_telemetry::trace;
-use quorate_types::{Error, Limits, NodeId, input::Address};
+use quorate_types::{Error, Limits, NodeId, StartCause, input::Address};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
@@ -370,7 +370,7 @@ impl Config {
     /// ```
     ///
     /// # Errors
-    /// Returns [`Error::Invalid`], which names the field, its value and the bound.
+    /// Returns [`Error::Start`], which names the field, its value and the bound.
     pub fn validate(&self) -> Result<(), Error> {
         if !self.join.is_empty() && self.join.iter().all(|list| Address::split_list(list).next().is_none()) {
             return Err(blame_setting("join is set, but names no address"));
@@ -389,7 +389,7 @@ impl Config {
             .and_then(|()| self.check_backups())
             .and_then(|()| self.check_probes())
             .and_then(|()| self.check_traces())
-            .and_then(|()| self.limits.validate())
+            .and_then(|()| self.limits.validate().map_err(|error| error.to_string()))
             .map_err(blame_setting)
     }
 
@@ -704,30 +704,14 @@ impl Config {
     }
 }
 
-/// Begins the message of an error that only a change of the settings can remove.
-const WRONG_SETTING: &str = "configuration: ";
-
 /// Returns the error for a start that has failed because of a setting.
 pub fn blame_setting(why: impl std::fmt::Display) -> Error {
-    Error::Invalid(format!("{WRONG_SETTING}{why}"))
+    StartCause::Settings.because(format!("configuration: {why}")).into()
 }
-
-/// Whether a setting has caused an error, so that another attempt to start would fail too.
-pub fn is_wrong_setting(error: &Error) -> bool {
-    matches!(error, Error::Invalid(why) if why.starts_with(WRONG_SETTING))
-}
-
-/// Begins the message of an error that lasts until the operator changes the settings or the data directory.
-const WRONG_DATA_DIR: &str = "data_dir: ";
 
 /// Returns the error for a data directory that does not fit the settings, or that the member may not write.
 pub fn blame_data_dir(why: impl std::fmt::Display) -> Error {
-    Error::Invalid(format!("{WRONG_DATA_DIR}{why}"))
-}
-
-/// Whether the error comes from [`blame_data_dir`].
-pub fn is_wrong_data_dir(error: &Error) -> bool {
-    matches!(error, Error::Invalid(why) if why.starts_with(WRONG_DATA_DIR))
+    StartCause::DataDir.because(format!("data_dir: {why}")).into()
 }
 
 /// Adds the remedy to an error from listening on an address. `setting` names the one that overrides it.

@@ -30,6 +30,7 @@ use crate::{
 /// }
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Status {
     /// The member's identity and position.
     pub header: Header,

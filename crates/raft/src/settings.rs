@@ -17,7 +17,7 @@ const UNAPPLIED_COMMITS_MAX: u64 = 1 << 18;
 /// Returns openraft's settings for a member.
 ///
 /// # Errors
-/// [`Error::Invalid`] if openraft refuses them.
+/// [`Error::Start`] if openraft refuses them.
 pub fn settings(config: &Config) -> Result<openraft::Config, Error> {
     let millis = |time: Duration| time.as_millis() as u64;
     let wanted = openraft::Config {

@@ -4,7 +4,7 @@ use std::{any::Any, time::Duration};
 
 use bytes::Bytes;
 
-use crate::{Alarm, Limit, NodeId, Refusal, Revision};
+use crate::{Alarm, Limit, NodeId, Refusal, Revision, StartError, phrases};
 
 /// The current leader, as reported by a member that refuses a request.
 ///
@@ -35,19 +35,42 @@ pub struct LeaderHint {
 ///
 /// ```
 /// # use quorate_types as quorate;
-/// use quorate::Error;
+/// use quorate::{Error, Refusal};
 ///
-/// let error = Error::NoLeader;
-/// assert!(error.retryable() && !error.maybe_committed());
-///
-/// let error = Error::UnknownOutcome("the leader restarted".into());
-/// assert!(error.maybe_committed() && !error.retryable());
+/// fn advice(error: &Error) -> &str {
+///     match error {
+///         Error::Refused { refusal: Refusal::PermissionDenied, .. } => "ask for the permission",
+///         error if error.maybe_committed() => "read the key before you write again",
+///         error if error.retryable() => "try again",
+///         _ => "give up",
+///     }
+/// }
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum Error {
-    /// The request is invalid, or the caller may not make it: see [`Error::refusal`]. Retrying cannot help.
+    /// The request is invalid. Retrying cannot help.
     #[error("{0}")]
     Invalid(String),
+    /// The request was refused because of users, roles or permissions, and had no effect.
+    #[error("{why}")]
+    Refused {
+        /// The kind of refusal.
+        refusal: Refusal,
+        /// The whole message.
+        why: String,
+    },
+    /// A member cannot start with its settings, its data directory or its address.
+    #[error(transparent)]
+    Start(Box<StartError>),
+    /// A stored key or value is not the text, or the type, that the caller expects.
+    #[error("{why}")]
+    Decode {
+        /// The key.
+        key: Bytes,
+        /// The whole message.
+        why: String,
+    },
     /// The request exceeds a limit.
     #[error("{}", excess(.what, *.limit, *.actual))]
     TooLarge {
@@ -274,6 +297,18 @@ impl Error {
         if let Error::TooLarge { what, .. } = self { Limit::named(what) } else { None }
     }
 
+    /// Whether a lock or an election was not won within the time that `wait` allows. The error is then a
+    /// [`Deadline`](Error::Deadline).
+    pub fn is_not_acquired(&self) -> bool {
+        matches!(self, Error::Deadline { waiting_for, .. } if waiting_for == phrases::THE_LOCK)
+    }
+
+    /// Whether the error has the reason `INVALID` on the wire.
+    #[doc(hidden)]
+    pub fn is_invalid(&self) -> bool {
+        matches!(self, Error::Invalid(_) | Error::Refused { .. } | Error::Start(_) | Error::Decode { .. })
+    }
+
     /// Whether the failed write may have been applied, or may still be.
     pub fn maybe_committed(&self) -> bool {
         match self {
@@ -296,7 +331,8 @@ impl Error {
     /// ```
     pub fn reason(&self) -> &'static str {
         match self {
-            Error::Invalid(_) => self.refusal().map_or("invalid", Refusal::name),
+            Error::Invalid(_) | Error::Start(_) | Error::Decode { .. } => "invalid",
+            Error::Refused { refusal, .. } => refusal.name(),
             Error::TooLarge { .. } => "too_large",
             Error::Compacted { .. } => "compacted",
             Error::FutureRevision { .. } => "future_revision",

@@ -3,7 +3,7 @@
 //! Several rules take `fails_over`, which says whether the caller moves to another member when one stops. A client
 //! does, and an embedded node does not.
 
-use crate::{Error, Limit, phrases};
+use crate::{Error, Limit};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Class {
@@ -40,6 +40,9 @@ impl Error {
         match self {
             Error::TooLarge { .. } if self.limit() == Some(Limit::IndexBytes) => Class::Blocked,
             Error::Invalid(_)
+            | Error::Refused { .. }
+            | Error::Start(_)
+            | Error::Decode { .. }
             | Error::TooLarge { .. }
             | Error::KeyNotFound(_)
             | Error::MemberNotFound(_)
@@ -84,7 +87,7 @@ impl Error {
     pub fn is_retryable_on_wire(&self) -> bool {
         match self.class() {
             Class::Lagging | Class::Removed => true,
-            Class::Unanswered => !self.maybe_committed() && !phrases::is_end_of_lock_wait(self),
+            Class::Unanswered => !self.maybe_committed() && !self.is_not_acquired(),
             _ => self.retryable(),
         }
     }

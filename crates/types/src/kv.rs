@@ -155,19 +155,23 @@ impl KeyValue {
     /// The key as text.
     ///
     /// # Errors
-    /// `Invalid` if it is not UTF-8.
+    /// `Decode` if it is not UTF-8.
     pub fn key_text(&self) -> Result<&str, crate::Error> {
         str::from_utf8(&self.key)
-            .map_err(|_| crate::Error::Invalid(format!("the key {:?} is not UTF-8", self.key)))
+            .map_err(|_| self.undecodable(format!("the key {:?} is not UTF-8", self.key)))
     }
 
     /// The value as text.
     ///
     /// # Errors
-    /// `Invalid` if it is not UTF-8.
+    /// `Decode` if it is not UTF-8.
     pub fn text(&self) -> Result<&str, crate::Error> {
         str::from_utf8(&self.value)
-            .map_err(|_| crate::Error::Invalid(format!("the value of {:?} is not UTF-8", self.key)))
+            .map_err(|_| self.undecodable(format!("the value of {:?} is not UTF-8", self.key)))
+    }
+
+    fn undecodable(&self, why: String) -> crate::Error {
+        crate::Error::Decode { key: self.key.clone(), why }
     }
 }
 

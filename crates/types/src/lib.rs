@@ -31,6 +31,7 @@ pub mod mutant;
 pub mod phrases;
 mod read;
 mod same_fields;
+mod start_error;
 #[doc(hidden)]
 pub mod terminal;
 #[doc(hidden)]
@@ -66,6 +67,7 @@ pub use self::read::{
     ClusterId, Consistency, Evidence, Header, Level, Mechanism, MemberRole, NodeId, RangeAnswer, Route,
     Waited, WriteAnswer, WriteEvidence,
 };
+pub use self::start_error::{StartCause, StartError};
 pub use self::watch::{Watch, WatchEvent, WatchUpdate};
 pub use self::work_error::WorkError;
 

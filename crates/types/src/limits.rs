@@ -123,7 +123,11 @@ impl Default for Limits {
 impl Limits {
     /// Checks that the limits are usable and consistent. For example, `key_bytes_max` must not be 0, and
     /// `lease_ttl_min` must not exceed `lease_ttl_max`. The error names the field and its value.
-    pub fn validate(&self) -> Result<(), String> {
+    pub fn validate(&self) -> Result<(), crate::Error> {
+        self.check().map_err(crate::Error::Invalid)
+    }
+
+    fn check(&self) -> Result<(), String> {
         for (field, value) in [
             ("key_bytes_max", self.key_bytes_max),
             ("value_bytes_max", self.value_bytes_max),

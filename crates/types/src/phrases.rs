@@ -1,7 +1,7 @@
 //! The phrases by which one process recognizes an error of another (docs/adr/0030-released-types.md).
 //!
-//! Released programs send and expect them, so they cannot be reworded. Each has one constructor and one predicate. The
-//! phrases about users and limits belong to [`Refusal`](crate::Refusal) and [`Limit`](crate::Limit).
+//! Released programs send and expect them, so they cannot be reworded. Each has one constructor and one predicate. Add
+//! none: a new kind of error gets a `subject` or a field.
 
 use crate::Error;
 
@@ -29,11 +29,6 @@ pub fn late_arrival() -> Error {
 /// Whether the error is a [`late_arrival`].
 pub fn is_late_arrival(error: &Error) -> bool {
     matches!(error, Error::Deadline { waiting_for, .. } if waiting_for == REQUEST_TO_ARRIVE)
-}
-
-/// Whether the error ends a wait for [`THE_LOCK`].
-pub fn is_end_of_lock_wait(error: &Error) -> bool {
-    matches!(error, Error::Deadline { waiting_for, .. } if waiting_for == THE_LOCK)
 }
 
 /// Returns a client port's error for metadata that has no meaning there, such as that of a call between members.

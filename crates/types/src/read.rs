@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr, time::Duration};
 
-use super::{RangeResult, Revision, input::level};
+use super::{Error, RangeResult, Revision, input::level};
 
 /// The id of a member: positive, and never reused. The operator chooses the ids of the initial members; the
 /// cluster assigns the rest.
@@ -167,10 +167,10 @@ impl fmt::Display for Level {
 
 /// Parses the name of a level, or `leader-lease` for [`Level::Lease`]. `max_age` and `min_revision` are 0.
 impl FromStr for Level {
-    type Err = String;
+    type Err = Error;
 
-    fn from_str(name: &str) -> Result<Self, String> {
-        level::parse(name, level::in_words)
+    fn from_str(name: &str) -> Result<Self, Error> {
+        level::parse(name, level::in_words).map_err(Error::Invalid)
     }
 }
 
@@ -214,18 +214,18 @@ impl fmt::Display for Route {
 }
 
 impl FromStr for Route {
-    type Err = String;
+    type Err = Error;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, Error> {
         match text {
             "any" => Ok(Route::Any),
             "nearest" => Ok(Route::Nearest),
             "leader" => Ok(Route::Leader),
             "follower" => Ok(Route::Follower),
             id => match id.parse() {
-                Ok(0) | Err(_) => {
-                    Err(format!("{id:?} is not a route: use any, nearest, leader, follower or a member's id"))
-                }
+                Ok(0) | Err(_) => Err(Error::Invalid(format!(
+                    "{id:?} is not a route: use any, nearest, leader, follower or a member's id"
+                ))),
                 Ok(id) => Ok(Route::Member(id)),
             },
         }

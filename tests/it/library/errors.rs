@@ -2,9 +2,12 @@
 
 use std::{fs, time::Duration};
 
-use quorate::{Alarm, Config, Error, KeyValue, Limit, Refusal};
+use quorate::{Alarm, Config, Error, KeyValue, Limit, Refusal, StartCause};
 use quorate_api::{HttpError, etcd::EtcdError};
-use quorate_client::pb::convert::{self, RequestKind};
+use quorate_client::pb::{
+    convert::{self, RequestKind},
+    v1,
+};
 use quorate_commands::Failure;
 use tonic::Status;
 
@@ -120,5 +123,41 @@ fn every_variant_has_a_sample() {
     let sampled = Vec::from_iter(samples().iter().map(|error| name(&format!("{error:?}"))));
     for variant in declaration.lines().filter_map(|line| line.strip_prefix("    ")).map(name) {
         assert!(variant.is_empty() || sampled.contains(&variant), "{variant} has no sample");
+    }
+}
+
+#[test]
+fn local_errors_carry_their_cause_and_their_key() {
+    let samples = samples();
+    assert!(
+        samples
+            .iter()
+            .any(|error| matches!(error, Error::Start(failed) if failed.cause() == StartCause::Settings))
+    );
+    assert!(samples.iter().any(|error| matches!(error, Error::Decode { key, .. } if key == "k")));
+    assert_eq!(samples.iter().filter(|error| error.is_not_acquired()).count(), 1);
+}
+
+#[test]
+fn a_refusal_is_decoded_from_its_subject_and_never_from_its_text() {
+    let decoded = |subject: &str, why: &str| {
+        let reason = v1::Reason::Invalid.into();
+        let detail =
+            v1::ErrorDetail { reason, subject: subject.into(), why: why.into(), ..Default::default() };
+        convert::error::from_detail(detail, why)
+    };
+
+    assert_eq!(decoded("invalid_token", "text").refusal(), Some(Refusal::InvalidToken));
+    for subject in ["", "of_a_newer_member"] {
+        assert_eq!(decoded(subject, "permission denied"), Error::Invalid("permission denied".into()));
+    }
+}
+
+#[test]
+fn an_unknown_reason_keeps_its_verdicts() {
+    for (retryable, maybe_committed) in [(false, false), (true, false), (false, true)] {
+        let detail = v1::ErrorDetail { reason: 999, retryable, maybe_committed, ..Default::default() };
+        let error = convert::error::from_detail(detail, "text");
+        assert_eq!((error.retryable(), error.maybe_committed()), (retryable, maybe_committed));
     }
 }

@@ -201,7 +201,7 @@ fn fields(text: &str) -> (&str, impl Iterator<Item = (&str, &str)>) {
 
 fn consistency(text: &str) -> Result<Consistency, String> {
     let (level, fields) = fields(text);
-    let mut consistency = Consistency::from(level.parse::<Level>()?);
+    let mut consistency = Consistency::from(level.parse::<Level>().map_err(|error| error.to_string())?);
 
     for (name, value) in fields {
         match (name, &mut consistency.level) {
@@ -210,7 +210,7 @@ fn consistency(text: &str) -> Result<Consistency, String> {
                 *max_age = parsed.map_err(|why| format!("{CONSISTENCY}: max-age is {value:?}: {why}"))?;
             }
             ("min-revision", Level::Session { min_revision }) => *min_revision = number(CONSISTENCY, value)?,
-            ("route", _) => consistency.route = value.parse()?,
+            ("route", _) => consistency.route = value.parse().map_err(|error: Error| error.to_string())?,
             _ => return Err(format!("{CONSISTENCY}: level {level} has no field {name:?}")),
         }
     }

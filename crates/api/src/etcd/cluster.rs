@@ -103,9 +103,7 @@ impl Etcd {
 
         let removed = self.change(MemberChange::Remove(id), call).await;
         removed.map_err(|error| match error.cause.as_deref() {
-            Some(cause @ Error::Invalid(_)) if cause.refusal().is_none() && is_only_voter() => {
-                EtcdError { cause: error.cause, ..LAST_VOTER }
-            }
+            Some(Error::Invalid(_)) if is_only_voter() => EtcdError { cause: error.cause, ..LAST_VOTER },
             _ => error,
         })
     }

@@ -118,7 +118,7 @@ fn counterpart(error: &Error) -> EtcdError {
         Error::Deadline { .. } | Error::WaitTimeout { .. } => TIMED_OUT,
         Error::UnknownOutcome(_) => LEADER_FAILED,
         Error::Connection { .. } => CONNECTION_LOST,
-        Error::Invalid(_) => {
+        _ if error.is_invalid() => {
             error.refusal().and_then(about_users).unwrap_or_else(|| own(InvalidArgument, error))
         }
         Error::ChangeRefused(_)
@@ -128,7 +128,7 @@ fn counterpart(error: &Error) -> EtcdError {
         | Error::WrongRoute { .. }
         | Error::WrongCluster(_) => own(FailedPrecondition, error),
         Error::LeaseExpired | Error::TooStale { .. } => own(Aborted, error),
-        Error::Protocol(_) => own(Unknown, error),
+        _ => own(Unknown, error),
     }
 }
 

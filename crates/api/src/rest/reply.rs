@@ -94,7 +94,7 @@ fn status_of(error: &Error) -> StatusCode {
         (Error::NoSpace { .. }, _) => StatusCode::INSUFFICIENT_STORAGE,
         (_, Code::Unauthenticated) => StatusCode::UNAUTHORIZED,
         (_, Code::PermissionDenied) => StatusCode::FORBIDDEN,
-        (Error::Invalid(_), _) => StatusCode::BAD_REQUEST,
+        _ if error.is_invalid() => StatusCode::BAD_REQUEST,
         (_, Code::DeadlineExceeded) => StatusCode::GATEWAY_TIMEOUT,
         (_, Code::Internal) => StatusCode::INTERNAL_SERVER_ERROR,
         _ => StatusCode::SERVICE_UNAVAILABLE,

@@ -29,21 +29,8 @@ use crate::{
     api::Api,
 };
 
-/// The value of `waiting_for` in [`Error::Deadline`] when the lock is not granted in time.
-///
-/// ```no_run
-/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-/// # use std::time::Duration;
-/// # use quorate_client as quorate;
-/// use quorate::{Error, recipes::lock::THE_LOCK};
-///
-/// match store.lock("jobs/backup").wait(Duration::from_secs(1)).await {
-///     Ok(lock) => lock.release().await?,
-///     Err(Error::Deadline { waiting_for, .. }) if waiting_for == THE_LOCK => println!("not granted"),
-///     Err(error) => return Err(error),
-/// }
-/// # Ok(()) }
-/// ```
+/// The value of `waiting_for` by which [`Error::is_not_acquired`] recognizes its error.
+#[doc(hidden)]
 pub const THE_LOCK: &str = phrases::THE_LOCK;
 
 /// The maximum number of entries that [`inspect`] returns.

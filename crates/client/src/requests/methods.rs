@@ -279,6 +279,7 @@ macro_rules! request_methods {
         /// # Errors
         /// [`Error::Deadline`]($crate::Error::Deadline) if the lock was not acquired within the
         /// time that [`LockRequest::wait`]($crate::requests::LockRequest::wait) allows.
+        /// [`Error::is_not_acquired`]($crate::Error::is_not_acquired) tells it from other timeouts.
         $($public)? fn lock(&self, name: impl $crate::IntoBytes) -> $crate::requests::LockRequest<'_, Self> {
             $crate::requests::LockRequest::new(self, name.into_bytes())
         }

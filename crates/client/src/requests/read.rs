@@ -41,7 +41,7 @@ impl GetAnswer {
     /// The value as text, or `None` if the key does not exist.
     ///
     /// # Errors
-    /// `Invalid` if the value is not UTF-8.
+    /// `Decode` if the value is not UTF-8.
     pub fn text(&self) -> Result<Option<&str>, Error> {
         self.kv.as_ref().map(KeyValue::text).transpose()
     }

@@ -83,7 +83,8 @@ fn code_and_remedy(error: &Error) -> (u8, &'static str) {
         Some(Refusal::UserNotFound | Refusal::RoleNotFound) => (NEGATIVE, ""),
         _ => match error {
             Error::LockLost { .. } | Error::LeaseNotFound(_) | Error::MemberNotFound(_) => (NEGATIVE, ""),
-            Error::Invalid(_) | Error::TooLarge { .. } => (USAGE, ""),
+            Error::TooLarge { .. } => (USAGE, ""),
+            _ if error.is_invalid() => (USAGE, ""),
             _ => (FAILED, ""),
         },
     }

@@ -89,7 +89,13 @@ async fn keep_alive(context: &mut Context<'_>, id: LeaseId, once: bool) -> Resul
                 context.out.flush()?;
                 period
             }
-            Err(error) if renewed && !matches!(error, Error::LeaseNotFound(_) | Error::Invalid(_)) => {
+            Err(error)
+                if renewed
+                    && !matches!(
+                        error,
+                        Error::LeaseNotFound(_) | Error::Invalid(_) | Error::Refused { .. }
+                    ) =>
+            {
                 // Reports each kind of error once per outage, which may be long.
                 if last_failure.replace(error.reason()) != Some(error.reason()) {
                     note(&error);

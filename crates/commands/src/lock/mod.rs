@@ -99,7 +99,7 @@ async fn inspect(context: &mut Context<'_>, name: OsString) -> Result<ExitCode, 
     let code = success_if(!state.entries.is_empty());
     let run = match once::last_run(&context.client, &name, context.options()).await {
         // The key is the application's own, or this user may see only the queue.
-        Err(Error::Invalid(_) | Error::TooLarge { .. }) => None,
+        Err(Error::Invalid(_) | Error::Refused { .. } | Error::TooLarge { .. }) => None,
         run => run?,
     };
 

@@ -18,7 +18,7 @@ use quorate_audit::AuditedCall;
 use quorate_common::env::{blocking, is_machine_failure};
 use quorate_store::{atomic_file, state::AuthUpdate};
 use quorate_telemetry::warn;
-use quorate_types::{CallOptions, Error, ROOT, Secret};
+use quorate_types::{CallOptions, Error, ROOT, Refusal, Secret};
 use tokio::time::{sleep, timeout};
 
 use crate::{Inner, Node, base::IDLE_TICK, data_dir::contents::has_identity, login::hash_password};
@@ -87,9 +87,10 @@ pub async fn reset_root_password(data_dir: &Path) -> Result<Secret, Error> {
 
 /// Recovers a member's error from its text. After any error that is not recognized, the password may have changed.
 fn error_from(text: String) -> Error {
-    let refusal = Error::Invalid(text.clone());
-    if refusal.refusal().is_some() {
-        return refusal;
+    // No other refusal can meet a trusted change of a password.
+    let refusal = Refusal::UserNotFound;
+    if text.starts_with(&Error::from(refusal).to_string()) {
+        return Error::Refused { refusal, why: text };
     }
 
     let mut definite = [Error::NoLeader, Error::NoQuorum, Error::ShuttingDown].into_iter();
@@ -148,14 +149,12 @@ async fn take(path: PathBuf) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_types::Refusal;
-
     use super::*;
 
     #[test]
     fn a_members_error_is_invalid_only_if_it_is_a_refusal() {
         let unknown = Error::UnknownOutcome("the leader has changed".into());
-        for error in [Error::NoLeader, Error::NoQuorum, unknown, Refusal::UserNotFound.into()] {
+        for error in [Error::NoLeader, Error::NoQuorum, unknown, Refusal::UserNotFound.because(ROOT)] {
             assert_eq!(error_from(error.to_string()), error);
         }
         assert!(error_from(Error::Stopped("the disk has failed".into()).to_string()).maybe_committed());

@@ -11,7 +11,7 @@ use quorate_config::blame_data_dir;
 use quorate_types::LogId;
 
 use super::{contents::older_data, permissions, sandbox};
-use crate::start_error::{StartCause, StartError, io_error_in};
+use crate::start_error::{IoOrigin, StartCause, StartError, io_error_in};
 
 /// The system's messages that are recognized in a [`DataError::Reported`].
 const SYSTEM_MESSAGES: [(&str, ErrorKind); 3] = [
@@ -68,13 +68,13 @@ impl DataError {
 
     /// Derives the cause of a failure in the data directory `dir`, and a message that says what to do.
     pub fn explain(self, dir: &Path) -> StartError {
-        self.diagnose(dir).with_origin(self)
+        self.diagnose(dir).with_origin(IoOrigin(self))
     }
 
     fn diagnose(&self, dir: &Path) -> StartError {
         let shown = dir.display();
         let blame = |reason: &str, remedy: &str| {
-            StartCause::DataDir.of(blame_data_dir(match self {
+            StartError::from(blame_data_dir(match self {
                 DataError::File { action, path, .. } => {
                     format!("cannot {action} {}: {reason}: {remedy}", path.display())
                 }
@@ -115,7 +115,7 @@ impl DataError {
         };
 
         match self {
-            DataError::Unfit(_) => StartCause::DataDir.of(blame_data_dir(text)),
+            DataError::Unfit(_) => StartError::from(blame_data_dir(text)),
             DataError::LostEntries { .. } => {
                 StartCause::Recovery.because(format!("data directory {shown}: {text}"))
             }

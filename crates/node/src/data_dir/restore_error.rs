@@ -56,6 +56,6 @@ impl From<RestoreError> for Error {
         if io_error_in(&error).is_some_and(is_machine_failure) {
             return Error::NotReady(error.to_string());
         }
-        Error::invalid(error)
+        Error::Invalid(error.to_string())
     }
 }

@@ -102,7 +102,12 @@ async fn ask_for_id(config: &Config, key: u64, env: &Env, activity: &Activity) -
 
             for address in found.unwrap_or_default() {
                 match ask_leader_through(&peers, &address, &request).await {
-                    Err(error @ (Error::Invalid(_) | Error::MemberNotFound(_) | Error::TooLarge { .. })) => {
+                    Err(
+                        error @ (Error::Invalid(_)
+                        | Error::Refused { .. }
+                        | Error::MemberNotFound(_)
+                        | Error::TooLarge { .. }),
+                    ) => {
                         return Err(error);
                     }
                     Err(error) => reasons.insert(error.to_string()),

@@ -14,7 +14,7 @@ use quorate_types::ClusterId;
 use crate::{
     lifecycle::Lifecycle,
     listeners,
-    start_error::{StartCause, StartError},
+    start_error::{IoOrigin, StartCause, StartError},
 };
 
 /// A peer port that is not open yet.
@@ -37,7 +37,9 @@ impl PeerPort<'_> {
         let listening = listeners::listen_for_peers(config, env).await.map_err(|error| {
             let addr = listeners::peer_listener(config);
             let why = explain_listening(error, "listen_peer");
-            StartCause::Address.because(format!("cannot listen for peers on {addr}: {why}")).with_origin(why)
+            StartCause::Address
+                .because(format!("cannot listen for peers on {addr}: {why}"))
+                .with_origin(IoOrigin(why))
         })?;
         Ok(self.serve(listening.incoming, bootstrap, cluster_id, context))
     }

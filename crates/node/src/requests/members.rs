@@ -106,7 +106,7 @@ impl Node {
             }
 
             self.inner.base.lifecycle.end().check()?;
-            if matches!(removed, Err(Error::Invalid(_))) || Instant::now() >= deadline {
+            if removed.as_ref().is_err_and(Error::is_invalid) || Instant::now() >= deadline {
                 return removed.map(drop);
             }
             sleep(LEAVE_RETRY_INTERVAL).await;

@@ -66,7 +66,7 @@ use crate::{
         private::{self, PeerAccess},
     },
     peers::{self, NodeHandler},
-    start_error::{StartCause, StartError},
+    start_error::{IoOrigin, StartCause, StartError},
 };
 
 /// Connects a start with the caller that waits for it.
@@ -114,7 +114,7 @@ impl Node {
         Box::pin(async move {
             let config = admit(config).map_err(|error| StartCause::Settings.of(error))?;
             let (env, tls) = tls::secure(env, &config).map_err(|why| {
-                StartCause::Settings.of(blame_setting(sandbox::explain_tls(why, config.peer_tls())))
+                StartError::from(blame_setting(sandbox::explain_tls(why, config.peer_tls())))
             })?;
 
             // A stopped member may still hold the directory. If this wait runs out, `DataDir::open` reports that.
@@ -477,9 +477,9 @@ fn open_audit_log(config: &Config) -> Result<Option<Arc<AuditLog>>, StartError> 
 
         let is_pipe = path.metadata().is_ok_and(|file| file.file_type().is_fifo());
         if is_pipe || is_full(error.kind()) {
-            StartCause::Other.because(why).with_origin(error)
+            StartCause::Other.because(why).with_origin(IoOrigin(error))
         } else {
-            StartCause::Settings.of(blame_setting(why)).with_origin(error)
+            StartError::from(blame_setting(why)).with_origin(IoOrigin(error))
         }
     })
 }

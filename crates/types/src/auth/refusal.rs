@@ -1,7 +1,4 @@
 //! The errors that concern users, roles and permissions.
-//!
-//! [`Error`] cannot get new variants, so a refusal is an [`Error::Invalid`] whose message begins with a fixed
-//! phrase. A program that predates refusals therefore prints them and does not retry them.
 
 use std::fmt::Display;
 
@@ -10,7 +7,7 @@ use crate::Error;
 /// Declares each refusal with its name and its phrase. Both are part of the protocol and never change.
 macro_rules! refusals {
     ($($(#[$doc:meta])* $variant:ident: $name:literal, $phrase:literal;)*) => {
-        /// Why a request was refused because of users, roles or permissions. [`Error::refusal`] returns it.
+        /// Why a request was refused because of users, roles or permissions. [`Error::Refused`] carries it.
         ///
         /// A refused request had no effect.
         ///
@@ -89,39 +86,28 @@ refusals! {
 impl Refusal {
     /// Creates the error, with details or a remedy after the fixed phrase.
     pub fn because(self, why: impl Display) -> Error {
-        Error::Invalid(format!("{}: {why}", self.phrase()))
+        Error::Refused { refusal: self, why: format!("{}: {why}", self.phrase()) }
+    }
+
+    /// The refusal with this [name](Refusal::name). `None` if only a newer version has it.
+    #[doc(hidden)]
+    pub fn named(name: &str) -> Option<Refusal> {
+        Refusal::ALL.iter().copied().find(|refusal| refusal.name() == name)
     }
 
     /// Whether a new login may help.
     pub fn needs_login(self) -> bool {
         matches!(self, Refusal::NoCredentials | Refusal::InvalidToken)
     }
-
-    fn begins(self, message: &str) -> bool {
-        message.strip_prefix(self.phrase()).is_some_and(|rest| rest.is_empty() || rest.starts_with(": "))
-    }
 }
 
 impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Error {
-        Error::Invalid(refusal.phrase().into())
+        Error::Refused { refusal, why: refusal.phrase().into() }
     }
 }
 
 impl Error {
-    /// Creates an [`Error::Invalid`] that is never a refusal. Use it if the message may begin with a user's text, such as
-    /// a path. If that text is the phrase of a refusal, it is put in quotes.
-    #[doc(hidden)]
-    pub fn invalid(why: impl Display) -> Error {
-        let why = why.to_string();
-        let Some(lookalike) = Refusal::ALL.iter().find(|refusal| refusal.begins(&why)) else {
-            return Error::Invalid(why);
-        };
-
-        let (phrase, rest) = why.split_at(lookalike.phrase().len());
-        Error::Invalid(format!("{phrase:?}{rest}"))
-    }
-
     /// The error that ends the watches of a deleted user. It tells the holder of a lock that the lock is gone.
     #[doc(hidden)]
     pub fn user_deleted() -> Error {
@@ -130,8 +116,7 @@ impl Error {
 
     /// The refusal, if the request failed because of users, roles or permissions.
     pub fn refusal(&self) -> Option<Refusal> {
-        let Error::Invalid(message) = self else { return None };
-        Refusal::ALL.iter().copied().find(|refusal| refusal.begins(message))
+        if let Error::Refused { refusal, .. } = self { Some(*refusal) } else { None }
     }
 }
 
@@ -151,19 +136,9 @@ mod tests {
     }
 
     #[test]
-    fn an_error_that_only_mentions_a_phrase_is_no_refusal() {
-        for message in ["ca.pem: permission denied", "no such username", ""] {
-            assert_eq!(Error::Invalid(message.into()).refusal(), None, "{message}");
-        }
-        assert_eq!(Error::UnknownOutcome("permission denied".into()).refusal(), None);
-    }
-
-    #[test]
-    fn a_path_cannot_pass_for_a_refusal() {
+    fn no_text_can_pass_for_a_refusal() {
         for refusal in Refusal::ALL {
-            assert_eq!(Error::invalid(refusal.phrase()).reason(), "invalid");
+            assert_eq!(Error::Invalid(refusal.phrase().into()).refusal(), None);
         }
-        assert_eq!(Error::invalid("no such user: damaged").to_string(), "\"no such user\": damaged");
-        assert_eq!(Error::invalid("monday: damaged").to_string(), "monday: damaged");
     }
 }

@@ -124,7 +124,7 @@ mod tests {
             ("leader_local", "use leader-local, which may return stale data"),
             ("perfect", "use linearizable, log, lease,"),
         ] {
-            let said = word.parse::<Level>().expect_err(word);
+            let said = word.parse::<Level>().expect_err(word).to_string();
             assert!(said.contains(tip), "{said}");
         }
     }

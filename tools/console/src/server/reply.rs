@@ -60,7 +60,8 @@ impl Problem {
 impl From<Error> for Problem {
     fn from(error: Error) -> Problem {
         let status = match error {
-            Error::Invalid(_) | Error::TooLarge { .. } => StatusCode::BAD_REQUEST,
+            Error::TooLarge { .. } => StatusCode::BAD_REQUEST,
+            _ if error.is_invalid() => StatusCode::BAD_REQUEST,
             _ => StatusCode::BAD_GATEWAY,
         };
         Problem { maybe_committed: error.maybe_committed(), ..Problem::new(status, error) }

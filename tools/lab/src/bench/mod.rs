@@ -76,7 +76,7 @@ pub enum BenchError {
 impl BenchError {
     /// Returns whether the error was caused by invalid options.
     pub fn is_usage(&self) -> bool {
-        matches!(self, BenchError::Invalid(_) | BenchError::Call(Error::Invalid(_)))
+        matches!(self, BenchError::Invalid(_) | BenchError::Call(Error::Invalid(_) | Error::Refused { .. }))
     }
 
     /// Returns a function for `map_err` that adds the attempted operation as context.

@@ -16,6 +16,7 @@ pub(super) fn encode<T: Serialize>(key: &[u8], value: &T) -> Result<Bytes, Error
 pub(super) fn decode<T: DeserializeOwned>(kv: &KeyValue) -> Result<T, Error> {
     serde_json::from_slice(&kv.value).map_err(|why| {
         let (key, revision, name) = (printable(&kv.key), kv.mod_revision, type_name::<T>());
-        Error::Invalid(format!("the value of key {key} at revision {revision} is not JSON for {name}: {why}"))
+        let why = format!("the value of key {key} at revision {revision} is not JSON for {name}: {why}");
+        Error::Decode { key: kv.key.clone(), why }
     })
 }

@@ -131,7 +131,7 @@ impl<T: DeserializeOwned> Snapshot<T> {
     /// Decodes the value of a key, or returns `None` if the key does not exist. The key includes the prefix.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the value is not a `T`.
+    /// [`Error::Decode`] if the value is not a `T`.
     pub fn value(&self, key: impl AsRef<[u8]>) -> Result<Option<T>, Error> {
         self.raw.get(key).map(decode).transpose()
     }

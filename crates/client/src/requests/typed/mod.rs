@@ -1,7 +1,7 @@
 //! Values of any type that serde can convert. Needs the feature `serde`.
 //!
-//! Values are stored as JSON, so `quorate get` and programs in other languages can read them. A value that cannot
-//! be converted results in [`Error::Invalid`], which names the key, the type and the cause.
+//! Values are stored as JSON, so `quorate get` and programs in other languages can read them. A stored value that
+//! cannot be decoded results in [`Error::Decode`], which names the key, the type and the cause.
 //!
 //! Such a value fails a whole range, while a stream, a watch or a mirror reports it and continues. JSON lacks NaN and infinity,
 //! so they are written as `null` and cannot be read back.

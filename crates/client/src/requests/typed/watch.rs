@@ -40,7 +40,7 @@ impl<T: DeserializeOwned> TryFrom<WatchEvent> for Event<T> {
     }
 }
 
-/// The events of a typed watch. An event with a value that is not a `T` becomes an [`Error::Invalid`], and the
+/// The events of a typed watch. An event with a value that is not a `T` becomes an [`Error::Decode`], and the
 /// stream continues, since a new watch would only meet the same value again. Any other error ends the stream.
 pub type EventStream<T> = BoxStream<'static, Result<Event<T>, Error>>;
 

@@ -86,7 +86,7 @@ impl Grants {
         }
         match self.target.grant(Grant { id: lease, ttl, session: false }, CallOptions::default()).await {
             Err(Error::LeaseExists(_)) => Ok(false),
-            Err(Error::Invalid(_)) => self.grant_as_etcd_client(lease, ttl).await,
+            Err(Error::Invalid(_) | Error::Refused { .. }) => self.grant_as_etcd_client(lease, ttl).await,
             granted => granted.map(|_| true),
         }
     }

@@ -39,7 +39,8 @@ struct RpcStatus {
 /// Maps an error to a gRPC code, for proxies, dashboards and other generic tools.
 pub fn code(error: &Error) -> Code {
     match error {
-        Error::Invalid(_) => error.refusal().map_or(Code::InvalidArgument, refusal_code),
+        Error::Refused { refusal, .. } => refusal_code(*refusal),
+        _ if error.is_invalid() => Code::InvalidArgument,
         Error::LeaseNotFound(_) | Error::MemberNotFound(_) | Error::KeyNotFound(_) => Code::NotFound,
         Error::Compacted { .. } | Error::FutureRevision { .. } => Code::OutOfRange,
         Error::TooLarge { .. } | Error::Overloaded { .. } | Error::NoSpace { .. } => Code::ResourceExhausted,
@@ -62,7 +63,7 @@ pub fn code(error: &Error) -> Code {
         | Error::Connection { .. } => Code::Unavailable,
         Error::Deadline { .. } | Error::WaitTimeout { .. } => Code::DeadlineExceeded,
         Error::UnknownOutcome(_) => Code::Unknown,
-        Error::Protocol(_) => Code::Internal,
+        _ => Code::Internal,
     }
 }
 
@@ -176,7 +177,7 @@ fn from_code(status: &Status, endpoint: &str, kind: RequestKind) -> Error {
 /// Maps an error to its protobuf `Reason`, whose name is [`Error::reason`] in upper case. A refusal is
 /// `INVALID`, which clients of every version know not to retry.
 fn reason(error: &Error) -> Reason {
-    if let Error::Invalid(_) = error {
+    if error.is_invalid() {
         return Reason::Invalid;
     }
     Reason::from_str_name(&error.reason().to_ascii_uppercase()).unwrap_or_default()
@@ -192,9 +193,8 @@ pub fn detail(error: &Error, request_id: &str) -> v1::ErrorDetail {
         ..Default::default()
     };
     match error {
-        Error::Invalid(why) => {
-            let subject = error.refusal().map(Refusal::name).unwrap_or_default().into();
-            v1::ErrorDetail { subject, why: truncate(why), ..base }
+        Error::Refused { refusal, why } => {
+            v1::ErrorDetail { subject: refusal.name().into(), why: truncate(why), ..base }
         }
         Error::NotReady(why)
         | Error::UnknownOutcome(why)
@@ -253,11 +253,14 @@ pub fn detail(error: &Error, request_id: &str) -> v1::ErrorDetail {
         Error::Connection { endpoint, why, .. } => {
             v1::ErrorDetail { subject: truncate(endpoint), why: truncate(why), ..base }
         }
+        // `Invalid`, and the variants that travel as it.
+        _ => v1::ErrorDetail { why: truncate(&error.to_string()), ..base },
     }
 }
 
 /// Converts details into an error: the inverse of [`detail`]. A reason that this version does not
-/// know becomes `UnknownOutcome` if the write may have been applied, and `Protocol` otherwise.
+/// know becomes `UnknownOutcome` if the write may have been applied, `NotReady` if it is retryable, and `Protocol`
+/// otherwise.
 pub fn from_detail(detail: v1::ErrorDetail, message: &str) -> Error {
     let reason = detail.reason();
     let v1::ErrorDetail { maybe_committed, subject, why, .. } = detail;
@@ -266,8 +269,12 @@ pub fn from_detail(detail: v1::ErrorDetail, message: &str) -> Error {
     let leader = detail.leader.map(LeaderHint::from);
     match reason {
         Reason::Unspecified if maybe_committed => Error::UnknownOutcome(message.into()),
+        Reason::Unspecified if detail.retryable => Error::NotReady(message.into()),
         Reason::Unspecified => Error::Protocol(message.into()),
-        Reason::Invalid => Error::Invalid(why),
+        Reason::Invalid => match Refusal::named(&subject) {
+            Some(refusal) => Error::Refused { refusal, why },
+            None => Error::Invalid(why),
+        },
         Reason::TooLarge => Error::TooLarge { what: limit.name, limit: limit.limit, actual: limit.actual },
         Reason::Compacted => Error::Compacted { requested: want, compacted: have },
         Reason::FutureRevision => Error::FutureRevision { requested: want, current: have },

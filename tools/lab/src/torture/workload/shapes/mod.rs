@@ -155,7 +155,7 @@ impl Round<'_> {
         };
 
         let answer = call(client, op.clone(), level).await;
-        if let Err(Error::Invalid(why)) = &answer {
+        if let Err(Error::Invalid(why) | Error::Refused { why, .. }) = &answer {
             self.actor.recorder.warn(format!("a random request was refused as invalid: {why}"));
         }
 
