@@ -50,6 +50,8 @@ pub mod requests;
 mod rpc;
 mod turns;
 mod watch;
+#[doc(hidden)]
+pub mod zone;
 
 use std::{
     collections::BTreeMap,

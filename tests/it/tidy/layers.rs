@@ -18,14 +18,14 @@ pub const NODE: Layers = Layers(&[
 
 pub const CLIENT: Layers = Layers(&[
     // What every store has. The first three come from `quorate-common`.
-    ("", "env pb tls credentials holders turns abandoned api any_store"),
+    ("", "env pb tls zone credentials holders turns abandoned api any_store"),
     // What is built on any store.
     ("recipes/", "options loss backoff leaving queue own_key entry"),
     ("recipes/queue_watcher/", "wait mod"),
     ("recipes/", "waiter lock election keeper kept_lease registration holding tenure guard"),
     ("recipes/acquire/", "decision interruptions arrival mod"),
     ("recipes/", "candidate methods"),
-    ("recipes/once/", "zone period job record mod"),
+    ("recipes/once/", "time period job record mod"),
     ("recipes/", "mod"),
     ("mirror/", "snapshot contact follower mod"),
     // The parts of a remote client.

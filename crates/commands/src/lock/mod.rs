@@ -59,9 +59,6 @@ pub(super) async fn lock(context: &mut Context<'_>, args: LockArgs) -> Result<Ex
     // clap requires a name unless there is a subcommand.
     let options = options(args.name.unwrap_or_default(), mode, value.unwrap_or_default(), &args.hold);
     let attempt = args.once_per.map(|period| JobAttempt::begin(&options, period)).transpose()?;
-    if let Some(warning) = args.once_per.and_then(JobAttempt::zone_warning) {
-        crate::note(format_args!("{warning}"));
-    }
     let attempt = match (attempt, &args.job) {
         (Some(attempt), Some(name)) => Some(attempt.named(name)?),
         (attempt, _) => attempt.map(|attempt| attempt.with_command(checksum(&args.hold.command))),

@@ -231,7 +231,9 @@ async fn a_day_is_that_of_the_host_and_a_wrong_clock_is_an_error() {
         ["WEST12", "EAST-12", "WEST12"].map(|zone| run_in(zone).expect(0).stdout),
         ["ran\n", "ran\n", ""]
     );
-    assert!(run_in("America/New_Yrok").stderr.contains(r#"time zone "America/New_Yrok" that TZ names"#));
+    assert!(
+        run_in("America/New_Yrok").expect(2).stderr.contains(r#"time zone "America/New_Yrok" that TZ names"#)
+    );
     assert!(!run_in("WEST12").stderr.contains("time zone"));
     let future =
         "state: succeeded\ntoken: 2\nstarted: 2099-01-01T00:00:00Z\nlast-success: 2099-01-01T00:00:00Z\n\n";

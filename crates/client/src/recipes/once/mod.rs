@@ -10,18 +10,19 @@
 mod job;
 mod period;
 mod record;
-mod zone;
+mod time;
 
 use std::{future::pending, time::Duration};
 
 use bytes::Bytes;
-use chrono::{DateTime, FixedOffset, Local, TimeDelta};
+use jiff::{Timestamp, tz::TimeZone};
 use quorate_types::{
     CallOptions, Error, KeyRange, Level, LockMode, LockProgress, Put, Range, error::printable,
 };
 
 pub use self::period::{MONTH, YEAR};
 pub use self::record::{LastRun, RunState};
+use self::time::LocalTime;
 #[doc(hidden)]
 pub use self::{job::Job, record::Success};
 use super::{
@@ -33,10 +34,10 @@ use super::{
     options::LockOptions,
     tenure::Tenure,
 };
-use crate::{any_store::erase, api::Api};
+use crate::{any_store::erase, api::Api, zone::local_zone};
 
 /// A success that lies this far in the future, and more than a period, shows that a clock is wrong.
-const SKEW_MAX: TimeDelta = TimeDelta::minutes(15);
+const SKEW_MAX: Duration = Duration::from_mins(15);
 
 /// An attempt that begins just before the end of its period may still wait this long for the lock.
 const WAIT_MIN: Duration = Duration::from_secs(2);
@@ -79,10 +80,6 @@ fn key_of(name: &[u8]) -> Bytes {
     [name, KEY_SUFFIX].concat().into()
 }
 
-fn now() -> DateTime<FixedOffset> {
-    Local::now().fixed_offset()
-}
-
 /// One machine's attempt to run the job. It belongs to the period in which it began.
 #[doc(hidden)]
 pub struct JobAttempt {
@@ -90,7 +87,8 @@ pub struct JobAttempt {
     value: Bytes,
     job: Job,
     command: Option<u32>,
-    began: DateTime<FixedOffset>,
+    zone: TimeZone,
+    began: LocalTime,
 }
 
 /// Whether the job has yet to succeed in a period.
@@ -104,21 +102,27 @@ impl JobAttempt {
     /// Begins an attempt in the current period.
     ///
     /// # Errors
-    /// `Invalid` unless the period is a whole number of seconds, and at least one.
+    /// `Invalid` unless the period is a whole number of seconds, and at least one. Also if the period follows local time,
+    /// and the host's time zone cannot be loaded.
     pub fn begin(options: &LockOptions, period: Duration) -> Result<JobAttempt, Error> {
         let job = Job::unnamed(period)?;
+        let zone = match local_zone() {
+            Err(why) if job.period.is_local() => return Err(Error::Invalid(why)),
+            zone => zone.unwrap_or(TimeZone::UTC),
+        };
+
         Ok(JobAttempt {
             name: options.name.clone(),
             value: options.value.clone(),
             job,
             command: None,
-            began: now(),
+            began: LocalTime::new(Timestamp::now(), &zone),
+            zone,
         })
     }
 
-    /// Returns a warning if a period of this length follows local time, and the host's time zone cannot be loaded.
-    pub fn zone_warning(period: Duration) -> Option<String> {
-        if period > Duration::from_hours(1) { zone::warning() } else { None }
+    fn now(&self) -> LocalTime {
+        LocalTime::new(Timestamp::now(), &self.zone)
     }
 
     /// Tells the job apart from others with the same lock and period.
@@ -166,11 +170,11 @@ impl JobAttempt {
         };
 
         // A success that lies far in the future would keep the job from running until then.
-        if success - now() > self.job.period.length().max(SKEW_MAX) {
+        if success.since(self.now()) > self.job.period.duration().max(SKEW_MAX) {
             return Err(Error::Invalid(format!(
                 "the job last succeeded at {success}, but this machine's clock shows {}: correct the clock that is \
                  wrong, and if it was the runner's, delete the key {}",
-                now(),
+                self.now(),
                 printable(&key_of(&self.name))
             )));
         }
@@ -239,8 +243,8 @@ impl JobAttempt {
 
     /// How much longer this attempt may start the job.
     fn time_left(&self) -> Duration {
-        let elapsed = (now() - self.began).to_std().unwrap_or_default();
-        self.job.period.rest_after(self.began).max(WAIT_MIN).saturating_sub(elapsed)
+        let elapsed = self.now().since(self.began);
+        self.job.period.rest_after(self.began, &self.zone).max(WAIT_MIN).saturating_sub(elapsed)
     }
 
     /// Whether `run` started before the period of this attempt.
@@ -260,7 +264,7 @@ impl JobAttempt {
 
         // Other machines derive the period of a run from its start time. Because of `WAIT_MIN`, the job can start just
         // after its period has ended. The record then shows when the attempt began, which lies in the right period.
-        let now = now();
+        let now = self.now();
         let is_same_period = self.job.period.number_of(now) == self.job.period.number_of(self.began);
         let started = if is_same_period { now } else { self.began };
 
@@ -280,7 +284,7 @@ impl JobAttempt {
         succeeded: bool,
     ) -> Result<(), Error> {
         let success = Success { job: Some(self.job.clone()), due: self.began, command: self.command };
-        let run = run.end(now(), succeeded.then_some(success));
+        let run = run.end(self.now(), succeeded.then_some(success));
         self.record(tenure, &run, || true).await
     }
 
@@ -321,9 +325,6 @@ pub(crate) async fn run<A: Api, T, E: From<Error>, W: Future<Output = Result<T, 
     }
 
     let mut attempt = JobAttempt::begin(&options, period)?;
-    if let Some(warning) = JobAttempt::zone_warning(period) {
-        tracing::warn!("{warning}");
-    }
     if let Some(name) = job {
         attempt = attempt.named(&name)?;
     }

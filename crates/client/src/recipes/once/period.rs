@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, Datelike, FixedOffset, Local, TimeDelta};
+use jiff::{SignedDuration, tz::TimeZone};
 use quorate_types::Error;
+
+use super::time::LocalTime;
 
 /// Periods are counted from the first Monday of 1970, so that a week begins on a Monday.
 const FIRST_MONDAY_SECONDS: i64 = 4 * 24 * 3600;
@@ -38,8 +40,9 @@ impl Period {
         Duration::from_secs(self.seconds.into())
     }
 
-    pub fn length(self) -> TimeDelta {
-        TimeDelta::seconds(self.seconds.into())
+    /// Whether the periods begin by local time.
+    pub fn is_local(self) -> bool {
+        i64::from(self.seconds) > UTC_SECONDS_MAX
     }
 
     /// The length in months, if it is a sum of years and months.
@@ -53,26 +56,27 @@ impl Period {
     }
 
     /// The number of the period that contains `time`.
-    pub fn number_of(self, time: DateTime<FixedOffset>) -> i64 {
+    pub fn number_of(self, time: LocalTime) -> i64 {
         if let Some(months) = self.months() {
-            let month = i64::from(time.year() - 1970) * 12 + i64::from(time.month0());
+            let date = time.offset.to_datetime(time.instant);
+            let month = i64::from(date.year() - 1970) * 12 + i64::from(date.month() - 1);
             return month.div_euclid(months);
         }
 
         let length = i64::from(self.seconds);
-        let offset = if length > UTC_SECONDS_MAX { time.offset().local_minus_utc() } else { 0 };
-        (time.timestamp() + i64::from(offset) - FIRST_MONDAY_SECONDS).div_euclid(length)
+        let offset = if self.is_local() { time.offset.seconds() } else { 0 };
+        (time.instant.as_second() + i64::from(offset) - FIRST_MONDAY_SECONDS).div_euclid(length)
     }
 
     /// The time from `time` until its period ends, rounded up to seconds. It is searched for, because months and
     /// local days differ in length.
-    pub fn rest_after(self, time: DateTime<FixedOffset>) -> Duration {
+    pub fn rest_after(self, time: LocalTime, zone: &TimeZone) -> Duration {
         let mut inside = 0_i64;
         let mut outside = 2 * i64::from(self.seconds);
 
         while outside - inside > 1 {
             let middle = inside.midpoint(outside);
-            let later = (time + TimeDelta::seconds(middle)).with_timezone(&Local).fixed_offset();
+            let later = LocalTime::new(time.instant + SignedDuration::from_secs(middle), zone);
             if self.number_of(later) > self.number_of(time) {
                 outside = middle;
             } else {
@@ -106,6 +110,15 @@ mod tests {
         assert_eq!(periods_between("1d", "2027-03-28T00:00:00+00:00", "2027-03-29T00:00:00+01:00"), 1);
         assert_eq!(periods_between("1d", "2027-10-31T02:30:00+02:00", "2027-10-31T02:30:00+01:00"), 0);
         assert_eq!(periods_between("1h", "2027-10-31T02:30:00+02:00", "2027-10-31T02:30:00+01:00"), 1);
+    }
+
+    #[test]
+    fn a_local_day_is_as_long_as_the_zone_makes_it() {
+        let berlin = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+        let day = Period::new(Duration::from_hours(24)).unwrap();
+        for (midnight, hours) in [("2027-03-28T00:00:00+01:00", 23), ("2027-10-31T00:00:00+02:00", 25)] {
+            assert_eq!(day.rest_after(midnight.parse().unwrap(), &berlin), Duration::from_hours(hours));
+        }
     }
 
     #[test]

@@ -7,10 +7,9 @@
 use std::{fmt, time::SystemTime};
 
 use bytes::Bytes;
-use chrono::{DateTime, FixedOffset, SecondsFormat};
 use quorate_types::{Error, Revision};
 
-use super::job::Job;
+use super::{job::Job, time::LocalTime};
 
 /// The number of jobs that can share a lock. At this bound, the jobs whose period is over are forgotten.
 const JOBS_MAX: usize = 256;
@@ -47,20 +46,20 @@ pub struct Success {
     /// The job that has succeeded. `None` if an earlier release has recorded the success.
     pub job: Option<Job>,
     /// When the attempt began.
-    pub(super) due: DateTime<FixedOffset>,
+    pub(super) due: LocalTime,
     /// A checksum of the command, if the job ran a command.
     pub(super) command: Option<u32>,
 }
 
 impl Success {
     pub fn due(&self) -> SystemTime {
-        self.due.into()
+        self.due.system_time()
     }
 
     fn encode(&self) -> String {
         let command = self.command.map_or(UNKNOWN.to_owned(), |checksum| format!("{checksum:08x}"));
         let job = self.job.as_ref().map_or(UNKNOWN.to_owned(), Job::encode);
-        format!("{} {command} {job}", encode_time(self.due))
+        format!("{} {command} {job}", self.due)
     }
 
     fn decode(text: &str) -> Option<Success> {
@@ -68,7 +67,7 @@ impl Success {
         let (command, job) = rest.split_once(' ')?;
         Some(Success {
             job: if job == UNKNOWN { None } else { Some(Job::decode(job)?) },
-            due: DateTime::parse_from_rfc3339(due).ok()?,
+            due: due.parse().ok()?,
             command: u32::from_str_radix(command, 16).ok(),
         })
     }
@@ -84,8 +83,8 @@ pub struct LastRun {
     pub token: Revision,
     /// The value of the runner's lock, such as the name of its machine.
     pub value: Bytes,
-    pub(super) started: DateTime<FixedOffset>,
-    finished: Option<DateTime<FixedOffset>>,
+    pub(super) started: LocalTime,
+    finished: Option<LocalTime>,
     job: Option<Job>,
     successes: Vec<Success>,
 }
@@ -93,12 +92,12 @@ pub struct LastRun {
 impl LastRun {
     /// When the job started.
     pub fn started(&self) -> SystemTime {
-        self.started.into()
+        self.started.system_time()
     }
 
     /// When the job ended, if it has.
     pub fn finished(&self) -> Option<SystemTime> {
-        self.finished.map(Into::into)
+        self.finished.map(LocalTime::system_time)
     }
 
     /// When the last successful run of the same job was due. That may have been an earlier run than this one.
@@ -128,7 +127,7 @@ impl LastRun {
         job: Job,
         token: Revision,
         value: Bytes,
-        started: DateTime<FixedOffset>,
+        started: LocalTime,
         last: Option<LastRun>,
     ) -> Result<LastRun, Error> {
         let mut successes = last.map(|last| last.successes).unwrap_or_default();
@@ -158,7 +157,7 @@ impl LastRun {
         })
     }
 
-    pub(super) fn end(mut self, finished: DateTime<FixedOffset>, success: Option<Success>) -> LastRun {
+    pub(super) fn end(mut self, finished: LocalTime, success: Option<Success>) -> LastRun {
         let state = if success.is_some() { RunState::Succeeded } else { RunState::Failed };
         if let Some(success) = success {
             self.successes.retain(|earlier| earlier.job != success.job);
@@ -171,8 +170,8 @@ impl LastRun {
         let fields = [
             ("state", Some(self.state.to_string())),
             ("token", Some(self.token.to_string())),
-            ("started", Some(encode_time(self.started))),
-            ("finished", self.finished.map(encode_time)),
+            ("started", Some(self.started.to_string())),
+            ("finished", self.finished.map(|time| time.to_string())),
             ("job", self.job.as_ref().map(Job::encode)),
         ];
         let successes = self.successes.iter().map(|success| ("success", Some(success.encode())));
@@ -191,7 +190,7 @@ impl LastRun {
             lines.clone().filter_map(move |line| line.strip_prefix(name)?.strip_prefix(": "))
         };
         let field = |name| fields(name).next();
-        let time = |name| field(name).map(DateTime::parse_from_rfc3339).transpose().ok();
+        let time = |name| field(name).map(str::parse::<LocalTime>).transpose().ok();
 
         let state = field("state")?;
         let states = [RunState::Started, RunState::Succeeded, RunState::Failed];
@@ -219,10 +218,6 @@ impl LastRun {
             successes,
         })
     }
-}
-
-fn encode_time(time: DateTime<FixedOffset>) -> String {
-    time.to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
 #[cfg(test)]
