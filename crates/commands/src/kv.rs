@@ -11,7 +11,7 @@ use std::{
 use futures::StreamExt;
 use quorate_client::{
     api::{KvApi, LeaseApi},
-    requests::PutRequest,
+    requests::{PutRequest, RangeRequest},
 };
 use quorate_types::{
     Error, KeyRange, KeyValue, Limit, OpResult, Range, RangeAnswer, RangeResult, Revision, Scan, Txn,
@@ -64,7 +64,8 @@ pub(super) async fn get(context: &mut Context<'_>, args: GetArgs) -> Result<Exit
         max_create_revision: args.max_create_revision,
         ..Range::new(args.keys.range())
     };
-    let answer = context.client.range_with(range, consistency, context.options()).await?;
+    let request = RangeRequest::of_range(&context.client, range, consistency, context.options());
+    let answer = request.await.map_err(with_remedy)?;
     let code = success_if(answer.result.count > 0 || args.missing_ok);
     if context.global.output == OutputForm::Json {
         let RangeAnswer { header, result, evidence } = answer;
@@ -80,6 +81,16 @@ pub(super) async fn get(context: &mut Context<'_>, args: GetArgs) -> Result<Exit
         }
     }
     Ok(code)
+}
+
+/// Names the command that streams a range that is too large for `get`.
+fn with_remedy(error: Error) -> Failure {
+    let is_too_large = error.limit() == Some(Limit::WholeRangeBytes);
+    let mut failure = Failure::from(error);
+    if is_too_large {
+        failure.message.push_str(" (`quorate scan` streams a range of any size)");
+    }
+    failure
 }
 
 /// Tells a person what the output of `get` does not show.
@@ -115,7 +126,7 @@ fn print_range(context: &mut Context<'_>, args: &GetArgs, result: &RangeResult) 
     }
 }
 
-/// Prints a note if `--limit` or the member's own limit truncated the result.
+/// Prints a note if the result is only one page, because of `--limit`.
 fn note_if_truncated(result: &RangeResult, limit: u64) {
     let RangeResult { kvs, count, more } = result;
     let printed = kvs.len() as u64;

@@ -82,6 +82,26 @@ async fn lease_ids_survive_json_parsers_that_round_numbers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_get_without_a_limit_prints_every_key_or_fails() {
+    let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
+    let client = quorate::Client::connect([cluster.client_addr(1)]).expect("a client");
+    for key in ["k1", "k2", "k3", "k4", "k5"] {
+        client
+            .put(key, vec![b'x'; 900_000])
+            .timeout(std::time::Duration::from_secs(30))
+            .await
+            .expect("written");
+    }
+
+    let get = |options: &[&str]| cluster.cli(&[&["get", "k", "--prefix"], options].concat());
+    let keys = |options: &[&str]| String::from_iter(get(options).expect(0).stdout.matches(char::is_numeric));
+    assert_eq!(keys(&[]), "12345");
+    assert_eq!(keys(&["--desc"]), "54321");
+    assert_eq!(keys(&["--max-mod-revision", "5"]), "1234");
+    assert!(get(&["--sort-by", "mod"]).expect(2).stderr.contains("set a limit"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_truncated_response_is_marked_as_such() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
     for key in ["a/1", "a/2", "a/3"] {

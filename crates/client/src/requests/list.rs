@@ -12,7 +12,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use quorate_types::{
-    CallOptions, Consistency, Error, IntoBytes, KeyValue, Limit, Range, RangeAnswer, Revision, Scan,
+    CallOptions, Consistency, Error, IntoBytes, KeyValue, Limit, Range, RangeAnswer, Revision, Scan, SortBy,
 };
 use tokio::time::{Instant, timeout};
 
@@ -202,6 +202,12 @@ impl Listing {
                 return Ok(answer);
             }
 
+            // Only the order of keys says where the next page begins.
+            if self.range.sort_by != SortBy::Key {
+                let (pairs, count) = (answer.result.kvs.len(), answer.result.count as usize);
+                return Err(Error::too_large(Limit::SortedPairs, pairs, count));
+            }
+
             self.after = answer.result.kvs.last().map(|last| last.key.clone()).or(self.after);
             self.fix_revision(answer.header.revision);
 
@@ -240,7 +246,7 @@ impl Listing {
         self.has_advanced = false;
 
         // A scan visits each key only once, but it cannot go backwards or filter.
-        let header = if rest.descending || rest.min_mod_revision > 0 {
+        let header = if rest.descending || rest.has_revision_bounds() {
             let RangeAnswer { header, result, .. } =
                 self.api.range_with(rest, self.consistency, options).await?;
             self.is_truncated = result.more;

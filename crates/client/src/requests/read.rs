@@ -169,7 +169,13 @@ pub(super) fn rest_of(range: Range, after: Option<Bytes>) -> Range {
     Range { keys, ..range }
 }
 
-impl<A> RangeRequest<'_, A> {
+impl<'a, A> RangeRequest<'a, A> {
+    /// Reads a range with the options that the builder lacks.
+    #[doc(hidden)]
+    pub fn of_range(api: &'a A, range: Range, consistency: Consistency, options: CallOptions) -> Self {
+        ReadRequest { api, range, after: None, consistency, options, answer: PhantomData }
+    }
+
     /// Returns one page of at most this many pairs. A page never exceeds the member's limits (by default 10,000 pairs
     /// and 3 MiB). If the result is truncated, `more` is set. Default: 0, which reads the whole range.
     pub fn limit(mut self, pairs: u64) -> Self {

@@ -55,7 +55,7 @@ pub struct GetArgs {
     /// Read at this revision; 0 means the latest.
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     pub revision: Revision,
-    /// Maximum number of key-value pairs; 0 returns as many as fit into one response.
+    /// Maximum number of key-value pairs; 0 returns all of them, or fails above 256 MiB.
     #[arg(long, default_value_t = 0, value_name = "PAIRS")]
     pub limit: u64,
     /// Sort by key, version, create, mod or value.
