@@ -201,7 +201,7 @@ Prints one line for each revision that has changed the keys, newest first. A lin
 the highest. The `quorate undo` command for the same keys follows on standard error. Exit code 1 if the kept history has no change.
 
 The cluster knows a time only within a range, which is usually a few seconds long. After a change of leader, the \
-range of any earlier change can reach back to the write before it. TIME is - if the member is too old to tell.
+range of any earlier change can reach back to the write before it. TIME is - if the times cannot be read.
 
 Examples:
   quorate history app/port

@@ -9,7 +9,7 @@ use futures::{
 };
 use quorate_types::{CallOptions, Error, Route};
 use tokio::sync::watch;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use super::scan::{read_first, without_deadline};
 use crate::{
@@ -27,15 +27,15 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 type Responses = BoxStream<'static, Result<v1::WatchResponse, Error>>;
 
 impl Client {
-    /// Sends `History.Times`, to the leader if possible. Returns `None` if the member is too old to know the call.
+    /// Sends `History.Times`, to the leader if possible.
     ///
     /// # Errors
     /// Fails if no member answers within the deadline.
     #[doc(hidden)]
-    pub fn times(&self, options: CallOptions) -> BoxFuture<'_, Result<Option<v1::TimesResponse>, Error>> {
+    pub fn times(&self, options: CallOptions) -> BoxFuture<'_, Result<v1::TimesResponse, Error>> {
         self.in_task(move |client| async move {
             if let Some(times) = client.times_of_leader(options.clone()).await {
-                return Ok(Some(times));
+                return Ok(times);
             }
 
             let plan = client.plan(Kind::Read, Route::Any, options)?.doing(Work::Local);
@@ -53,7 +53,7 @@ impl Client {
         let leader = self.view().of_leader().find(|it| it.state.down_until().is_none())?.address.clone();
 
         let plan = self.plan(Kind::Read, Route::Leader, options).ok()?;
-        let times = self.call_member(&plan, &leader, v1::TimesRequest {}, &send_times).await.ok()??;
+        let times = self.call_member(&plan, &leader, v1::TimesRequest {}, &send_times).await.ok()?;
         self.view().learn_cluster(&leader, times.header.as_ref()?.cluster_id).ok()?;
         Some(times)
     }
@@ -90,14 +90,8 @@ impl Client {
 async fn send_times(
     to: Transport,
     request: Request<v1::TimesRequest>,
-) -> Result<Response<Option<v1::TimesResponse>>, Status> {
-    match HistoryClient::new(to.channel).times(request).await {
-        // With authentication, a member denies the calls that it does not know. Every user may make this one.
-        Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
-            Ok(Response::new(None))
-        }
-        answer => Ok(answer?.map(Some)),
-    }
+) -> Result<Response<v1::TimesResponse>, Status> {
+    HistoryClient::new(to.channel).times(request).await
 }
 
 /// Returns the requests of a stream with one watch. They end when the sender of `prompts` is dropped.

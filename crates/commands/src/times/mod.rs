@@ -42,18 +42,18 @@ impl Timeline {
         Timeline { times, now: RevisionTime { revision, unix_ms } }
     }
 
-    /// Reads the times. Returns `None` if the member is too old to tell them.
-    pub(crate) async fn read(client: &Client, options: CallOptions) -> Result<Option<Timeline>, Error> {
-        let Some(answer) = client.times(options).await? else { return Ok(None) };
+    /// Reads the times from the leader, or else from any member.
+    pub(crate) async fn read(client: &Client, options: CallOptions) -> Result<Timeline, Error> {
+        let answer = client.times(options).await?;
 
         let times = answer.times.iter().map(|time| (time.revision, time.unix_ms));
         let revision = answer.header.map_or(0, |header| header.revision);
-        Ok(Some(Timeline::new(times, revision, answer.now_ms)))
+        Ok(Timeline::new(times, revision, answer.now_ms))
     }
 
     /// Reads the times for an answer that is useful without them. Call this after reading the answer's revisions.
     pub async fn if_available(client: &Client, options: CallOptions) -> Option<Timeline> {
-        Timeline::read(client, options).await.ok()?
+        Timeline::read(client, options).await.ok()
     }
 
     /// The member's present time, in milliseconds since the Unix epoch.

@@ -55,10 +55,7 @@ pub async fn export(context: &mut Context<'_>, args: ExportArgs) -> Result<ExitC
 
 /// Returns the newest revision that had certainly been written at a time, and says which one that is.
 async fn revision_at(context: &Context<'_>, time: TypedTime) -> Result<Revision, Failure> {
-    let Some(timeline) = Timeline::read(&context.client, context.options()).await? else {
-        return Err(Failure::other("the member is too old to tell times: upgrade it, or use --revision"));
-    };
-
+    let timeline = Timeline::read(&context.client, context.options()).await?;
     let selection = timeline.select(time).map_err(Failure::usage)?;
     note(format_args!("exporting revision {}, for {}", selection.revision, utc(selection.unix_ms)));
     if let Some(left_out) = selection.left_out() {
