@@ -12,7 +12,7 @@ const BERLIN: &str = "CET-1CEST,M3.5.0,M10.5.0/3";
 /// Parses a time that is typed an hour after [`MEANT_MS`].
 fn parse(text: &str, host_zone: &str) -> Result<TypedTime, String> {
     let now = Timestamp::from_millisecond(MEANT_MS as i64 + 3_600_000).unwrap();
-    TypedTime::parse_at(text, now, &TimeZone::posix(host_zone).unwrap())
+    TypedTime::parse_at(text, now, &Ok(TimeZone::posix(host_zone).unwrap()))
 }
 
 fn why_ambiguous(text: &str, host_zone: &str) -> String {
@@ -175,4 +175,15 @@ fn words_claim_no_more_than_the_range() {
     let range = |earliest_ms| TimeRange::new(Some(earliest_ms), MEANT_MS + 1).to_string();
     assert_eq!(range(MEANT_MS - 1), "2026-05-31 14:04:59 to 14:05:01 UTC");
     assert_eq!(range(MEANT_MS - 86_400_000), "2026-05-30 14:05:00 to 2026-05-31 14:05:01 UTC");
+}
+
+#[test]
+fn an_unreadable_host_zone_fails_only_the_times_that_need_it() {
+    let parse = |text| TypedTime::parse_at(text, Timestamp::UNIX_EPOCH, &Err("no zone".to_owned()));
+    for text in ["14:05", "14:05 local", "14:05 CEST"] {
+        assert_eq!(parse(text), Err("no zone".to_owned()), "{text}");
+    }
+    for text in ["10m ago", "14:05 UTC", "14:05+02:00", "@1780236300"] {
+        assert!(parse(text).is_ok(), "{text}");
+    }
 }

@@ -7,12 +7,16 @@ use jiff::{
     civil::{Date, DateTime, Time},
     tz::{AmbiguousOffset, Offset, TimeZone},
 };
+use quorate_client::zone::local_zone;
 use quorate_types::input::unquote;
 
 use crate::args::parsers::duration;
 
 const FORMS: &str = "write a time such as \"10m ago\", \"14:05 UTC\", 2026-05-31T14:05:00Z, @1780236300, \
                      \"2026-05-31 16:05+02:00\" or \"2026-05-31 16:05 Europe/Berlin\"";
+
+/// The host's zone, or why it cannot be loaded. That is an error only for a time that needs the zone.
+type HostZone = Result<TimeZone, String>;
 
 /// A time as it was typed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,11 +36,11 @@ impl TypedTime {
     /// # Errors
     /// Fails with the cause, and the forms that are understood.
     pub fn parse(text: &str) -> Result<TypedTime, String> {
-        TypedTime::parse_at(unquote(text), Timestamp::now(), &TimeZone::system())
+        TypedTime::parse_at(unquote(text), Timestamp::now(), &local_zone())
     }
 
     /// Parses a time that was typed at `now`, on a host in the zone `local`.
-    pub(super) fn parse_at(text: &str, now: Timestamp, local: &TimeZone) -> Result<TypedTime, String> {
+    pub(super) fn parse_at(text: &str, now: Timestamp, local: &HostZone) -> Result<TypedTime, String> {
         let lower = text.to_ascii_lowercase();
         if lower == "now" {
             return Ok(TypedTime::Ago(Duration::ZERO));
@@ -93,7 +97,7 @@ impl<'a> WallTime<'a> {
         Some(WallTime { day, clock: Some(format!("{padding}{clock}").parse().ok()?), zone: zone.trim() })
     }
 
-    fn resolve(&self, now: Timestamp, local: &TimeZone) -> Result<TypedTime, String> {
+    fn resolve(&self, now: Timestamp, local: &HostZone) -> Result<TypedTime, String> {
         let Some(clock) = self.clock else {
             return Ok(TypedTime::Ambiguous("a day has many moments: add the time of day".to_owned()));
         };
@@ -109,7 +113,7 @@ impl<'a> WallTime<'a> {
 
         if self.zone.is_empty() {
             let in_utc = instant(on_its_day(&TimeZone::UTC), Offset::UTC)?;
-            let offset = local.to_offset(in_utc);
+            let offset = local.clone()?.to_offset(in_utc);
             if offset == Offset::UTC {
                 return Ok(at(in_utc));
             }
@@ -120,13 +124,16 @@ impl<'a> WallTime<'a> {
 
         match zone_of(self.zone, local)? {
             Some(zone) => in_zone(on_its_day(&zone), &zone),
-            None => by_abbreviation(on_its_day(local), self.zone, local),
+            None => {
+                let local = local.clone()?;
+                by_abbreviation(on_its_day(&local), self.zone, &local)
+            }
         }
     }
 }
 
 /// Returns the zone that a text names, or `None` for an abbreviation such as `CST`.
-fn zone_of(text: &str, local: &TimeZone) -> Result<Option<TimeZone>, String> {
+fn zone_of(text: &str, local: &HostZone) -> Result<Option<TimeZone>, String> {
     // An offset may be followed by a name, as in `+0200 CEST` or `+02:00[Europe/Berlin]`. It is exact without it.
     let after_utc = ["UTC", "GMT", "Z"].into_iter().find_map(|name| after(text, name));
     let offset = after_utc.unwrap_or(text).trim_start();
@@ -140,7 +147,7 @@ fn zone_of(text: &str, local: &TimeZone) -> Result<Option<TimeZone>, String> {
     if after_utc == Some("") {
         Ok(Some(TimeZone::UTC))
     } else if name.eq_ignore_ascii_case("local") {
-        Ok(Some(local.clone()))
+        local.clone().map(Some)
     } else if name.contains('/') {
         let unknown =
             |_| format!("this host does not know the zone {name}: write its offset, such as +02:00");
