@@ -109,18 +109,13 @@ def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
     raise AssertionError("a blocking coroutine was suspended")
 
 
-def has_loop() -> bool:
-    """Returns whether an event loop runs in this thread."""
+def warn_of_blocking() -> None:
+    """Warns if a plain `for` blocks an event loop. The warning names the line that called the caller."""
     try:
-        return asyncio.get_running_loop() is not None
+        asyncio.get_running_loop()
     except RuntimeError:
-        return False
-
-
-def warn_of_blocking(form: str, remedy: str, *, stacklevel: int = 3) -> None:
-    """Warns if a blocking read stops an event loop. By default, the warning names the line that called the caller."""
-    if has_loop():
-        warnings.warn(f"{form} blocks the event loop: use {remedy}", RuntimeWarning, stacklevel=stacklevel)
+        return
+    warnings.warn("`for` blocks the event loop: use `async for`", RuntimeWarning, stacklevel=3)
 
 
 class Iterated:

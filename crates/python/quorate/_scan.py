@@ -49,7 +49,7 @@ class Scan(Iterated):
     def __next__(self) -> KeyValue:
         if not (self._pairs or self._is_complete):
             if self._is_async:
-                warn_of_blocking("`for`", "`async for`")
+                warn_of_blocking()
             self._add(block(self._chunks.next()))
         if not self._pairs:
             raise StopIteration

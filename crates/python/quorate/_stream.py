@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Coroutine
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Generic, TypeVar
 
-from ._calls import block, has_loop, wait, warn_of_blocking
+from ._calls import block, wait, warn_of_blocking
 from ._native import Feed
-from ._next import Next, expects_item
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -65,24 +62,14 @@ class Stream(Generic[T]):
 
 
 class AsyncStream(Stream[T]):
-    """A stream of an asyncio store. `for`, and `next` without `await`, work too, but block the event loop and warn."""
+    """A stream of an asyncio store. A plain `for` works too, but blocks the event loop and warns."""
 
-    def next(self, timeout: float | None = None) -> Coroutine[Any, Any, T]:  # type: ignore[override]
-        """Await this for the next change. Raises `TimeoutError` after `timeout` seconds."""
-        caller = sys._getframe(1)
-        if not has_loop() or expects_item(caller.f_code, caller.f_lasti):
-            return cast(Coroutine[Any, Any, T], self._block(timeout, stacklevel=4))
-        return Next(lambda: self._wait(timeout), lambda: self._block(timeout, stacklevel=6))
-
-    def _block(self, timeout: float | None, *, stacklevel: int) -> T:
-        warn_of_blocking("`stream.next()`", "`await stream.next()`", stacklevel=stacklevel)
-        return super().next(timeout)
-
-    async def _wait(self, timeout: float | None) -> T:
+    async def next(self, timeout: float | None = None) -> T:  # type: ignore[override]
+        """Waits for the next change. Raises `TimeoutError` after `timeout` seconds."""
         if (item := await wait(self._feed.next(), timeout)) is None:
             raise StopAsyncIteration
         return item
 
     def __next__(self) -> T:
-        warn_of_blocking("`for`", "`async for`")
+        warn_of_blocking()
         return super().next()

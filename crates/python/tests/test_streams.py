@@ -1,4 +1,4 @@
-"""The streams of an asyncio store, read with and without `await`."""
+"""The streams of an asyncio store, read with `await` and with a plain `for`."""
 
 import asyncio
 
@@ -22,20 +22,7 @@ def with_builtin(stream):
     return next(stream).kv
 
 
-def with_field(stream):
-    return stream.next(timeout=30).kv
-
-
-def with_variable(stream):
-    item = stream.next(timeout=30)
-    return item.kv
-
-
-def with_argument(stream):
-    return (lambda item: item.kv and item.kv)(stream.next(timeout=30))
-
-
-@pytest.mark.parametrize("read", [with_for, with_builtin, with_field, with_variable, with_argument])
+@pytest.mark.parametrize("read", [with_for, with_builtin])
 @in_loop
 async def test_a_blocking_read_works_and_warns(store, read):
     async with store.elect("scheduler", value="first"):
@@ -45,22 +32,6 @@ async def test_a_blocking_read_works_and_warns(store, read):
             with pytest.warns(RuntimeWarning, match="blocks the event loop") as warned:
                 assert read(stream).text == "first"
             assert [warning.filename for warning in warned] == [__file__]
-
-
-@pytest.mark.filterwarnings("ignore:.* blocks the event loop")
-@in_loop
-async def test_a_blocking_read_skips_and_times_out_at_its_call(store):
-    events, seen = await store.watch("key"), []
-    for value in "123":
-        await store.put("key", value)
-    events.next(timeout=30)
-    for timeout in (30, 30, 0.01):
-        try:
-            event = events.next(timeout)
-        except TimeoutError:
-            break
-        seen.append(event.kv.text)
-    assert seen == ["2", "3"]
 
 
 @in_loop
@@ -84,36 +55,16 @@ async def test_an_awaited_read_never_blocks_the_event_loop(store):
     assert (await asyncio.wait_for(task, 30)).kv.text == "3"
 
 
-async def reusing_the_name(stream):
-    event = stream.next(timeout=30)
-    event = await asyncio.wait_for(event, 30)
-    return event.kv
-
-
-async def through_a_closure(stream):
-    event = stream.next(timeout=30)
-
-    async def wait():
-        nonlocal event
-        event = await event
-
-    await wait()
-    return event.kv
-
-
-async def through_a_list(stream):
-    other = asyncio.sleep(0)
-    event = stream.next(timeout=30)
-    event, _ = await asyncio.gather(*[event, other])
-    return event.kv
-
-
-@pytest.mark.parametrize("read", [reusing_the_name, through_a_closure, through_a_list])
 @in_loop
-async def test_a_result_that_is_awaited_elsewhere_does_not_block(store, read):
-    events = await store.watch("key")
-    await store.put("key", "value")
-    assert (await read(events)).text == "value"
+async def test_another_thread_can_hand_a_read_to_the_event_loop(store):
+    loop, events = asyncio.get_running_loop(), await store.watch("key")
+    await store.put("key", "first")
+    await store.put("key", "second")
+
+    def read():
+        return asyncio.run_coroutine_threadsafe(events.next(timeout=30), loop).result().kv.text
+
+    assert [await asyncio.to_thread(read), await asyncio.to_thread(read)] == ["first", "second"]
 
 
 @in_loop
