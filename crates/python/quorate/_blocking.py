@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import os
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ._answers import Member, UpdateAnswer
@@ -13,7 +13,7 @@ from ._calls import Blocking, block, poll, poll_blocking, run_blocking
 from ._cleanup import finish
 from ._client import BaseClient
 from ._holds import CAMPAIGN_PAUSE, BaseLeadership, BaseLease, BaseLock, Hold
-from ._mirror import MIRROR_BYTES_MAX, BaseMirror, Snapshot
+from ._mirror import MIRROR_BYTES_MAX, BaseMirror, Snapshot, Snapshots
 from ._node import BaseNode
 from ._process import new_store
 from ._registration import BaseRegistration
@@ -102,7 +102,14 @@ class Registration(BaseRegistration):
 
 
 class Mirror(BaseMirror):
-    """A copy of all keys under a prefix, in this process's memory. It follows their changes in the background."""
+    """A copy of all keys under a prefix, in this process's memory. It follows their changes in the background.
+
+    `for snapshot in mirror` yields the current copy, and then the newest one after each change. Several
+    changes can arrive as one. The loop outlasts an outage, and ends when the mirror or its store is closed.
+    """
+
+    def __iter__(self) -> Iterator[Snapshot]:
+        return Snapshots(self)
 
     def sync(self) -> Snapshot:
         """Returns a copy with every write that was acknowledged before this call. It costs a linearizable read."""
@@ -110,7 +117,7 @@ class Mirror(BaseMirror):
         return self.snapshot()
 
     def changed(self, timeout: float | None = None, *, since: Snapshot | None = None) -> Snapshot:
-        """Waits for a change that the caller has not seen, and returns the newest copy. Several can arrive as one.
+        """Waits for a change that the caller has not seen, and returns the newest copy. In a loop, iterate instead.
 
         Each thread or greenlet sees every newer state. A new one starts after the last change that any call has
         returned. If a pool runs your calls in changing threads, pass your last copy as `since`.

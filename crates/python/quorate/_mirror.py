@@ -1,4 +1,4 @@
-"""A local copy of a prefix, apart from how its methods wait."""
+"""A local copy of a prefix: its snapshots, its iterators, and what the blocking and asyncio classes share."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from weakref import WeakKeyDictionary
 from . import _native
 from ._answers import KeyValue
 from ._callers import current_caller
-from ._errors import create
+from ._calls import block, wait
+from ._errors import Closed, create
 from ._requests import Data
 
 if TYPE_CHECKING:
@@ -65,7 +66,47 @@ class Snapshot(Mapping[bytes, bytes]):
         return f"<snapshot of {len(self)} keys at revision {self.revision}>"
 
 
+class Snapshots:
+    """Iterates over a mirror. It holds its own position, so any thread or task may ask for the next snapshot.
+
+    It is not a generator, because a wait that is cancelled would end a generator for good.
+    """
+
+    def __init__(self, mirror: BaseMirror) -> None:
+        self._owner = mirror
+        self._position: int | None = None
+
+    def __iter__(self) -> Snapshots:
+        return self
+
+    def __next__(self) -> Snapshot:
+        mirror = self._owner._mirror
+        try:
+            pairs = mirror.snapshot() if self._position is None else block(mirror.changed(self._position))
+        except Closed:
+            raise StopIteration from None
+        return self._advance(pairs)
+
+    def __aiter__(self) -> Snapshots:
+        return self
+
+    async def __anext__(self) -> Snapshot:
+        mirror = self._owner._mirror
+        try:
+            pairs = mirror.snapshot() if self._position is None else await wait(mirror.changed(self._position))
+        except Closed:
+            raise StopAsyncIteration from None
+        return self._advance(pairs)
+
+    def _advance(self, pairs: _native.Snapshot) -> Snapshot:
+        self._position = pairs.version
+        return self._owner._wrap(pairs)
+
+
 class BaseMirror:
+    # Otherwise `key in mirror` would iterate, and never return.
+    __contains__ = None
+
     def __init__(self, mirror: _native.Mirror) -> None:
         self._mirror = mirror
         # Marks the snapshots of this mirror, without letting them keep it open.

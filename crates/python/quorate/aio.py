@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, TypeVar
 from weakref import ref
@@ -22,7 +22,7 @@ from ._calls import Async, poll_async, wait
 from ._cleanup import finish_async
 from ._client import BaseClient
 from ._holds import CAMPAIGN_PAUSE, BaseLeadership, BaseLease, BaseLock, Hold
-from ._mirror import MIRROR_BYTES_MAX, BaseMirror, Snapshot
+from ._mirror import MIRROR_BYTES_MAX, BaseMirror, Snapshot, Snapshots
 from ._node import BaseNode
 from ._process import holders, new_store
 from ._registration import BaseRegistration
@@ -162,7 +162,14 @@ class Registration(BaseRegistration):
 
 
 class Mirror(BaseMirror):
-    """A copy of all keys under a prefix, in this process's memory. It follows their changes in the background."""
+    """A copy of all keys under a prefix, in this process's memory. It follows their changes in the background.
+
+    `async for snapshot in mirror` yields the current copy, and then the newest one after each change. Several
+    changes can arrive as one. The loop outlasts an outage, and ends when the mirror or its store is closed.
+    """
+
+    def __aiter__(self) -> AsyncIterator[Snapshot]:
+        return Snapshots(self)
 
     async def sync(self) -> Snapshot:
         """Returns a copy with every write that was acknowledged before this call. It costs a linearizable read."""
@@ -170,7 +177,7 @@ class Mirror(BaseMirror):
         return self.snapshot()
 
     async def changed(self, timeout: float | None = None, *, since: Snapshot | None = None) -> Snapshot:
-        """Waits for a change that the caller has not seen, and returns the newest copy. Several can arrive as one.
+        """Waits for a change that the caller has not seen, and returns the newest copy. In a loop, iterate instead.
 
         Each task sees every newer state. A new task starts after the last change that any call has returned. If each
         of your calls gets a new task, as from `asyncio.create_task` or `wait_for`, pass your last copy as `since`.

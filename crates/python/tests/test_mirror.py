@@ -125,6 +125,54 @@ def async_flags(cluster, client):
     return asyncio.run(cluster.connect_async(timeout=30).mirror("flags/"))
 
 
+def test_each_iterator_begins_with_the_current_copy_and_reaches_the_newest(store):
+    store.put("flags/dark", "on")
+    flags = store.mirror("flags/")
+    fast, slow = iter(flags), iter(flags)
+    assert next(fast) == next(slow) == {b"flags/dark": b"on"}
+
+    for value in (b"dim", b"off"):
+        store.put("flags/dark", value)
+        assert next(fast) == {b"flags/dark": value}
+    with ThreadPoolExecutor(1) as another_thread:
+        assert another_thread.submit(next, slow).result() == {b"flags/dark": b"off"}
+
+    with pytest.raises(TypeError):
+        assert "flags/dark" in flags
+
+
+@pytest.mark.parametrize("closed", ["mirror", "store"])
+def test_closing_ends_a_loop(store, closed):
+    flags, seen = store.mirror("flags/"), []
+    with ThreadPoolExecutor() as pool:
+        looping = pool.submit(seen.extend, flags)
+        until(lambda: seen)
+        (flags if closed == "mirror" else store).close()
+        assert (looping.result(), seen, list(flags)) == (None, [{}], [])
+
+
+def test_a_loop_raises_when_its_mirror_fails(client):
+    with pytest.raises(quorate.Invalid, match="bytes_max"):
+        for _ in client.mirror("flags/", bytes_max=1000):
+            client.put("flags/big", "x" * 1000)
+
+
+@in_loop
+async def test_an_iterator_keeps_its_position_across_tasks_and_timeouts(client, async_flags):
+    fast, slow = aiter(async_flags), aiter(async_flags)
+    assert await anext(fast) == await anext(slow) == {}
+
+    for value in (b"on", b"off"):
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(anext(slow), 0.01)
+        client.put("flags/dark", value)
+        for snapshots in (fast, slow):
+            assert await asyncio.ensure_future(anext(snapshots)) == {b"flags/dark": value}
+
+    async_flags.close()
+    assert [snapshot async for snapshot in slow] == []
+
+
 def test_a_busy_thread_gets_the_change_that_another_has_received(client, flags):
     with ThreadPoolExecutor(1) as busy:
         for value in (b"on", b"off"):

@@ -14,6 +14,7 @@ def blocking(store: quorate.Node) -> None:
         assert_type(lock.update("key", lambda old: (old or b"") + b".").value, bytes)
     with store.mirror("flags/") as flags:
         assert_type(flags.changed(1)["flags/dark"], bytes)
+        assert_type(next(iter(flags)), quorate.Snapshot)
         assert_type(flags.snapshot().get("flags/dark"), bytes | None)
     assert_type(next(store.scan(quorate.Prefix(""))), quorate.KeyValue)
     assert_type(store.members_changed(store.members()), list[quorate.Member])
@@ -27,6 +28,7 @@ async def awaiting(store: quorate.aio.Client) -> None:
     assert_type(await anext(await store.scan(quorate.Prefix(""))), quorate.KeyValue)
     async with await store.mirror("flags/") as flags:
         assert_type(await flags.changed(), quorate.Snapshot)
+        assert_type(await anext(aiter(flags)), quorate.Snapshot)
     async with store.elect("name") as leadership:
         assert_type(leadership, quorate.aio.Leadership)
         leadership.put("key", "value")  # type: ignore[unused-coroutine]
