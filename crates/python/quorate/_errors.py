@@ -27,6 +27,12 @@ class Error(Exception):
     """Whether it is safe to send the same request again, and that might succeed."""
     start_cause: StartCause | None = None
     """Why `Node.start` has failed. It is None for the errors of other calls."""
+    limit: int | None = None
+    """The value of the limit that the request has exceeded, if `reason` is `too_large` or `overloaded`."""
+    limit_name: str | None = None
+    """Which limit that is, such as `limits.value_bytes_max`, or `index_bytes_max` for a full index."""
+    retry_after: float | None = None
+    """How many seconds to wait before a retry, if `reason` is `overloaded`."""
 
     _can_heal: tuple[bool, bool] | None = None
     """The extension's verdict for an embedded member, and for a store that fails over."""
@@ -37,11 +43,11 @@ class UnknownOutcome(Error):
 
 
 class Unavailable(Error):
-    """The cluster could not serve the request in time, or not at its consistency level."""
+    """The cluster could not serve the request in time, or not at its consistency level, or its disk is full."""
 
 
 class Invalid(Error, ValueError):
-    """An argument or a setting is wrong, or exceeds a limit."""
+    """An argument or a setting is wrong, or exceeds a limit. A write to a full index raises this too."""
 
 
 class LockLost(Error):
@@ -58,6 +64,9 @@ class LeaseNotFound(Error):
 
 class Compacted(Error):
     """The history at this revision has been discarded."""
+
+    revision: int = 0
+    """The oldest revision that can still be read."""
 
 
 class Unauthenticated(Error):

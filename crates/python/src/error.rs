@@ -94,13 +94,35 @@ impl From<CallError> for PyErr {
         let retryable = cause.as_ref().is_some_and(Error::retryable);
         let maybe_committed = cause.as_ref().is_some_and(Error::maybe_committed);
         // An exception can leave the store that has raised it, so it gets the verdicts for both kinds of store.
-        let can_heal = cause.map(|cause| (cause.can_heal(false), cause.can_heal(true)));
+        let can_heal = cause.as_ref().map(|cause| (cause.can_heal(false), cause.can_heal(true)));
         let details = (reason, message, retryable, maybe_committed, start_cause, can_heal);
 
         Python::attach(|py| {
-            let error =
-                py.import("quorate._errors").and_then(|errors| errors.call_method1("create", details));
-            error.map_or_else(|failed| failed, PyErr::from_value)
+            let create = || -> PyResult<_> {
+                let exception = py.import("quorate._errors")?.call_method1("create", details)?;
+                if let Some(cause) = &cause {
+                    attach_data(&exception, cause)?;
+                }
+                Ok(exception)
+            };
+            create().map_or_else(|failed| failed, PyErr::from_value)
         })
+    }
+}
+
+/// Sets the attributes that `quorate/_errors.py` declares for the data of an error.
+fn attach_data(exception: &Bound<'_, PyAny>, error: &Error) -> PyResult<()> {
+    match error {
+        Error::Compacted { compacted, .. } => exception.setattr("revision", compacted),
+        Error::TooLarge { what, limit, .. } => {
+            exception.setattr("limit", limit)?;
+            exception.setattr("limit_name", what)
+        }
+        Error::Overloaded { what, limit, retry_after } => {
+            exception.setattr("limit", limit)?;
+            exception.setattr("limit_name", what)?;
+            exception.setattr("retry_after", retry_after.as_secs_f64())
+        }
+        _ => Ok(()),
     }
 }

@@ -15,8 +15,9 @@ def test_values_keep_their_bytes_and_their_history(store):
     assert store.get("käse").kv == KeyValue("käse".encode(), b"\xff\0", first, first + 1, 2, 0)
     assert store.get("käse", revision=first).text == "grüß"
     store.compact(first + 1)
-    with pytest.raises(quorate.Compacted):
+    with pytest.raises(quorate.Compacted) as compacted:
         store.get("käse", revision=first)
+    assert (compacted.value.revision, compacted.value.limit, compacted.value.retry_after) == (first + 1, None, None)
 
 
 def test_ranges_say_when_they_are_cut(store):

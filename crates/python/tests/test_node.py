@@ -87,8 +87,9 @@ def test_a_failed_start_has_a_cause(node, tmp_path):
 def test_settings_take_the_forms_of_the_configuration_file(tmp_path):
     with quorate.Node.start(tmp_path, engine_cache_bytes="64MiB", limits={"value_bytes_max": "1KiB"}) as node:
         node.ready()
-        with pytest.raises(quorate.Invalid, match="value"):
+        with pytest.raises(quorate.Invalid, match="value") as refused:
             node.put("key", "x" * 1025)
+        assert (refused.value.limit_name, refused.value.limit) == ("limits.value_bytes_max", 1024)
 
 
 @pytest.mark.quorate_cluster(tls=True)
