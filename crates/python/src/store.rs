@@ -371,7 +371,24 @@ impl Store {
         at: Arg<Consistency>,
         options: Arg<CallOptions>,
     ) -> PyResult<Call> {
-        request!(self, read, |api| api.range_with(Range { revision, ..range.0 }, at.0, options.0).await)
+        let (Arg(range), Arg(at), Arg(options)) = (range, at, options);
+        request!(self, read, |api| {
+            // The builder, unlike `range_with`, reads all pages of a range without a limit.
+            let mut request = api.range(range.keys).revision(revision).at(at.level).route(at.route);
+            if range.limit > 0 {
+                request = request.limit(range.limit);
+            }
+            if range.descending {
+                request = request.descending();
+            }
+            if range.keys_only {
+                request = request.keys_only();
+            }
+            if let Some(timeout) = options.timeout {
+                request = request.timeout(timeout);
+            }
+            request.await
+        })
     }
 
     fn scan(

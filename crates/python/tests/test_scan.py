@@ -15,7 +15,7 @@ def fill(store, count):
 
 def test_a_scan_reads_more_than_a_range_at_one_revision(store):
     keys = fill(store, 16)
-    assert store.range(Prefix("big/")).more
+    assert store.range(Prefix("big/"), limit=len(keys)).more
     scan = store.scan(Prefix("big/"))
     deleted = store.delete(Prefix("big/")).header.revision
     assert [kv.key for kv in scan] == keys and list(scan) == []
