@@ -175,10 +175,6 @@ test_embed() {
     step "the README's example, from $URL"
     new_crate < <(readme_block toml | sed "s|git = \"[^\"]*\"|git = \"$URL\"|")
     run_example
-    printf '[patch.crates-io]\nbase2histogram = { git = "%s" }\n' "$URL" >>Cargo.toml
-    cargo update base2histogram
-    cargo tree --invert base2histogram --depth 0 | grep -F "$URL" || fail "the [patch] has no effect"
-    run_example
     good "a program embeds Quorate from its repository"
 }
 

@@ -42,7 +42,7 @@ fn check_layers(sources: &str, layers: &layers::Layers) {
 
 #[test]
 fn internal_crates_say_that_they_have_no_api() {
-    let public = ["client", "config", "base2histogram"];
+    let public = ["client", "config"];
     let crates = ["crates", "tools"].into_iter().flat_map(|dir| fs::read_dir(root().join(dir)).unwrap());
 
     let findings = crates.map(|entry| entry.unwrap().path()).filter_map(|dir| {
