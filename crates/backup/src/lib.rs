@@ -28,6 +28,7 @@
 mod error;
 mod local;
 mod location;
+#[cfg_attr(not(any(feature = "cloud", test)), path = "object/absent.rs")]
 mod object;
 mod reader;
 mod save;

@@ -11,10 +11,12 @@ use quorate_common::env::blocking;
 use quorate_store::atomic_file::ignore_not_found;
 use quorate_types::Error;
 
-use super::{
-    local,
-    object::{Object, cloud},
-};
+#[cfg(feature = "cloud")]
+use super::object::cloud::open as open_object;
+use super::{local, object::Object};
+
+/// The URL schemes of object stores.
+const SCHEMES: [&str; 6] = ["s3", "s3a", "gs", "az", "azure", "abfss"];
 
 /// A file or a directory, on a local disk or in an object store.
 #[derive(Clone, Debug)]
@@ -66,9 +68,9 @@ impl Location {
         let place = match text.split_once("://") {
             None => local(text),
             Some(("file", path)) if path.starts_with('/') => local(path),
-            Some((scheme, _)) if cloud::SCHEMES.contains(&scheme) => cloud::open(text).map(Place::Object),
+            Some((scheme, _)) if SCHEMES.contains(&scheme) => open_object(text).map(Place::Object),
             Some(_) => {
-                let schemes = cloud::SCHEMES.join("://, ");
+                let schemes = SCHEMES.join("://, ");
                 Err(format!("expected a path, or a URL that begins with file:///, {schemes}://"))
             }
         };
@@ -128,6 +130,14 @@ impl Location {
         };
         StorageError { action, location: self.shown.clone(), why }
     }
+}
+
+/// Fails, because this build has no client for object stores.
+#[cfg(not(feature = "cloud"))]
+fn open_object(_url: &str) -> Result<Object, String> {
+    Err("this program was built without cloud storage. Build it with `--features cloud`, or use a local path \
+         and copy the files"
+        .to_owned())
 }
 
 /// Runs file operations on a blocking thread, because a share can hang.

@@ -9,13 +9,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use object_store::MultipartUpload;
 use tokio::time::timeout;
 
 use super::{
     Location, SaveError, StorageError,
     local::{self, Destination, Staging},
     location::{Place, on_disk},
+    object::Upload,
 };
 
 /// The name that stands for standard output.
@@ -41,7 +41,7 @@ pub struct Sink {
 enum Kind {
     File(Arc<File>, Staging),
     Stream(Arc<File>),
-    Upload(Box<dyn MultipartUpload>),
+    Upload(Upload),
 }
 
 impl Sink {
@@ -50,7 +50,7 @@ impl Sink {
     pub async fn create(location: &Location) -> Result<Sink, StorageError> {
         let kind = match &location.place {
             Place::Local(path) => Kind::file(path.clone()).await,
-            Place::Object(object) => object.upload().await.map(Kind::Upload),
+            Place::Object(object) => Upload::begin(object).await.map(Kind::Upload),
         };
         Ok(Sink { kind: kind.map_err(|why| location.error("write", why))?, location: location.clone() })
     }
@@ -94,7 +94,7 @@ impl Sink {
                 let mut file = file.clone();
                 on_disk(move || file.write_all(&part).and_then(|()| local::sync(&file))).await
             }
-            Kind::Upload(upload) => upload.put_part(part.into()).await.map_err(io::Error::from),
+            Kind::Upload(upload) => upload.put(part).await,
         };
         written.map_err(|why| self.location.error("write", why))
     }
@@ -109,7 +109,7 @@ impl Sink {
                 if completed.is_err() {
                     Kind::Upload(upload).abort().await;
                 }
-                completed.map(drop).map_err(io::Error::from)
+                completed
             }
         };
         completed.map_err(|why| self.location.error("write", why))
@@ -131,7 +131,7 @@ impl Kind {
     async fn abort(self) {
         let aborting = async {
             match self {
-                Kind::Upload(mut upload) => upload.abort().await.map_err(io::Error::from),
+                Kind::Upload(upload) => upload.abort().await,
                 local => {
                     on_disk(move || {
                         drop(local);

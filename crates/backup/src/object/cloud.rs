@@ -1,9 +1,7 @@
 //! Connects to S3, Google Cloud Storage and Azure, in a build with the feature `cloud`.
 
+#[cfg(feature = "cloud")]
 use super::Object;
-
-/// The URL schemes of object stores.
-pub const SCHEMES: [&str; 6] = ["s3", "s3a", "gs", "az", "azure", "abfss"];
 
 /// The timeout for uploading one part, in which a link of 28 KiB per second carries 16 MiB. Other requests keep
 /// the 30 s of `object_store`.
@@ -69,16 +67,7 @@ pub(super) fn open_with(url: &str, variables: &[(String, String)]) -> Result<Obj
     Ok(Object { store: connect(None)?, uploads: connect(Some(UPLOAD_TIME_MAX))?, path, ignored })
 }
 
-/// Fails, because this build has no client for object stores.
-#[cfg(not(feature = "cloud"))]
-pub fn open(_: &str) -> Result<Object, String> {
-    Err("this program was built without cloud storage. Build it with `--features cloud`, or use a local path \
-         and copy the files"
-        .to_owned())
-}
-
 /// How the names of each vendor's variables begin, in lower case.
-#[cfg(any(feature = "cloud", test))]
 mod vendor {
     pub const AWS: &[&str] = &["aws_"];
     pub const GOOGLE: &[&str] = &["google_"];
@@ -88,7 +77,6 @@ mod vendor {
 
 /// Selects a vendor's settings from environment variables. `object_store` would also accept names such as
 /// `ENDPOINT` and `TOKEN`, which may be meant for another program.
-#[cfg(any(feature = "cloud", test))]
 fn settings<Key: std::str::FromStr>(
     variables: impl Iterator<Item = (String, String)>,
     vendor: &[&str],

@@ -2,16 +2,17 @@
 
 pub mod cloud;
 mod download;
+mod upload;
 
 use std::{io, sync::Arc};
 
 use object_store::{
-    MultipartUpload, ObjectStore, ObjectStoreExt, PutMode,
+    ObjectStore, ObjectStoreExt, PutMode,
     list::{PaginatedListOptions, PaginatedListStore},
     path::{DELIMITER, Path},
 };
 
-pub use self::download::Download;
+pub use self::{download::Download, upload::Upload};
 
 /// An object store that can list the names with a given beginning.
 pub trait ListingStore: ObjectStore + PaginatedListStore {}
@@ -75,11 +76,6 @@ impl Object {
 
     pub async fn delete(&self) -> io::Result<()> {
         Ok(self.store.delete(&self.path).await?)
-    }
-
-    /// Begins an upload that will replace the object.
-    pub async fn upload(&self) -> io::Result<Box<dyn MultipartUpload>> {
-        Ok(self.uploads.put_multipart(&self.path).await?)
     }
 }
 

@@ -15,8 +15,9 @@ use futures::{
     stream::{self, BoxStream},
 };
 use object_store::{
-    CopyOptions, GetOptions, GetResult, GetResultPayload, ListResult, ObjectMeta, PutMultipartOptions,
-    PutOptions, PutPayload, PutResult, Result, UploadPart, list::PaginatedListResult, memory::InMemory,
+    CopyOptions, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload, ObjectMeta,
+    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart, list::PaginatedListResult,
+    memory::InMemory,
 };
 use quorate_common::env::blocking;
 use tokio::{
