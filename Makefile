@@ -71,10 +71,8 @@ optimized: compiler ## Build target/optimized/quorate, the binary of the package
 package: $(if $(QUORATE_BIN),,optimized) ## Build a Debian package and an archive in target/dist: make package [QUORATE_BIN=PROGRAM]
 	@QUORATE_BIN="$(or $(QUORATE_BIN),$(TARGET)/optimized/quorate)" scripts/package/build.sh
 
-WHEEL := CARGO="$(CARGO)" python3 crates/python/backend/quorate_build.py target/dist $(PROFILE)
-
 wheel: compiler ## Build the Python package in target/dist: make wheel [PROFILE=optimized]
-	@$(WHEEL)
+	@CARGO="$(CARGO)" python3 crates/python/backend/quorate_build.py target/dist $(PROFILE)
 
 ##@ Develop
 .PHONY: test test-ci test-long test-all check lint fix proto deps compiler
@@ -221,16 +219,13 @@ powercut: build ## Simulate power cuts; needs root: make powercut ROUNDS=20
 	@scripts/test/powercut.sh --rounds $(or $(ROUNDS),20)
 
 ##+ Test with other software
-.PHONY: etcd-robustness kubernetes-storage etcd-failover import-etcd patroni haproxy prometheus backup-s3
+.PHONY: etcd-robustness kubernetes-storage import-etcd patroni haproxy prometheus backup-s3
 
 etcd-robustness: $(if $(QUORATE_BIN),,build) ## Let etcd's robustness suite judge members under faults: make etcd-robustness [RUNS=30] [FALSIFY=read]
 	@scripts/interop/etcd-robustness.sh $(if $(RUNS),--runs $(RUNS)) $(if $(FALSIFY),--falsify $(FALSIFY))
 
 kubernetes-storage: $(if $(QUORATE_BIN),,build) ## Run the tests of Kubernetes' etcd storage: make kubernetes-storage [ARGS='-v -run TestWatch']
 	@scripts/interop/kubernetes-storage.sh $(ARGS)
-
-etcd-failover: build ## Check etcd's Go client while leaders are killed: make etcd-failover MINUTES=5
-	@scripts/interop/etcd-failover.sh $(or $(MINUTES),1)m
 
 import-etcd: build ## Import a real etcd over TLS while it compacts: make import-etcd [ARGS="100000 400000"]
 	@scripts/interop/import-etcd.sh $(ARGS)
@@ -250,7 +245,7 @@ backup-s3: compiler ## Test backups in S3 with a local server
 	@scripts/interop/backup-s3.sh
 
 ##+ Benchmark
-.PHONY: bench bench-peers bench-light yardsticks bench-etcd bench-distance bench-size bench-python bench-check failover growth million large soak
+.PHONY: bench bench-peers bench-light yardsticks bench-etcd bench-distance bench-size bench-check failover large soak
 
 bench: build ## Run each workload briefly on three local members: make bench [ARGS='--clients 256']
 	@scripts/bench/run.sh workloads $(ARGS)
@@ -275,24 +270,12 @@ bench-size: build ## Compare etcd and Quorate with 5,000 programs, and with a gi
 	$(CARGO) build --release --locked --example fleet
 	@scripts/bench/run.sh size $(ARGS)
 
-bench-python: compiler ## Compare the Python package with aetcd and PySyncObj: make bench-python [ARGS='--seconds 5']
-	@wheel=$$($(WHEEL)) && scripts/bench/run.sh python "$$wheel" $(ARGS)
-
 bench-check: yardsticks ## Fail if the work or the CPU time per operation has grown
 	scripts/bench/run.sh counts --check
 	scripts/bench/run.sh measure check
 
 failover: yardsticks ## Compare etcd and Quorate while one member has a fault: make failover [ARGS='--members leader']
 	@scripts/bench/run.sh failover $(ARGS)
-
-growth: build ## Measure the cost of more data, background work and startup
-	scripts/bench/run.sh measure growth $(ARGS)
-	scripts/bench/run.sh measure beside
-	scripts/bench/run.sh measure cold
-
-million: build ## Load a million keys, and restart a member
-	$(CARGO) build --release --locked --example bulk
-	scripts/bench/run.sh million
 
 large: build ## List and delete a million keys, also on etcd; needs root
 	$(CARGO) build --release --locked --example large
@@ -319,7 +302,7 @@ upgrade-test: compiler $(QUORATE_OLD_BIN) ## Upgrade from the last release under
 	program=$$(scripts/build.sh checked) && QUORATE_TEST_BIN="$$program" QUORATE_OLD_BIN="$(abspath $(QUORATE_OLD_BIN))" \
 		$(CARGO) test --locked --test it -- --ignored --nocapture rolling_upgrade
 
-install-test: compiler ## Install and embed the last commit; needs root: make install-test [PROFILE=quick]
+install-test: compiler ## Install and embed the last commit; needs root: make install-test [PROFILE=dev]
 	@scripts/test/install.sh $(or $(PROFILE),release)
 
 deploy-test: $(if $(QUORATE_BIN),,build) ## Test with systemd and Docker in an emulator; needs root: make deploy-test [QUORATE_BIN=PROGRAM] [ARGS=compose]

@@ -13,9 +13,6 @@
 #   --native           add the side `native`: plain gRPC calls to Quorate's own API. The row `quorate/native`
 #                      shows the cost of the etcd API
 #   --rust-client      like --native, but with Quorate's Rust client
-#   --benchmark PATH   generate the load with etcd's own tool (tools/benchmark in its repository). The workloads are
-#                      put, get and serializable; the reads ask for a single key. Ignores --duration and --warmup
-#   --total N          requests in each run of that tool, after N/10 to warm up (default 50000)
 #   --base-port N      member i uses the ports N+i and N+100+i (default: free ports)
 #   -o table|json      output format
 #
@@ -30,8 +27,6 @@ CONNECTIONS=16
 VALUE=256
 KEYS=10000
 WORKLOADS=
-BENCHMARK=
-TOTAL=50000
 SIDES=(etcd quorate)
 NATIVE_OPTIONS=()
 FORM=table
@@ -52,8 +47,6 @@ while [ $# -gt 0 ]; do
     --workloads) WORKLOADS=$2 ;;
     --value-size) VALUE=$2 ;;
     --keys) KEYS=$2 ;;
-    --benchmark) BENCHMARK=$2 ;;
-    --total) TOTAL=$2 ;;
     --base-port) export BASE_PORT=$2 ;;
     -o) FORM=$2 ;;
     *) usage_error ;;
@@ -61,12 +54,7 @@ while [ $# -gt 0 ]; do
     shift 2
 done
 case $FORM in table | json) ;; *) fail "-o is $FORM: it must be table or json" ;; esac
-if [ -n "$QUICK" ]; then ROUNDS=1 DURATION=3s WARMUP=1s TOTAL=10000 CLIENTS="64 256" WORKLOADS="put get serializable"; fi
-if [ -n "$BENCHMARK" ]; then
-    command -v "$BENCHMARK" >/dev/null || fail "--benchmark: $BENCHMARK is not executable"
-    [ "${#SIDES[@]}" -eq 2 ] || fail "etcd's tool cannot call Quorate's own API: omit --native and --rust-client"
-    WORKLOADS=${WORKLOADS:-put get serializable}
-fi
+if [ -n "$QUICK" ]; then ROUNDS=1 DURATION=3s WARMUP=1s CLIENTS="64 256" WORKLOADS="put get serializable"; fi
 WORKLOADS=${WORKLOADS:-put get serializable mixed txn}
 
 need_quorate
@@ -94,11 +82,7 @@ measure() {
     local side=$1 name=$2 clients=$3 result
     local load=(--clients "$clients" --connections "$CONNECTIONS" --value-size "$VALUE" --keys "$KEYS" --server-pids "$PIDS")
     echo "$side: $name, $clients clients" >&2
-    if [ -n "$BENCHMARK" ]; then
-        result=$(scripts/bench/etcd/bench-etcd-tool.py "$BENCHMARK" "$name" --endpoints "$ENDPOINTS" --total "$TOTAL" "${load[@]}")
-    else
-        result=$(quorate_bench "$side" "$name" "${load[@]}")
-    fi 2>"$WORK/errors" || { cat "$WORK/errors" >&2; fail "$side: $name failed"; }
+    result=$(quorate_bench "$side" "$name" "${load[@]}" 2>"$WORK/errors") || { cat "$WORK/errors" >&2; fail "$side: $name failed"; }
     printf '%s\t%s\t%s\n' "$side" "$name" "$result" >>"$WORK/results"
 }
 

@@ -1,4 +1,4 @@
 # shellcheck shell=bash
-# Measures one of: auth, backup, beside, check, cold, failover, growth, overload, soak, tls.
+# Checks the CPU time per operation (`check`), or runs at full load for a long time (`soak`).
 
 run_python python3 scripts/bench/measure.py "$@"

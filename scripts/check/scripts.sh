@@ -29,8 +29,6 @@ check_python_types() {
 vet() {
     module=$1
     while [ ! -f "$module/go.mod" ] && [ "$module" != . ]; do module=$(dirname "$module"); done
-    # The load generators of the benchmarks have no module of their own.
-    if [ "$module" = . ]; then module=tests/etcd-failover; fi
 
     release=$(sed -n 's/^go \([0-9]*\.[0-9]*\).*/\1/p' "$module/go.mod")
     if ! go list -f '{{context.ReleaseTags}}' runtime 2>/dev/null | grep -qFw "go$release"; then

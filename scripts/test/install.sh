@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs and embeds the last commit as a user would, outside of the checkout: `make install-test`.
 #   scripts/test/install.sh [PROFILE [PART…]]
-# PROFILE is the Cargo profile of the program: release (default), or quick. The parts are, in this order:
+# PROFILE is the Cargo profile of the program: release (default), or dev. The parts are, in this order:
 #   git       installs the program from the repository's URL, and tries it
 #   debian    packs that program, installs the package, tries it, and removes it; needs root
 #   embed     runs the README's example, with the README's dependencies, and again with the [patch] of earlier releases
@@ -137,7 +137,7 @@ test_debian() {
     local package files file
     package=$ROOT/$(QUORATE_BIN=$INSTALLED "$ROOT/scripts/package/build.sh" | sed -n 's/^built \(.*\.deb\)$/\1/p')
     if command -v lintian >/dev/null; then
-        # A program of the profile `quick` keeps its symbols.
+        # A program of the profile `dev` keeps its symbols.
         lintian --fail-on error,warning --suppress-tags unstripped-binary-or-object "$package" || fail "lintian rejects $package"
     else
         echo "note: lintian is not installed: the package is not checked against Debian's policy"

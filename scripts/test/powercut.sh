@@ -68,13 +68,12 @@ CODE
 
 while [ $# -gt 0 ]; do
     case $1 in
-    --rounds | --log-store | --seconds | --commit | --lying)
+    --rounds | --log-store | --seconds | --lying)
         [ $# -ge 2 ] || fail "$1 needs a value"
         case $1 in
         --rounds) ROUNDS=$2 ;;
         --log-store) export QUORATE_LOG_STORE=$2 ;;
         --seconds) SECONDS_PER_ROUND=$2 ;;
-        --commit) echo "note: --commit has no effect: each disk commits its journal every 1 or 600 s, at random" >&2 ;;
         --lying) LYING=$2 ;;
         esac
         shift 2

@@ -26,7 +26,7 @@ need_tools() {
 case "${1:-}" in
     check)
         need_tools checks
-        set -- examples/*.py examples/torture/python_*.py scripts/bench/python.py
+        set -- examples/*.py examples/torture/python_*.py
         "$python" -m ruff check --no-cache --config $package/pyproject.toml $package "$@"
         "$python" -m ruff format --no-cache --config $package/pyproject.toml --diff $package "$@"
         "$python" -m mypy --config-file $package/pyproject.toml --cache-dir "$work/mypy" \

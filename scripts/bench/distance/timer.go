@@ -1,5 +1,4 @@
 // Command timer times one kind of call, and prints each sample in milliseconds. hosts.py runs it.
-// It is built in the module tests/etcd-failover, which has etcd's Go client.
 //
 //	timer [OPTION…] put|watch|get|renew|mutex|round-trip HOST:PORT
 //	timer [OPTION…] command PROGRAM [ARG…]

@@ -1,6 +1,5 @@
 // Command callers makes each kind of call through etcd's Go client, and reports the slowest call and the numbers of
-// calls. Its input and output are those of tools/yardsticks/src/callers.rs. It is built in the module
-// tests/etcd-failover, which has that client.
+// calls. Its input and output are those of tools/yardsticks/src/callers.rs.
 //
 //	callers ENDPOINT,…
 package main

@@ -22,7 +22,7 @@ need_hosts() {
 }
 
 # build_with_etcd_client PROGRAM FILE: builds one Go file in the module that has etcd's client.
-build_with_etcd_client() { go -C tests/etcd-failover build -buildvcs=false -o "$1" "$PWD/$2"; }
+build_with_etcd_client() { go -C scripts/bench build -buildvcs=false -o "$1" "$PWD/$2"; }
 
 # Sets ETCD_BIN and ETCD_VERSION.
 need_etcd() {
