@@ -300,7 +300,7 @@ semver: compiler $(OLD)/Cargo.toml ## Compare the Rust API with the last release
 
 upgrade-test: compiler $(QUORATE_OLD_BIN) ## Upgrade from the last release under load, and roll back: make upgrade-test [FROM=COMMIT]
 	program=$$(scripts/build.sh checked) && QUORATE_TEST_BIN="$$program" QUORATE_OLD_BIN="$(abspath $(QUORATE_OLD_BIN))" \
-		$(CARGO) test --locked --test it -- --ignored --nocapture rolling_upgrade
+		$(CARGO) test --locked --test it -- --ignored --nocapture rolling_upgrade mixed_clients
 
 install-test: compiler ## Install and embed the last commit; needs root: make install-test [PROFILE=dev]
 	@scripts/test/install.sh $(or $(PROFILE),release)

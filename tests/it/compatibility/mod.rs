@@ -7,6 +7,7 @@
 mod contents;
 mod first_release;
 mod members;
+mod mixed_clients;
 mod names;
 mod newer_formats;
 mod record;

@@ -1,7 +1,7 @@
 //! The recorded files of a release.
 
 use std::{
-    fs,
+    env, fs,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -13,6 +13,11 @@ use crate::support::cli;
 /// The root of the repository.
 pub const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const RELEASES: &str = "tests/it/compatibility/releases";
+
+/// Returns the binary of the last release, which `make upgrade-test` builds.
+pub fn last_binary() -> PathBuf {
+    env::var_os("QUORATE_OLD_BIN").expect("QUORATE_OLD_BIN").into()
+}
 
 /// A set of data directories that is recorded for every release.
 #[derive(Clone, Copy, Debug)]

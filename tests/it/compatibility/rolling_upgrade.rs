@@ -2,8 +2,7 @@
 //! request may fail, and all members must end with the same state.
 
 use std::{
-    env,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{
         Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
@@ -17,6 +16,7 @@ use quorate::{
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::release::last_binary;
 use crate::support::{
     SOON, cli,
     cluster::{Cluster, Spec},
@@ -138,7 +138,7 @@ async fn no_request_fails_during_a_rolling_upgrade_of_replicas_with_peers() {
 
 /// `launch` starts a member of the prepared cluster with a binary.
 async fn upgrade_and_roll_back(mut cluster: Cluster, launch: fn(&mut Cluster, NodeId, &Path)) {
-    let (old, new) = (PathBuf::from(env::var_os("QUORATE_OLD_BIN").expect("QUORATE_OLD_BIN")), cli::binary());
+    let (old, new) = (last_binary(), cli::binary());
     cluster.ids().into_iter().for_each(|id| launch(&mut cluster, id, &old));
     cluster.wait_all_ready().await;
     let (client, writes, locks) = (connect(&cluster), SteadyLoad::start(&cluster), LockLoad::start(&cluster));
