@@ -8,6 +8,8 @@ DIR     ?= .cluster
 # The last release: `make upgrade-test` starts from it, and `make record-release` records it.
 FROM    ?= 1ac01849
 OLD     := target/upgrade/$(FROM)
+# Its snippets and examples, after the upgrade steps of the changelog.
+OLD_PROGRAMS := $(OLD)-programs
 # A build of that release. It is built from the history unless this variable names one.
 QUORATE_OLD_BIN ?= $(OLD)/target/debug/quorate
 # `make deps` installs tools here.
@@ -298,9 +300,12 @@ $(OLD)/target/debug/quorate: | $(OLD)/Cargo.toml compiler
 semver: compiler $(OLD)/Cargo.toml ## Compare the Rust API with the last release: make semver [FROM=COMMIT]
 	@scripts/check/semver.sh $(OLD)
 
-upgrade-test: compiler $(QUORATE_OLD_BIN) ## Upgrade from the last release under load, and roll back: make upgrade-test [FROM=COMMIT]
+upgrade-test: deps $(OLD)/Cargo.toml $(QUORATE_OLD_BIN) ## Test this build with the last release's members, clients and programs: make upgrade-test [FROM=COMMIT]
 	program=$$(scripts/build.sh checked) && QUORATE_TEST_BIN="$$program" QUORATE_OLD_BIN="$(abspath $(QUORATE_OLD_BIN))" \
 		$(CARGO) test --locked --test it -- --ignored --nocapture rolling_upgrade mixed_clients
+	python3 tests/upgrade/steps.py $(OLD) $(OLD_PROGRAMS)
+	CARGO="$(CARGO)" python3 tests/upgrade/rust_programs.py $(OLD_PROGRAMS)
+	REQUIRE_PYTHON=1 QUORATE_TEST_SOURCES="$(abspath $(OLD_PROGRAMS))" scripts/test/python.sh test -o python_files=last_release.py
 
 install-test: compiler ## Install and embed the last commit; needs root: make install-test [PROFILE=dev]
 	@scripts/test/install.sh $(or $(PROFILE),release)

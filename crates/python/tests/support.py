@@ -1,11 +1,13 @@
 import asyncio
+import os
 import time
 from functools import wraps
 from pathlib import Path
 
 from quorate import Prefix
 
-ROOT = Path(__file__).parents[3]
+ROOT = Path(os.environ.get("QUORATE_TEST_SOURCES") or Path(__file__).parents[3])
+"""The checkout whose snippets and examples the tests run."""
 
 
 def in_loop(test):

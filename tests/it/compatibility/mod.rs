@@ -1,5 +1,5 @@
 //! The two promises of compatibility (CONTRIBUTING.md): what a release stored opens in every later one, and
-//! a program that was written against a release keeps working.
+//! the last release's clients and scripts keep working. `tests/upgrade` checks its Rust programs.
 //!
 //! `releases/` holds what each release wrote and reported. `record` produces it, and the tests compare this
 //! build with it.

@@ -1,8 +1,8 @@
-//! The names that programs and scripts depend on may only grow: commands, flags, variables, configuration
-//! keys, RPCs, protobuf fields, HTTP routes, JSON fields, metrics and Cargo features.
+//! The names that programs and scripts depend on do not vanish unnoticed: commands, flags, variables,
+//! configuration keys, RPCs, protobuf fields, HTTP routes, JSON fields, metrics and Cargo features.
 //!
-//! `names.txt` lists the released names, one per line. `python.txt` lists those of the Python package, which
-//! `crates/python/tests/test_compatibility.py` checks. Each release replaces both lists, and must contain them.
+//! `names.txt` lists the released names, one per line. Remove a line only together with an entry in the
+//! changelog. Each release replaces the list, and must contain it.
 
 mod features;
 mod help;
@@ -22,10 +22,9 @@ use crate::support::{
 type Names = BTreeSet<String>;
 
 const NAMES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/compatibility/names/names.txt");
-const PYTHON_NAMES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/compatibility/names/python.txt");
 
-/// Writes `names.txt`, `python.txt` and `config.toml` for a release, given its program and its source. If a released
-/// name has vanished, this panics and writes nothing.
+/// Writes `names.txt` and `config.toml` for a release, given its program and its source. If a released name
+/// has vanished, this panics and writes nothing.
 pub async fn record(release: &Release, program: &Path, source: &Path) {
     let cluster = start(program).await;
     let mut names = help::names(program);
@@ -35,15 +34,7 @@ pub async fn record(release: &Release, program: &Path, source: &Path) {
     names.extend(http::routes(&cluster, http::paths_in(source)).await);
     names.extend(http::metrics(&cluster).await);
     names.extend(openapi::names(&cluster).await);
-    let list = next_list(names);
-
-    let mut python = Command::new("python3");
-    python.arg("-B").arg(Path::new(ROOT).join("crates/python/tests/public_names.py"));
-    python.arg(source.join("crates/python"));
-    let python_list = cli::finish(python).expect(0).stdout;
-
-    fs::write(NAMES, list).unwrap();
-    fs::write(PYTHON_NAMES, python_list).unwrap();
+    fs::write(NAMES, next_list(names)).unwrap();
 
     let mut print = cli::isolated(Command::new(program));
     print.args(["serve", "--print-config", "--id", "1", "--data-dir", "data", "--member", "1=a:1,a:2"]);
