@@ -27,7 +27,7 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-use crate::{Messages, Reply, deadline, native::old_clients::is_old_client};
+use crate::{Messages, Reply, deadline};
 
 /// [`REQUEST_ID`] as a header name, so that it is not parsed again for every call.
 pub(super) const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static(REQUEST_ID);
@@ -51,7 +51,6 @@ pub struct RpcContext {
     token: Option<Arc<TokenInUse>>,
     /// The call's record for the audit log, or `None` if the member has no such log.
     audited: Option<Arc<AuditedCall>>,
-    pub(crate) is_from_old_client: bool,
 }
 
 /// The configured timeouts. The default does not exceed the maximum.
@@ -93,7 +92,6 @@ impl RpcContext {
             caller: Caller::Nobody,
             token: None,
             audited: None,
-            is_from_old_client: is_old_client(metadata),
         })
     }
 
@@ -427,7 +425,6 @@ pub(super) mod tests {
             caller: Caller::Nobody,
             token: None,
             audited: None,
-            is_from_old_client: false,
         }
     }
 

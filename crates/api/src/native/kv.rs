@@ -33,12 +33,7 @@ impl Handlers {
 
         let read = || async { self.node(call).range_with(range.clone(), consistency, call.options()?).await };
         let need = |answer: &RangeAnswer| MemoryNeed::of_pairs(&answer.result.kvs);
-        let answer = read_within_budget(call, call.deadline(), read, need).await;
-
-        if let Err(error) = &answer {
-            self.hold_refusal(error, call).await;
-        }
-        Ok(answer?.into())
+        Ok(read_within_budget(call, call.deadline(), read, need).await?.into())
     }
 
     pub(crate) async fn put(
@@ -111,12 +106,7 @@ impl Handlers {
             self.node(call).txn_with(txn.clone(), options).await
         };
         let need = |answer: &WriteAnswer<TxnResult>| MemoryNeed::Whole(txn_bytes(&answer.result));
-        let answer = read_within_budget(call, call.deadline(), read, need).await;
-
-        if let Err(error) = &answer {
-            self.hold_refusal(error, call).await;
-        }
-        Ok(answer?.into())
+        Ok(read_within_budget(call, call.deadline(), read, need).await?.into())
     }
 
     /// Runs a write outside of a pipeline, where its answer can have any size.

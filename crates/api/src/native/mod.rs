@@ -1,4 +1,4 @@
-//! Quorate's own API, `quorate.v1`: one file for each gRPC service, and what `old_clients` need.
+//! Quorate's own API, `quorate.v1`: one file for each gRPC service.
 
 pub mod auth;
 pub mod cluster;
@@ -8,6 +8,5 @@ pub mod kv;
 pub mod lease;
 pub mod lock;
 pub mod maintenance;
-pub mod old_clients;
 pub mod pipeline;
 pub mod watch;

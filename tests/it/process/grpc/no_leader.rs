@@ -1,15 +1,10 @@
 //! A member without a leader says so everywhere.
 
-use std::time::{Duration, Instant};
-
 use futures::{StreamExt, stream};
-use quorate_client::pb::{
-    metadata::CLUSTER_ID,
-    v1::{self, watch_client::WatchClient, watch_request},
-};
-use quorate_types::{KeyRange, Range, Watch};
+use quorate_client::pb::v1::{self, watch_client::WatchClient, watch_request};
+use quorate_types::{KeyRange, Watch};
 use tokio::time::timeout;
-use tonic::{Code, Request, Streaming};
+use tonic::Streaming;
 
 use crate::support::{
     SOON,
@@ -84,33 +79,4 @@ async fn watches_without_progress_reports_learn_that_their_member_is_cut_off_and
     cluster.network().heal();
     await_report(&mut early, false).await;
     await_report(&mut late, false).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_old_client_waits_for_its_refusal_so_that_it_avoids_the_member() {
-    let cluster = Cluster::start(Spec { proxied: true, ..Spec::default() }).await;
-    let follower = cluster.leader().await % 3 + 1;
-    let member = cluster.node(follower);
-    let cluster_id = member.status().await.unwrap().header.unwrap().cluster_id;
-    let refusal_time = async |is_old_client| {
-        let query = Some(Range::new(KeyRange::key("k")).into());
-        let mut request = Request::new(v1::RangeRequest { query, consistency: None });
-        if is_old_client {
-            request.metadata_mut().insert(CLUSTER_ID, cluster_id.into());
-        }
-
-        let sent = Instant::now();
-        assert_eq!(member.kv().range(request).await.unwrap_err().code(), Code::Unavailable);
-        sent.elapsed()
-    };
-    let noticed = Duration::from_millis(250);
-
-    cluster.network().isolate(follower);
-    assert_reports_no_leader(&cluster, follower).await;
-    eventually("other clients are refused at once", SOON, async || {
-        let took = refusal_time(false).await;
-        if took < noticed { Ok(()) } else { Err(format!("{took:?}")) }
-    })
-    .await;
-    assert!(refusal_time(true).await >= noticed);
 }
