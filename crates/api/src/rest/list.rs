@@ -4,7 +4,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use quorate_node::Node;
 use quorate_types::{
-    ClusterId, Header, KeyRange, Level, Range, RangeAnswer, Revision,
+    ClusterId, KeyRange, Range, RangeAnswer, Revision,
     json::{
         Number,
         objects::{AnswerObject, RangeObject},
@@ -22,7 +22,8 @@ use super::{
 
 const DEFAULT_LIMIT: u64 = 1000;
 
-/// Begins a page token that names its cluster. A revision never begins with a zero.
+/// Begins a page token that names its cluster. A revision never begins with a zero. A member of 0.1.9 can issue
+/// a token without it.
 const TAGGED: &str = "0";
 
 /// Separates the last key from the cluster's id in a page token.
@@ -61,10 +62,8 @@ pub async fn list(rpc: &Rpc, node: &Node, prefix: Bytes, args: ListArgs) -> Repl
     let (fixed, level) = (range.revision, GetArgs { consistency, max_age_ms, min_revision }.level()?);
     let RangeAnswer { header, result, evidence } = rpc.range(range, level).await?;
     let revision = if fixed == 0 { header.revision } else { fixed };
-    let next_page = match result.kvs.last().filter(|_| result.more) {
-        Some(last) => Some(page_token(rpc, &header, revision, &last.key).await),
-        None => None,
-    };
+    let last = result.kvs.last().filter(|_| result.more);
+    let next_page = last.map(|last| page_token(header.cluster_id, revision, &last.key));
     let page = PageObject { range: RangeObject::new(result, keys_only), revision, next_page };
     reply::ok(&AnswerObject::read(header, page, evidence))
 }
@@ -74,18 +73,9 @@ fn after(key: &[u8]) -> Bytes {
 }
 
 /// Returns `REVISION.KEY`, with the cluster's id appended to the key.
-///
-/// During a rolling upgrade, a member of 0.1.2 may get the token. It takes the id for a part of the key, and continues
-/// after both. In the rare case that this would skip a key, the token has no id.
-async fn page_token(rpc: &Rpc, header: &Header, revision: Revision, last: &[u8]) -> String {
-    let tagged = [last, &SEPARATOR, &header.cluster_id.to_be_bytes()].concat();
-    let between = KeyRange::interval(after(last), Some(after(&tagged)));
-    let between =
-        rpc.range(Range { revision, count_only: true, ..Range::new(between) }, Level::Eventual).await;
-    match between.is_ok_and(|between| between.result.count == 0) {
-        true => format!("{TAGGED}{revision}.{}", URL_SAFE_NO_PAD.encode(tagged)),
-        false => format!("{revision}.{}", URL_SAFE_NO_PAD.encode(last)),
-    }
+fn page_token(cluster: ClusterId, revision: Revision, last: &[u8]) -> String {
+    let position = [last, &SEPARATOR, &cluster.to_be_bytes()].concat();
+    format!("{TAGGED}{revision}.{}", URL_SAFE_NO_PAD.encode(position))
 }
 
 /// Returns the listing's cluster and revision, and the last key of the previous page.

@@ -60,7 +60,7 @@ async fn a_cursor_of_another_cluster_makes_the_client_start_again() {
     let watch = format!("GET /v1/watch/?prefix=true&wait_ms=0&after_revision={}", listed["revision"]);
     let bound =
         format!("{watch}&cluster_id={}", listed["header"]["cluster_id"].to_string().trim_matches('"'));
-    // 0.1.2 issues this token for the same page.
+    // This token names the same page, without the cluster's id.
     let bare_page = "GET /v1/list/c/?page=3.Yy8x";
     for request in [&page, &watch, &bound, bare_page] {
         old_curl.call(request).ok();
@@ -75,21 +75,19 @@ async fn a_cursor_of_another_cluster_makes_the_client_start_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_token_skips_no_key_on_a_member_of_an_earlier_release() {
+async fn a_page_token_skips_no_key_that_extends_the_last_one() {
     needs::require!(tool("curl"));
     let (cluster, curl) = member().await;
     let keys = ["a", "a\0", "a\0b", "b"];
     for key in keys {
         cluster.node(1).put(key, "").await.unwrap();
     }
-    // 0.1.2 ignores the zero with which a token says that it has a cluster's id.
-    for ignored in ["", "0"] {
-        let mut page = String::new();
-        for key in keys {
-            let listed = curl.call(&format!("GET /v1/list/?limit=1&page={page}")).ok();
-            assert_eq!(column(&listed["kvs"], "/key"), json!([key]));
-            page = listed["next_page"].as_str().unwrap_or_default().trim_start_matches(ignored).to_owned();
-        }
+
+    let mut page = String::new();
+    for key in keys {
+        let listed = curl.call(&format!("GET /v1/list/?limit=1&page={page}")).ok();
+        assert_eq!(column(&listed["kvs"], "/key"), json!([key]));
+        page = listed["next_page"].as_str().unwrap_or_default().to_owned();
     }
 }
 
