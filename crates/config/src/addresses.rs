@@ -6,17 +6,6 @@ use quorate_types::input::Address;
 
 use crate::Config;
 
-/// What a member does with a configured address.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Role {
-    /// The member listens on the address.
-    Listens,
-    /// The member dials the address, and cannot run without it.
-    Dials,
-    /// The member tells others the address, or needs it only to join.
-    Other,
-}
-
 /// The port of a member that an address leads to.
 #[derive(Clone, Copy)]
 pub enum Port {
@@ -40,14 +29,13 @@ pub(crate) fn parse_listener(text: &str) -> Result<Address, String> {
 }
 
 impl Config {
-    /// Checks the form and the scheme of each address whose role is `selected`.
-    #[doc(hidden)]
-    pub fn check_addresses(&self, selected: impl Fn(Role) -> bool) -> Result<(), String> {
-        let mut addresses = self.addresses().into_iter().filter(|(_, text, ..)| !text.is_empty());
-        addresses.try_for_each(|(setting, text, port, role)| {
+    /// Checks the form and the scheme of each address.
+    pub(crate) fn check_addresses(&self) -> Result<(), String> {
+        let mut addresses = self.addresses().into_iter().filter(|(_, text, _)| !text.is_empty());
+        addresses.try_for_each(|(setting, text, port)| {
             let parse = if setting.starts_with("listen_") { parse_listener } else { Address::parse };
             let checked = parse(text).and_then(|address| self.check_scheme(&address, port));
-            checked.or_else(|why| if selected(role) { Err(format!("{setting}: {why}")) } else { Ok(()) })
+            checked.map_err(|why| format!("{setting}: {why}"))
         })
     }
 
@@ -63,37 +51,25 @@ impl Config {
     }
 
     /// Lists the addresses, each with the name of its setting.
-    fn addresses(&self) -> Vec<(String, &str, Port, Role)> {
-        // A member listens on the first of these that is set: `listen_*`, `advertise_*`, its entry in `members`.
-        let own = |overrides: &[&String]| match overrides.iter().all(|address| address.is_empty()) {
-            true => Role::Listens,
-            false => Role::Other,
-        };
-        let (peer, client) =
-            ([&self.listen_peer, &self.advertise_peer], [&self.listen_client, &self.advertise_client]);
+    fn addresses(&self) -> Vec<(String, &str, Port)> {
         let mut all = vec![
-            ("listen_peer".to_owned(), &*self.listen_peer, Port::Peer, Role::Listens),
-            ("listen_client".to_owned(), &self.listen_client, Port::Client, Role::Listens),
-            ("advertise_peer".to_owned(), &self.advertise_peer, Port::Peer, own(&peer[..1])),
-            ("advertise_client".to_owned(), &self.advertise_client, Port::Client, own(&client[..1])),
+            ("listen_peer".to_owned(), &*self.listen_peer, Port::Peer),
+            ("listen_client".to_owned(), &self.listen_client, Port::Client),
+            ("advertise_peer".to_owned(), &self.advertise_peer, Port::Peer),
+            ("advertise_client".to_owned(), &self.advertise_client, Port::Client),
         ];
         for (id, addr) in &self.members {
-            let roles = match *id == self.id {
-                true => (own(&peer), own(&client)),
-                false if self.peer_dial.contains_key(id) => (Role::Other, Role::Other),
-                false => (Role::Dials, Role::Other),
-            };
-            all.push((format!("members.{id}.peer"), &addr.peer, Port::Peer, roles.0));
-            all.push((format!("members.{id}.client"), &addr.client, Port::Client, roles.1));
+            all.push((format!("members.{id}.peer"), &addr.peer, Port::Peer));
+            all.push((format!("members.{id}.client"), &addr.client, Port::Client));
         }
         for (id, address) in &self.peer_dial {
-            all.push((format!("peer_dial.{id}"), address, Port::Peer, Role::Dials));
+            all.push((format!("peer_dial.{id}"), address, Port::Peer));
         }
         let join = self.join.iter().flat_map(|list| Address::split_list(list));
         let join = join.filter(|address| !address.starts_with("srv:"));
-        all.extend(join.map(|address| ("join".to_owned(), address, Port::Peer, Role::Other)));
+        all.extend(join.map(|address| ("join".to_owned(), address, Port::Peer)));
         let peers = self.peers.iter().flat_map(|list| Address::split_list(list));
-        all.extend(peers.map(|address| ("peers".to_owned(), address, Port::Peer, Role::Dials)));
+        all.extend(peers.map(|address| ("peers".to_owned(), address, Port::Peer)));
         all
     }
 

@@ -38,10 +38,7 @@ use quorate_telemetry::trace;
 use quorate_types::{Error, Limits, NodeId, StartCause, input::Address};
 use serde::{Deserialize, Serialize};
 
-pub use self::{
-    addresses::{Port, Role},
-    discovery::discover,
-};
+pub use self::{addresses::Port, discovery::discover};
 
 /// The default of [`Config::history_kept`].
 const HISTORY_KEPT: Duration = Duration::from_secs(3600);
@@ -380,7 +377,7 @@ impl Config {
             return Err(blame_setting("peers is set, but names no address"));
         }
         self.check_tls()
-            .and_then(|()| self.check_addresses(|role| role != Role::Other))
+            .and_then(|()| self.check_addresses())
             .and_then(|()| self.clone().with_plain_addresses().check_members())
             .and_then(|()| self.check_minimums())
             .and_then(|()| self.check_maximums())
@@ -452,11 +449,7 @@ impl Config {
         if self.advertise_peer.is_empty() {
             return Err("a member that joins a cluster needs advertise_peer, of the form host:port".into());
         }
-        let mut needed = self.join.iter().chain([&self.advertise_peer]);
-        match needed.any(|address| !address.contains(':')) {
-            true => self.check_addresses(|_| true),
-            false => Ok(()),
-        }
+        Ok(())
     }
 
     /// The addresses at which others reach this member.

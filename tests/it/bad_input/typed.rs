@@ -41,11 +41,9 @@ async fn addresses_may_be_urls_whose_scheme_agrees_with_tls() {
     let added = cluster.cli(&["member", "add", "--learner", &format!("http://{peer}/"), "-o", "json"]);
     assert_eq!(added.expect(0).json()["members"][1]["peer_addr"], peer);
 
-    // Earlier releases ran with such an address, so a member that has data still does.
+    // A member that has data is refused too.
     cluster.kill(1);
-    cluster.launch(1, &portless);
-    cluster.wait_all_ready().await;
-    logs(&cluster, 1, "an address in the configuration is wrong").await;
+    says(cli::finish(cluster.serve_command(1, &portless)), 2, "advertise_client: \"db1\" is not an address");
 }
 
 #[test]

@@ -1,27 +1,15 @@
-//! Decides whether a member may start with its settings, given what its data directory holds.
+//! Checks a member's settings before it starts, and reads the founding members from them.
 
 use std::collections::BTreeMap;
 
-use quorate_config::{Config, MemberAddr, blame_setting};
+use quorate_config::{Config, MemberAddr};
 use quorate_raft::types::Peer;
 use quorate_telemetry::warn;
 use quorate_types::{Error, NodeId, input::Address};
 
-use super::contents::has_identity;
-
 /// Validates the configuration, and returns it with each address as `host:port`.
-///
-/// Earlier releases ran with malformed addresses that they only passed on. A member that has data therefore
-/// starts with a warning about those, and only a new one is refused.
 pub fn admit(config: Config) -> Result<Config, Error> {
     config.validate()?;
-    match config.check_addresses(|_| true) {
-        Ok(()) => {}
-        Err(why) if has_identity(&config.data_dir) => {
-            warn!(why, "an address in the configuration is wrong")
-        }
-        Err(why) => return Err(blame_setting(why)),
-    }
     Ok(config.with_plain_addresses())
 }
 

@@ -501,12 +501,8 @@ impl ConfigArgs {
             let standalone = toml::to_string(&standalone).map_err(|error| fail(&error))?;
             let mut defaults: toml::Table = toml::from_str(&standalone).map_err(|error| fail(&error))?;
             // An empty list counts too, and validation refuses it. Otherwise each replica whose template has rendered
-            // no address would found a cluster. A member that has data founds none, and 0.1.3 has started it.
-            let founds = !table.contains_key("join")
-                && (!table.contains_key("peers") || has_data_but_no_peers(&table));
-            if founds && table.contains_key("peers") {
-                doubts.push(EMPTY_PEERS.to_owned());
-            }
+            // no address would found a cluster.
+            let founds = !table.contains_key("join") && !table.contains_key("peers");
             defaults.retain(|field, _| field == "data_dir" || founds && ["id", "members"].contains(&field));
             overlay(&mut defaults, table);
             table = defaults;
@@ -519,16 +515,6 @@ impl ConfigArgs {
         doubts.extend(file::doubts(&table));
         Ok((config, table, doubts))
     }
-}
-
-const EMPTY_PEERS: &str = "peers is empty, and is ignored because the data directory has data: list the peer \
-                           addresses of all replicas there, or remove the setting";
-
-/// Whether `peers` is an empty list, and the data directory belongs to a member.
-fn has_data_but_no_peers(table: &toml::Table) -> bool {
-    let is_empty = table.get("peers").and_then(toml::Value::as_array).is_some_and(Vec::is_empty);
-    let data_dir = table.get("data_dir").and_then(toml::Value::as_str).unwrap_or(STANDALONE_DIR);
-    is_empty && PathBuf::from(data_dir).join(quorate_node::IDENTITY).exists()
 }
 
 /// Settings that were renamed: the former name, and the current one.

@@ -26,7 +26,7 @@ async fn an_empty_list_in_a_file_starts_no_cluster() {
 }
 
 #[tokio::test]
-async fn a_member_with_data_starts_with_an_empty_list_and_warns() {
+async fn a_member_with_data_does_not_start_with_an_empty_list() {
     let mut machine = Machine::new();
     let file = machine.dir.path().join("quorate.toml").display().to_string();
     let own = format!("advertise_peer = '{}'\nadvertise_client = '{}'", machine.peer, machine.client);
@@ -42,7 +42,10 @@ async fn a_member_with_data_starts_with_an_empty_list_and_warns() {
     machine.stop().await;
 
     machine.spawn(serve("peers = []"));
-    machine.wait_for_log(&["peers is empty, and is ignored"]).await;
+    assert_eq!(machine.exit_code().await, Some(2));
+    assert!(machine.log().contains("peers is empty"));
+
+    machine.spawn(serve(""));
     machine.wait_until_ready().await;
     super::serve::assert_has_greeting(&machine, &[]);
 }
