@@ -28,7 +28,7 @@ pub(super) async fn run(
         if !is_confirmed && !confirm(&survivor) {
             return Ok(None);
         }
-        survivor.found_cluster_with_bump(bump.bump_revision).map(|(restored, own)| Some((id, restored, own)))
+        survivor.found_cluster(bump.bump_revision).map(|(restored, own)| Some((id, restored, own)))
     });
     let recovered: Result<_, Error> = recovering.await.map_err(Failure::other)?;
     let Some((id, restored, own)) = recovered? else {

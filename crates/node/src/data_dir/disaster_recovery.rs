@@ -86,21 +86,12 @@ impl Survivor {
     }
 
     /// Founds a new cluster that consists of this member alone, with the same id and addresses. The old data
-    /// is set aside, in a subdirectory. Returns the new cluster and the member's addresses. This
-    /// call blocks.
+    /// is set aside, in a subdirectory. Returns the new cluster and the member's addresses. With a `bump`, the
+    /// revisions begin that far above the survivor's. This call blocks.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the data is damaged, and [`Error::NotReady`] if the machine fails. The member is left unchanged.
-    pub fn found_cluster(self) -> Result<(RestoredCluster, MemberAddr), Error> {
-        self.found_cluster_with_bump(None)
-    }
-
-    /// Like [`Survivor::found_cluster`]. With a `bump`, the revisions begin that far above the survivor's.
-    #[doc(hidden)]
-    pub fn found_cluster_with_bump(
-        self,
-        bump: Option<NonZeroU64>,
-    ) -> Result<(RestoredCluster, MemberAddr), Error> {
+    pub fn found_cluster(self, bump: Option<NonZeroU64>) -> Result<(RestoredCluster, MemberAddr), Error> {
         let Survivor { config, identity, recovered, dir } = self;
         let work = dir.join(RECOVERY);
 

@@ -92,7 +92,8 @@ impl Testbed {
         }
 
         let certificates = if options.with_tls {
-            Some(Certificates::create(&options.program, options.out.join("certs"))?)
+            let created = Certificates::create(&options.program, options.out.join("certs"));
+            Some(created.map_err(TortureError::io("cannot generate certificates"))?)
         } else {
             None
         };

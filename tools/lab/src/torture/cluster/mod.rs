@@ -1,7 +1,6 @@
 //! A cluster of real processes on loopback ports. Tests can kill, pause and restart the members,
 //! and disrupt the network between them. The user's own `servers` run on test `hosts` instead.
 
-mod certificates;
 mod command;
 mod disk;
 mod etcd;
@@ -23,9 +22,9 @@ use std::{
 
 use futures::future::{Either, ready};
 use quorate_commands::launcher::{self, MemberDir};
-pub use quorate_commands::launcher::{Process, peak_mib, ports, proxy};
+pub use quorate_commands::launcher::{Certificates, Process, peak_mib, ports, proxy};
 
-pub use self::{certificates::Certificates, disk::SmallDisk};
+pub use self::disk::SmallDisk;
 pub(crate) use self::{command::Admission, hosts::Hosts, image::ImageDisk, servers::ServerCommand};
 use self::{proxy::Network, servers::Servers, socks::Routers};
 use super::{Store, TortureError, monitor::Monitor};
