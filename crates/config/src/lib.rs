@@ -183,7 +183,7 @@ pub struct Config {
     pub lease_margin: Duration,
     /// Interval at which this member obtains a new staleness bound, for reads at
     /// [`Level::Bounded`](quorate_types::Level::Bounded). Default: 100 ms.
-    #[serde(with = "humantime_serde", alias = "certificate_interval")]
+    #[serde(with = "humantime_serde")]
     pub staleness_interval: Duration,
     /// Whether this member answers reads at [`Level::Lease`](quorate_types::Level::Lease) and
     /// [`Level::LeaseOrIndex`](quorate_types::Level::LeaseOrIndex) without asking the leader. Every write in the

@@ -2,31 +2,19 @@
 
 use quorate_types::ElectionLeader;
 pub use quorate_types::json::objects::{HeldObject, LockEntryObject};
-use serde::{Serialize, Serializer, ser::SerializeStruct};
+use serde::Serialize;
 
 use super::PairObject;
 use crate::lock::{last_run::LastRunObject, queue::TimedEntryObject};
 
 /// The result of `lock inspect`.
+#[derive(Serialize)]
 pub struct LockQueueObject {
     pub entries: Vec<TimedEntryObject>,
     /// Whether more waiters follow the last one.
     pub more: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub last_run: Option<LastRunObject>,
-}
-
-impl Serialize for LockQueueObject {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut object = serializer.serialize_struct("LockQueueObject", 4)?;
-        object.serialize_field("entries", &self.entries)?;
-        // The first release printed the entries under this name.
-        object.serialize_field("places", &self.entries)?;
-        object.serialize_field("more", &self.more)?;
-        if let Some(run) = &self.last_run {
-            object.serialize_field("last_run", run)?;
-        }
-        object.end()
-    }
 }
 
 /// Output of `observe`: one line per change. `leader` is `null` while there is none.

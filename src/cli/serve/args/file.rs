@@ -10,7 +10,7 @@ use toml::{
     de::{DeTable, DeValue},
 };
 
-use super::{RENAMED, duration, one_line, with_current_names};
+use super::{duration, one_line};
 use crate::cli::mistakes::{etcd, nearest};
 
 /// What is wrong with the settings, and where.
@@ -37,7 +37,7 @@ impl fmt::Display for Mistake {
 /// # Errors
 /// Returns one line, with the line number if there is one.
 pub(super) fn read(path: &Path) -> Result<Table, String> {
-    parse(text::read(path)?).map(with_current_names).map_err(|mistake| mistake.to_string())
+    parse(text::read(path)?).map_err(|mistake| mistake.to_string())
 }
 
 /// Checks and rewrites an object with the one setting `name`, as if it stood in a file. The error does not repeat the name.
@@ -72,9 +72,6 @@ fn defaults() -> Table {
     config.limits.connections_max = Some(1);
     let mut defaults = Table::try_from(config).unwrap_or_default();
     defaults.extend(defaults.get("limits").and_then(Value::as_table).cloned().unwrap_or_default());
-    for (former, current) in RENAMED {
-        defaults.extend(defaults.get(current).cloned().map(|default| (former.to_owned(), default)));
-    }
     defaults
 }
 

@@ -220,9 +220,6 @@ struct TimingFlags {
     #[arg(value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(hide_possible_values = true)]
     local_reads: Option<bool>,
-    /// Former name of --staleness-interval
-    #[arg(long, env = "QUORATE_CERTIFICATE_INTERVAL", value_parser = duration, value_name = "TIME")]
-    certificate_interval: Option<String>,
     /// Timeout for requests that do not set one [default: 5s]
     #[arg(long, env = "QUORATE_DEFAULT_TIMEOUT", value_parser = duration, value_name = "TIME")]
     default_timeout: Option<String>,
@@ -493,7 +490,7 @@ impl ConfigArgs {
         }
         let fail = |error: &dyn Display| format!("configuration: {}", one_line(&error.to_string()));
         let flags = toml::Table::try_from(&self.fields).map_err(|error| fail(&error))?;
-        overlay(&mut table, with_current_names(flags));
+        overlay(&mut table, flags);
         // With no id or members configured, default to a single-member cluster. A member that joins an
         // existing cluster takes only the default data directory.
         if !table.contains_key("id") && !table.contains_key("members") {
@@ -515,19 +512,6 @@ impl ConfigArgs {
         doubts.extend(file::doubts(&table));
         Ok((config, table, doubts))
     }
-}
-
-/// Settings that were renamed: the former name, and the current one.
-const RENAMED: [(&str, &str); 1] = [("certificate_interval", "staleness_interval")];
-
-/// Renames the settings of one source, so that sources override each other whichever name they use.
-fn with_current_names(mut table: toml::Table) -> toml::Table {
-    for (former, current) in RENAMED {
-        if let Some(value) = table.remove(former) {
-            table.entry(current).or_insert(value);
-        }
-    }
-    table
 }
 
 /// The default of `value_bytes_max` in the first release.

@@ -58,18 +58,6 @@ fn without_arguments_the_member_forms_a_cluster_of_its_own() {
 }
 
 #[test]
-fn a_renamed_setting_works_under_both_names() {
-    let interval = |flags: &[&str]| load(flags).expect("loads").staleness_interval.as_millis();
-    for name in ["certificate_interval", "staleness_interval"] {
-        let file = file(&format!("{name} = '70ms'"));
-        let path = file.path().to_str().expect("UTF-8");
-        assert_eq!(interval(&["--config", path]), 70);
-        assert_eq!(interval(&["--config", path, "--certificate-interval", "30ms"]), 30);
-        assert_eq!(interval(&["--config", path, "--staleness-interval", "30ms"]), 30);
-    }
-}
-
-#[test]
 fn a_request_limit_that_suited_the_first_release_is_still_valid() {
     let config = load(&["--request-bytes-max", "1536KiB"]).expect("loads");
     assert_eq!((config.validate(), config.limits.value_bytes_max), (Ok(()), 1 << 20));
