@@ -97,7 +97,7 @@ impl Node {
 
 impl Inner {
     /// Ends the work under the program's locks and elections, and waits for the holders to release them.
-    async fn dismiss_holders(&self) {
+    pub(crate) async fn dismiss_holders(&self) {
         // A member that has failed can revoke nothing.
         let timeout = if self.base.lifecycle.end().check().is_err() {
             Duration::ZERO
@@ -106,7 +106,17 @@ impl Inner {
         };
 
         let leases = self.holders.dismiss(Instant::now() + timeout / HOLDERS_FRACTION).await;
-        if leases > 0 && !timeout.is_zero() {
+        if leases == 0 || timeout.is_zero() {
+            return;
+        }
+
+        // The count includes the leases that the program has dropped, and whose revocation is still pending.
+        if self.leadership.is_cut_off() {
+            warn!(
+                leases,
+                "this member cannot reach a quorum, so its program's locks and leases are left to expire"
+            );
+        } else {
             warn!(
                 leases,
                 "the program still has locks or leases, which are left to expire: drop them when they are lost"

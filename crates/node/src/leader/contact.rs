@@ -67,6 +67,12 @@ impl LeaderTracker {
         self.contact.last().map(|at| self.base.env.now().since(at))
     }
 
+    /// Whether the leader or, on the leader, a quorum has been silent for longer than an answer may take. Unlike
+    /// [`LeaderTracker::leaderless_for`], this also works during a shutdown.
+    pub fn is_cut_off(&self) -> bool {
+        self.leader_contact_age().is_none_or(|age| age >= self.timeouts().answer())
+    }
+
     /// Time since a quorum acknowledged a message from this leader. Zero if it is the only voter, because
     /// openraft records only acknowledgements from other members.
     pub fn quorum_contact_age(&self) -> Option<Duration> {

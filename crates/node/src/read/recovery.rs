@@ -44,7 +44,11 @@ impl Reads {
         }
 
         self.check_has_caught_up()?;
-        Err(Error::NotReady("it is applying its log after a restart".to_owned()))
+        Err(Error::NotReady(
+            "it has restarted, and must first apply its whole log, which needs a quorum if the last entries are not \
+             committed. Until then, it serves reads at the level `session` with the minimum revision 0"
+                .to_owned(),
+        ))
     }
 
     /// Waits until this member has applied an index that a quorum has confirmed. Returns `None` if it stops first.

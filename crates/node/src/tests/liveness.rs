@@ -3,6 +3,8 @@
 use openraft::ChangeMembers;
 use quorate_types::MemberChange;
 
+use quorate_client::recipes::KeptLease;
+
 use super::*;
 use crate::{data_dir::identity::DataDir, identity::join::join_if_needed};
 
@@ -124,4 +126,22 @@ async fn a_moved_member_whose_peers_were_all_replaced_uses_its_join_addresses() 
 
     let moved = start_ready(Arc::new(Disks), replica(&successor)).await;
     assert_eq!(moved.inner.leadership.leader_id(), Some(successor.id()));
+}
+
+#[tokio::test]
+async fn a_shutdown_without_a_quorum_does_not_blame_the_program() {
+    let cluster = Cluster::start(3, |config| config.shutdown_timeout = Duration::from_secs(1)).await;
+    let (leader, others) = cluster.roles().await;
+    let lease = KeptLease::grant(&leader, SOON, CallOptions::default()).await.expect("a lease");
+
+    for node in &others {
+        stop_silently(node).await;
+    }
+    eventually("the leader is cut off", || leader.inner.leadership.is_cut_off().then_some(())).await;
+    drop(lease);
+
+    let log = Captured::default();
+    let _capturing = log.start();
+    leader.inner.dismiss_holders().await;
+    assert_eq!((log.count("cannot reach a quorum"), log.count("the program still has")), (1, 0));
 }
