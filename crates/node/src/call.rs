@@ -86,6 +86,31 @@ impl Origin {
     }
 }
 
+/// What a caller does when this member cannot serve it well.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Patience {
+    /// It has no other member, so its calls wait out an overload or an outage until their deadline. Only the
+    /// embedding program does.
+    Waits,
+    /// It wants an outage reported, but prefers a slow response to a refusal: a probe, a member, or a client in a
+    /// lock's queue.
+    Stays,
+    /// It asks another member, so a sick member refuses its reads.
+    FailsOver,
+}
+
+impl Patience {
+    /// Whether the caller's calls wait out an overload or an outage.
+    pub fn waits(self) -> bool {
+        self == Patience::Waits
+    }
+
+    /// Returns the patience for a call that must stay at this member.
+    pub fn without_failover(self) -> Patience {
+        if self == Patience::FailsOver { Patience::Stays } else { self }
+    }
+}
+
 #[derive(Clone)]
 pub struct Call {
     /// Identifies the call in the logs of every member that handles it.
@@ -94,8 +119,7 @@ pub struct Call {
     pub deadline: Instant,
     pub origin: Origin,
     pub caller: Caller,
-    /// Whether the caller would ask another member if this one refused a read.
-    pub can_fail_over: bool,
+    pub patience: Patience,
     /// How long the call waits at an overloaded member. Without this, it is refused at once. It is later than
     /// `deadline` if the caller has set no timeout.
     pub queues_until: Option<Instant>,
@@ -116,16 +140,11 @@ impl Call {
             deadline: now + timeout,
             origin,
             caller: Caller::Trusted,
-            can_fail_over: false,
+            patience: Patience::Stays,
             queues_until: origin.queues_when_overloaded().then(|| now + queue_time_max),
             permit: None,
             end: None,
         }
-    }
-
-    /// Whether this is a call of the embedding program, which has no other member to turn to.
-    pub fn outlasts_outages(&self) -> bool {
-        self.origin == Origin::Program && self.queues_until.is_some()
     }
 
     /// The time until the deadline.

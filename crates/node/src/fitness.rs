@@ -28,7 +28,7 @@ impl Node {
     /// Returns a handle for a caller that cannot move to another member, such as one that waits in a lock's queue. A
     /// slow member serves its reads instead of refusing them.
     pub fn without_failover(self) -> Node {
-        Node { can_fail_over: false, ..self }
+        Node { patience: self.patience.without_failover(), ..self }
     }
 
     /// Awaits a client's long wait, such as one for a lock. Fails once this member is stuck and another one leads.

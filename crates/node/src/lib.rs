@@ -170,10 +170,24 @@ pub use self::start::StartLink;
 pub use self::start_error::{StartCause, StartError};
 pub use self::status::Status;
 use self::{
-    admission::Admission, applied::ApplyProgress, auth::Tokens, backup::Backups, base::Base, call::Call,
-    capacity::Capacity, contention::Contention, data_dir::identity_file::IdentityFile,
-    divergence::Comparison, health::Monitor, identity::monitor::IdentityMonitor, leader::LeaderTracker,
-    leases::Leases, lock_calls::LockCalls, login::Logins, members::MembershipChanges, read::Reads,
+    admission::Admission,
+    applied::ApplyProgress,
+    auth::Tokens,
+    backup::Backups,
+    base::Base,
+    call::{Call, Patience},
+    capacity::Capacity,
+    contention::Contention,
+    data_dir::identity_file::IdentityFile,
+    divergence::Comparison,
+    health::Monitor,
+    identity::monitor::IdentityMonitor,
+    leader::LeaderTracker,
+    leases::Leases,
+    lock_calls::LockCalls,
+    login::Logins,
+    members::MembershipChanges,
+    read::Reads,
     write::Writes,
 };
 pub use quorate_identity::{Conflict, ConflictCause};
@@ -188,10 +202,7 @@ pub struct Node {
     /// The sender of the requests that are made through this handle.
     origin: Origin,
     caller: Caller,
-    /// Whether the caller would ask another member if this one refused a read.
-    can_fail_over: bool,
-    /// Whether calls wait out an overload or an outage until their deadline.
-    waits_out_outages: bool,
+    patience: Patience,
     /// The client's call, if the member has an audit log.
     audited: Option<Arc<AuditedCall>>,
 }
@@ -264,8 +275,7 @@ impl Node {
             inner,
             origin: Origin::Program,
             caller: Caller::Trusted,
-            can_fail_over: false,
-            waits_out_outages: false,
+            patience: Patience::Stays,
             audited: None,
         }
     }
@@ -281,19 +291,12 @@ impl Node {
 
     /// Returns a handle for the requests of one client, which get its permissions and its fair share.
     pub fn on_behalf_of(&self, origin: Origin, caller: Caller) -> Node {
-        Node {
-            inner: self.inner.clone(),
-            origin,
-            caller,
-            can_fail_over: true,
-            waits_out_outages: false,
-            audited: None,
-        }
+        Node { inner: self.inner.clone(), origin, caller, patience: Patience::FailsOver, audited: None }
     }
 
     /// Sets whether this handle's calls wait where a client would retry. Those of the embedding program do, and probes do not.
     pub fn waiting(mut self, waits: bool) -> Node {
-        self.waits_out_outages = waits;
+        self.patience = if waits { Patience::Waits } else { Patience::Stays };
         self
     }
 
@@ -310,9 +313,9 @@ impl Node {
     fn begin(&self, options: CallOptions) -> Call {
         let mut call = self.inner.base.begin(options, self.origin);
         call.caller = self.caller.clone();
-        call.can_fail_over = self.can_fail_over;
+        call.patience = self.patience;
         call.end = Some(self.inner.base.lifecycle.end().clone());
-        if self.waits_out_outages {
+        if self.patience.waits() {
             call.queues_until = Some(call.deadline);
         }
         call

@@ -291,7 +291,7 @@ mod tests {
     use quorate_common::env::Moment;
 
     use super::*;
-    use crate::call::Origin;
+    use crate::call::{Origin, Patience};
 
     pub fn call(client: u64) -> Call {
         Call {
@@ -300,7 +300,7 @@ mod tests {
             deadline: Instant::now() + Duration::from_secs(60),
             origin: Origin::Client(client),
             caller: quorate_store::state::Caller::Trusted,
-            can_fail_over: true,
+            patience: Patience::FailsOver,
             queues_until: None,
             permit: None,
             end: None,

@@ -4,7 +4,7 @@ use quorate_raft::health::Sickness;
 use quorate_types::Error;
 
 use super::LeaderTracker;
-use crate::call::{Call, Origin};
+use crate::call::{Call, Origin, Patience};
 
 impl LeaderTracker {
     /// Returns the member's sickness, if its clients are better off elsewhere.
@@ -17,7 +17,9 @@ impl LeaderTracker {
     pub fn check_is_fit_to_read(&self, call: &Call) -> Result<(), Error> {
         match self.sickness_to_avoid() {
             Some(_) if call.origin == Origin::Program => Ok(()),
-            Some(sickness) if call.can_fail_over || sickness.is_stuck => Err(self.sick_error()),
+            Some(sickness) if call.patience == Patience::FailsOver || sickness.is_stuck => {
+                Err(self.sick_error())
+            }
             _ => Ok(()),
         }
     }

@@ -74,7 +74,7 @@ impl Node {
             };
 
             let pause = match error {
-                Error::Overloaded { retry_after, .. } => Some(retry_after).filter(|_| self.waits_out_outages),
+                Error::Overloaded { retry_after, .. } => Some(retry_after).filter(|_| self.patience.waits()),
                 _ if error.maybe_committed() => Some(self.config().heartbeat).filter(|_| is_repeatable),
                 _ => self.pause_after(&error, call),
             };

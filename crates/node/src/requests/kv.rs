@@ -21,7 +21,7 @@ impl KvApi for Node {
         consistency: Consistency,
         options: CallOptions,
     ) -> impl AsyncResult<RangeAnswer> {
-        if !self.waits_out_outages {
+        if !self.patience.waits() {
             boxed(self.read_range(range, consistency, options))
         } else if range.keys.single().is_some() && self.gets_in_one_step() {
             boxed(self.get_for_program(range, consistency, options))

@@ -130,7 +130,7 @@ impl Node {
     ) -> BoxFuture<'_, Result<KeptAlive, Error>> {
         Box::pin(async move {
             let node = &self.inner;
-            let call = Call { can_fail_over: false, ..self.enter(options).await? };
+            let call = Call { patience: self.patience.without_failover(), ..self.enter(options).await? };
 
             // Wait for other renewals first, so that the wait holds no permit.
             node.leases.gather_renewals(self.origin).await;
@@ -154,7 +154,7 @@ impl Node {
 
     /// Returns the permit to hold while the leader is asked. The program's calls hold none, because they wait out an outage.
     fn held_for_leader(&self, permit: Permit) -> Option<Permit> {
-        (!self.waits_out_outages).then_some(permit)
+        (!self.patience.waits()).then_some(permit)
     }
 
     /// Asks the leader about a lease.

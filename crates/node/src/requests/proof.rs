@@ -13,7 +13,7 @@ impl Node {
         consistency: Consistency,
         call: &mut Call,
     ) -> Result<(Permit, Evidence), Error> {
-        if self.waits_out_outages {
+        if self.patience.waits() {
             // Boxed so that it does not inflate the future of every client's read.
             let proof = Box::pin(self.prove_despite_outage(consistency, call)).await?;
             return Ok((self.inner.admission.read_or_queue(call).await?, proof));

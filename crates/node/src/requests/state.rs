@@ -89,7 +89,7 @@ impl Node {
         if matches!(error, Error::Deadline { .. } | Error::Overloaded { .. }) {
             return Err(last.unwrap_or(error));
         }
-        let Some(pause) = self.pause_after(&error, call).filter(|_| self.waits_out_outages) else {
+        let Some(pause) = self.pause_after(&error, call).filter(|_| self.patience.waits()) else {
             return Err(error);
         };
 

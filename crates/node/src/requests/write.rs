@@ -60,7 +60,7 @@ impl Node {
         state::validate_command(&command, self.limits())?;
 
         // No client port bounds the memory of the program's writes, each of which is copied into a log entry.
-        let bytes = if self.waits_out_outages { bytes_put(&command.op) } else { 0 };
+        let bytes = if self.patience.waits() { bytes_put(&command.op) } else { 0 };
         let upload = unconstrained(node.uploads.admit(bytes, call.deadline)).await?;
         call.permit = Some(unconstrained(node.admission.write_or_queue(&mut call)).await?.held());
 
@@ -74,7 +74,7 @@ impl Node {
         let proposed = if needs_session(&command, &call) {
             // Boxed so that it does not inflate the future of every client's write.
             Box::pin(unconstrained(self.propose_once(command, &call))).await
-        } else if self.waits_out_outages {
+        } else if self.patience.waits() {
             Box::pin(self.propose_despite_outage(command, &call)).await
         } else {
             self.propose_despite_overload(command, &mut call).await

@@ -76,7 +76,7 @@ impl Reads {
                 Err(error @ (Error::NotLeader { .. } | Error::NoLeader)) => error,
                 confirmed => return confirmed.map(|id| id.index),
             };
-            let retried = if call.outlasts_outages() {
+            let retried = if call.patience.waits() {
                 Box::pin(call.pause(self.await_end_of_outage(search.ends_at()))).await?;
                 search.check_time(error)
             } else {
