@@ -62,7 +62,11 @@ class BaseStore(Writes, Generic[LeaseT, LockT, LeadershipT]):
         revision: int = 0,
         timeout: float | None = None,
     ) -> Call[RangeAnswer]:
-        """Reads a `Prefix` or an `Interval`, like `get`. Members limit the size of the answer, so check `more`."""
+        """Reads a `Prefix` or an `Interval`, like `get`.
+
+        Without a `limit`, this returns all keys at one revision, or raises `Invalid` above 256 MiB: use `scan` then.
+        With one, members can return fewer keys than it allows, so check `more`.
+        """
         at = (consistency, max_age, min_revision, str(route))
         return self._store.range(Get(keys, limit, descending, keys_only), revision, at, (timeout, ()))
 

@@ -13,7 +13,14 @@ def fill(store, count):
     return keys
 
 
-def test_a_scan_reads_more_than_a_range_at_one_revision(store):
+def test_a_range_without_a_limit_returns_all_pages(store):
+    keys = fill(store, 16)
+    for descending in (False, True):
+        answer = store.range(Prefix("big/"), descending=descending)
+        assert ([kv.key for kv in answer.kvs], answer.more) == (sorted(keys, reverse=descending), False)
+
+
+def test_a_scan_reads_more_than_a_page_at_one_revision(store):
     keys = fill(store, 16)
     assert store.range(Prefix("big/"), limit=len(keys)).more
     scan = store.scan(Prefix("big/"))
