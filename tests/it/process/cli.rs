@@ -53,7 +53,7 @@ async fn json_answers_have_the_documented_fields() {
     assert_eq!(fields(&get["header"]), HEADER);
     assert_eq!(fields(&get["evidence"]), EVIDENCE);
     assert_eq!(fields(&get["evidence"]["served_by"]), ["id", "role"]);
-    assert_eq!(fields(&get["evidence"]["waited_us"]), ["apply", "queue", "quorum"]);
+    assert_eq!(fields(&get["evidence"]["waited_us"]), ["apply", "quorum"]);
     let kv = json!({"key": "k", "value": "v", "create_revision": revision,
         "mod_revision": revision, "version": 1, "lease": 0});
     assert_eq!(get["kvs"], json!([kv]));

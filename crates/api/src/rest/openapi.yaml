@@ -488,4 +488,3 @@ components:
           properties:
             quorum: { type: integer, format: int64 }
             apply: { type: integer, format: int64 }
-            queue: { type: integer, format: int64 }

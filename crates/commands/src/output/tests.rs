@@ -71,7 +71,7 @@ fn the_json_of_a_read_is_stable() {
         r#""count":3,"more":true,"evidence":{"level_asked":"bounded","level_served":"bounded","#,
         r#""mechanism":"staleness_bound","served_by":{"id":2,"role":"follower"},"#,
         r#""leader_id":null,"read_index":39,"staleness_bound_ms":null,"#,
-        r#""leader_contact_age_ms":12,"waited_us":{"quorum":1200,"apply":0,"queue":0}}}"#,
+        r#""leader_contact_age_ms":12,"waited_us":{"quorum":1200,"apply":0}}}"#,
         "\n",
     ];
     assert_eq!(

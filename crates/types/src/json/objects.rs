@@ -155,8 +155,6 @@ struct ServedByObject {
 struct WaitedObject {
     quorum: u128,
     apply: u128,
-    /// Always 0. The first release printed it, so scripts may read it.
-    queue: u128,
 }
 
 impl From<Evidence> for EvidenceObject {
@@ -171,7 +169,7 @@ impl From<Evidence> for EvidenceObject {
             read_index: evidence.read_index,
             staleness_bound_ms: evidence.staleness_bound.as_ref().map(Duration::as_millis),
             leader_contact_age_ms: evidence.leader_contact_age.as_ref().map(Duration::as_millis),
-            waited_us: WaitedObject { quorum, apply, queue: 0 },
+            waited_us: WaitedObject { quorum, apply },
         }
     }
 }
