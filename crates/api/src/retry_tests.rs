@@ -5,7 +5,7 @@ use std::{convert::Infallible, future, time::Duration};
 use http::{Request, Response, StatusCode};
 use quorate_config::Config;
 use quorate_transport::CallMemory;
-use quorate_types::{Alarm, Error};
+use quorate_types::Error;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Code, Status, body::Body};
 use tower::ServiceExt;
@@ -43,57 +43,8 @@ fn invites_retry(response: &Response<Body>) -> bool {
         || response.headers().contains_key("retry-after")
 }
 
-/// Lists one error of each variant, and fails to compile if a variant is missing.
-macro_rules! every_error {
-    ($($variant:ident $(($($value:expr),*))? $({$($field:ident: $content:expr),*})?,)*) => {{
-        let _ = |error: &Error| match error {
-            $(#[allow(unreachable_patterns)] Error::$variant { .. } => (),)*
-        };
-        vec![$(Error::$variant $(($($value),*))? $({$($field: $content),*})?),*]
-    }};
-}
-
-fn errors() -> Vec<Error> {
-    let (text, time) = (String::new, Duration::from_secs(1));
-    every_error! {
-        Invalid(text()),
-        TooLarge { what: text(), limit: 1, actual: 2 },
-        Compacted { requested: 1, compacted: 2 },
-        FutureRevision { requested: 2, current: 1 },
-        LeaseNotFound(1),
-        LeaseExists(1),
-        KeyNotFound("key".into()),
-        Alarm(Alarm::NoSpace),
-        SessionExpired(1),
-        SessionSeq { seq: 1, acknowledged_below: 2 },
-        LockLost { owner_key: "key".into(), token: 1, current_token: 2 },
-        NotLeader { leader: None },
-        WrongRoute { asked: text(), member: 1, role: text(), leader: None },
-        NoLeader,
-        NoQuorum,
-        NotReady(text()),
-        ShuttingDown,
-        LeaseExpired,
-        TooStale { have: None, want: time },
-        WaitTimeout { have: 1, want: 2 },
-        Deadline { waiting_for: text(), maybe_committed: false },
-        Deadline { waiting_for: text(), maybe_committed: true },
-        UnknownOutcome(text()),
-        Overloaded { what: text(), limit: 1, retry_after: time },
-        NoSpace { member: 1, unit: text(), free: 1, needed: 2 },
-        Stopped(text()),
-        Connection { endpoint: text(), why: text(), maybe_committed: false },
-        Connection { endpoint: text(), why: text(), maybe_committed: true },
-        Protocol(text()),
-        WrongCluster(text()),
-        MemberNotFound(1),
-        ChangeRefused(text()),
-        Removed(1),
-    }
-}
-
 fn unknown_outcomes() -> Vec<Error> {
-    let unknown: Vec<_> = errors().into_iter().filter(Error::maybe_committed).collect();
+    let unknown: Vec<_> = Error::samples().into_iter().filter(Error::maybe_committed).collect();
     assert!(!unknown.is_empty());
     unknown
 }
@@ -130,7 +81,7 @@ fn no_http_status_invites_the_retry_of_a_write_whose_outcome_is_unknown() {
 
 #[test]
 fn the_metadata_says_whether_the_outcome_is_unknown() {
-    for error in errors() {
+    for error in Error::samples() {
         for status in etcd_statuses(&error) {
             let is_marked = status.metadata().contains_key("quorate-maybe-committed");
             assert_eq!(is_marked, error.maybe_committed(), "{error:?}");

@@ -11,6 +11,7 @@ mod call;
 pub mod caller;
 pub mod error;
 mod error_class;
+mod error_samples;
 #[doc(hidden)]
 pub mod input;
 mod into_bytes;
