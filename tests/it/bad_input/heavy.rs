@@ -40,14 +40,19 @@ async fn count(cluster: &Cluster) -> u64 {
 async fn the_command_line_deletes_many_keys_in_one_revision_and_says_when_a_list_is_cut() {
     let cluster = member().await;
     fill(&cluster, short_keys(), 0).await;
+
+    let get =
+        |options: &[&str]| cluster.cli(&[&["get", "k/", "--prefix", PATIENTLY], options].concat()).expect(0);
+    let whole = get(&[]);
+    assert_eq!((whole.stdout.lines().count(), &*whole.stderr), (MANY, ""));
+
+    // A member returns one page, even if the limit is higher.
     for form in ["simple", "table"] {
-        let listed = cluster.cli(&["get", "k/", "--prefix", "-o", form, PATIENTLY]).expect(0);
+        let listed = get(&["--limit", "20000", "-o", form]);
         assert!(listed.stderr.contains("showing 10000 of 10001 pairs"), "{form}: {}", listed.stderr);
     }
-    assert_eq!(
-        cluster.cli(&["get", "k/", "--prefix", "-o", "json", PATIENTLY]).expect(0).json()["more"],
-        true
-    );
+    assert_eq!(get(&["--limit", "20000", "-o", "json"]).json()["more"], true);
+
     let read = cluster.cli(&["txn", "then get prefix k/", PATIENTLY]).expect(0);
     assert!(read.stdout.starts_with("succeeded, revision 12\nget: 10001 found\n"), "{}", read.stderr);
     let deleted = cluster.cli(&["del", "k/", "--prefix", "--prev-kv", PATIENTLY]).expect(0);
