@@ -498,7 +498,10 @@ async fn serve(world: &World, member: &Member, node: &Node, leave: &Notify) -> t
 /// replaced.
 fn cannot_replace(error: &Error) -> bool {
     match error {
-        Error::Invalid(why) => why.contains("only a voter can") || why.contains("already replacing"),
+        Error::Start(failed) => {
+            let why = failed.to_string();
+            why.contains("only a voter can") || why.contains("already replacing")
+        }
         other => matches!(other, Error::MemberNotFound(_)),
     }
 }
