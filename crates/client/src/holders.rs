@@ -3,9 +3,10 @@
 //! The member only tells the holders that their leases are lost. A lease is revoked when its holder drops it, so a lock
 //! never passes on while work under it may still be running.
 
-use std::future::pending;
+use std::{future::pending, sync::Arc};
 
 use parking_lot::Mutex;
+use quorate_common::end::End;
 use quorate_types::Error;
 use tokio::{
     sync::watch,
@@ -17,18 +18,26 @@ use tokio_util::{
 };
 
 /// The leases that a program keeps through one member.
-#[derive(Default)]
 pub struct Holders {
     dismissed: Mutex<CancellationToken>,
     /// Why the member refuses all requests, while it does.
     refusal: watch::Sender<Option<Error>>,
-    /// Why the member has ended, once it has.
-    end: watch::Sender<Option<Error>>,
+    end: Arc<End>,
     /// Counts each lease until it is revoked, or left to expire.
     leases: TaskTracker,
 }
 
 impl Holders {
+    /// Creates the holders of the member that has this `end`.
+    pub fn new(end: Arc<End>) -> Holders {
+        Holders {
+            dismissed: Mutex::default(),
+            refusal: watch::Sender::default(),
+            end,
+            leases: TaskTracker::new(),
+        }
+    }
+
     /// Tells all holders and waiters to stop, and refuses new ones. Returns the number of leases that are still in use at
     /// `deadline`.
     pub async fn dismiss(&self, deadline: Instant) -> usize {
@@ -49,14 +58,6 @@ impl Holders {
         self.refusal.send_replace(refusal);
     }
 
-    /// Refuses for good, because the member has ended. That also ends the pauses of the program's loops.
-    pub fn close(&self, cause: Error) {
-        if self.end.borrow().is_none() {
-            self.end.send_replace(Some(cause.clone()));
-            self.set_refusal(Some(cause));
-        }
-    }
-
     pub(crate) fn count_lease(&self) -> TaskTrackerToken {
         self.leases.token()
     }
@@ -73,21 +74,22 @@ pub(crate) fn dismissal(holders: Option<&Holders>) -> impl Future<Output = ()> +
     }
 }
 
-/// Resolves with the reason when the member that has these `holders` refuses all requests. Never resolves for a client.
+/// Resolves with the reason when the member that has these `holders` refuses all requests, for now or for good. Never
+/// resolves for a client.
 pub(crate) async fn refusal(holders: Option<&Holders>) -> Error {
-    first_error(holders.map(|holders| &holders.refusal)).await
+    let Some(holders) = holders else { return pending().await };
+    let mut refusals = holders.refusal.subscribe();
+    let refused = async { refusals.wait_for(Option::is_some).await.ok()?.clone() };
+
+    tokio::select! {
+        biased;
+        cause = holders.end.closed() => cause,
+        Some(refusal) = refused => refusal,
+    }
 }
 
 /// Resolves with the cause when the member that has these `holders` has ended. Never resolves for a client.
 pub(crate) async fn end(holders: Option<&Holders>) -> Error {
-    first_error(holders.map(|holders| &holders.end)).await
-}
-
-async fn first_error(errors: Option<&watch::Sender<Option<Error>>>) -> Error {
-    if let Some(mut errors) = errors.map(watch::Sender::subscribe)
-        && let Some(error) = errors.wait_for(Option::is_some).await.ok().and_then(|error| error.clone())
-    {
-        return error;
-    }
-    pending().await
+    let Some(holders) = holders else { return pending().await };
+    holders.end.closed().await
 }

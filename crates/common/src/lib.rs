@@ -7,6 +7,8 @@
 //! - [`pb`]: the protobuf types of the native API, and their conversions.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+#[doc(hidden)]
+pub mod end;
 pub mod env;
 #[doc(hidden)]
 pub mod log_limit;

@@ -4,6 +4,7 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::BoxFuture};
 use quorate_common::{
+    end::End,
     env::{Env, Moment},
     pb::v1,
 };
@@ -15,8 +16,6 @@ use tokio::{
     task::coop::consume_budget,
     time::{Instant, timeout_at},
 };
-
-use crate::end::End;
 
 /// What a request costs of the 128 units that tokio gives a task between two yields. One unit suits an
 /// operation on a channel, and even a local read does many times that work.

@@ -83,7 +83,6 @@ mod contention;
 mod data_dir;
 mod deadlines;
 mod divergence;
-mod end;
 mod fitness;
 mod handles;
 mod health;
@@ -478,8 +477,7 @@ impl Inner {
     /// Refuses all further calls with `cause`, and ends the watches and the program's locks. Running calls may finish.
     fn close(&self, cause: Error) {
         self.base.lifecycle.end().close(cause.clone());
-        self.watches.close(cause.clone());
-        self.holders.close(cause);
+        self.watches.close(cause);
         self.admission.close();
     }
 

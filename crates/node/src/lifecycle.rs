@@ -14,13 +14,11 @@ use std::{
 
 use futures::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
-use quorate_common::env::pausable;
+use quorate_common::{end::End, env::pausable};
 use quorate_telemetry::error;
 use quorate_types::{Error, error::panic_text};
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-
-use crate::end::End;
 
 /// A member's lifecycle state, tracked from the moment its peer listener starts. All clones share it.
 #[derive(Clone, Default)]

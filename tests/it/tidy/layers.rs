@@ -8,7 +8,7 @@ pub struct Layers(&'static [(&'static str, &'static str)]);
 
 pub const NODE: Layers = Layers(&[
     // What the parts share.
-    ("", "end lifecycle listeners start_error call base ticker admission login applied deadlines contention"),
+    ("", "lifecycle listeners start_error call base ticker admission login applied deadlines contention"),
     ("", "data_dir peer_port handles"),
     // The parts.
     ("", "leader identity write capacity read leases lock_calls members health divergence"),

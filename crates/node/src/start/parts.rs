@@ -37,7 +37,7 @@ pub fn assemble(
     let Starting { config, env, own_identity, peer_tls, peer_connections, lifecycle, has_peers, .. } =
         starting;
     let calls = Arc::new(Calls::new(&config, &env).with_members(handles.peer_clients.clone()));
-    let holders = Arc::new(Holders::default());
+    let holders = Arc::new(Holders::new(lifecycle.end().clone()));
     let mut tasks = Tasks::default();
 
     let leadership = LeaderTracker::new(handles, raft, vote_guard, &mut tasks);

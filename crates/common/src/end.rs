@@ -1,9 +1,9 @@
-//! The end of a member, which is final: it has failed, was removed or has shut down. `requests::state` has the rule.
-
-use std::sync::OnceLock;
+//! The end of a member, which is final: it has failed, was removed or has shut down. The member's calls and its program's
+//! locks both watch this one record.
 
 use futures::FutureExt;
 use quorate_types::Error;
+use tokio::sync::SetOnce;
 use tokio_util::{future::FutureExt as _, sync::CancellationToken};
 
 /// Tells calls that their member serves no more, and why.
@@ -12,14 +12,14 @@ use tokio_util::{future::FutureExt as _, sync::CancellationToken};
 /// [reaches](End::reach) the end later. A failure takes both steps at once.
 #[derive(Debug, Default)]
 pub struct End {
-    cause: OnceLock<Error>,
+    cause: SetOnce<Error>,
     reached: CancellationToken,
 }
 
 impl End {
     /// Refuses new calls, and further attempts of running ones. The first cause counts.
     pub fn close(&self, cause: Error) {
-        self.cause.get_or_init(|| cause);
+        let _ = self.cause.set(cause);
     }
 
     /// Also ends all waits.
@@ -31,6 +31,11 @@ impl End {
     /// Fails with the cause once the member is closed.
     pub fn check(&self) -> Result<(), Error> {
         self.cause.get().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Resolves with the cause once the member is closed.
+    pub async fn closed(&self) -> Error {
+        self.cause.wait().await.clone()
     }
 
     /// Awaits `future`, or fails with the cause when the end is reached.
@@ -47,6 +52,7 @@ impl End {
     pub fn explain(&self, error: Error) -> Error {
         let Err(cause) = self.check() else { return error };
         match error {
+            // The message names the cause only once.
             Error::UnknownOutcome(why) if why.ends_with(&cause.to_string()) => Error::UnknownOutcome(why),
             Error::UnknownOutcome(why) => Error::UnknownOutcome(format!("{why}; {cause}")),
             error if error.maybe_committed() => Error::UnknownOutcome(cause.to_string()),
