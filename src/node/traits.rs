@@ -4,10 +4,7 @@
 // A method that kept its default would bypass the member's own version.
 #![warn(clippy::missing_trait_methods)]
 
-use std::{sync::Arc, time::Duration};
-
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use quorate_client::{
     ScanAnswer,
     api::{Api, AsyncResult, AuthApi, Internals, KvApi, LeaseApi, WatchApi, WatchStream},
@@ -19,7 +16,6 @@ use quorate_types::{
     KeyValue, LeaseId, LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Role, Scan, Txn,
     TxnResult, User, Watch, WriteAnswer,
 };
-use tokio::sync::Notify;
 
 use super::Node;
 
@@ -140,36 +136,11 @@ impl Api for Node {
         self.inner.fails_over()
     }
 
-    fn required_backoff(&self, retry_after: Duration) -> Duration {
-        self.inner.required_backoff(retry_after)
-    }
-
     fn internals(&self) -> Internals<'_> {
         self.inner.internals()
     }
 
-    fn wait_for_contenders(&self, key: &Bytes) -> Option<BoxFuture<'static, ()>> {
-        self.inner.wait_for_contenders(key)
-    }
-
     fn unbound(&self) -> Option<Node> {
         None
-    }
-
-    fn watch_prompted(&self, watch: Watch, prompt: Arc<Notify>) -> impl AsyncResult<WatchStream> {
-        self.inner.watch_prompted(watch, prompt)
-    }
-
-    fn confirm_ready(&self) -> bool {
-        self.inner.confirm_ready()
-    }
-
-    fn leased_txn(
-        &self,
-        grant: Grant,
-        txn: Txn,
-        timeout: Option<Duration>,
-    ) -> impl AsyncResult<WriteAnswer<TxnResult>> {
-        self.inner.call(move |node| async move { node.leased_txn(grant, txn, timeout).await })
     }
 }

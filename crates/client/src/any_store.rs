@@ -1,7 +1,7 @@
 //! A client or an embedded member whose type is hidden. Code that is written against it is compiled once, here, and not
 //! again in each program for each kind of store (ARCHITECTURE.md, "Compiling each path once").
 
-use std::{any::Any, sync::Arc, time::Duration};
+use std::{any::Any, sync::Arc};
 
 use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture};
@@ -9,7 +9,6 @@ use quorate_types::{
     CallOptions, Consistency, Error, Grant, Granted, KeptAlive, KeyValue, LeaseId, LeaseInfo, Put, Range,
     RangeAnswer, Revoked, Txn, TxnResult, Watch, WriteAnswer,
 };
-use tokio::sync::Notify;
 
 use crate::{
     api::{Api, Internals, WatchStream},
@@ -39,24 +38,14 @@ pub(crate) trait DynStore: Send + Sync {
         after: Option<Bytes>,
         options: CallOptions,
     ) -> Reply<'_, LeaseInfo>;
-    fn leased_txn(
-        &self,
-        grant: Grant,
-        txn: Txn,
-        timeout: Option<Duration>,
-    ) -> Reply<'_, WriteAnswer<TxnResult>>;
 
     fn watch_with(&self, watch: Watch) -> Reply<'_, WatchStream>;
-    fn watch_prompted(&self, watch: Watch, prompt: Arc<Notify>) -> Reply<'_, WatchStream>;
 
     fn env(&self) -> &Env;
     fn lock_permits_max(&self) -> u32;
     fn fails_over(&self) -> bool;
-    fn required_backoff(&self, retry_after: Duration) -> Duration;
     fn internals(&self) -> Internals<'_>;
-    fn wait_for_contenders(&self, key: &Bytes) -> Option<BoxFuture<'static, ()>>;
     fn unbound(&self) -> Option<AnyStore>;
-    fn confirm_ready(&self) -> bool;
 
     /// Returns the store that was passed to [`erase`].
     fn original(&self) -> &dyn Any;
@@ -98,21 +87,8 @@ impl<A: Api> DynStore for Erased<A> {
         self.0.time_to_live(lease, after, options).boxed()
     }
 
-    fn leased_txn(
-        &self,
-        grant: Grant,
-        txn: Txn,
-        timeout: Option<Duration>,
-    ) -> Reply<'_, WriteAnswer<TxnResult>> {
-        self.0.leased_txn(grant, txn, timeout).boxed()
-    }
-
     fn watch_with(&self, watch: Watch) -> Reply<'_, WatchStream> {
         self.0.watch_with(watch).boxed()
-    }
-
-    fn watch_prompted(&self, watch: Watch, prompt: Arc<Notify>) -> Reply<'_, WatchStream> {
-        self.0.watch_prompted(watch, prompt).boxed()
     }
 
     fn env(&self) -> &Env {
@@ -127,24 +103,12 @@ impl<A: Api> DynStore for Erased<A> {
         self.0.fails_over()
     }
 
-    fn required_backoff(&self, retry_after: Duration) -> Duration {
-        self.0.required_backoff(retry_after)
-    }
-
     fn internals(&self) -> Internals<'_> {
         self.0.internals()
     }
 
-    fn wait_for_contenders(&self, key: &Bytes) -> Option<BoxFuture<'static, ()>> {
-        self.0.wait_for_contenders(key)
-    }
-
     fn unbound(&self) -> Option<AnyStore> {
         self.0.unbound().as_ref().map(erase)
-    }
-
-    fn confirm_ready(&self) -> bool {
-        self.0.confirm_ready()
     }
 
     fn original(&self) -> &dyn Any {

@@ -344,52 +344,16 @@ pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
     /// node, which stops with its member.
     fn fails_over(&self) -> bool;
 
-    /// The part of an [`Error::Overloaded`]'s `retry_after` that locks and elections must wait for.
-    #[doc(hidden)]
-    fn required_backoff(&self, retry_after: Duration) -> Duration {
-        retry_after
-    }
-
     /// Returns the state that all requests of this handle share.
     #[doc(hidden)]
     fn internals(&self) -> Internals<'_> {
         Internals::default()
     }
 
-    /// Returns a wait for the other writers that keep losing at `key`, if this store knows of any.
-    #[doc(hidden)]
-    fn wait_for_contenders(&self, _key: &Bytes) -> Option<BoxFuture<'static, ()>> {
-        None
-    }
-
     /// Returns a client with the same settings that has not bound itself to a cluster yet.
     #[doc(hidden)]
     fn unbound(&self) -> Option<Self> {
         None
-    }
-
-    /// Like [`WatchApi::watch_with`]. The watch also reports its progress whenever `prompt` is notified.
-    #[doc(hidden)]
-    fn watch_prompted(&self, watch: Watch, _prompt: Arc<Notify>) -> impl AsyncResult<WatchStream> {
-        self.watch_with(watch)
-    }
-
-    /// Completes a `ready` request whose read has succeeded. Returns false if the request must wait longer.
-    #[doc(hidden)]
-    fn confirm_ready(&self) -> bool {
-        true
-    }
-
-    /// Grants a lease with an id of the caller's choice, and runs a transaction that uses it, in one round of
-    /// replication. After a refusal, make the two writes separately, which gives each its own error.
-    #[doc(hidden)]
-    fn leased_txn(
-        &self,
-        _grant: Grant,
-        _txn: Txn,
-        _timeout: Option<Duration>,
-    ) -> impl AsyncResult<WriteAnswer<TxnResult>> {
-        async { Err(Error::Protocol("a lease must be granted before it is used".into())) }
     }
 }
 
@@ -407,6 +371,8 @@ pub struct Internals<'a> {
     pub update_turns: Option<&'a Turns>,
     /// The leases of locks that could not be revoked.
     pub abandoned_leases: Option<&'a Abandoned>,
+    /// The steps of those requests that differ between a client and a member.
+    pub hooks: &'a dyn Hooks,
 }
 
 impl Internals<'_> {
@@ -424,6 +390,50 @@ impl Default for Internals<'_> {
             holders: None,
             update_turns: None,
             abandoned_leases: None,
+            hooks: &NoHooks,
         }
     }
 }
+
+/// The steps of locks, mirrors, updates and `ready` that a client and a member each do in their own way.
+#[doc(hidden)]
+pub trait Hooks: Sync {
+    /// The part of an [`Error::Overloaded`]'s `retry_after` that locks and elections must wait for.
+    fn required_backoff(&self, retry_after: Duration) -> Duration {
+        retry_after
+    }
+
+    /// Returns a wait for the other writers that keep losing at `key`, if this store knows of any.
+    fn wait_for_contenders(&self, _key: &Bytes) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
+
+    /// Starts a watch that also reports its progress whenever `prompt` is notified, if this store has such watches.
+    fn watch_prompted(
+        &self,
+        _watch: &Watch,
+        _prompt: Arc<Notify>,
+    ) -> Option<BoxFuture<'_, Result<WatchStream, Error>>> {
+        None
+    }
+
+    /// Completes a `ready` request whose read has succeeded. Returns false if the request must wait longer.
+    fn confirm_ready(&self) -> bool {
+        true
+    }
+
+    /// Grants a lease with an id of the caller's choice, and runs a transaction that uses it, in one round of
+    /// replication. After a refusal, make the two writes separately, which gives each its own error.
+    fn leased_txn(
+        &self,
+        _grant: Grant,
+        _txn: Txn,
+        _timeout: Option<Duration>,
+    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
+        Box::pin(async { Err(Error::Protocol("a lease must be granted before it is used".into())) })
+    }
+}
+
+struct NoHooks;
+
+impl Hooks for NoHooks {}

@@ -60,6 +60,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
@@ -420,16 +421,12 @@ impl api::Api for Client {
         true
     }
 
-    /// Leaves out the backoff that only a circuit breaker asks for: the retry can use another member.
-    fn required_backoff(&self, retry_after: Duration) -> Duration {
-        retry_after.min(self.view().backoff_left(Instant::now()))
-    }
-
     fn internals(&self) -> api::Internals<'_> {
         api::Internals {
             default_timeout: self.inner.settings.timeout,
             update_turns: Some(&self.inner.update_turns),
             abandoned_leases: Some(&self.inner.abandoned),
+            hooks: self,
             ..Default::default()
         }
     }
@@ -437,9 +434,21 @@ impl api::Api for Client {
     fn unbound(&self) -> Option<Client> {
         self.inner.settings.clone().build().ok()
     }
+}
 
-    fn watch_prompted(&self, watch: Watch, prompt: Arc<Notify>) -> impl api::AsyncResult<api::WatchStream> {
-        self.start_watch(watch, prompt)
+#[doc(hidden)]
+impl api::Hooks for Client {
+    /// Leaves out the backoff that only a circuit breaker asks for: the retry can use another member.
+    fn required_backoff(&self, retry_after: Duration) -> Duration {
+        retry_after.min(self.view().backoff_left(Instant::now()))
+    }
+
+    fn watch_prompted(
+        &self,
+        watch: &Watch,
+        prompt: Arc<Notify>,
+    ) -> Option<BoxFuture<'_, Result<WatchStream, Error>>> {
+        Some(self.start_watch(watch.clone(), prompt))
     }
 
     fn leased_txn(
@@ -447,7 +456,7 @@ impl api::Api for Client {
         grant: Grant,
         txn: Txn,
         timeout: Option<Duration>,
-    ) -> impl api::AsyncResult<WriteAnswer<TxnResult>> {
+    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
         self.send_leased_txn(grant, txn, CallOptions { timeout, ..CallOptions::default() })
     }
 

@@ -118,7 +118,7 @@ use futures::future::BoxFuture;
 use quorate_audit::{AuditLog, AuditedCall};
 use quorate_client::{
     abandoned::Abandoned,
-    api::{Api, AsyncResult, Internals, KvApi, LeaseApi, WatchStream},
+    api::{Api, Hooks, Internals, KvApi, LeaseApi, WatchStream},
     recipes::Holders,
     requests::Turns,
     session::Sessions,
@@ -394,15 +394,22 @@ impl Api for Node {
             holders: Some(&*self.inner.holders).filter(|_| self.origin == Origin::Program),
             update_turns: Some(&self.inner.update_turns),
             abandoned_leases: Some(&self.inner.abandoned),
+            hooks: self,
         }
     }
+}
 
+impl Hooks for Node {
     fn wait_for_contenders(&self, key: &Bytes) -> Option<BoxFuture<'static, ()>> {
         self.inner.contention.wait_for(key)
     }
 
-    fn watch_prompted(&self, watch: Watch, prompt: Arc<Notify>) -> impl AsyncResult<WatchStream> {
-        self.start_prompted_watch(watch, prompt)
+    fn watch_prompted(
+        &self,
+        watch: &Watch,
+        prompt: Arc<Notify>,
+    ) -> Option<BoxFuture<'_, Result<WatchStream, Error>>> {
+        Some(self.start_prompted_watch(watch.clone(), prompt))
     }
 
     fn confirm_ready(&self) -> bool {
@@ -414,9 +421,14 @@ impl Api for Node {
         grant: Grant,
         txn: Txn,
         timeout: Option<Duration>,
-    ) -> impl AsyncResult<WriteAnswer<TxnResult>> {
+    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
         let options = CallOptions { timeout, ..CallOptions::default() };
-        self.grant_and_txn(grant, options.clone(), txn, options)
+        if !self.patience.waits() {
+            return self.grant_and_txn(grant, options.clone(), txn, options);
+        }
+
+        // Like every write of the embedding program, it goes on while the program does not poll it.
+        self.call(|node| async move { node.grant_and_txn(grant, options.clone(), txn, options).await })
     }
 }
 

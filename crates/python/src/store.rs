@@ -346,7 +346,8 @@ impl Store {
     /// Returns a wait for the other writers that keep losing at `key`, if there are any.
     fn wait_for_contenders(&self, key: Arg<Bytes>) -> PyResult<Option<Call>> {
         let (worker, Backend::Member(node)) = self.backend()? else { return Ok(None) };
-        Ok(worker.within(|| node.wait_for_contenders(&key.0)).map(|wait| worker.read(wait.map(Ok).boxed())))
+        let wait = worker.within(|| node.internals().hooks.wait_for_contenders(&key.0));
+        Ok(wait.map(|wait| worker.read(wait.map(Ok).boxed())))
     }
 
     fn ready(&self, timeout: Arg<Option<Duration>>) -> PyResult<Call> {

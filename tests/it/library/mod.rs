@@ -7,6 +7,7 @@ mod errors;
 mod exactly_once;
 mod failed_starts;
 mod faults;
+mod internals;
 mod lease_ids;
 mod lifecycle;
 mod local_reads;

@@ -164,7 +164,8 @@ impl Follower {
 
         let (start_revision, progress_interval) = (self.revision() + 1, Some(CONFIRM_INTERVAL));
         let watch = Watch { start_revision, progress_interval, ..Watch::new(self.keys.clone()) };
-        let mut updates = self.api.watch_prompted(watch, self.contact.prompt()).await?;
+        let prompted = self.api.internals().hooks.watch_prompted(&watch, self.contact.prompt());
+        let mut updates = prompted.unwrap_or_else(|| self.api.watch_with(watch)).await?;
         let contact = self.contact();
         let mut revisions =
             pin!(stream::repeat(()).then(|()| sleep(CONFIRM_INTERVAL)).then(|()| contact.ask()));

@@ -54,7 +54,7 @@ impl Backoff {
     /// The cause, as soon as an embedded member has ended.
     pub async fn pause(&mut self, api: &AnyStore, error: &Error) -> Result<(), Error> {
         let required = match error {
-            Error::Overloaded { retry_after, .. } => api.required_backoff(*retry_after),
+            Error::Overloaded { retry_after, .. } => api.internals().hooks.required_backoff(*retry_after),
             _ => Duration::ZERO,
         };
 

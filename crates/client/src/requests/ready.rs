@@ -79,7 +79,7 @@ async fn probe(api: &AnyStore, time: Duration) -> Result<(), Error> {
         Err(error) if error.refusal() != Some(Refusal::PermissionDenied) => return Err(error),
         _ => {}
     }
-    match api.confirm_ready() {
+    match api.internals().hooks.confirm_ready() {
         true => Ok(()),
         false => Err(Error::NotReady("it is starting or stopping".into())),
     }

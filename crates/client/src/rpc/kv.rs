@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Header, KeyValue, Level, Put, Range,
     RangeAnswer, Revision, Route, Txn, TxnResult, WriteAnswer,
@@ -131,13 +131,13 @@ impl Client {
         self.write(options, request, send, convert).await
     }
 
-    /// Implements [`Api::leased_txn`](crate::api::Api::leased_txn).
+    /// Implements [`Hooks::leased_txn`](crate::api::Hooks::leased_txn).
     pub(crate) fn send_leased_txn(
         &self,
         grant: Grant,
         txn: Txn,
         options: CallOptions,
-    ) -> impl AsyncResult<WriteAnswer<TxnResult>> {
+    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
         self.in_task(move |client| async move {
             let txn = v1::TxnRequest { txn: Some(txn.into()), write_options: None };
             let request = v1::LeasedTxnRequest { grant: Some(grant.into()), txn: Some(txn) };

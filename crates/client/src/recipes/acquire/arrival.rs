@@ -65,7 +65,12 @@ pub(super) async fn arrive(
     let requested = OwnedLease::requested(api, Granted { id, ttl: stored_ttl }, sent);
     let requested = lease.insert(requested.for_lock(&acquire.name));
 
-    match api.leased_txn(Grant { id, ttl, session: false }, joining(&acquire), timeout).await {
+    match api
+        .internals()
+        .hooks
+        .leased_txn(Grant { id, ttl, session: false }, joining(&acquire), timeout)
+        .await
+    {
         Ok(answer) => {
             requested.start_renewals(sent);
             return Ok(Arrival { acquire, written: Some(answer) });

@@ -3,13 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, future::BoxFuture, stream};
 use parking_lot::Mutex;
 use quorate_types::*;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    api::{Api, KvApi, LeaseApi, WatchApi, WatchStream},
+    api::{Api, Hooks, Internals, KvApi, LeaseApi, WatchApi, WatchStream},
     env::{Clock, Env, Moment, Tcp},
 };
 
@@ -193,12 +193,18 @@ impl Api for Cluster {
         true
     }
 
-    async fn leased_txn(
+    fn internals(&self) -> Internals<'_> {
+        Internals { hooks: self, ..Internals::default() }
+    }
+}
+
+impl Hooks for Cluster {
+    fn leased_txn(
         &self,
         _: Grant,
         txn: Txn,
         timeout: Option<Duration>,
-    ) -> Result<WriteAnswer<TxnResult>, Error> {
-        self.txn_with(txn, CallOptions { timeout, ..CallOptions::default() }).await
+    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
+        Box::pin(self.txn_with(txn, CallOptions { timeout, ..CallOptions::default() }))
     }
 }

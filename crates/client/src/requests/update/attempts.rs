@@ -118,8 +118,9 @@ impl<'a> Update<'a> {
                 held.push(turn);
             }
 
+            let hooks = self.api.internals().hooks;
             let contenders =
-                Vec::from_iter(self.keys.iter().filter_map(|key| self.api.wait_for_contenders(key)));
+                Vec::from_iter(self.keys.iter().filter_map(|key| hooks.wait_for_contenders(key)));
             if !contenders.is_empty() {
                 let _ = timeout_at(half_time, join_all(contenders)).await;
             }
