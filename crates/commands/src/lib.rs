@@ -30,6 +30,7 @@ pub mod output;
 pub mod progress;
 mod revisions;
 pub mod signals;
+pub mod text_file;
 pub mod times;
 mod transfer;
 mod txn;

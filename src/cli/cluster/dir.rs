@@ -10,9 +10,8 @@ use std::{
 };
 
 use quorate_client::Credentials;
-use quorate_commands::{SECRET_VARIABLES, launcher::MemberDir};
+use quorate_commands::{SECRET_VARIABLES, launcher::MemberDir, text_file};
 use quorate_store::atomic_file::{self, ignore_not_found};
-use quorate_types::input::text;
 
 use super::{
     error::ClusterError,
@@ -110,7 +109,7 @@ impl ClusterDir {
     pub fn settings(&self) -> Result<Option<Settings>, ClusterError> {
         let file = self.settings_file();
         let settings = match fs::read(&file) {
-            Ok(bytes) => text::decode(&bytes).and_then(|text| text.parse()),
+            Ok(bytes) => text_file::decode(&bytes).and_then(|text| text.parse()),
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(cannot("read", &file)(error)),
         };

@@ -5,7 +5,9 @@ mod prompt;
 use std::{convert::identity, env, ffi::OsStr, io, os::unix::ffi::OsStrExt, path::Path, process::Command};
 
 use quorate_client::Credentials;
-use quorate_types::{Error, Secret, input::text};
+use quorate_types::{Error, Secret};
+
+use crate::text_file;
 
 /// The longest password or token on standard input. A longer line was sent by mistake.
 const LINE_BYTES_MAX: usize = 4096;
@@ -38,7 +40,7 @@ impl SecretSource {
         let (origin, text) = match (file, env::var_os(self.variable)) {
             (Some(file), _) => (format!("{} {}", self.option, file.display()), read_file(file)),
             (None, Some(value)) if !value.is_empty() => {
-                (self.variable.into(), text::decode(value.as_bytes()))
+                (self.variable.into(), text_file::decode(value.as_bytes()))
             }
             (None, _) => return Ok(None),
         };
@@ -95,7 +97,7 @@ impl SecretSource {
                  standard input, or {variable}"
             ))
         })?;
-        let password = text::decode(&typed).and_then(|text| single_line(&text));
+        let password = text_file::decode(&typed).and_then(|text| single_line(&text));
         password.map_err(|why| Error::Invalid(format!("the password: {why}")))
     }
 }
@@ -121,9 +123,9 @@ pub(crate) fn is_secret(variable: &OsStr) -> bool {
 
 fn read_file(file: &Path) -> Result<String, String> {
     if file != Path::new("-") {
-        return text::read(file);
+        return text_file::read(file);
     }
-    text::decode(&line_of_stdin().map_err(|error| error.to_string())?)
+    text_file::decode(&line_of_stdin().map_err(|error| error.to_string())?)
 }
 
 /// Reads a byte at a time, so that the rest of the input is left for this command or its child.
@@ -154,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_secret_keeps_its_spaces_and_loses_what_an_editor_adds() {
-        let read = |bytes: &[u8]| text::decode(bytes).and_then(|text| single_line(&text));
+        let read = |bytes: &[u8]| text_file::decode(bytes).and_then(|text| single_line(&text));
         for saved in
             [&b" a b"[..], b" a b\n", b" a b\r\n \r\n", b"\xef\xbb\xbf a b\n", b"\xff\xfe \0a\0 \0b\0"]
         {

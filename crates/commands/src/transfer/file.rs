@@ -6,11 +6,12 @@ use std::{
     path::Path,
 };
 
+use encoding_rs::UTF_8;
 use flate2::read::MultiGzDecoder;
 use quorate_types::input::text;
 
 use super::mistakes;
-use crate::output;
+use crate::{output, text_file};
 
 /// How many bytes tell the kinds of files apart.
 const START_BYTES: u64 = 16 << 10;
@@ -44,17 +45,16 @@ pub(super) fn decode<'a>(input: impl Read + 'a, bytes_max: u64) -> Result<Vec<u8
     };
     let input: Box<dyn Read + 'a> =
         if is_gzip { Box::new(MultiGzDecoder::new(input)) } else { Box::new(input) };
-    let mut input = input.take(bytes_max.saturating_add(1));
+
+    let (start, input) = peek(input).map_err(failed)?;
+    mistakes::in_bytes(&start).map_or(Ok(()), Err)?;
+    mistakes::in_text(UTF_8.decode(&start).0.as_bytes()).map_or(Ok(()), Err)?;
+
     let mut content = Vec::new();
-    let read = (|| {
-        let (start, input) = peek(&mut input).map_err(failed)?;
-        mistakes::in_bytes(&start).map_or(Ok(()), Err)?;
-        let (start, mut input) = peek(text::Reader::new(input)).map_err(failed)?;
-        mistakes::in_text(&start).map_or(Ok(()), Err)?;
-        input.read_to_end(&mut content).map_err(failed)
-    })();
-    // The limit may have cut a character in two, which is not the file's fault.
-    if input.limit() == 0 { Err(too_large(bytes_max)) } else { read.map(|_| content) }
+    if input.take(bytes_max.saturating_add(1)).read_to_end(&mut content).map_err(failed)? as u64 > bytes_max {
+        return Err(too_large(bytes_max));
+    }
+    text_file::decode(&content).map(String::into_bytes)
 }
 
 /// Returns the first bytes, and a reader that begins with them.

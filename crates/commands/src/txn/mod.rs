@@ -7,14 +7,14 @@ pub mod text;
 
 use quorate_types::{Txn, input};
 
-use crate::note;
+use crate::{note, text_file};
 
 /// Reads a transaction, however it was saved. JSON is recognized even without `is_json`.
 ///
 /// # Errors
 /// Fails if the transaction is malformed, or empty. An empty one usually means that its generator has failed.
 pub fn read(bytes: &[u8], is_json: bool) -> Result<Txn, String> {
-    let text = input::text::decode_keeping_line_ends(bytes).map_err(|why| format!("transaction: {why}"))?;
+    let text = text_file::decode_keeping_line_ends(bytes).map_err(|why| format!("transaction: {why}"))?;
     let is_object = text.trim_start().starts_with('{');
     if is_object {
         let text = text.replace("\r\n", "\n").replace('\r', "\n");

@@ -1,7 +1,8 @@
 //! Reads certificates and private keys as tools and editors save them: in PEM or DER.
 
-use std::{io::Read, path::Path};
+use std::path::Path;
 
+use encoding_rs::UTF_8;
 use quorate_types::input::text;
 use rustls::pki_types::{
     CertificateDer, PrivateKeyDer,
@@ -68,10 +69,9 @@ impl Content {
         if let Some(archive) = text::archive(&bytes) {
             return Err(format!("it is {archive}"));
         }
-        let mut decoded = Vec::new();
-        text::Reader::new(&bytes[..]).read_to_end(&mut decoded).map_err(|error| error.to_string())?;
-        // The comments between the sections may be in any encoding.
-        let decoded = String::from_utf8_lossy(&decoded);
+
+        // The comments between the sections may be in any encoding, so only the sections must be well-formed.
+        let decoded = UTF_8.decode(&bytes).0.replace("\r\n", "\n").replace('\r', "\n");
         match bytes[..] {
             _ if decoded.trim().is_empty() => Err("the file is empty".to_owned()),
             [0x30, 0x82, _, _, 2, 1, 3, ..] | [0x30, 0x80, 2, 1, 3, ..] => Err(PKCS12.to_owned()),

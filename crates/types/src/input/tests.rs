@@ -1,6 +1,6 @@
-use std::{io::Read, time::Duration};
+use std::time::Duration;
 
-use super::{Address, duration, text};
+use super::{Address, duration};
 
 #[test]
 fn addresses_are_read_as_people_write_them() {
@@ -61,41 +61,4 @@ fn durations_are_read_as_people_write_them() {
     }
     assert_eq!(duration::parse("30M"), duration::parse("30months"));
     assert!(duration::doubt("30M").unwrap().contains("30m for minutes"));
-}
-
-/// Returns `text` in every encoding.
-fn encodings(text: &str) -> [Vec<u8>; 4] {
-    let marked = format!("\u{feff}{text}");
-    [
-        text.into(),
-        marked.clone().into(),
-        marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-    ]
-}
-
-#[test]
-fn text_is_the_same_however_it_was_saved() {
-    // Long enough for the ends of chunks to fall inside a CRLF and a surrogate pair.
-    let meant = "ab\u{1f600}c\n".repeat(33_000);
-    for line_end in ["\n", "\r\n", "\r"] {
-        for saved in encodings(&meant.replace('\n', line_end)) {
-            let mut streamed = String::new();
-            text::Reader::new(&saved[..]).read_to_string(&mut streamed).unwrap();
-            assert!(streamed == meant && text::decode(&saved).unwrap() == meant);
-        }
-    }
-}
-
-#[test]
-fn what_is_not_text_is_named() {
-    for (bytes, cause) in [
-        (&b"\x1f\x8b\x08"[..], "gzip"),
-        (b"a\n\xe9", "line 2"),
-        (b"\xff\xfea", "UTF-16"),
-        (b"a\0b\0", "zero bytes"),
-        (b"\xff\xfe\0\0a\0\0\0", "zero bytes"),
-    ] {
-        assert!(text::decode(bytes).unwrap_err().contains(cause), "{cause}");
-    }
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt, ops::Range, path::Path};
 
-use quorate_commands::byte_size;
+use quorate_commands::{byte_size, text_file};
 use quorate_config::{Config, machine};
 use quorate_types::input::{self, text};
 use toml::{
@@ -37,7 +37,7 @@ impl fmt::Display for Mistake {
 /// # Errors
 /// Returns one line, with the line number if there is one.
 pub(super) fn read(path: &Path) -> Result<Table, String> {
-    parse(text::read(path)?).map_err(|mistake| mistake.to_string())
+    parse(text_file::read(path)?).map_err(|mistake| mistake.to_string())
 }
 
 /// Checks and rewrites an object with the one setting `name`, as if it stood in a file. The error does not repeat the name.

@@ -8,6 +8,7 @@
 mod edn;
 pub mod jepsen;
 pub mod jsonl;
+mod line_ends;
 mod order;
 mod start;
 mod text;

@@ -2,13 +2,17 @@
 
 use std::io::{self, BufRead, Cursor, Read};
 
+use encoding_rs::{Encoding, UTF_8};
 use flate2::read::MultiGzDecoder;
 use quorate_types::input::text;
 
-use super::{Malformed, ReadError, jepsen::Syntax};
+use super::{Malformed, ReadError, jepsen::Syntax, line_ends::LineEnds};
 
 /// Number of bytes that are examined.
 const START_BYTES: u64 = 1 << 16;
+
+/// Number of bytes that identify a gzip archive or a byte order mark.
+const MAGIC_BYTES: u64 = 3;
 
 const GZIP: &[u8] = b"\x1f\x8b";
 
@@ -18,18 +22,41 @@ const GZIP: &[u8] = b"\x1f\x8b";
 /// # Errors
 /// Fails if the input cannot be read, or is another kind of file.
 pub(super) fn recognize<'a>(input: impl Read + 'a) -> Result<(Option<Syntax>, impl BufRead + 'a), ReadError> {
-    let (mut input, mut start) = (text::Reader::new(decompressed(input)?), Vec::new());
+    let (mut input, mut start) = (LineEnds::new(decoded(decompressed(input)?)?), Vec::new());
     input.by_ref().take(START_BYTES).read_to_end(&mut start)?;
     let syntax = syntax_of(&start).map_err(|what| Malformed::new(1, 1, what))?;
     Ok((syntax, io::BufReader::new(Cursor::new(start).chain(input))))
 }
 
-fn decompressed<'a>(mut input: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
+fn decompressed<'a>(input: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
+    let (magic, input) = peek(input)?;
+    Ok(if magic.starts_with(GZIP) { Box::new(Gzip(MultiGzDecoder::new(input))) } else { Box::new(input) })
+}
+
+/// Decodes a file that an editor has saved with a byte order mark. A file that a program has written can be huge, so it is
+/// streamed, and the parsers validate it.
+fn decoded<'a>(input: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
+    let (magic, mut input) = peek(input)?;
+    if Encoding::for_bom(&magic).is_none() {
+        return Ok(Box::new(input));
+    }
+
+    let mut bytes = Vec::new();
+    input.read_to_end(&mut bytes)?;
+    let (text, encoding, is_malformed) = UTF_8.decode(&bytes);
+    if is_malformed {
+        let why =
+            format!("it begins as {} text, but does not continue so: save it as UTF-8", encoding.name());
+        return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+    }
+    Ok(Box::new(Cursor::new(text.into_owned())))
+}
+
+/// Returns the first bytes, and a reader that begins with them.
+fn peek<R: Read>(mut input: R) -> io::Result<(Vec<u8>, impl Read + use<R>)> {
     let mut magic = Vec::new();
-    input.by_ref().take(GZIP.len() as u64).read_to_end(&mut magic)?;
-    let is_gzip = magic == GZIP;
-    let input = Cursor::new(magic).chain(input);
-    Ok(if is_gzip { Box::new(Gzip(MultiGzDecoder::new(input))) } else { Box::new(input) })
+    input.by_ref().take(MAGIC_BYTES).read_to_end(&mut magic)?;
+    Ok((magic.clone(), Cursor::new(magic).chain(input)))
 }
 
 /// A decoder whose errors name the archive as their cause.

@@ -236,6 +236,8 @@ fn the_format_is_detected_from_the_first_bytes() {
         let with_cr = text.iter().map(|byte| if *byte == b'\n' { b'\r' } else { *byte });
         let utf16: Vec<u8> = [0xff, 0xfe].into_iter().chain(with_cr.flat_map(|byte| [byte, 0])).collect();
         assert_eq!(history(&utf16).expect("UTF-16 is decoded"), 1);
+        let unpaired = history(&[&utf16[..], b"\0\xd8 \0"].concat()).expect_err("half a surrogate pair");
+        assert!(unpaired.to_string().contains("it begins as UTF-16"), "{unpaired}");
     }
     assert_eq!(history(format!("# a run\n\n{jsonl}// the end").as_bytes()).expect("comments are skipped"), 1);
     let array = history(b"[\n  {\n    \"quorate_history\": 1").expect_err("an array").to_string();
