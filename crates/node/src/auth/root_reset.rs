@@ -14,11 +14,18 @@ use std::{
     time::Duration,
 };
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use quorate_audit::AuditedCall;
-use quorate_common::env::{blocking, is_machine_failure};
+use quorate_common::{
+    env::{blocking, is_machine_failure},
+    pb::{
+        convert::{self, RequestKind},
+        v1,
+    },
+};
 use quorate_store::{atomic_file, state::AuthUpdate};
 use quorate_telemetry::warn;
-use quorate_types::{CallOptions, Error, ROOT, Refusal, Secret};
+use quorate_types::{CallOptions, Error, ROOT, Secret};
 use tokio::time::{sleep, timeout};
 
 use crate::{Inner, Node, base::IDLE_TICK, data_dir::contents::has_identity, login::hash_password};
@@ -26,7 +33,7 @@ use crate::{Inner, Node, base::IDLE_TICK, data_dir::contents::has_identity, logi
 /// The file with the hash.
 const REQUEST: &str = "reset-root-request";
 
-/// The file with the answer: the hash, followed by the error if there was one.
+/// The file with the answer: the hash, followed by the encoded error if there was one.
 const ANSWER: &str = "reset-root-answer";
 
 /// How often each side looks for the other's file.
@@ -77,7 +84,7 @@ pub async fn reset_root_password(data_dir: &Path) -> Result<Secret, Error> {
     let was_taken = take(data_dir.join(REQUEST)).await.is_none();
     match answer {
         Ok(text) if text.is_empty() => Ok(password.into()),
-        Ok(text) => Err(error_from(text)),
+        Ok(text) => Err(decode_error(text)),
         Err(_) if was_taken => {
             Err(unreached("it has taken the request, but has not answered. Try again", true))
         }
@@ -85,19 +92,16 @@ pub async fn reset_root_password(data_dir: &Path) -> Result<Secret, Error> {
     }
 }
 
-/// Recovers a member's error from its text. After any error that is not recognized, the password may have changed.
-fn error_from(text: String) -> Error {
-    // No other refusal can meet a trusted change of a password.
-    let refusal = Refusal::UserNotFound;
-    if text.starts_with(&Error::from(refusal).to_string()) {
-        return Error::Refused { refusal, why: text };
-    }
+/// Encodes a member's error as the API does.
+fn encode_error(error: &Error) -> String {
+    STANDARD.encode(convert::to_status(error, "").details())
+}
 
-    let mut definite = [Error::NoLeader, Error::NoQuorum, Error::ShuttingDown].into_iter();
-    definite.find(|error| error.to_string() == text).unwrap_or_else(|| {
-        let unknown = Error::UnknownOutcome(String::new()).to_string();
-        Error::UnknownOutcome(text.trim_start_matches(&unknown).to_owned())
-    })
+/// Decodes a member's error. After an answer in any other form, the password may have changed.
+fn decode_error(answer: String) -> Error {
+    let details = STANDARD.decode(&answer).unwrap_or_default().into();
+    let failure = v1::Failure { message: answer, details, ..v1::Failure::default() };
+    convert::from_status(&convert::error::status_of_failure(failure), "the member", RequestKind::Write)
 }
 
 /// Returns the error in the answer to a request, which is empty on success.
@@ -125,7 +129,7 @@ pub async fn serve(node: Arc<Inner>) -> Infallible {
         let options = CallOptions { timeout: Some(COMMIT_TIMEOUT), ..CallOptions::default() };
         let audited = node.audit_log.as_ref().map(|log| AuditedCall::new(log, "reset-root", None));
         let updated = member.clone().audited_as(audited.as_ref()).update_auth(update, options).await;
-        let error = updated.err().map(|error| error.to_string());
+        let error = updated.err().as_ref().map(encode_error);
         if let Err(error) = leave(node.identity.dir().join(ANSWER), hash + &error.unwrap_or_default()).await {
             warn!(%error, "cannot answer the request to reset the password of root");
         }
@@ -149,14 +153,16 @@ async fn take(path: PathBuf) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_types::Refusal;
+
     use super::*;
 
     #[test]
-    fn a_members_error_is_invalid_only_if_it_is_a_refusal() {
+    fn a_members_error_reaches_the_command_unchanged() {
         let unknown = Error::UnknownOutcome("the leader has changed".into());
         for error in [Error::NoLeader, Error::NoQuorum, unknown, Refusal::UserNotFound.because(ROOT)] {
-            assert_eq!(error_from(error.to_string()), error);
+            assert_eq!(decode_error(encode_error(&error)), error);
         }
-        assert!(error_from(Error::Stopped("the disk has failed".into()).to_string()).maybe_committed());
+        assert!(decode_error("the disk has failed".into()).maybe_committed());
     }
 }
