@@ -187,8 +187,7 @@ pub fn answer(reply: IdentifyReply) -> Answer {
         peers: reply.peers,
         founders: reply.founders,
         log_format: reply.format,
-        // An older release never stands aside.
-        is_serving: reply.is_serving.unwrap_or(reply.initialized),
+        is_serving: reply.is_serving.unwrap_or_default(),
         stands_aside_for: reply.gives_way_to.into_iter().collect(),
         has_moved: reply.has_moved,
         reports_removal: false,
@@ -201,13 +200,7 @@ pub fn answer(reply: IdentifyReply) -> Answer {
 
 fn leader(reply: &IdentifyReply) -> Option<Leader> {
     let log = reply.leader_log.as_ref()?;
-
-    // Release 0.1.4 does not name its followers, so all its voters count, under an id that no member has had.
-    let mut followers: Vec<_> = log.followers.clone().into_iter().collect();
-    if followers.is_empty() {
-        followers.extend(reply.voter_addrs.iter().map(|address| (NodeId::MAX, address.clone())));
-    }
-
+    let followers = log.followers.clone().into_iter().collect();
     Some(Leader { term: log.vote?.term, followers, lacks_commits: false })
 }
 
