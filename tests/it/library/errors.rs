@@ -1,6 +1,6 @@
 //! How each error appears in every API. Programs and scripts depend on this, so a row of `errors.txt` never changes.
 
-use std::{fs, time::Duration};
+use std::{fs, mem::discriminant, time::Duration};
 
 use quorate::{Alarm, Config, Error, KeyValue, Limit, Refusal, StartCause};
 use quorate_api::{HttpError, etcd::EtcdError};
@@ -116,13 +116,9 @@ fn every_error_keeps_its_row_across_the_network() {
 
 #[test]
 fn every_variant_has_a_sample() {
-    let source = fs::read_to_string(root().join("crates/types/src/error.rs")).unwrap();
-    let declaration = source.split_once("pub enum Error {").unwrap().1.split_once("\n}").unwrap().0;
-    let name = |text: &str| String::from_iter(text.chars().take_while(char::is_ascii_alphanumeric));
-
-    let sampled = Vec::from_iter(samples().iter().map(|error| name(&format!("{error:?}"))));
-    for variant in declaration.lines().filter_map(|line| line.strip_prefix("    ")).map(name) {
-        assert!(variant.is_empty() || sampled.contains(&variant), "{variant} has no sample");
+    let sampled = Vec::from_iter(samples().iter().map(discriminant));
+    for variant in Error::samples() {
+        assert!(sampled.contains(&discriminant(&variant)), "{variant:?} has no row");
     }
 }
 
