@@ -62,9 +62,6 @@ pub mod server;
 pub mod telemetry;
 pub mod testing;
 
-#[doc(hidden)]
-pub use {quorate_api as api, quorate_config as config, quorate_raft as raft};
-
 #[doc(no_inline)]
 pub use bytes::Bytes;
 #[doc(no_inline)]

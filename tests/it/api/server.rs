@@ -3,10 +3,7 @@
 use std::net::TcpListener;
 
 use futures::{StreamExt, stream};
-use quorate::{
-    config::{Config, MemberAddr},
-    server::{self, ServerError},
-};
+use quorate::server::{self, ServerError};
 use quorate_client::pb::{
     convert::{self, RequestKind},
     v1::{
@@ -14,6 +11,7 @@ use quorate_client::pb::{
         watch_client::WatchClient,
     },
 };
+use quorate_config::{Config, MemberAddr};
 use quorate_types::{Error, KeyRange, Limits};
 use tempfile::TempDir;
 use tokio::{net::TcpStream, sync::oneshot, task::JoinHandle};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate::api::etcd::gateway::ROUTES;
+use quorate_api::etcd::gateway::ROUTES;
 use serde_json::{Value, json};
 
 use self::Who::{Ann, AnyUser, Anyone, Root};

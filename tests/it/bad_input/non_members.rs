@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::stream;
-use quorate::raft::wire::{self as internal, peer_client::PeerClient};
+use quorate_raft::wire::{self as internal, peer_client::PeerClient};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,

@@ -8,13 +8,10 @@ use std::{
 
 use bytes::Bytes;
 use prost::Message;
-use quorate::{
-    NodeId,
-    node::Survivor,
-    raft::{
-        envelope::Envelope,
-        wire::{IdentifyReply, ProposeRequest, peer_client::PeerClient},
-    },
+use quorate::{NodeId, node::Survivor};
+use quorate_raft::{
+    envelope::Envelope,
+    wire::{IdentifyReply, ProposeRequest, peer_client::PeerClient},
 };
 use tokio::net::{TcpListener, TcpStream};
 

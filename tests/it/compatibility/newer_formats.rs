@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use quorate::raft::{
+use quorate_raft::{
     codec::{COMMAND, decode_membership, encode_membership},
     types::{Membership, Peer},
 };

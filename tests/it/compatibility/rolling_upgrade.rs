@@ -10,9 +10,8 @@ use std::{
     time::Duration,
 };
 
-use quorate::{
-    CallOptions, Client, ClientBuilder, Grant, KeyRange, LeaseApi, NodeId, raft::format::LOG_FORMAT,
-};
+use quorate::{CallOptions, Client, ClientBuilder, Grant, KeyRange, LeaseApi, NodeId};
+use quorate_raft::format::LOG_FORMAT;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 

@@ -7,7 +7,7 @@ use openraft::{
     storage::{IOFlushed, RaftLogReader, RaftLogStorage},
     type_config::TypeConfigExt,
 };
-use quorate::raft::{
+use quorate_raft::{
     codec::raft_vote,
     log_store::{LogStore, READ_BYTES_MAX},
     snapshots::SnapshotStore,

@@ -9,7 +9,7 @@ use openraft::{
     storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine},
     testing::log::{StoreBuilder, Suite},
 };
-use quorate::raft::{
+use quorate_raft::{
     log_store::LogStore,
     types::{EntryPayload, RaftLogId, Response, Snapshot, SnapshotMeta, StoredMembership, TypeConfig},
 };

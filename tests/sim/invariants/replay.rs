@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use quorate::raft::{codec, members::Members, state_machine::apply_entry, types::EntryPayload};
+use quorate_raft::{codec, members::Members, state_machine::apply_entry, types::EntryPayload};
 use quorate_store::{
     log::Record,
     state::{Applied, Command, Event, LeaseChange, Operation, Outcome, StateMachine, StateReader},

@@ -12,7 +12,8 @@ use std::{
     time::Duration,
 };
 
-use quorate::{config::Config, node::FreeSpace};
+use quorate::node::FreeSpace;
+use quorate_config::Config;
 use quorate_store::{
     log::{self, OpenError, Owner, Queue, RaftLog, WriteFault},
     storage::Generations,

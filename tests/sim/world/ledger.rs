@@ -12,7 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use quorate::raft::{codec, types::EntryPayload};
+use quorate_raft::{codec, types::EntryPayload};
 use quorate_store::log::{RaftLog, Record};
 use quorate_types::LogId;
 

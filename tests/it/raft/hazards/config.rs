@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate::config::{Config, MemberAddr};
+use quorate_config::{Config, MemberAddr};
 
 const MS: Duration = Duration::from_millis(1);
 

@@ -10,17 +10,15 @@ use openraft::{
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse},
 };
-use quorate::{
-    config::Config,
-    raft::{
-        network::{Network, PeerNetwork},
-        peer_clients::PeerClients,
-        snapshots::{SnapshotFile, SnapshotStore},
-        state_machine::Applier,
-        types::{Peer, Raft, Snapshot, TypeConfig, Vote},
-    },
-};
 use quorate_client::env::Env;
+use quorate_config::Config;
+use quorate_raft::{
+    network::{Network, PeerNetwork},
+    peer_clients::PeerClients,
+    snapshots::{SnapshotFile, SnapshotStore},
+    state_machine::Applier,
+    types::{Peer, Raft, Snapshot, TypeConfig, Vote},
+};
 use quorate_store::log;
 use tempfile::TempDir;
 

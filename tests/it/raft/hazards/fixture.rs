@@ -10,21 +10,19 @@ use openraft::{
     raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse},
     storage::{IOFlushed, RaftLogStorage},
 };
-use quorate::{
-    config::{Config, MemberAddr},
-    raft::{
-        health::Health,
-        log_store::LogStore,
-        peers::Peers,
-        promises::Promises,
-        read_lease::ReadLeases,
-        settings::settings,
-        snapshots::SnapshotStore,
-        state_machine::{Applier, CommitSink},
-        types::{Entry, EntryPayload, Membership, Peer, RaftLogId, Snapshot, TypeConfig, Vote},
-    },
-};
 use quorate_client::env::Env;
+use quorate_config::{Config, MemberAddr};
+use quorate_raft::{
+    health::Health,
+    log_store::LogStore,
+    peers::Peers,
+    promises::Promises,
+    read_lease::ReadLeases,
+    settings::settings,
+    snapshots::SnapshotStore,
+    state_machine::{Applier, CommitSink},
+    types::{Entry, EntryPayload, Membership, Peer, RaftLogId, Snapshot, TypeConfig, Vote},
+};
 use quorate_store::{
     log::{self, Disk, Queue},
     state::{Committed, StateMachine, StateReader, View},

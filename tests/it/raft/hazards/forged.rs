@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures::stream;
-use quorate::raft::{
+use quorate_raft::{
     envelope::Envelope,
     wire::{self as pb, snapshot_chunk::Part},
 };

@@ -1,7 +1,7 @@
 //! A snapshot that waits behind another must not purge entries that are about to be applied.
 
 use openraft::raft::AppendEntriesRequest;
-use quorate::raft::types::{Entry, RaftLogId, TypeConfig, Vote};
+use quorate_raft::types::{Entry, RaftLogId, TypeConfig, Vote};
 
 use super::{
     fixture::{QUIET_PERIOD, blank, config, while_syncing},

@@ -7,18 +7,16 @@ use std::{
 };
 
 use futures::stream::{self, BoxStream};
-use quorate::{
-    Config,
-    raft::{
-        envelope::Envelope,
-        wire::{
-            self as pb,
-            peer_server::{Peer, PeerServer},
-        },
-    },
-};
+use quorate::Config;
 use quorate_client::env::Env;
 use quorate_client::pb::v1;
+use quorate_raft::{
+    envelope::Envelope,
+    wire::{
+        self as pb,
+        peer_server::{Peer, PeerServer},
+    },
+};
 use quorate_types::NodeId;
 use tokio::sync::watch;
 use tonic::{Code, Request, Response, Status, Streaming};

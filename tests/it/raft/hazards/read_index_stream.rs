@@ -6,11 +6,11 @@ use std::{
 };
 
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
-use quorate::raft::{
+use quorate_client::{env::Env, pb::convert::to_status};
+use quorate_raft::{
     peer_clients::{PeerClient, PeerClients, ReadIndexStream},
     wire::{self as pb, peer_server::PeerServer},
 };
-use quorate_client::{env::Env, pb::convert::to_status};
 use quorate_types::Error;
 use tonic::{Status, Streaming};
 

@@ -11,14 +11,14 @@ use openraft::{
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::SnapshotResponse,
 };
-use quorate::raft::{
+use quorate_client::env::Env;
+use quorate_raft::{
     network::Network,
     peer_clients::PeerClients,
     snapshots::{SnapshotFile, SnapshotStore},
     types::{Peer, Snapshot, TypeConfig, Vote},
     wire::peer_server::PeerServer,
 };
-use quorate_client::env::Env;
 use quorate_types::LogId;
 use tempfile::TempDir;
 use tonic::{Request, Status};

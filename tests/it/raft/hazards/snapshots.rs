@@ -5,14 +5,12 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::stream;
-use quorate::{
-    Config,
-    raft::{
-        codec::{encode_membership, snapshot_head},
-        envelope::Envelope,
-        types::{EntryPayload, RaftLogId, SnapshotMeta, StoredMembership, Vote},
-        wire::{self as pb, SnapshotReply, entry::Payload, peer_client::PeerClient, snapshot_chunk::Part},
-    },
+use quorate::Config;
+use quorate_raft::{
+    codec::{encode_membership, snapshot_head},
+    envelope::Envelope,
+    types::{EntryPayload, RaftLogId, SnapshotMeta, StoredMembership, Vote},
+    wire::{self as pb, SnapshotReply, entry::Payload, peer_client::PeerClient, snapshot_chunk::Part},
 };
 use quorate_store::{
     state::{Command, Operation, StateMachine},

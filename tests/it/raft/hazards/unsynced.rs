@@ -10,7 +10,11 @@ use openraft::{
     raft::AppendEntriesRequest,
     storage::{IOFlushed, RaftLogStorage, RaftStateMachine},
 };
-use quorate::raft::{
+use quorate_client::{
+    env::Env,
+    pb::v1::{ChangeMembersRequest, ChangeMembersResponse},
+};
+use quorate_raft::{
     envelope::Envelope,
     log_store::LogStore,
     network::Network,
@@ -25,10 +29,6 @@ use quorate::raft::{
         CompareRequest, Fingerprint, IdentifyReply, JoinReply, JoinRequest, LeaseRequest, ProposeRequest,
         ReadIndexRequest, peer_server::PeerServer,
     },
-};
-use quorate_client::{
-    env::Env,
-    pb::v1::{ChangeMembersRequest, ChangeMembersResponse},
 };
 use quorate_store::{
     log::{Disk, Queue},
@@ -60,7 +60,7 @@ struct UnsyncedWrite {
 impl UnsyncedWrite {
     async fn on<M>(log: LogStore, disk: Arc<Queue>, machine: M) -> UnsyncedWrite
     where
-        M: RaftStateMachine<quorate::raft::types::TypeConfig>,
+        M: RaftStateMachine<quorate_raft::types::TypeConfig>,
     {
         let config = config();
         let settings = Arc::new(protected(&config));

@@ -7,12 +7,10 @@ use std::{
     time::Duration,
 };
 
-use quorate::{
-    Node,
-    raft::read_lease::{Event, Lease, LeaseOrigin, Position},
-};
+use quorate::Node;
 use quorate_client::env::{Clock, Moment};
 use quorate_model as model;
+use quorate_raft::read_lease::{Event, Lease, LeaseOrigin, Position};
 
 use super::Member;
 

@@ -13,8 +13,9 @@ use std::{
     time::Duration,
 };
 
-use quorate::{Config, Node, config::MemberAddr, server};
+use quorate::{Config, Node, server};
 use quorate_client::env::{self, Env, Net, pausable};
+use quorate_config::MemberAddr;
 use quorate_store::log::RaftLog;
 use quorate_types::{CallOptions, Error, LogId, MemberChange, MemberRole};
 use tokio::{runtime::Handle, sync::Notify, task::JoinHandle};

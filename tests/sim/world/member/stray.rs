@@ -3,8 +3,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate::{Config, Node, config::MemberAddr, server};
+use quorate::{Config, Node, server};
 use quorate_client::{api::KvApi, env::Net};
+use quorate_config::MemberAddr;
 use quorate_types::{CallOptions, Error, KeyRange, Level, Range};
 use tokio::time::{sleep, timeout};
 
