@@ -247,10 +247,7 @@ backup-s3: compiler ## Test backups in S3 with a local server
 	@scripts/interop/backup-s3.sh
 
 ##+ Benchmark
-.PHONY: bench bench-peers bench-light yardsticks bench-etcd bench-distance bench-size bench-check failover large soak
-
-bench: build ## Run each workload briefly on three local members: make bench [ARGS='--clients 256']
-	@scripts/bench/run.sh workloads $(ARGS)
+.PHONY: bench-peers bench-light yardsticks bench-distance bench-size bench-check failover large soak
 
 bench-peers: build optimized ## Compare both builds with etcd, ZooKeeper and NATS: make bench-peers [ARGS='--rounds 1']
 	@scripts/bench/run.sh peers $(ARGS)
@@ -261,9 +258,6 @@ bench-light: yardsticks ## Compare etcd and Quorate when idle, and with one clie
 # Built together, these share the compiled libraries with the server.
 yardsticks: compiler
 	$(CARGO) build --release --locked -p quorate -p quorate-yardsticks --bins
-
-bench-etcd: build ## Compare etcd and Quorate under the same load: make bench-etcd [ARGS=--quick]
-	@scripts/bench/run.sh etcd $(ARGS)
 
 bench-distance: $(if $(QUORATE_BIN),,build) ## Compare etcd and Quorate over slow links; needs root: make bench-distance [ARGS='--members 3 --round-trips 40']
 	@scripts/bench/run.sh distance $(ARGS)
