@@ -28,7 +28,7 @@ use super::{
     },
     index::{Deleted, Index, build, cache::RecordCache},
     leases::{Leases, journal::Journal},
-    read::{holds::Holds, noted_times::NotedTimes},
+    read::{counts::Checkpoints, holds::Holds, noted_times::NotedTimes},
     times::RevisionTimes,
 };
 use crate::storage::Engine;
@@ -153,6 +153,8 @@ pub(crate) struct Core {
     /// The progress of compaction. While it is locked, no compaction step runs and no new snapshot can be
     /// pinned.
     pub progress: Mutex<Progress>,
+    /// Lets later pages of a listing reuse the count of the first. No other lock is taken while this one is held.
+    pub checkpoints: Mutex<Checkpoints>,
 }
 
 impl Core {
@@ -202,7 +204,10 @@ impl Core {
             holds,
             repeated_compactions: VecDeque::new(),
         });
-        Ok((Core { engine, published, progress: Mutex::new(progress) }, journal))
+        let progress = Mutex::new(progress);
+        let core =
+            Core { engine, published, progress, checkpoints: Mutex::default() };
+        Ok((core, journal))
     }
 
     /// Returns the version of a key at a revision, or `None` if the key did not exist then.

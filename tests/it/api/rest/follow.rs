@@ -92,6 +92,23 @@ async fn a_page_token_skips_no_key_that_extends_the_last_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn each_page_of_a_long_listing_counts_the_keys_that_are_left() {
+    needs::require!(tool("curl"));
+    let (cluster, curl) = member().await;
+    let node = cluster.node(1);
+    let puts = (0..1500).map(|number| node.put(format!("c/{number:04}"), "").into_future());
+    futures::future::try_join_all(puts).await.unwrap();
+
+    let mut page = String::new();
+    for left in [1500, 1100, 700, 300] {
+        let listed = curl.call(&format!("GET /v1/list/c/?limit=400&page={page}")).ok();
+        assert_eq!((&listed["count"], &listed["more"]), (&json!(left), &json!(left > 400)));
+        page = listed["next_page"].as_str().unwrap_or_default().to_owned();
+        node.delete(format!("c/{:04}", left - 1)).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_key_expires_and_leaves_no_lease() {
     needs::require!(tool("curl"));
     let (cluster, curl) = member().await;

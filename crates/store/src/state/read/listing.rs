@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_types::{KeyValue, Range, Revision, SortBy};
 
-use super::{range, reader::StateReader};
+use super::{counts::count_rest, range, reader::StateReader};
 use crate::state::{
     ReadError,
     core::{Core, FoundKey, Walk},
@@ -70,6 +70,11 @@ pub(super) struct Counts {
 impl Query {
     fn walk<'a>(&'a self, core: &'a Core, after: Option<Bytes>) -> Walk<'a> {
         Walk::new(core, &self.range.keys, self.at.revision, after).after_changes(self.at.changes).while_held()
+    }
+
+    /// Returns whether this may be one of several pages that a client reads at the same revision.
+    fn is_page(&self) -> bool {
+        range::is_page(&self.range) && self.range.limit > 0 && self.at.changes == 0
     }
 
     /// Returns the number by which a key is sorted. It is the same for all keys if another step orders them.
@@ -141,17 +146,24 @@ impl Listing {
         let sorts = limit > 0 && (range.sort_by != SortBy::Key || range.descending);
         let candidates_max = if query.sorts_page { limit.saturating_add(1) } else { u64::MAX };
         let (mut counts, mut ranked) = (Counts::default(), Vec::new());
-        for found in query.walk(core, None) {
-            check()?;
-            let meta = found?.meta;
-            counts.all += 1;
-            if range::matches(range, &meta) {
-                counts.matching += 1;
-                if sorts && counts.matching <= candidates_max {
-                    ranked.push((query.rank(&meta), meta.id()));
+        let walk = query.walk(core, None).map(|found| check().and(found));
+
+        if query.is_page() {
+            let all = count_rest(core, &range.keys, query.at.revision, walk)?;
+            counts = Counts { all, matching: all };
+        } else {
+            for found in walk {
+                let meta = found?.meta;
+                counts.all += 1;
+                if range::matches(range, &meta) {
+                    counts.matching += 1;
+                    if sorts && counts.matching <= candidates_max {
+                        ranked.push((query.rank(&meta), meta.id()));
+                    }
                 }
             }
         }
+
         let len = counts.matching.min(limit) as usize;
         let sorted = sorts.then(|| query.sort(core, ranked, check)).transpose()?.map(|mut ids| {
             ids.truncate(len);

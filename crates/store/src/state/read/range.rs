@@ -21,6 +21,19 @@ pub(crate) struct AnswerLimits {
     pub bytes: usize,
 }
 
+impl AnswerLimits {
+    /// Returns the maximum number of pairs in the answer to `range`.
+    fn pairs_for(&self, range: &Range) -> usize {
+        let requested = usize::try_from(range.limit).unwrap_or(usize::MAX);
+        if requested == 0 { self.pairs } else { requested.min(self.pairs) }
+    }
+}
+
+/// Returns whether a range asks for its first keys in ascending order, as each page of a listing does.
+pub(super) fn is_page(range: &Range) -> bool {
+    range.sort_by == SortBy::Key && !range.descending && !range.count_only && !range.has_revision_bounds()
+}
+
 /// Returns whether a key passes the range's revision filters.
 pub(crate) fn matches(range: &Range, meta: &RecordMeta) -> bool {
     let within = |revision, min, max| revision >= min && (max == 0 || revision <= max);
@@ -36,9 +49,7 @@ pub(crate) fn select<E>(
     keys: impl Iterator<Item = Result<FoundKey, E>>,
     mut read: impl FnMut(&FoundKey) -> Result<Record, E>,
 ) -> Result<RangeResult, E> {
-    let requested = usize::try_from(range.limit).unwrap_or(usize::MAX);
-    let limit = if requested == 0 { limits.pairs } else { requested.min(limits.pairs) };
-    let limit = if range.count_only { 0 } else { limit };
+    let limit = if range.count_only { 0 } else { limits.pairs_for(range) };
     let (mut heap, mut held_bytes, mut key_bytes, mut count) = (BinaryHeap::new(), 0, 0, 0);
     for found in keys {
         let found = found?;
@@ -70,6 +81,36 @@ pub(crate) fn select<E>(
     }
     let kvs = pairs(heap.into_sorted_vec(), range.keys_only, limits.bytes, read)?;
     let more = !range.count_only && count > kvs.len() as u64;
+    Ok(RangeResult { kvs, count, more })
+}
+
+/// A faster [`select`] for a [page](is_page). It leaves the keys after the page to `count_rest`.
+pub(super) fn select_page<E, K: Iterator<Item = Result<FoundKey, E>>>(
+    range: &Range,
+    limits: AnswerLimits,
+    mut keys: K,
+    mut read: impl FnMut(&FoundKey) -> Result<Record, E>,
+    count_rest: impl FnOnce(K) -> Result<u64, E>,
+) -> Result<RangeResult, E> {
+    let (mut kvs, mut bytes, mut count) = (Vec::new(), 0, 0);
+    for found in keys.by_ref().take(limits.pairs_for(range)) {
+        let found = found?;
+        count += 1;
+
+        let pair = if range.keys_only {
+            found.meta.to_pair(found.key, Bytes::new())
+        } else {
+            read(&found)?.into_pair()
+        };
+        bytes += size(&pair);
+        if bytes > limits.bytes && !kvs.is_empty() {
+            break;
+        }
+        kvs.push(pair);
+    }
+
+    count += count_rest(keys)?;
+    let more = count > kvs.len() as u64;
     Ok(RangeResult { kvs, count, more })
 }
 

@@ -13,17 +13,18 @@ use quorate_types::{
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{
+    counts,
     hash::{self, SliceHash},
     history,
     range::{self, AnswerLimits},
 };
 use crate::state::index::IndexUse;
 use crate::state::{
-    Auth, Caller, Corruption, CostEstimate, Denial, HistoryBounds, HistoryPage, HistoryPart, HistoryQuery,
-    Hold, LockCall, Need, Operation, ReadError, Rules, View,
+    Auth, Caller, Corruption, CostEstimate, Denial, HistoryBounds, HistoryPage, HistoryPart,
+    HistoryQuery, Hold, LockCall, Need, Operation, ReadError, Rules, View,
     apply::{budget::estimate, value_reads::ValueReads},
     auth::rules,
-    core::{Core, SharedCore, Walk},
+    core::{Core, FoundKey, SharedCore, Walk},
     format::block::RecordReader,
     index::Deleted,
     leases::{
@@ -239,10 +240,17 @@ impl StateReader {
                     let mut reader = RecordReader::new(&*core.engine);
                     let keys = Walk::new(core, &range.keys, revision, None)
                         .map(|found| found.and_then(|found| check().map(|()| found)));
-                    range::select(range, limits, keys, |found| {
+                    let read = |found: &FoundKey| {
                         check()?;
                         core.record(&mut reader, found, revision)
-                    })?
+                    };
+
+                    if range::is_page(range) {
+                        let count_rest = |rest| counts::count_rest(core, &range.keys, revision, rest);
+                        range::select_page(range, limits, keys, read, count_rest)?
+                    } else {
+                        range::select(range, limits, keys, read)?
+                    }
                 }
             };
             Ok((result, view))
