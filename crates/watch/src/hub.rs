@@ -14,7 +14,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_common::env::blocking;
 use quorate_store::state::{
-    Corruption, Event, HistoryBounds, HistoryPage, HistoryPart, HistoryQuery, ReadError, StateReader,
+    Corruption, Event, EventFilter, HistoryBounds, HistoryPage, HistoryPart, HistoryQuery, ReadError,
+    StateReader,
 };
 use quorate_types::{Error, KeyRange, Revision, Watch, mutant::Mutant};
 use tokio::{
@@ -289,10 +290,9 @@ impl Shared {
         let read = move || {
             let bounds =
                 HistoryBounds { scan_bytes_max: HISTORY_BYTES, event_bytes_max: budget.catch_up_bytes() };
-            let wants = &|key: &[u8], deleted| {
-                subscription.watch.keys.contains(key) && subscription.wants_kind(deleted)
-            };
-            let query = HistoryQuery { from, from_sub, bounds, revision_bytes_max: bytes_max, wants };
+            let Watch { keys, no_put, no_delete, .. } = &subscription.watch;
+            let filter = &EventFilter { keys: keys.clone(), no_put: *no_put, no_delete: *no_delete };
+            let query = HistoryQuery { from, from_sub, bounds, revision_bytes_max: bytes_max, filter };
             let HistoryPart { page: HistoryPage { events, next, .. }, next_sub } =
                 state.history_part(&query)?;
 
@@ -321,7 +321,8 @@ impl Shared {
         let bounds = HistoryBounds { scan_bytes_max: bytes, event_bytes_max: bytes };
 
         let reading = blocking(move || {
-            let query = HistoryQuery { from, from_sub, bounds, revision_bytes_max, wants: &|_, _| true };
+            let filter = &EventFilter::new(KeyRange::all());
+            let query = HistoryQuery { from, from_sub, bounds, revision_bytes_max, filter };
             state.history_part(&query)
         });
         reading.await.unwrap_or_else(read_failed)

@@ -22,6 +22,8 @@
 //!   *unsynced*: its watcher drains the inbox, then reads what it missed from the ring or from the
 //!   history, at its reader's pace, until it has caught up with the dispatcher. A slow reader
 //!   therefore costs one inbox and delays neither writers nor other watches.
+//! - A read of the history skips the changes of other keys, with the help of the state's index. Watches of the
+//!   same keys share that work, so many of them can resume at once after a restart.
 //! - A watcher only runs while its reader polls it. It must not hold anything that others wait for,
 //!   so history is read in a separate task, which releases its permit even if the reader is gone.
 //! - All events that wait for a reader count against one budget. Those that do not fit may be

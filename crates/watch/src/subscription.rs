@@ -153,11 +153,7 @@ impl Subscription {
 
     /// Returns whether the watch asked for this kind of event. Does not check the key.
     pub fn wants(&self, event: &Event) -> bool {
-        self.wants_kind(event.deleted)
-    }
-
-    pub fn wants_kind(&self, is_deletion: bool) -> bool {
-        if is_deletion { !self.watch.no_delete } else { !self.watch.no_put }
+        if event.deleted { !self.watch.no_delete } else { !self.watch.no_put }
     }
 
     /// Selects the events that match this subscription, starting at revision `next`, until the size

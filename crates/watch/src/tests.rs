@@ -1,7 +1,14 @@
 //! Runs the hub on an in-memory state and checks the output of watches on every path: inbox, ring
 //! and history.
 
-use std::{sync::Arc, task::Poll, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    task::Poll,
+    time::Duration,
+};
 
 use quorate_store::{
     state::{Command, Operation, StateMachine, Step},
@@ -636,24 +643,31 @@ async fn a_watch_without_fragments_reads_a_revision_in_one_part() {
     assert!(matches!(next, Ok(Output::Events { events, more: false, .. }) if events.len() == 30));
 }
 
-/// An in-memory engine that reports slow reads.
-struct SlowEngine(MemoryEngine);
+/// An in-memory engine that reports slow reads, and counts the blocks that it returns.
+#[derive(Default)]
+struct SlowEngine {
+    engine: MemoryEngine,
+    blocks_read: AtomicUsize,
+}
 
 impl Engine for SlowEngine {
     fn get(&self, key: &[u8]) -> Result<Option<bytes::Bytes>, EngineError> {
-        self.0.get(key)
+        self.engine.get(key)
     }
 
     fn floor(&self, key: &[u8]) -> Result<Option<Pair>, EngineError> {
-        self.0.floor(key)
+        self.blocks_read.fetch_add(1, Ordering::Relaxed);
+        self.engine.floor(key)
     }
 
     fn scan(&self, from: &[u8], to: &[u8]) -> Pairs<'_> {
-        self.0.scan(from, to)
+        Box::new(self.engine.scan(from, to).inspect(|_| {
+            self.blocks_read.fetch_add(1, Ordering::Relaxed);
+        }))
     }
 
     fn write(&self, batch: &Batch) -> Result<(), EngineError> {
-        self.0.write(batch)
+        self.engine.write(batch)
     }
 
     fn has_slow_reads(&self) -> bool {
@@ -661,17 +675,17 @@ impl Engine for SlowEngine {
     }
 
     fn flush(&self) -> Result<(), EngineError> {
-        self.0.flush()
+        self.engine.flush()
     }
 
     fn size(&self) -> u64 {
-        self.0.size()
+        self.engine.size()
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_read_of_one_previous_pair_runs_on_a_blocking_thread() {
-    let engine = Arc::new(SlowEngine(MemoryEngine::default()));
+    let engine = Arc::new(SlowEngine::default());
     let machine = StateMachine::open(engine).expect("an empty engine opens");
     let mut store = Store { hub: Hub::new(machine.reader(), 1), machine, index: 0 }.dispatching();
     store.put("a", "1");
@@ -681,6 +695,47 @@ async fn a_slow_read_of_one_previous_pair_runs_on_a_blocking_thread() {
     let mut next = Box::pin(output(&mut watcher));
     assert!(futures::poll!(&mut next).is_pending());
     assert_eq!(next.await, "3: a=2 was 1");
+}
+
+/// The number of blocks that other keys' changes fill in [`blocks_read_to_resume`].
+const BUSY_BLOCKS: usize = 2000;
+
+/// Restarts a store with 20,000 keys below `quiet/`, and resumes `count` watches behind many changes of other keys.
+/// Returns the number of blocks that are read until each has received its event.
+async fn blocks_read_to_resume(watch: Watch, count: usize) -> usize {
+    let engine = Arc::new(SlowEngine::default());
+    let machine = StateMachine::open(engine.clone()).expect("an empty engine opens");
+    let mut store = Store { hub: Hub::new(machine.reader(), count), machine, index: 0 };
+
+    let seen = store.commit((0..20_000).map(|number| put(&format!("quiet/{number}"), "")).collect());
+    store.commit((0..BUSY_BLOCKS).map(|_| put("busy", &"x".repeat(4000))).collect());
+    let changed = store.commit(vec![Operation::Delete(delete("quiet/7"))]);
+    store.hub = Hub::new(store.machine.reader(), count);
+
+    engine.blocks_read.store(0, Ordering::Relaxed);
+    let resume = async |_| {
+        let mut watcher = store.watch(Watch { start_revision: seen + 1, ..watch.clone() });
+        assert_eq!(output(&mut watcher).await, format!("created {seen}"));
+        assert_eq!(output(&mut watcher).await, format!("{changed}: -quiet/7"));
+    };
+    futures::future::join_all((0..count).map(&resume)).await;
+    engine.blocks_read.load(Ordering::Relaxed)
+}
+
+#[tokio::test]
+async fn a_resumed_watch_of_a_few_keys_reads_only_its_own_events() {
+    for keys in [KeyRange::key("quiet/7"), KeyRange::interval("quiet/7", Some("quiet/701".into()))] {
+        assert_eq!(blocks_read_to_resume(Watch::new(keys), 50).await, 50);
+    }
+}
+
+#[tokio::test]
+async fn resumed_watches_of_a_large_prefix_together_read_less_than_one_scan() {
+    let deletions = Watch { no_put: true, ..Watch::new(KeyRange::all()) };
+    for watch in [Watch::new(KeyRange::prefix("quiet/")), deletions] {
+        let blocks = blocks_read_to_resume(watch, 50).await;
+        assert!(blocks < BUSY_BLOCKS / 4, "{blocks} blocks");
+    }
 }
 
 /// Returns the keys in the next revision of a watch, and the number of its parts.

@@ -28,7 +28,7 @@ use super::{
     },
     index::{Deleted, Index, build, cache::RecordCache},
     leases::{Leases, journal::Journal},
-    read::{counts::Checkpoints, holds::Holds, noted_times::NotedTimes},
+    read::{counts::Checkpoints, history::outline::Outlines, holds::Holds, noted_times::NotedTimes},
     times::RevisionTimes,
 };
 use crate::storage::Engine;
@@ -153,6 +153,8 @@ pub(crate) struct Core {
     /// The progress of compaction. While it is locked, no compaction step runs and no new snapshot can be
     /// pinned.
     pub progress: Mutex<Progress>,
+    /// Lets reads of the history skip other keys. Lock order: `progress`, this one, and then `published`.
+    pub outlines: Mutex<Outlines>,
     /// Lets later pages of a listing reuse the count of the first. No other lock is taken while this one is held.
     pub checkpoints: Mutex<Checkpoints>,
 }
@@ -206,7 +208,7 @@ impl Core {
         });
         let progress = Mutex::new(progress);
         let core =
-            Core { engine, published, progress, checkpoints: Mutex::default() };
+            Core { engine, published, progress, outlines: Mutex::default(), checkpoints: Mutex::default() };
         Ok((core, journal))
     }
 

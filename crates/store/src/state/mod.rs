@@ -114,7 +114,7 @@ pub use self::{
     parts::{Part, Parts},
     read::{
         hash::SliceHash,
-        history::{HistoryBounds, HistoryPage, HistoryPart, HistoryQuery},
+        history::{EventFilter, HistoryBounds, HistoryPage, HistoryPart, HistoryQuery},
         holds::Hold,
         listing::Listing,
         plan::{Plan, Results},

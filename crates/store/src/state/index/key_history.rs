@@ -17,11 +17,19 @@ pub(crate) enum KeyHistory {
 
 impl KeyHistory {
     pub fn changes(&self) -> impl Iterator<Item = RecordMeta> {
+        self.changes_from(RecordId::default())
+    }
+
+    /// Iterates over the changes whose id is `first` or higher.
+    pub fn changes_from(&self, first: RecordId) -> impl Iterator<Item = RecordMeta> {
         let (one, runs) = match self {
             KeyHistory::One(change) => (Some(change.unpack()), &[][..]),
             KeyHistory::Many(runs) => (None, &runs[..]),
         };
-        one.into_iter().chain(runs.iter().flat_map(Run::changes))
+        let skipped = runs.partition_point(|run| run.first_id() <= first).saturating_sub(1);
+
+        let changes = one.into_iter().chain(runs[skipped..].iter().flat_map(Run::changes));
+        changes.skip_while(move |change| change.id() < first)
     }
 
     /// Returns the size of the history's own allocation.

@@ -341,6 +341,35 @@ impl Index {
         end: RecordId,
         deleted: Deleted,
     ) -> impl Iterator<Item = (&'a [u8], Option<RecordMeta>)> {
+        self.entries(keys, after, deleted).map(move |(key, entry)| (key, self.before(entry, end)))
+    }
+
+    /// Iterates in order over the keys in a range that may have changed at revision `since` or later.
+    pub fn entries_since<'a>(
+        &'a self,
+        keys: &'a KeyRange,
+        since: Revision,
+    ) -> impl Iterator<Item = (&'a [u8], Entry)> {
+        self.entries(keys, None, Deleted::Since(since))
+    }
+
+    /// Iterates in order over a key's changes whose id is `first` or higher.
+    pub fn changes_from(&self, entry: Entry, first: RecordId) -> impl Iterator<Item = RecordMeta> {
+        let history =
+            self.histories.get(entry.slot).into_iter().flat_map(move |history| history.changes_from(first));
+        let deletion = entry.deletion.filter(|deletion| *deletion >= first);
+
+        // The history has the deletion too if nothing else is left.
+        history.filter(move |change| Some(change.id()) != deletion).chain(deletion.map(RecordMeta::tombstone))
+    }
+
+    /// Merges the existing and the deleted keys of a range.
+    fn entries<'a>(
+        &'a self,
+        keys: &'a KeyRange,
+        after: Option<&'a [u8]>,
+        deleted: Deleted,
+    ) -> impl Iterator<Item = (&'a [u8], Entry)> {
         let bounds = bounds(keys, after);
         let existing = bounds.into_iter().flat_map(|bounds| self.keys.range::<[u8], _>(bounds));
         let mut existing = existing.map(|(key, slot)| (&**key, Entry::existing(*slot))).peekable();
@@ -349,12 +378,11 @@ impl Index {
             Deleted::Skip => None,
         };
         let mut deleted = deleted.into_iter().flatten().peekable();
-        let entries = iter::from_fn(move || match (existing.peek(), deleted.peek()) {
+        iter::from_fn(move || match (existing.peek(), deleted.peek()) {
             (Some((next, _)), Some((deleted_key, _))) if next < deleted_key => existing.next(),
             (_, Some(_)) => deleted.next(),
             (_, None) => existing.next(),
-        });
-        entries.map(move |(key, entry)| (key, self.before(entry, end)))
+        })
     }
 
     /// Returns whether a compaction to `revision` must keep a record.

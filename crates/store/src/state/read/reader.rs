@@ -20,7 +20,7 @@ use super::{
 };
 use crate::state::index::IndexUse;
 use crate::state::{
-    Auth, Caller, Corruption, CostEstimate, Denial, HistoryBounds, HistoryPage, HistoryPart,
+    Auth, Caller, Corruption, CostEstimate, Denial, EventFilter, HistoryBounds, HistoryPage, HistoryPart,
     HistoryQuery, Hold, LockCall, Need, Operation, ReadError, Rules, View,
     apply::{budget::estimate, value_reads::ValueReads},
     auth::rules,
@@ -313,8 +313,8 @@ impl StateReader {
         from: Revision,
         bounds: HistoryBounds,
     ) -> Result<HistoryPage, ReadError> {
-        let wants = |key: &[u8], _| keys.contains(key);
-        let query = HistoryQuery { from, from_sub: 0, bounds, revision_bytes_max: usize::MAX, wants: &wants };
+        let filter = &EventFilter::new(keys.clone());
+        let query = HistoryQuery { from, from_sub: 0, bounds, revision_bytes_max: usize::MAX, filter };
         Ok(self.history_part(&query)?.page)
     }
 

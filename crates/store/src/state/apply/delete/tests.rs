@@ -8,8 +8,8 @@ use quorate_types::{Compare, Delete, KeyRange, Limits, LogId, Op, Put, Range, Tx
 
 use crate::{
     state::{
-        Corruption, EtcdOp, EtcdRange, EtcdTxn, Event, HistoryBounds, HistoryQuery, Operation, Outcome,
-        Rules, StateMachine,
+        Corruption, EtcdOp, EtcdRange, EtcdTxn, Event, EventFilter, HistoryBounds, HistoryQuery, Operation,
+        Outcome, Rules, StateMachine,
         testing::{self, compact, finish, through_snapshot, with_lease},
     },
     storage::{Batch, Engine, EngineError, Key, MemoryEngine, Pair, Pairs},
@@ -105,9 +105,9 @@ fn a_sweep_survives_a_restart_and_a_snapshot_and_is_compacted() {
 fn the_events_of_a_sweep_can_be_read_in_parts() {
     let (machine, _) = run(Rules::V3, 1, &[txn(vec![Op::delete(directory())])]);
     let bounds = HistoryBounds { scan_bytes_max: 1, event_bytes_max: 1 };
-    let wants = &|key: &[u8], _| key < &b"d/0250"[..];
+    let filter = &EventFilter::new(KeyRange::interval("", Some("d/0250".into())));
     let mut query =
-        HistoryQuery { from: KEYS + 2, from_sub: 0, bounds, revision_bytes_max: 100 * (64 + 1024), wants };
+        HistoryQuery { from: KEYS + 2, from_sub: 0, bounds, revision_bytes_max: 100 * (64 + 1024), filter };
     for (events, next, next_sub) in [(100, KEYS + 2, 100), (100, KEYS + 2, 200), (50, KEYS + 3, 0)] {
         let part = machine.reader().history_part(&query).unwrap();
         assert_eq!((part.page.events.len(), part.page.next, part.next_sub), (events, next, next_sub));
