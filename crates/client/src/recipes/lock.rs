@@ -8,8 +8,8 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use quorate_types::{
-    Acquire, CallOptions, Delete, Error, Guard, Header, Held, KeyRange, Limit, LockKey, LockMode, LockState,
-    Revision, WriteAnswer, error::printable, mutant::Mutant, phrases,
+    Acquire, CallOptions, Delete, Error, Guard, Header, Held, KeyRange, KeyValue, Limit, LockKey, LockMode,
+    LockState, Revision, WriteAnswer, error::printable, mutant::Mutant, phrases,
 };
 use tokio::task::coop::consume_budget;
 
@@ -219,12 +219,23 @@ pub async fn inspect<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Res
         value_bytes_max: Some(INSPECT_BYTES_MAX),
         ..Query::new(name)
     };
-    let Queue { header, mut entries, more, .. } = queue::read(&erase(api), &query, options).await?;
+    let Queue { header, entries, more, .. } = queue::read(&erase(api), &query, options).await?;
+    Ok(first_entries(header, entries, more))
+}
 
-    // The read stops only at the end of a page, so it may have passed the limit.
+/// Returns what [`inspect`] would, given all entries of the lock `name` in key order.
+#[doc(hidden)]
+pub fn state_of(header: Header, name: &[u8], mut pairs: Vec<KeyValue>) -> LockState {
+    pairs.sort_by_key(|pair| pair.create_revision);
+    let entries = pairs.into_iter().filter_map(|pair| queue::Entry::decode(name, pair)).collect();
+    first_entries(header, entries, false)
+}
+
+fn first_entries(header: Header, mut entries: Vec<queue::Entry>, more: bool) -> LockState {
+    // A read stops only at the end of a page, so it may have passed the limit.
     let more = more || entries.len() > INSPECT_ENTRIES_MAX;
     entries.truncate(INSPECT_ENTRIES_MAX);
-    Ok(LockState { header, entries: queue::mark_holders(entries), more })
+    LockState { header, entries: queue::mark_holders(entries), more }
 }
 
 /// Returns the fencing tokens of those who held a lock at a revision, in ascending order.

@@ -23,14 +23,14 @@ const PROMPT_PAUSE: Duration = Duration::from_millis(1);
 const REOPENING_PAUSE: Duration = Duration::from_millis(100);
 
 /// Some or all events of one revision.
-pub(super) struct Part {
+pub struct Part {
     pub revision: Revision,
     pub events: Vec<WatchEvent>,
 }
 
 /// A watch that can tell when it has delivered everything up to a revision. It continues on another member if its
 /// own fails.
-pub(super) struct Events {
+pub struct Events {
     client: Client,
     options: CallOptions,
     /// `start_revision` is the first revision that has not been received completely.

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use quorate_client::api::KvApi;
 use quorate_types::{Consistency, Error, FIRST_REVISION, Header, KeyRange, Range, Revision};
 
-pub(super) use self::{list::list, undo::undo};
+pub(super) use self::{events::Events, list::list, undo::undo};
 use crate::Context;
 
 /// How often in a row a stream is opened again without making progress.

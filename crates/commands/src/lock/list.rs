@@ -1,15 +1,18 @@
 //! `locks`: the holders and waiters of all locks and elections.
 
-use std::{collections::BTreeSet, ffi::OsString, os::unix::ffi::OsStringExt, process::ExitCode};
+use std::{collections::BTreeMap, ffi::OsString, os::unix::ffi::OsStringExt, process::ExitCode};
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use quorate_client::recipes::lock::inspect;
-use quorate_types::{Consistency, Error, KeyRange, LockKey, LockState, Scan};
+use quorate_client::{api::KvApi, recipes::lock::state_of};
+use quorate_types::{
+    Consistency, Error, Header, KeyRange, KeyValue, LockKey, LockState, Range, Revision, Scan,
+};
 use serde::Serialize;
 
 use super::{
     queue::{TimedEntry, TimedEntryObject},
+    since::Departures,
     timeline_if,
 };
 use crate::{
@@ -18,8 +21,11 @@ use crate::{
     times::Timeline,
 };
 
-/// How many queues are read at once.
-const READS_MAX: usize = 16;
+/// How many reads run at once.
+const READS_MAX: usize = 64;
+
+/// The maximum number of entries whose values are requested with one read.
+const RUN_ENTRIES_MAX: usize = 1000;
 
 #[derive(Serialize)]
 struct ListObject {
@@ -41,30 +47,28 @@ struct Lock {
 }
 
 pub async fn list(context: &mut Context<'_>, prefix: OsString) -> Result<ExitCode, Failure> {
-    let scan = Scan { keys: KeyRange::prefix(prefix.clone().into_vec()), revision: 0, keys_only: true };
-    let mut keys = context.client.scan(scan, Consistency::default(), context.options()).await?;
-    let mut names = BTreeSet::new();
-    while let Some(chunk) = keys.chunks.try_next().await? {
-        names.extend(
-            chunk.iter().filter_map(LockKey::of_entry).map(|key| key.name).filter(|name| !name.is_empty()),
-        );
-    }
-    let read = async |name: Bytes| {
-        Ok::<_, Error>((name.clone(), inspect(&context.client, &name, context.options()).await?))
+    let keys = KeyRange::prefix(prefix.clone().into_vec());
+    let (header, locks) = loop {
+        match read_locks(context, &keys).await {
+            Err(Error::Compacted { .. }) => {}
+            read => break read?,
+        }
     };
-    let mut locks: Vec<_> = stream::iter(names).map(&read).buffered(READS_MAX).try_collect().await?;
-    locks.retain(|(_, queue)| !queue.entries.is_empty());
 
     let timeline = timeline_if(context, !locks.is_empty()).await;
+    let departures = match &timeline {
+        Some(timeline) => Departures::read(context, &keys, &locks, timeline).await,
+        None => Departures::default(),
+    };
     let add_times = async |(name, queue): (Bytes, LockState)| {
-        let entries = TimedEntry::all(context, &name, &queue, timeline.as_ref()).await;
+        let entries = TimedEntry::all_with(context, &name, &queue, timeline.as_ref(), &departures).await;
         Lock { name, entries, more: queue.more }
     };
     let locks: Vec<_> = stream::iter(locks).map(&add_times).buffered(READS_MAX).collect().await;
 
     if context.global.output == OutputForm::Json {
         let locks = locks.into_iter().map(object).collect();
-        output::json(context.out, &AnswerObject::new(keys.header, ListObject { locks }))?;
+        output::json(context.out, &AnswerObject::new(header, ListObject { locks }))?;
     } else if locks.is_empty() {
         hint(if prefix.is_empty() {
             "no lock is held".to_owned()
@@ -79,6 +83,72 @@ pub async fn list(context: &mut Context<'_>, prefix: OsString) -> Result<ExitCod
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Reads the queues of all locks under a prefix at one revision, ordered by name.
+async fn read_locks(
+    context: &Context<'_>,
+    prefix: &KeyRange,
+) -> Result<(Header, Vec<(Bytes, LockState)>), Error> {
+    let (header, runs) = find_entries(context, prefix).await?;
+
+    let mut queues = BTreeMap::<Bytes, Vec<KeyValue>>::new();
+    let mut reads = stream::iter(runs).map(|run| read_run(context, run, header.revision)).buffered(READS_MAX);
+    while let Some(pairs) = reads.try_next().await? {
+        for pair in pairs {
+            if let Some(name) = lock_name(&pair, prefix) {
+                queues.entry(name).or_default().push(pair);
+            }
+        }
+    }
+
+    let state = |(name, pairs): (Bytes, _)| (name.clone(), state_of(header.clone(), &name, pairs));
+    let locks = queues.into_iter().map(state).collect();
+    Ok((header.clone(), locks))
+}
+
+/// Returns ranges that contain all entries under a prefix, and no other key, so that no other value has to be read.
+async fn find_entries(context: &Context<'_>, prefix: &KeyRange) -> Result<(Header, Vec<KeyRange>), Error> {
+    let scan = Scan { keys: prefix.clone(), revision: 0, keys_only: true };
+    let mut keys = context.client.scan(scan, Consistency::default(), context.options()).await?;
+
+    let mut runs = Vec::new();
+    while let Some(chunk) = keys.chunks.try_next().await? {
+        let adjacent_entries = chunk.split(|pair| lock_name(pair, prefix).is_none());
+        for run in adjacent_entries.flat_map(|entries| entries.chunks(RUN_ENTRIES_MAX)) {
+            // The key is copied, because a slice would keep its whole chunk in memory.
+            let start = Bytes::copy_from_slice(&run[0].key);
+            runs.push(KeyRange::interval(start, KeyRange::key(run[run.len() - 1].key.clone()).end));
+        }
+    }
+    Ok((keys.header, runs))
+}
+
+/// Returns the name of the lock in whose queue `pair` is, provided that the whole queue lies under the prefix.
+fn lock_name(pair: &KeyValue, prefix: &KeyRange) -> Option<Bytes> {
+    let name = LockKey::of_entry(pair)?.name;
+    let is_whole = prefix.start.len() <= name.len() + "/".len();
+    (is_whole && !name.is_empty()).then_some(name)
+}
+
+/// Reads all pairs of a range, which large values can spread over several responses.
+async fn read_run(
+    context: &Context<'_>,
+    mut keys: KeyRange,
+    revision: Revision,
+) -> Result<Vec<KeyValue>, Error> {
+    let mut pairs = Vec::new();
+    loop {
+        let range = Range { revision, ..Range::new(keys.clone()) };
+        let page = context.client.range_with(range, Consistency::default(), context.options()).await?.result;
+        pairs.extend(page.kvs);
+
+        let last = pairs.last().filter(|_| page.more);
+        match last.and_then(|last| KeyRange::key(last.key.clone()).end) {
+            Some(next) => keys.start = next,
+            None => return Ok(pairs),
+        }
+    }
 }
 
 fn object(Lock { name, entries, more }: Lock) -> LockObject {

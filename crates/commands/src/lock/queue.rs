@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_types::{LockEntry, LockState};
 use serde::Serialize;
 
-use super::since::times_of_entries;
+use super::since::{Departures, times_given};
 use crate::{
     Context,
     output::{self, LockEntryObject},
@@ -33,11 +33,22 @@ impl TimedEntry {
         queue: &LockState,
         timeline: Option<&Timeline>,
     ) -> Vec<TimedEntry> {
+        TimedEntry::all_with(context, name, queue, timeline, &Departures::default()).await
+    }
+
+    /// Like [`TimedEntry::all`], but reads the queue's past only where `departures` leaves it in doubt.
+    pub async fn all_with(
+        context: &Context<'_>,
+        name: &Bytes,
+        queue: &LockState,
+        timeline: Option<&Timeline>,
+        departures: &Departures,
+    ) -> Vec<TimedEntry> {
         let LockState { header, entries, .. } = queue;
         let times = match timeline {
             Some(timeline) => {
-                times_of_entries(&context.client, name, entries, header.revision, timeline, context.options())
-                    .await
+                let (client, options) = (&context.client, context.options());
+                times_given(departures, client, name, entries, header.revision, timeline, options).await
             }
             None => Vec::new(),
         };

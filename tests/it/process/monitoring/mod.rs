@@ -3,7 +3,7 @@
 mod collector;
 mod files;
 mod metrics;
-mod page;
+pub mod page;
 mod probes;
 mod traces;
 
