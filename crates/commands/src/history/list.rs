@@ -3,7 +3,8 @@
 use std::{collections::VecDeque, io, process::ExitCode, time::Duration};
 
 use bytes::Bytes;
-use quorate_types::{Error, KeyRange, Revision, Watch, WatchEvent};
+use quorate_client::api::KvApi;
+use quorate_types::{Consistency, Error, KeyRange, Range, Revision, SortBy, Watch, WatchEvent};
 use serde::Serialize;
 
 use super::{Kept, command::undo_command, events::Events};
@@ -17,9 +18,8 @@ use crate::{
     times::{TimeRange, Timeline, utc},
 };
 
-/// A watch runs only forwards. So the newest revisions are read first, and then ever longer spans before them.
-const FIRST_SPAN: u64 = 1024;
-const SPAN_GROWTH: u64 = 8;
+/// Each span of revisions that is read is this many times longer than the one before.
+const SPAN_GROWTH: u64 = 4;
 
 /// How much of a value a line shows.
 const VALUE_BYTES_SHOWN: usize = 60;
@@ -94,6 +94,9 @@ pub async fn list(context: &mut Context<'_>, args: HistoryArgs) -> Result<ExitCo
 }
 
 /// Returns up to `limit` changes, newest first. Raises `kept.oldest` if the history is compacted meanwhile.
+///
+/// A watch runs only forwards, and sends every value. So this reads the newest `limit` revisions first, and then ever
+/// longer spans before them.
 async fn newest_changes(
     context: &Context<'_>,
     keys: &KeyRange,
@@ -101,22 +104,50 @@ async fn newest_changes(
     limit: usize,
     progress: &Progress,
 ) -> Result<Vec<Change>, Error> {
-    let (mut changes, mut last, mut span) = (Vec::new(), kept.header.revision, FIRST_SPAN);
+    let (mut changes, mut last, mut span) = (Vec::new(), kept.header.revision, limit as u64);
+    let mut newest_put = None;
+
     while last >= kept.oldest && changes.len() < limit {
-        let first = kept.oldest.max(last.saturating_sub(span));
+        // A long span across a quiet time would also fetch many of the changes before it. So the spans begin small again
+        // at the newest put.
+        if last < kept.header.revision && changes.is_empty() && newest_put.is_none() {
+            newest_put = Some(newest_put_until(context, keys, last).await);
+        }
+        if let Some(put) = newest_put.filter(|put| (last.saturating_sub(span) + 1..=last).contains(put)) {
+            span = (last - put).saturating_add((limit - changes.len()) as u64);
+        }
+
+        let first = kept.oldest.max(last.saturating_sub(span) + 1);
         progress.print(&format!("reading the revisions {first} to {last}"), false);
 
         let events = Events::new(context, Watch { start_revision: first, ..Watch::new(keys.clone()) });
         match changes_until(context, events, last, limit - changes.len()).await {
             Ok(found) => {
                 changes.extend(found.into_iter().rev());
-                (last, span) = (first - 1, span.saturating_mul(SPAN_GROWTH));
+                let is_restart = newest_put.is_some_and(|put| (first..=last).contains(&put));
+                span = if is_restart { limit as u64 } else { span.saturating_mul(SPAN_GROWTH) };
+                last = first - 1;
             }
             Err(Error::Compacted { compacted, .. }) if compacted > kept.oldest => kept.oldest = compacted,
             Err(error) => return Err(error),
         }
     }
     Ok(changes)
+}
+
+/// Returns the highest mod revision of the keys at a revision, or 0 if there is none. It is only a hint, so an error
+/// results in 0 too.
+async fn newest_put_until(context: &Context<'_>, keys: &KeyRange, revision: Revision) -> Revision {
+    let newest = Range {
+        revision,
+        sort_by: SortBy::ModRevision,
+        descending: true,
+        limit: 1,
+        keys_only: true,
+        ..Range::new(keys.clone())
+    };
+    let answer = context.client.range_with(newest, Consistency::default(), context.options()).await;
+    answer.ok().and_then(|mut answer| answer.result.kvs.pop()).map_or(0, |pair| pair.mod_revision)
 }
 
 /// Returns the last `limit` changes up to the revision `last`, oldest first.

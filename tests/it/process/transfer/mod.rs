@@ -1,6 +1,7 @@
 //! `export` and `load` against a member, and the commands that read the history. The formats have their tests in
 //! `quorate-commands`.
 
+mod costs;
 mod history;
 mod undo;
 mod undo_interrupted;

@@ -9,6 +9,7 @@ use serde_json::Value;
 use tempfile::NamedTempFile;
 
 use super::{keys, load, member, numbered, write};
+use crate::process::monitoring::page::Page;
 use crate::support::{
     SOON,
     cli::{self, Running, Watchdog},
@@ -146,6 +147,24 @@ async fn a_killed_undo_can_be_repeated() {
     drop(Halfway::begin(&cluster, &["undo", &deletion, "app/", "--prefix"]).await);
     cluster.cli(&["undo", &deletion, "app/", "--prefix"]).expect(0);
     assert_eq!(keys(&cluster, &[]), before);
+}
+
+#[tokio::test]
+async fn an_undo_that_another_has_overtaken_does_not_read_each_key() {
+    let cluster = member(&["--txn-ops-max", "8"]).await;
+    load(&cluster, &numbered("app/", 400, "1"), &[]).expect(0);
+    let deletion = write(&cluster, &["del", "app/", "--prefix"]);
+    let undo = ["undo", &deletion, "app/", "--prefix"];
+    let gets =
+        async || Page::scrape(cluster.client_addr(1)).await.sum("grpc_server_handled_total", &[r#""Range""#]);
+
+    let mut overtaken = Halfway::begin(&cluster, &undo).await;
+    cluster.cli(&undo).expect(0);
+    let before = gets().await;
+    overtaken.signal(Signal::CONT);
+
+    assert_eq!(overtaken.finish().0, Some(0));
+    assert_eq!(gets().await, before);
 }
 
 /// No condition of a transaction can tell such a key from one that has been missing all along.

@@ -7,14 +7,28 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
 use quorate_client::recipes::once;
 use quorate_types::{Error, KeyRange, KeyValue, LeaseId, LockKey, Revision, Watch, WatchEvent, ttl_lease};
 
-use super::key_id::{KeyId, KeyIds};
+use super::{
+    key_id::{KeyId, KeyIds},
+    waste::Waste,
+};
 use crate::{Context, history::events::Events, progress::Progress, revisions::Revisions};
 
-/// Up to this many keys are read one by one. For more, everything between the lowest and the highest is scanned.
-const SINGLE_KEYS_MAX: usize = 64;
+/// The keys are kept in memory up to this size. Beyond it, they can only be found by reading everything between the
+/// lowest and the highest.
+const KEYS_BYTES_MAX: usize = 8 << 20;
+
+/// The memory that a kept key takes in addition to its length.
+const KEY_OVERHEAD_BYTES: usize = 64;
+
+/// A watch of one key costs about as much as receiving this many bytes.
+const WATCH_BYTES: usize = 32 << 10;
+
+/// How many watches of single keys run at once.
+const WATCHES_MAX: usize = 16;
 
 /// The keys that the named revisions have changed.
 #[derive(Default)]
@@ -23,8 +37,9 @@ pub(super) struct Changes {
     /// The keys that an unnamed revision changed before a named one did, with the last revision before the named one.
     /// All other keys have their old values just before the first named revision.
     late_starts: BTreeMap<Bytes, Revision>,
-    /// The keys, unless there are more than [`SINGLE_KEYS_MAX`].
+    /// The keys. They are incomplete once `keys_bytes` exceeds [`KEYS_BYTES_MAX`].
     keys: BTreeSet<Bytes>,
+    keys_bytes: usize,
     changed: Span,
     deleted: Span,
     ids: KeyIds,
@@ -89,7 +104,8 @@ impl Changes {
         Ok(changes)
     }
 
-    /// Adds the changes after the last named revision, up to the revision `now`.
+    /// Adds the changes after the last named revision, up to the revision `now`. One watch reads them for all keys, unless
+    /// the keys between them are so busy that a watch for each is cheaper.
     pub async fn read_later(
         &mut self,
         context: &Context<'_>,
@@ -99,6 +115,7 @@ impl Changes {
     ) -> Result<(), Error> {
         let Some(keys) = self.span().filter(|_| now > named.last()) else { return Ok(()) };
         let mut events = Events::new(context, Watch { start_revision: named.last() + 1, ..Watch::new(keys) });
+        let mut waste = Waste::new(self.keys(), WATCH_BYTES);
 
         while let Some(part) = events.next_until(now).await? {
             progress.print(
@@ -106,9 +123,50 @@ impl Changes {
                 false,
             );
             for event in part.events {
-                self.add_unnamed(self.ids.of(&event.kv.key), &event);
+                let id = self.ids.of(&event.kv.key);
+                if !self.traces.contains_key(&id) {
+                    waste.add(&event.kv);
+                }
+                self.add_unnamed(id, &event);
+            }
+
+            if waste.is_excessive() && events.position() <= now {
+                let from = events.position();
+                drop(events);
+                return self.read_each_key(context, from, now, progress).await;
             }
         }
+        Ok(())
+    }
+
+    /// Adds each key's changes in the revisions `from..=now`. Adding a change twice does no harm.
+    async fn read_each_key(
+        &mut self,
+        context: &Context<'_>,
+        from: Revision,
+        now: Revision,
+        progress: &Progress,
+    ) -> Result<(), Error> {
+        let follow = async |key: &Bytes| {
+            let mut trace = self.trace(key).unwrap_or_default();
+            let watch = Watch { start_revision: from, ..Watch::new(KeyRange::key(key.clone())) };
+            let mut events = Events::new(context, watch);
+            while let Some(part) = events.next_until(now).await? {
+                part.events.iter().for_each(|event| trace.add_unnamed(event));
+            }
+            Ok::<_, Error>((self.ids.of(key), trace))
+        };
+
+        let mut traces = Vec::new();
+        let mut followed = stream::iter(&self.keys).map(&follow).buffer_unordered(WATCHES_MAX);
+        while let Some(trace) = followed.try_next().await? {
+            traces.push(trace);
+            progress
+                .print(&format!("later changes of {} of {} keys read", traces.len(), self.count()), false);
+        }
+        drop(followed);
+
+        self.traces.extend(traces);
         Ok(())
     }
 
@@ -122,8 +180,8 @@ impl Changes {
         trace.add(event);
 
         let key = &event.kv.key;
-        if self.keys.len() <= SINGLE_KEYS_MAX {
-            self.keys.insert(Bytes::copy_from_slice(key));
+        if self.keys_bytes <= KEYS_BYTES_MAX && self.keys.insert(Bytes::copy_from_slice(key)) {
+            self.keys_bytes += KEY_OVERHEAD_BYTES + key.len();
         }
         if event.deleted {
             self.deleted.add(key);
@@ -133,8 +191,7 @@ impl Changes {
 
     fn add_unnamed(&mut self, id: KeyId, event: &WatchEvent) {
         if let Some(trace) = self.traces.get_mut(&id) {
-            trace.has_later_change = true;
-            trace.add(event);
+            trace.add_unnamed(event);
         }
     }
 
@@ -157,18 +214,14 @@ impl Changes {
         trace.left == self.fingerprint(pair)
     }
 
-    /// Returns the keys of `range` whose old values must be read at a revision of their own, in order.
-    pub fn late_starts(&self, range: &KeyRange) -> impl Iterator<Item = (&Bytes, &Revision)> {
-        self.late_starts.range(range.start.clone()..).take_while(|(key, _)| range.contains(key))
+    /// Returns the keys whose old values must be read at a revision of their own, with that revision.
+    pub fn late_starts(&self) -> &BTreeMap<Bytes, Revision> {
+        &self.late_starts
     }
 
-    /// Returns ranges that contain all keys, in order.
-    pub fn ranges(&self) -> Vec<KeyRange> {
-        if self.keys.len() <= SINGLE_KEYS_MAX {
-            self.keys.iter().cloned().map(KeyRange::key).collect()
-        } else {
-            self.span().into_iter().collect()
-        }
+    /// Returns the keys, unless they were too many to keep.
+    pub fn keys(&self) -> Option<&BTreeSet<Bytes>> {
+        (self.keys_bytes <= KEYS_BYTES_MAX).then_some(&self.keys)
     }
 
     /// Returns the lowest and the highest key, if there are any.
@@ -188,6 +241,11 @@ impl Changes {
 }
 
 impl Trace {
+    fn add_unnamed(&mut self, event: &WatchEvent) {
+        self.has_later_change = true;
+        self.add(event);
+    }
+
     fn add(&mut self, WatchEvent { deleted, kv, .. }: &WatchEvent) {
         if !deleted {
             self.was_lock_entry |= LockKey::of_entry(kv).is_some();

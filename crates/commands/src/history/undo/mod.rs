@@ -4,6 +4,7 @@
 //! 1. `changes` replays the history, to learn which keys to look at, and whether other revisions have changed them too.
 //! 2. `plan` compares those keys (`pairs`) before the revisions and now. It stores its `steps`, so that from here on a
 //!    compaction takes away no value that is still needed, and temporary errors are waited out (`patience`).
+//!    Both steps read scattered keys one by one (`waste`).
 //! 3. After a check of the `permissions`, `write` takes the steps. Each is conditional on the state that the plan has seen.
 //!    `deletions` finds the later changes that no condition can detect, and `leases` the keys that would have expired.
 //! 4. `obstacles` explains the conflicts.
@@ -22,6 +23,7 @@ mod permissions;
 mod plan;
 mod report;
 mod steps;
+mod waste;
 mod write;
 
 use std::{process::ExitCode, time::Duration};

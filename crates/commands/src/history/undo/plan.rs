@@ -1,6 +1,7 @@
 //! Decides what happens to each key.
 
 use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, future::try_join, stream};
 use quorate_client::{api::KvApi, recipes::once};
 use quorate_types::{Consistency, Error, KeyRange, KeyValue, LockKey, Range, Revision};
 
@@ -9,11 +10,21 @@ use super::{
     pairs::Pairs,
     report::Report,
     steps::{Action, Step, StepWriter, Steps},
+    waste::Waste,
 };
 use crate::{Context, Failure};
 
 /// The number of keys between two reports of progress.
 const PROGRESS_KEYS: u64 = 1024;
+
+/// Up to this many keys are read one by one from the start, because even the first chunk of a scan would cost more.
+const SINGLE_KEYS_MAX: u64 = 64;
+
+/// The two gets for one key cost about as much as receiving this many bytes.
+const GETS_BYTES: usize = 4 << 10;
+
+/// How many keys are read at once.
+const READS_MAX: usize = 32;
 
 /// A key that the named revisions have changed.
 struct Versions {
@@ -33,45 +44,106 @@ pub(super) async fn plan(
     now: Revision,
     report: &mut Report<'_>,
 ) -> Result<Steps, Failure> {
-    let mut steps = StepWriter::new();
-    let mut compared = 0_u64;
-    let mut planned = 0;
+    let steps = StepWriter::new();
+    let mut planner = Planner { context, changes, start, now, report, steps, compared: 0, planned: 0 };
 
-    for range in changes.ranges() {
-        let mut scans = [start, now].map(|revision| Pairs::new(&range, revision));
-        let mut late_starts = changes.late_starts(&range).peekable();
+    let unread = match changes.span() {
+        Some(span) if changes.count() > SINGLE_KEYS_MAX || changes.keys().is_none() => {
+            planner.scan(span).await?
+        }
+        span => span,
+    };
+    if let (Some(unread), Some(keys)) = (unread, changes.keys()) {
+        planner.read_each(keys.range(unread.start..)).await?;
+    }
+
+    planner.report.unchanged = changes.count() - planner.planned;
+    planner.steps.finish()
+}
+
+/// Turns the changed keys into steps, in key order.
+struct Planner<'a, 'c, 'p> {
+    context: &'a Context<'c>,
+    changes: &'a Changes,
+    start: Revision,
+    now: Revision,
+    report: &'a mut Report<'p>,
+    steps: StepWriter,
+    compared: u64,
+    /// The number of keys that have a step.
+    planned: u64,
+}
+
+impl Planner<'_, '_, '_> {
+    /// Scans `span` at both revisions. Returns the rest of it if it has too many other keys.
+    async fn scan(&mut self, span: KeyRange) -> Result<Option<KeyRange>, Failure> {
+        let Planner { context, changes, .. } = *self;
+        let mut scans = [self.start, self.now].map(|revision| Pairs::new(&span, revision));
+        let mut late_starts = changes.late_starts().iter().peekable();
+        let mut waste = Waste::new(changes.keys(), GETS_BYTES);
+
         loop {
             for scan in &mut scans {
                 scan.fill(context).await?;
             }
             let next_late = late_starts.peek().map(|(key, _)| *key);
             let Some(key) = scans.iter().filter_map(Pairs::key).chain(next_late).min().cloned() else {
-                break;
+                return Ok(None);
             };
+            if waste.is_excessive() {
+                return Ok(Some(KeyRange { start: key, ..span }));
+            }
 
             let [mut old, now] = scans.each_mut().map(|scan| scan.take(&key));
             if let Some((_, revision)) = late_starts.next_if(|(late, _)| **late == key) {
                 old = read_key(context, &key, *revision).await?;
             }
 
-            if let Some(trace) = changes.trace(&key) {
-                let versions = Versions { key, old, now, trace };
-                let actions = versions.decide(changes);
-                planned += u64::from(!actions.is_empty());
-                for action in actions {
-                    steps.push(&versions.step(*action, report.is_dry_run))?;
-                }
+            match changes.trace(&key) {
+                Some(trace) => self.add(&Versions { key, old, now, trace })?,
+                None => old.iter().chain(&now).for_each(|pair| waste.add(pair)),
             }
-
-            compared += 1;
-            if compared.is_multiple_of(PROGRESS_KEYS) {
-                report.progress(format_args!("{compared} keys compared"));
-            }
+            self.count_compared();
         }
     }
 
-    report.unchanged = changes.count() - planned;
-    steps.finish()
+    /// Reads each of `keys` at both revisions.
+    async fn read_each(&mut self, keys: impl Iterator<Item = &Bytes>) -> Result<(), Failure> {
+        let Planner { context, changes, start, now, .. } = *self;
+        let read = async |key: &Bytes| {
+            let start = changes.late_starts().get(key).copied().unwrap_or(start);
+            let (old, now) = try_join(read_key(context, key, start), read_key(context, key, now)).await?;
+            Ok::<_, Error>(Versions {
+                key: key.clone(),
+                old,
+                now,
+                trace: changes.trace(key).unwrap_or_default(),
+            })
+        };
+
+        let mut reads = stream::iter(keys).map(&read).buffered(READS_MAX);
+        while let Some(versions) = reads.try_next().await? {
+            self.add(&versions)?;
+            self.count_compared();
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, versions: &Versions) -> Result<(), Failure> {
+        let actions = versions.decide(self.changes);
+        self.planned += u64::from(!actions.is_empty());
+        for action in actions {
+            self.steps.push(&versions.step(*action, self.report.is_dry_run))?;
+        }
+        Ok(())
+    }
+
+    fn count_compared(&mut self) {
+        self.compared += 1;
+        if self.compared.is_multiple_of(PROGRESS_KEYS) {
+            self.report.progress(format_args!("{} keys compared", self.compared));
+        }
+    }
 }
 
 /// Reads a key at a revision, where 0 means the latest.

@@ -5,8 +5,8 @@ use std::slice;
 
 use quorate_client::api::KvApi;
 use quorate_types::{
-    Compare, CompareTarget, Delete, Error, KeyRange, Limit, Op, OpResult, Operator, Put, Range, Refusal,
-    Revision, Txn,
+    Compare, CompareTarget, Delete, Error, KeyRange, Limit, Op, OpResult, Operator, Put, Refusal, Revision,
+    Txn,
 };
 
 use super::{
@@ -209,8 +209,7 @@ impl<'a, 'c, 'p> Writer<'a, 'c, 'p> {
 
     /// Reports the keys whose conditions have failed, and returns the other steps.
     async fn without_changed_keys(&mut self, steps: Vec<Step>) -> Result<Vec<Step>, Failure> {
-        let get =
-            |step: &Step| Op::Range(Range { keys_only: true, ..Range::new(KeyRange::key(step.key.clone())) });
+        let get = |step: &Step| Op::get(KeyRange::key(step.key.clone()));
         let gets = Txn { then_ops: steps.iter().map(get).collect(), ..Txn::default() };
         let answer = self
             .patience
@@ -220,15 +219,17 @@ impl<'a, 'c, 'p> Writer<'a, 'c, 'p> {
 
         let mut rest = Vec::new();
         for (mut step, result) in steps.into_iter().zip(answer.result.results) {
-            let is_as_planned = matches!(result, OpResult::Range(found)
-                if found.kvs.first().map_or(0, |pair| pair.mod_revision) == step.mod_revision);
-            if is_as_planned {
+            // Large values can fill the response, which then leaves out the remaining pairs.
+            let now = match result {
+                OpResult::Range(mut found) if !found.more => found.kvs.pop(),
+                _ => self.patience.retry(|| read_key(self.context, &step.key, 0)).await??,
+            };
+            if now.as_ref().map_or(0, |pair| pair.mod_revision) == step.mod_revision {
                 rest.push(step);
                 continue;
             }
 
             // Another undo may have been faster.
-            let now = self.patience.retry(|| read_key(self.context, &step.key, 0)).await??;
             if step.has_led_to(now.as_ref()) {
                 self.report.unchanged += 1;
             } else {
