@@ -33,7 +33,7 @@ const SUBCOMMANDS: [(&str, &str, &str); 5] = [
 const BREAK_LOCK: &str = "find the holder with `quorate locks`, and run `quorate lease revoke LEASE`";
 
 /// Commands, words that are guessed after them, and the tip.
-const ARGUMENTS: [(&str, &str, &str); 17] = [
+const ARGUMENTS: [(&str, &str, &str); 19] = [
     ("get del watch", "-recurse --recurse --recursive -r", "use --prefix"),
     ("get del watch", "--from-key", "use --range-end ''"),
     ("get scan", "-keys --keys", "use --keys-only"),
@@ -54,6 +54,12 @@ const ARGUMENTS: [(&str, &str, &str); 17] = [
     ),
     ("elect", "-l --listen", "run `quorate observe NAME`"),
     ("export locks", "--prefix", "give the prefix without this option"),
+    (
+        "history",
+        "--time",
+        "`history` lists the time of each change; for the keys at a time, run `quorate export --time`",
+    ),
+    ("undo", "--time", "`undo` takes revisions, and `quorate history` shows when each was written"),
     ("watch", "--rev", "use --from-revision"),
 ];
 

@@ -56,6 +56,8 @@ fn habits_from_etcd_and_wrong_numbers_get_a_remedy() {
         ("quorate lock -o json inspect job", "options at the end"),
         ("quorate import dump.json", "quorate load"),
         ("quorate put -http-addr=a:1 k v", "use --endpoints"),
+        ("quorate history a --time 5m", "export --time"),
+        ("quorate undo --time 5m", "takes revisions"),
         ("quorate lock a ls", "put -- before"),
     ] {
         let said = advised(line);
