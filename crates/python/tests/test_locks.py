@@ -57,6 +57,16 @@ def test_a_lost_lock_writes_nothing_and_fails_its_block(store):
     assert not lock.held and not store.get("balance")
 
 
+@pytest.mark.parametrize("ttl", [None, 600])
+def test_an_overwritten_key_blocks_the_lock_until_its_block_ends(store, ttl):
+    with suppress(quorate.LockLost), store.lock("ledger") as lock:
+        store.put("attached", "", lease=lock.lease)
+        store.put(lock.guard.owner_key, "intruder", ttl=ttl)
+        with pytest.raises(quorate.NotAcquired):
+            store.lock("ledger", wait=0).acquire()
+    until(lambda: queued(store, "ledger") == 0)
+
+
 def test_a_loss_hides_no_other_exception(client):
     with pytest.raises(KeyError), client.lock("ledger") as lock:
         client.revoke(lock.lease)

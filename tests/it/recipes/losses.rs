@@ -82,9 +82,10 @@ async fn a_key_that_moves_to_another_lease_loses_the_lock() -> Result<(), Error>
     assert!(node.try_lock(LockOptions::new("job")).await?.is_none() && leadership.is_held());
 
     node.put(leadership.owner_key().clone(), "").lease(nodes.lease(LONG).await).await?;
-    let _rival = node.try_lock(LockOptions::new("job")).await?.expect("the key has left the queue");
     assert_eq!(loss_of(&leadership).await, Some(Loss::KeyDeleted));
+    assert!(node.try_lock(LockOptions::new("job")).await?.is_none(), "the leader's guard still passes");
     assert!(matches!(leadership.resign().await, Err(Error::LockLost { .. })));
+    assert!(node.try_lock(LockOptions::new("job")).await?.is_some());
     Ok(())
 }
 

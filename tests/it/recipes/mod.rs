@@ -11,4 +11,5 @@ mod leading;
 mod locks;
 mod long_queues;
 mod losses;
+mod overwritten;
 mod wrong_use;

@@ -20,7 +20,7 @@ pub const CLIENT: Layers = Layers(&[
     // What every store has. The first three come from `quorate-common`.
     ("", "env pb tls zone credentials holders turns abandoned api any_store"),
     // What is built on any store.
-    ("recipes/", "options loss backoff leaving queue own_key entry"),
+    ("recipes/", "options loss backoff leaving queue own_key detached entry"),
     ("recipes/queue_watcher/", "wait mod"),
     ("recipes/", "waiter lock election keeper kept_lease registration holding tenure guard"),
     ("recipes/acquire/", "decision interruptions arrival mod"),

@@ -112,7 +112,8 @@ fn unanswered() -> Error {
 
 /// Gives up whatever the requests with an id have obtained: a place in the queue, or the lock.
 pub async fn withdraw(rpc: &Rpc, name: Bytes, args: WithdrawArgs) -> Reply {
-    match rpc.revoke(lease_of(&name, &args.id)?, None).await {
+    let lease = lease_of(&name, &args.id)?;
+    match locks::revoke(rpc, name, lease, None).await {
         Ok(_) => reply::ok(&json!({ "withdrawn": true })),
         Err(HttpError::Call(Error::LeaseNotFound(_))) => reply::ok(&json!({ "withdrawn": false })),
         Err(failure) => Err(failure),

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use bytes::Bytes;
 use quorate_types::{Error, Guard, LeaseId, LockKey};
 use serde::Deserialize;
 
@@ -24,6 +25,10 @@ impl Grant {
         let guard =
             Guard { owner_key: URL_SAFE_NO_PAD.decode(key).ok()?.into(), fencing_token: token.parse().ok()? };
         Some(Grant { lease: LockKey::decode(&guard.owner_key)?.session, guard })
+    }
+
+    pub fn lock_name(&self) -> Bytes {
+        LockKey::name_in(&self.guard.owner_key).unwrap_or_default()
     }
 
     pub fn lost(&self) -> HttpError {

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_client::recipes::lock::is_granted_entry;
+use quorate_client::recipes::lock::{DetachedEntry, is_granted_entry};
 use quorate_common::pb::{convert, v1};
 use quorate_node::Renewal;
 use quorate_types::{
-    Error, Header, KeyRange, KeyValue, Level, LockEntry, Range,
+    Error, Guard, Header, KeyRange, KeyValue, LeaseId, Level, LockEntry, Range,
     json::objects::{AnswerObject, BytesField, HeldObject, LockEntryObject, PairObject},
 };
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use serde_json::json;
 use super::{
     grant::Grant,
     input::Nothing,
-    reply::{self, Reply},
+    reply::{self, HttpError, Reply},
     rpc::Rpc,
 };
 
@@ -51,6 +51,17 @@ pub async fn renew(rpc: &Rpc, args: GrantArgs) -> Reply {
 
 /// Renews a lock for a request that has already `waited`.
 pub async fn renew_after(rpc: &Rpc, grant: Grant, waited: Duration) -> Reply {
+    let (name, lease) = (grant.lock_name(), grant.lease);
+    let reply = renew_if_held(rpc, grant, waited).await;
+
+    // A client that has lost its lock does not release it.
+    if matches!(reply, Err(HttpError::Call(Error::LockLost { .. }))) {
+        delete_detached_entry(rpc, name, lease).await;
+    }
+    reply
+}
+
+async fn renew_if_held(rpc: &Rpc, grant: Grant, waited: Duration) -> Reply {
     let ttl =
         rpc.keep_alive(grant.lease, Renewal::CatchUp).await.map_err(|failure| grant.explain(failure))?.ttl;
     // A live lease is no proof: the entry may have left the queue, or the lease been granted again under the same id.
@@ -64,8 +75,31 @@ pub async fn renew_after(rpc: &Rpc, grant: Grant, waited: Duration) -> Reply {
 }
 
 pub async fn release(rpc: &Rpc, GrantArgs { grant }: GrantArgs) -> Reply {
-    let revoked = rpc.revoke(grant.lease, Some(grant.guard.clone())).await;
+    let revoked = revoke(rpc, grant.lock_name(), grant.lease, Some(grant.guard.clone())).await;
     reply::ok(&AnswerObject::new(revoked.map_err(|failure| grant.explain(failure))?, ()))
+}
+
+/// Revokes the lease of a holder or a waiter, and deletes its entry even if that was overwritten.
+pub async fn revoke(
+    rpc: &Rpc,
+    name: Bytes,
+    lease: LeaseId,
+    guard: Option<Guard>,
+) -> Result<Header, HttpError> {
+    let revoked = rpc.revoke(lease, guard).await;
+    if let Ok(_) | Err(HttpError::Call(Error::LeaseNotFound(_) | Error::LockLost { .. })) = &revoked {
+        delete_detached_entry(rpc, name, lease).await;
+    }
+    revoked
+}
+
+/// Ignores errors, because they must not hide the outcome of the request, and there is almost never such an entry.
+async fn delete_detached_entry(rpc: &Rpc, name: Bytes, session: LeaseId) {
+    let entry = DetachedEntry { name, session };
+    let Ok(found) = rpc.range(entry.range(), Level::Linearizable).await else { return };
+    if let Some(deletion) = entry.deletion(found.result.kvs) {
+        let _ = rpc.txn(deletion, None).await;
+    }
 }
 
 #[derive(Serialize)]

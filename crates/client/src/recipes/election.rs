@@ -227,7 +227,7 @@ impl Observer {
 
         // A single put of an entry names the leader. After any other change, the queue must be read.
         let is_single_put =
-            matches!(&events[..], [event] if !event.deleted && LockKey::of_entry(&event.kv).is_some());
+            matches!(&events[..], [event] if !event.deleted && queue::queued_key(&event.kv).is_some());
         let leader = if is_single_put {
             events.pop().map(|event| event.kv)
         } else {

@@ -17,6 +17,7 @@ use tokio::{runtime::Handle, time::sleep};
 
 use super::{
     backoff::{Backoff, PAUSE_MIN},
+    detached::DetachedEntry,
     queue::{self, Entry, NEWEST_ENTRIES, Query, Queue},
 };
 use crate::any_store::AnyStore;
@@ -241,13 +242,13 @@ impl OwnEntry {
     }
 
     /// Protects the entry from the clean-up of other calls, and leaves it to the caller. Call this once
-    /// nothing blocks the entry. Retries while the cluster is unavailable.
+    /// nothing blocks the entry. An entry that `is_detached` from its lease is attached again. Retries while the cluster
+    /// is unavailable.
     ///
     /// # Errors
     /// `LockLost` if the entry is gone.
-    pub async fn confirm(&mut self) -> Result<(), Error> {
-        let is_needed =
-            self.found_free.is_none() && matches!(self.clean_up, Some(CleanUp::Entry | CleanUp::Claim(_)));
+    pub async fn confirm(&mut self, is_detached: bool) -> Result<(), Error> {
+        let is_needed = is_detached || (self.found_free.is_none() && self.may_share_lease());
 
         let mut backoff = Backoff::default();
         while is_needed && !Mutant::LockToDeadSession.is_on() {
@@ -262,6 +263,11 @@ impl OwnEntry {
         // Give up the clean-up last, so that a call that fails or is dropped before this still removes its entry.
         self.keep();
         Ok(())
+    }
+
+    /// Whether the call must clean up without revoking its lease.
+    fn may_share_lease(&self) -> bool {
+        matches!(self.clean_up, Some(CleanUp::Entry | CleanUp::Claim(_)))
     }
 
     /// Rewrites the entry if it still has the version that this call wrote, and returns true. If the entry has a
@@ -295,6 +301,34 @@ impl OwnEntry {
 
     /// Returns a future that removes the entry, or `None` if this call has nothing to remove.
     pub fn removal(&mut self) -> Option<BoxFuture<'static, ()>> {
+        let if_detached = self.removal_if_detached();
+        let removal = self.removal_if_unchanged()?;
+
+        Some(Box::pin(async move {
+            removal.await;
+            if let Some(if_detached) = if_detached {
+                if_detached.await;
+            }
+        }))
+    }
+
+    /// An overwritten entry has a new version and no claims, so the usual removal misses it.
+    fn removal_if_detached(&self) -> Option<BoxFuture<'static, ()>> {
+        let is_waiting = matches!(self.state, State::Queued | State::Confirming);
+        if !is_waiting || !self.may_share_lease() {
+            return None;
+        }
+
+        let api = self.api.clone();
+        let entry = DetachedEntry { name: self.acquire.name.clone(), session: self.acquire.session };
+        Some(Box::pin(async move {
+            if let Err(error) = entry.delete(&api, CallOptions::default()).await {
+                tracing::debug!(%error, "cannot look for an overwritten entry in the lock queue");
+            }
+        }))
+    }
+
+    fn removal_if_unchanged(&mut self) -> Option<BoxFuture<'static, ()>> {
         match self.clean_up.take()? {
             CleanUp::Lease => None,
             CleanUp::Claim(claim) => Some(claim.withdraw()),
@@ -345,9 +379,9 @@ impl OwnEntry {
 impl Drop for OwnEntry {
     fn drop(&mut self) {
         // A claim withdraws itself.
-        if matches!(self.clean_up, Some(CleanUp::Entry))
-            && let Some(removal) = self.removal()
-        {
+        let is_claimed = matches!(self.clean_up, Some(CleanUp::Claim(_)));
+        let removal = if is_claimed { self.removal_if_detached() } else { self.removal() };
+        if let Some(removal) = removal {
             self.runtime.spawn(removal);
         }
     }

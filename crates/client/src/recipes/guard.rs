@@ -69,7 +69,7 @@ impl<A: Api> LockGuard<A> {
 
     /// The lease of the lock. Keys attached to it are deleted when the lock is released or lost.
     pub fn lease(&self) -> LeaseId {
-        self.holding.lease.id()
+        self.holding.lease.share().id_for_keys()
     }
 
     /// The time to live of the lease.

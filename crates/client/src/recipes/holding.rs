@@ -41,12 +41,13 @@ impl Holding {
                 return Ok(None);
             };
 
+            lease.note_joined();
             lease.hold().await?;
             Ok(Some(Holding::new(lease, held)))
         })
     }
 
-    /// Releases the lock and revokes its lease in one write.
+    /// Releases the lock and revokes its lease in one write. Only an overwritten key needs a second one.
     pub fn release(mut self) -> BoxFuture<'static, Result<(), Error>> {
         Box::pin(async move {
             // Stop following the key before the write, so that its deletion is not reported as a loss.
@@ -55,17 +56,27 @@ impl Holding {
             self.lease.begin_release();
 
             let options = CallOptions { guards: vec![self.held.guard()], ..CallOptions::default() };
-            let released = self.lease.api().revoke(self.lease.id(), options).await;
+            let revoked = match self.lease.api().revoke(self.lease.id(), options).await {
+                Ok(revoked) => Ok(revoked.result.deleted),
+                Err(lost @ Error::LockLost { .. }) => Err(lost),
+                // The guard has passed, so the key has outlived its lease.
+                Err(Error::LeaseNotFound(_)) => Err(lock_lost(self.held.guard())),
+                // Dropping the lease revokes it in the background.
+                Err(error) => return Err(error),
+            };
 
-            // Unless the write has succeeded or the lock was lost, dropping the lease revokes it in the background.
-            if let Ok(_) | Err(Error::LockLost { .. }) = &released {
+            let deleted = *revoked.as_ref().unwrap_or(&0);
+            let cleaned_up = self.lease.share().delete_detached_entry(deleted).await;
+            if cleaned_up.is_ok() {
                 self.lease.disarm();
             }
 
-            match released {
+            match revoked? {
                 // The store accepts the guard of a key that has moved to another lease.
-                Ok(_) if is_key_gone => Err(lock_lost(self.held.guard())),
-                released => released.map(drop),
+                _ if is_key_gone => Err(lock_lost(self.held.guard())),
+                0 => cleaned_up,
+                // The key has almost certainly gone with the lease, and an error would say that nothing has changed.
+                _ => Ok(()),
             }
         })
     }

@@ -14,12 +14,15 @@ use std::{
     convert::Infallible,
     future::pending,
     mem,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
     time::Duration,
 };
 
 use bytes::Bytes;
-use futures::{FutureExt, future::BoxFuture};
+use futures::{FutureExt, TryFutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use quorate_types::{CallOptions, Error, Grant, Granted, Guard, LeaseId, error::printable};
 use tokio::{
@@ -32,7 +35,7 @@ use tokio_util::{
     task::{AbortOnDropHandle, task_tracker::TaskTrackerToken},
 };
 
-use super::{leaving::LEAVING_TIME_MAX, loss::Loss, own_key::until_entry_gone};
+use super::{detached::DetachedEntry, leaving::LEAVING_TIME_MAX, loss::Loss, own_key::until_entry_gone};
 use crate::{
     any_store::AnyStore,
     env::Moment,
@@ -84,6 +87,10 @@ pub(super) struct SharedLease {
     pub ttl: Duration,
     /// The name of the lock, if this is the lease of one.
     lock: OnceLock<Bytes>,
+    /// Whether the lease has had an entry in the queue of that lock.
+    has_joined: AtomicBool,
+    /// Whether other keys than that entry may be attached to the lease.
+    may_have_other_keys: AtomicBool,
     /// Ends the delay of [`SharedLease::follow_entry`].
     pub follow_now: Notify,
     trust: Mutex<Trust>,
@@ -136,6 +143,8 @@ impl OwnedLease {
             id,
             ttl,
             lock: OnceLock::new(),
+            has_joined: AtomicBool::new(false),
+            may_have_other_keys: AtomicBool::new(false),
             follow_now: Notify::new(),
             trust: Mutex::new(trust),
             renewal_error: watch::Sender::new(None),
@@ -152,6 +161,11 @@ impl OwnedLease {
     pub fn for_lock(self, name: &Bytes) -> OwnedLease {
         self.shared.lock.get_or_init(|| name.clone());
         self
+    }
+
+    /// Records that the lease has an entry in the queue of its lock, which must not outlive it.
+    pub fn note_joined(&self) {
+        self.shared.has_joined.store(true, SeqCst);
     }
 
     /// Starts the keep-alives of a lease that was requested at `sent`.
@@ -249,7 +263,8 @@ impl Drop for OwnedLease {
         self.shared.lost.cancel();
 
         // The task takes over the count, so that a member that shuts down waits for the revocation.
-        if self.revoke_on_drop && !self.shared.ended.is_cancelled() {
+        let may_have_keys = !self.shared.ended.is_cancelled() || self.shared.has_joined.load(SeqCst);
+        if self.revoke_on_drop && may_have_keys {
             let counted = self.counted.take();
             let revocation = revoke(self.shared.clone(), Duration::MAX);
             self.runtime.spawn(revocation.map(|_| drop(counted)));
@@ -258,6 +273,23 @@ impl Drop for OwnedLease {
 }
 
 impl SharedLease {
+    /// Returns the lease's id to a caller that may attach keys to it.
+    pub fn id_for_keys(&self) -> LeaseId {
+        self.may_have_other_keys.store(true, SeqCst);
+        self.id
+    }
+
+    /// Deletes the lock's entry if it was overwritten, and has therefore survived a revocation that `deleted` this many keys.
+    pub async fn delete_detached_entry(&self, deleted: u64) -> Result<(), Error> {
+        let Some(name) = self.lock.get().filter(|_| self.has_joined.load(SeqCst)) else { return Ok(()) };
+
+        // The only key of the lease is its entry, so the release of a brief lock needs no read.
+        if deleted == 1 && !self.may_have_other_keys.load(SeqCst) {
+            return Ok(());
+        }
+        DetachedEntry { name: name.clone(), session: self.id }.delete(&self.api, CallOptions::default()).await
+    }
+
     pub fn remaining(&self) -> Duration {
         if self.lost.is_cancelled() {
             return Duration::ZERO;
@@ -312,6 +344,9 @@ impl SharedLease {
         let follow = async {
             let delay = (self.ttl / RENEWALS_PER_TTL_WHILE_HELD).min(FOLLOW_DELAY_MAX);
             let _ = timeout(delay, self.follow_now.notified()).await;
+
+            // From now on, other programs have had time to learn the lease's id.
+            self.may_have_other_keys.store(true, SeqCst);
             until_entry_gone(&self.api, &guard, self.ttl).await;
 
             // If the key was deleted because its lease ended, this keep-alive fails and records `LeaseEnded` as the
@@ -419,7 +454,9 @@ async fn revoke(shared: Arc<SharedLease>, time_limit: Duration) -> bool {
     let pause = check_interval(shared.ttl);
 
     for _ in 0..REVOKE_ATTEMPTS {
-        let Err(error) = revoke_once(&shared.api, shared.id, None).await else { return true };
+        let revoked = revoke_once(&shared.api, shared.id, None)
+            .and_then(|deleted| shared.delete_detached_entry(deleted));
+        let Err(error) = revoked.await else { return true };
         tracing::debug!(lease = shared.id, %error, "cannot revoke a lease");
         if let Some((abandoned, lock)) = shared.api.internals().abandoned_leases.zip(shared.lock.get()) {
             abandoned.add(lock, shared.id);
@@ -444,7 +481,10 @@ pub(super) async fn revoke_abandoned(
 ) -> Result<(), Error> {
     let Some(abandoned) = api.internals().abandoned_leases else { return Ok(()) };
     while let Some(lease) = abandoned.first_of(lock) {
-        match revoke_once(api, lease, timeout).await {
+        let entry = DetachedEntry { name: lock.clone(), session: lease };
+        let options = CallOptions { timeout, ..CallOptions::default() };
+
+        match revoke_once(api, lease, timeout).and_then(|_| entry.delete(api, options)).await {
             Err(error) if error.is_outage(api.fails_over()) => return Err(error),
             _ => abandoned.forget(lease),
         }
@@ -463,14 +503,16 @@ pub(super) async fn revoke_when_abandoned(api: &AnyStore, lock: &Bytes) -> Infal
     }
 }
 
-async fn revoke_once(api: &AnyStore, lease: LeaseId, timeout: Option<Duration>) -> Result<(), Error> {
-    match api.revoke(lease, CallOptions { timeout, ..CallOptions::default() }).await {
-        Ok(_) | Err(Error::LeaseNotFound(_)) => {}
+/// Returns the number of keys that the revocation has deleted.
+async fn revoke_once(api: &AnyStore, lease: LeaseId, timeout: Option<Duration>) -> Result<u64, Error> {
+    let deleted = match api.revoke(lease, CallOptions { timeout, ..CallOptions::default() }).await {
+        Ok(revoked) => revoked.result.deleted,
+        Err(Error::LeaseNotFound(_)) => 0,
         Err(error) => return Err(error),
-    }
+    };
 
     if let Some(abandoned) = api.internals().abandoned_leases {
         abandoned.forget(lease);
     }
-    Ok(())
+    Ok(deleted)
 }

@@ -14,15 +14,17 @@ use quorate_types::{
 use tokio::task::coop::consume_budget;
 
 pub use super::waiter::Waiter;
+#[doc(hidden)]
+pub use super::{
+    detached::DetachedEntry,
+    entry::{CleanUp, EntryClaim},
+    own_key::{entry_gone, is_granted_entry},
+    queue::queued_key,
+};
 use super::{
     entry,
     queue::{self, Query, Queue},
     waiter::WaitingCall,
-};
-#[doc(hidden)]
-pub use super::{
-    entry::{CleanUp, EntryClaim},
-    own_key::{entry_gone, is_granted_entry},
 };
 use crate::{
     any_store::{AnyStore, erase},

@@ -36,7 +36,7 @@ impl fmt::Display for Loss {
                 f.write_str("it could not be renewed in time: this process was paused or blocked")
             }
             Loss::LeaseEnded => f.write_str("the lease was revoked, or has expired"),
-            Loss::KeyDeleted => f.write_str("its key was deleted"),
+            Loss::KeyDeleted => f.write_str("its key was deleted, or moved to another lease"),
             Loss::ShuttingDown => f.write_str("its member is shutting down"),
         }
     }

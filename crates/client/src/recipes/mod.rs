@@ -7,7 +7,7 @@
 // - `options`: what a caller chooses. `loss`: why a lock has ended. `backoff`: retries while the cluster is unavailable.
 //   `leaving`: how long a caller that gives up still waits.
 // - `queue`: the order of holders and waiters, and the rules that decide who holds a lock.
-// - `own_key`: how every holder learns that its key is gone.
+// - `own_key`: how every holder learns that its key is gone. `detached`: how an overwritten key is removed.
 // - `entry`: how a call joins the queue and leaves it. `queue_watcher`: how it waits there. `waiter` combines the two.
 // - `lock` and `election`: the operations on that queue, for callers that manage their own leases.
 // - `keeper`: leases that are kept alive in the background, with `kept_lease` as their public type.
@@ -28,6 +28,7 @@
 pub mod acquire;
 pub(crate) mod backoff;
 pub(crate) mod candidate;
+mod detached;
 pub mod election;
 mod entry;
 mod guard;

@@ -22,7 +22,8 @@ use crate::{
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Whether `found`, the pair under the guard's key, is still the entry that was granted. A key that was deleted and put
-/// again is another entry. A key that has moved to another lease has left the queue.
+/// again is another entry. A key that has moved to another lease still blocks the queue, but its holder must stop: that lease
+/// can end at any moment, whatever the holder renews.
 pub fn is_granted_entry(guard: &Guard, found: Option<&KeyValue>) -> bool {
     found.is_some_and(|kv| kv.create_revision == guard.fencing_token && LockKey::of_entry(kv).is_some())
 }

@@ -79,6 +79,14 @@ impl Query {
     }
 }
 
+/// Decodes a pair that has a place in the queue of a lock. Returns `None` for other data.
+///
+/// A key of Quorate's own form counts whatever its lease, because its guard passes for as long as it exists. An etcd
+/// client's key can be told from other data only by its lease.
+pub fn queued_key(pair: &KeyValue) -> Option<LockKey> {
+    LockKey::decode(&pair.key).or_else(|| LockKey::of_entry(pair))
+}
+
 /// A holder or a waiter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
@@ -89,7 +97,7 @@ pub(super) struct Entry {
 impl Entry {
     /// Decodes an entry of the lock `name`. `None` if the key is not such an entry.
     pub fn decode(name: &[u8], kv: KeyValue) -> Option<Entry> {
-        let key = LockKey::of_entry(&kv).filter(|key| key.name == name)?;
+        let key = queued_key(&kv).filter(|key| key.name == name)?;
         Some(Entry { mode: key.mode, kv })
     }
 

@@ -76,7 +76,7 @@ impl<A: Api> Tenure<A> {
 
     /// The leader's lease. Keys attached to it are deleted when the tenure ends.
     pub fn lease(&self) -> LeaseId {
-        self.lease.id
+        self.lease.id_for_keys()
     }
 
     /// Whether this process leads at this moment, by this machine's clock.

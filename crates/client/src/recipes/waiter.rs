@@ -159,8 +159,10 @@ impl WaitingCall {
         Box::pin(async move {
             let next = self.progress().await;
 
-            // After these errors the entry is gone, and there is nothing to clean up.
-            if let Err(Error::LeaseNotFound(_) | Error::LockLost { .. }) = &next {
+            // After these errors there is nothing to clean up, unless the entry has outlived its lease.
+            if let Err(Error::LeaseNotFound(_) | Error::LockLost { .. }) = &next
+                && !self.watcher.is_detached
+            {
                 self.entry.keep();
             }
             next
@@ -191,7 +193,7 @@ impl WaitingCall {
     }
 
     async fn granted(&mut self, header: Header) -> Result<Held, Error> {
-        match self.entry.confirm().await {
+        match self.entry.confirm(self.watcher.is_detached).await {
             Err(Error::LockLost { .. }) => Err(self.watcher.why_deleted().await),
             Err(error) => Err(error),
             Ok(()) => Ok(Held { owner_key: self.entry.key.clone(), fencing_token: self.entry.token, header }),

@@ -4,10 +4,11 @@ use std::{collections::BTreeMap, ffi::OsString, os::unix::ffi::OsStringExt, proc
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use quorate_client::{api::KvApi, recipes::lock::state_of};
-use quorate_types::{
-    Consistency, Error, Header, KeyRange, KeyValue, LockKey, LockState, Range, Revision, Scan,
+use quorate_client::{
+    api::KvApi,
+    recipes::lock::{queued_key, state_of},
 };
+use quorate_types::{Consistency, Error, Header, KeyRange, KeyValue, LockState, Range, Revision, Scan};
 use serde::Serialize;
 
 use super::{
@@ -126,7 +127,7 @@ async fn find_entries(context: &Context<'_>, prefix: &KeyRange) -> Result<(Heade
 
 /// Returns the name of the lock in whose queue `pair` is, provided that the whole queue lies under the prefix.
 fn lock_name(pair: &KeyValue, prefix: &KeyRange) -> Option<Bytes> {
-    let name = LockKey::of_entry(pair)?.name;
+    let name = queued_key(pair)?.name;
     let is_whole = prefix.start.len() <= name.len() + "/".len();
     (is_whole && !name.is_empty()).then_some(name)
 }

@@ -66,6 +66,26 @@ async fn a_holder_leads_the_election_and_excludes_other_kinds_of_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_overwritten_key_blocks_the_lock_until_its_holder_gives_it_up() {
+    needs::require!(tool("curl"));
+    let (cluster, curl) = member().await;
+    for ending in ["release", "withdraw", "renew"] {
+        let held = curl.send(ACQUIRE, with_id("1")).ok();
+        let key = held["owner_key"].as_str().unwrap().to_owned();
+        cluster.node(1).put(key, "").ttl(Duration::from_millis(LONG_MS)).await.unwrap();
+        curl.call(ACQUIRE).fails(423, "lock_busy");
+
+        match ending {
+            "release" => drop(curl.send("POST /v1/release", grant(&held)).ok()),
+            "withdraw" => drop(curl.call(&format!("DELETE /v1/locks/jobs/a?id={}", "1".repeat(16))).ok()),
+            _ => drop(curl.send("POST /v1/renew", grant(&held)).fails(409, "lock_lost")),
+        }
+        queue_has(&curl, "jobs/a", 0).await;
+        assert_lost(&curl, &held);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn shared_locks_and_semaphores_have_several_holders() {
     needs::require!(tool("curl"));
     let (_cluster, curl) = member().await;
@@ -103,8 +123,8 @@ async fn a_lock_whose_key_has_moved_to_another_lease_is_not_renewed() {
     let moved = hold(&curl);
     let put = format!("PUT /v1/kv/{}", moved["owner_key"].as_str().unwrap());
     curl.send(&put, json!({ "value": "", "ttl_ms": LONG_MS })).ok();
-    let rival = hold(&curl);
     curl.send("POST /v1/renew", grant(&moved)).fails(409, "lock_lost");
+    let rival = hold(&curl);
     curl.send("POST /v1/renew", grant(&rival)).ok();
 }
 

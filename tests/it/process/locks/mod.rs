@@ -16,6 +16,8 @@ mod leftovers;
 mod listing;
 mod losses;
 mod once;
+mod overwritten;
 mod sigterm;
 mod terminal;
+mod waits;
 mod wire;

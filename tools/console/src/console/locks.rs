@@ -118,7 +118,7 @@ async fn find_names(client: &Client, after: LeaseId) -> Result<(Vec<Bytes>, Page
 fn lock_name(key: Bytes, lease: LeaseId) -> Option<Bytes> {
     let pair =
         KeyValue { key, lease, version: u64::MAX, value: Bytes::new(), create_revision: 0, mod_revision: 0 };
-    LockKey::of_entry(&pair).map(|entry| entry.name).filter(|name| !name.is_empty())
+    lock::queued_key(&pair).map(|entry| entry.name).filter(|name| !name.is_empty())
 }
 
 /// Returns `None` if too many keys share the queue's prefix.

@@ -187,6 +187,7 @@ impl<E: Future<Output = (End, Instant)>> Wait<'_, E> {
     async fn join_and_wait(&mut self, lease: &mut Option<OwnedLease>) -> Result<Option<Held>, Error> {
         let arrival = self.join(lease).await?;
         let Some(lease) = lease.as_ref() else { return Ok(None) };
+        lease.note_joined();
 
         // A waiter that was stopped gives up now. One whose time is up still reads the queue once, to tell a busy lock
         // from an outage.

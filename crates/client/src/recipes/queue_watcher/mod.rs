@@ -79,6 +79,8 @@ pub struct QueueWatcher {
     changed_at: Revision,
     /// The backoff between attempts to restart failed watches.
     backoff: Backoff,
+    /// Whether the last read found the entry on another lease than its own, or on none.
+    pub(super) is_detached: bool,
 }
 
 // The async methods take `&mut self` so that their futures are `Send`. With `&self` they would not be,
@@ -91,7 +93,14 @@ impl QueueWatcher {
     }
 
     pub(super) fn on(api: AnyStore, entry: WatchedEntry, written_at: Revision) -> Self {
-        QueueWatcher { api, entry, wait: None, changed_at: written_at, backoff: Backoff::default() }
+        QueueWatcher {
+            api,
+            entry,
+            wait: None,
+            changed_at: written_at,
+            backoff: Backoff::default(),
+            is_detached: false,
+        }
     }
 
     /// Reads the queue. If the entry was blocked at the last read, first waits until that may have changed. Retries
@@ -186,6 +195,7 @@ impl QueueWatcher {
             return Err(self.why_deleted().await);
         };
 
+        self.is_detached = queue.entries.get(own).is_some_and(|own| own.kv.lease != self.entry.lease);
         queue.entries.truncate(own);
         Ok(queue)
     }

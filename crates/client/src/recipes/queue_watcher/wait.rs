@@ -108,7 +108,7 @@ impl Next {
         let is_free = events.iter().any(|event| event.deleted && self.obstacles.contains(&event.kv.key));
         match own.filter(|_| !Mutant::LockToDeadSession.is_on()) {
             Some(own) if own.deleted => Some(Woken::OwnEntryDeleted),
-            // The key may have moved to another lease, which takes it out of the queue.
+            // The key may have been detached from its lease, which the waiter must know before it takes the lock.
             Some(_) => Some(Woken::ReadQueue { changed_at: header.revision }),
             None => is_free.then_some(Woken::Free(header)),
         }

@@ -151,7 +151,7 @@ impl LeaseApi for Cluster {
     }
 
     async fn revoke(&self, _: LeaseId, how: CallOptions) -> Result<WriteAnswer<Revoked>, Error> {
-        self.write("revokes its lease", Revoked::default(), &how).await
+        self.write("revokes its lease", Revoked { deleted: 1 }, &how).await
     }
 
     async fn keep_alive(&self, id: LeaseId, how: CallOptions) -> Result<KeptAlive, Error> {
