@@ -2,6 +2,7 @@
 
 import asyncio
 import http.client
+import re
 import socket
 import subprocess
 import sys
@@ -17,15 +18,21 @@ import quorate
 
 @contextmanager
 def running(command, env, cwd):
-    """Runs a server on a free port, whose descriptor replaces `{}`. Yields a function that gets a page."""
+    """Runs a server on a free port, whose descriptor replaces `{}`. Yields a function that gets a page.
+
+    That function hangs up after `size` bytes. Before it does, it calls `meanwhile`.
+    """
     module = command.split()[0]
     pytest.importorskip(module, reason=f"needs {module}")
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
-        def get(path):
+        def get(path, size=None, meanwhile=lambda: None):
             with closing(http.client.HTTPConnection(*listener.getsockname(), timeout=60)) as connection:
                 connection.request("GET", path)
-                return connection.getresponse().read().decode()
+                with connection.getresponse() as response:
+                    page = response.read(size).decode()
+                    meanwhile()
+                    return page
 
         arguments = [sys.executable, "-m", *command.format(listener.fileno()).split()]
         with subprocess.Popen(arguments, env=env, cwd=cwd, pass_fds=[listener.fileno()]) as server:
@@ -131,6 +138,22 @@ def test_the_fastapi_example_recovers_from_a_full_outage(quorate_cluster):
         until(lambda: "1 workers run" in get("/keys/report"))
         assert store.leader("reporter").kv.create_revision > token
     assert queued(store, "services") == queued(store, "reporter") == 0
+
+
+def test_the_guides_streamed_response_holds_its_lock_until_the_caller_hangs_up(cluster, client, tmp_path):
+    guide = (ROOT / "docs/python.md").read_text("utf-8")
+    snippet = re.search(r"### Streamed responses.*?```python\n(.*?)```", guide, re.DOTALL)[1]
+    (tmp_path / "shop.py").write_text(f"import gc, quorate\ngc.disable()\nstore = quorate.connect()\n{snippet}")
+
+    # The response must not fit into the buffers of the sockets.
+    for number in range(40):
+        client.put(f"orders/{number}", "x" * 500_000)
+
+    holders = []
+    with running("uvicorn --fd {} shop:app", cluster.env, tmp_path) as get:
+        assert get("/report", 1, lambda: holders.append(queued(client, "report"))) == "x"
+        until(lambda: queued(client, "report") == 0)
+    assert holders == [1]
 
 
 def test_a_mock_has_the_real_signatures():
