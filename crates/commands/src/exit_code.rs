@@ -20,3 +20,5 @@ pub const PROGRAM_UNUSABLE: u8 = 126;
 pub const PROGRAM_NOT_FOUND: u8 = 127;
 /// The user has interrupted the command. A shell reports Ctrl-C with this code.
 pub const INTERRUPTED: u8 = 130;
+/// SIGTERM has ended the command. A shell reports that with this code.
+pub const TERMINATED: u8 = 143;

@@ -143,7 +143,10 @@ until --timeout. With --once-per, it waits for such a cluster for up to an hour,
 
 With --once-per, the first host that tries in a period runs COMMAND. The others wait for it, and then exit with 0 \
 without running COMMAND. If COMMAND fails or its host dies, the next host runs it. Jobs with different periods can \
-share a lock. If they have the same period, name each with --job.
+share a lock. If they have the same period, name each with --job. Without --job, it is an error if a different command \
+has succeeded in the period, or is running. With --job, commands are not compared.
+
+A signal ends every wait for the cluster. Recording a run and releasing the lock each get another 2 s.
 
 When COMMAND exits, the lock stays held for the processes that it left running. After --grace they get \
 SIGTERM, and 3 s later SIGKILL. A process that reads a pipe, such as gzip in `tee >(gzip > FILE)`, may continue \
@@ -156,8 +159,9 @@ With --health, an unhealthy service gives up the lock. By default the service is
 when COMMAND starts. Without a COMMAND, or with --health-external, the lock is not taken until a check passes.
 
 Exit codes: that of COMMAND (128 + N if signal N ended it), 1 or --busy-exit-code if the lock was not acquired \
-within --wait, 3 if the lock was lost, the service is unhealthy or the cluster cannot be reached. With --once-per, 1 \
-also means that quorate got a signal, and COMMAND exited with 0.
+within --wait, 3 if the lock was lost, the service is unhealthy or the cluster cannot be reached. With --once-per, a \
+COMMAND that exits with 0 gives 1 if quorate got a signal or had to end a process after --grace, and 3 if the success \
+could not be recorded. The code is 2 if COMMAND was skipped because of a different command.
 
 Examples:
   quorate lock backup -- ./backup.sh
@@ -175,7 +179,10 @@ COMMAND runs while this candidate is the leader. Signals, environment, health ch
 described in `quorate lock --help`.
 
 Without --wait, `elect` waits for its turn without a limit. It waits for a cluster that is down at the start until \
---timeout, and with --http without a limit.
+--timeout, and with --http without a limit. It outlasts a full disk or index.
+
+If SIGTERM ends COMMAND, or a wait without --http, `elect` leaves the election and then dies of that signal. A shell \
+reports that as 143, and systemd as a clean stop.
 
 With --http, GET, HEAD and OPTIONS on any path return 200 while this candidate leads, and 503 \
 otherwise. After lost leadership, a cluster outage or a failed health check, `elect` campaigns again, and restarts \

@@ -9,8 +9,11 @@ use std::{
 };
 
 use quorate_platform::{OWN_TERMINATING_SIGNALS, is_signal_ignored};
-use rustix::process::Signal;
-use tokio::signal::unix::{self, SignalKind};
+use rustix::process::{Signal, getpid};
+use tokio::{
+    signal::unix::{self, SignalKind},
+    time::{sleep, timeout},
+};
 
 /// A signal that follows another within this interval is ignored, because a single interrupt may arrive
 /// twice: from the terminal and from a process supervisor.
@@ -57,8 +60,8 @@ pub(crate) fn forwardable(text: &str) -> Result<Wanted, String> {
 /// A signal listener. Once it is created, the signals that it handles no longer terminate the process.
 pub struct Signals {
     received: Vec<(Wanted, unix::Signal)>,
-    /// The time at which [`Signals::next`] last returned.
-    last: Option<Instant>,
+    /// The signal that [`Signals::next`] has last returned, and when.
+    last: Option<(&'static str, Instant)>,
 }
 
 impl Signals {
@@ -122,10 +125,46 @@ impl Signals {
     pub async fn next(&mut self) -> &'static str {
         loop {
             let (_, name) = self.next_of_any().await;
-            if self.last.is_none_or(|last| last.elapsed() >= REPEAT_INTERVAL) {
-                self.last = Some(Instant::now());
+            if self.last.is_none_or(|(_, at)| at.elapsed() >= REPEAT_INTERVAL) {
+                self.last = Some((name, Instant::now()));
                 return name;
             }
+        }
+    }
+
+    /// Runs `work` unless a signal arrives, or has been received before. The error is the name of that signal.
+    pub(crate) async fn interrupt<T>(&mut self, work: impl Future<Output = T>) -> Result<T, &'static str> {
+        if let Some((signal, _)) = self.last {
+            return Err(signal);
+        }
+
+        tokio::select! {
+            biased;
+            signal = self.next() => Err(signal),
+            output = work => Ok(output),
+        }
+    }
+
+    /// Like [`Signals::interrupt`], but `work` may continue for `grace` after the first signal. If that signal arrives
+    /// during the work, a second one ends it at once.
+    pub(crate) async fn interrupt_after<T>(
+        &mut self,
+        grace: Duration,
+        work: impl Future<Output = T>,
+    ) -> Result<T, &'static str> {
+        let interrupted = async {
+            if let Some((earlier, _)) = self.last {
+                sleep(grace).await;
+                return earlier;
+            }
+            let first = self.next().await;
+            timeout(grace, self.next()).await.unwrap_or(first)
+        };
+
+        tokio::select! {
+            biased;
+            output = work => Ok(output),
+            signal = interrupted => Err(signal),
         }
     }
 
@@ -136,6 +175,13 @@ impl Signals {
             }
         }
         Poll::Pending
+    }
+}
+
+/// Ends this process as if it had no handler for `signal`. Returns in the first process of a container, which no signal ends.
+pub(crate) fn die_of(signal: Signal) {
+    if !getpid().is_init() {
+        let _ = signal_hook::low_level::emulate_default_handler(signal.as_raw());
     }
 }
 

@@ -205,7 +205,7 @@ async fn assert_has_users_and_jobs(members: &Members, root: &Client, release: &R
     assert!(accepts(members, Credentials::password("carl", "rotated")).await);
     assert!(!accepts(members, Credentials::password("carl", "the password of carl")).await);
     // Only the job that has failed runs again.
-    run_once(members, "succeeded", "false").expect(0);
+    assert!(run_once(members, "succeeded", "true").expect(0).stderr.contains("skipped"));
     run_once(members, "failed", "false").expect(1);
 }
 

@@ -35,7 +35,8 @@ pub struct LockArgs {
     #[arg(long, value_parser = positive_duration, value_name = "PERIOD")]
     #[arg(conflicts_with_all = ["shared", "permits"])]
     pub once_per: Option<Duration>,
-    /// Name of the job, which tells it apart from other jobs with the same lock and period.
+    /// Name of the job, which tells it apart from other jobs with the same lock and period. Also needed if
+    /// COMMAND or its arguments differ between hosts or runs.
     #[arg(long, requires = "once_per", value_name = "NAME")]
     pub job: Option<String>,
     #[command(flatten)]

@@ -1,8 +1,8 @@
 //! Waits for a lock, and stays out of its queue while the service is unhealthy.
 //!
 //! In an outage, it tries to join the queue until `--wait` expires, or without that option until `--timeout`. A
-//! campaign of `--http` has no limit. A waiter that loses its position joins again. The first health check runs to
-//! its end, even beyond `--wait`.
+//! campaign of `--http` has no limit, and every candidate outlasts a full disk or index. A waiter that loses its
+//! position joins again. The first health check runs to its end, even beyond `--wait`.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use quorate_types::{Error, LockProgress};
 use tokio::time::{Instant, timeout};
 
 use super::health::{HealthCheck, unhealthy};
-use crate::{Failure, args::HoldArgs, signals::Signals};
+use crate::{Failure, args::HoldArgs, note, signals::Signals};
 
 /// The time in the queue after a health check has used up `--wait`. No time at all would mean a single attempt, whose calls
 /// take their whole timeout in an outage.
@@ -58,7 +58,7 @@ impl Request<'_, '_> {
                 return Ok(guard);
             }
             // If the release fails, the lease is revoked in the background.
-            let _ = guard.release().await;
+            let _ = self.signals.interrupt(guard.release()).await.map_err(NotAcquired::Interrupted)?;
         }
     }
 
@@ -75,10 +75,7 @@ impl Request<'_, '_> {
             }
             Ok(())
         };
-        tokio::select! {
-            healthy = healthy => healthy,
-            signal = self.signals.next() => Err(NotAcquired::Interrupted(signal)),
-        }
+        self.signals.interrupt(healthy).await.map_err(NotAcquired::Interrupted)?
     }
 
     /// Waits in the queue, or makes a single attempt if `wait` is zero. Leaves the queue and returns `None` if
@@ -106,8 +103,8 @@ impl Request<'_, '_> {
     }
 }
 
-/// Returns a function that prints the progress of a wait, and each interruption once.
-pub(super) fn progress_printer(args: &HoldArgs) -> impl FnMut(Result<&LockProgress, &Error>) + Send {
+/// Returns a function that prints the progress of a wait, and each interruption once. `--quiet` hides only the progress.
+fn progress_printer(args: &HoldArgs) -> impl FnMut(Result<&LockProgress, &Error>) + Send {
     let mut interruptions = Interruptions::default();
     move |progress| match (progress, interruptions.is_change(progress)) {
         (Ok(LockProgress::Queued { position, .. }), true) => {
@@ -116,7 +113,12 @@ pub(super) fn progress_printer(args: &HoldArgs) -> impl FnMut(Result<&LockProgre
         (Ok(LockProgress::Queued { position, .. }), false) => {
             args.remark(format_args!("waiting for the lock, {position} ahead"))
         }
-        (Err(error), true) => args.remark(format_args!("{error}; trying again")),
+        (Err(error), true) => report_retry(error),
         (Ok(LockProgress::Granted(_)), _) | (Err(_), false) => {}
     }
+}
+
+/// Names the error that a wait is trying to outlast.
+pub(super) fn report_retry(error: &Error) {
+    note(format_args!("{error}; trying again"));
 }

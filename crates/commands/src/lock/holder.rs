@@ -3,10 +3,13 @@
 
 use std::{
     convert::Infallible,
-    future::pending,
+    future::{pending, ready},
     io,
     process::ExitCode,
-    sync::{Arc, atomic::AtomicBool},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
     time::Duration,
 };
 
@@ -16,15 +19,16 @@ use quorate_client::{
         LockGuard, LockOptions,
         acquire::Policy,
         lock::inspect,
-        once::{Due, JobAttempt},
+        once::{JobAttempt, LastRun, Start},
     },
 };
 use quorate_platform::CtrlC;
 use quorate_types::{CallOptions, Error, Held};
+use rustix::process::Signal;
 use tokio::time::{sleep, timeout};
 
 use super::{
-    acquire::{NotAcquired, Request, progress_printer},
+    acquire::{NotAcquired, Request, report_retry},
     health::{HealthCheck, unhealthy},
     hold_end::{HoldEnd, Interruption, Verdict},
     http::LeaderEndpoint,
@@ -37,9 +41,10 @@ use super::{
 use crate::{
     Context, Failure,
     args::{HoldArgs, OutputForm},
+    exit_code::TERMINATED,
     note,
     output::{self, AnswerObject, BytesField, HeldObject},
-    signals::Signals,
+    signals::{Signals, die_of},
     success_if,
 };
 
@@ -53,22 +58,35 @@ const RENEWALS_PER_TTL: u32 = 20;
 /// The timeout of the read that finds out who holds a busy lock. The holder is only named in a message.
 const INSPECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A supervisor often signals this process just after its command has ended. The lock would then stay for its whole TTL.
-const RELEASE_WAIT_AFTER_SIGNAL: Duration = Duration::from_millis(750);
+/// How long recording a run, and releasing the lock, may each take after a signal. A supervisor often signals this process
+/// just after its command has ended. Without this time, the job would run again, and the lock would stay for its whole TTL.
+const WRITE_TIME_AFTER_SIGNAL: Duration = Duration::from_secs(2);
 
 /// The time to send the request that closes the session. A distant cluster answers later, and nothing depends on that
 /// answer: a session that stays open expires by itself.
 const SESSION_CLOSE_WAIT: Duration = Duration::from_millis(5);
 
-/// Runs `lock` or `elect`. With an `attempt`, the command runs only if it is due.
+/// The subcommand that holds the lock.
+pub(super) enum Role {
+    /// `lock`. With an attempt, the command runs only if it is due.
+    Lock(Option<Box<JobAttempt>>),
+    /// `elect`, with the endpoint of `--http`.
+    Candidate(Option<LeaderEndpoint>),
+}
+
+/// Runs `lock` or `elect`.
 pub(super) async fn hold(
     context: &mut Context<'_>,
     options: LockOptions,
     args: HoldArgs,
-    endpoint: Option<LeaderEndpoint>,
-    attempt: Option<JobAttempt>,
+    role: Role,
 ) -> Result<ExitCode, Failure> {
-    let service = Service { health: HealthCheck::new(&args), endpoint };
+    let is_candidate = matches!(role, Role::Candidate(_));
+    let (attempt, endpoint) = match role {
+        Role::Lock(attempt) => (attempt, None),
+        Role::Candidate(endpoint) => (None, endpoint),
+    };
+
     // Handlers run in the order of their registration, so Ctrl-C is recorded before anything reacts to it.
     let mut ctrl_c = CtrlC::listen()?;
     let signals = Signals::all_but(&args.forward_signal)?;
@@ -77,16 +95,25 @@ pub(super) async fn hold(
         options,
         args: &args,
         was_signalled: signals.arrival()?,
+        got_sigterm: Signals::receive(|signal| signal == Signal::TERM)?.arrival()?,
         signals,
-        service,
-        attempt,
+        service: Service { health: HealthCheck::new(&args), endpoint },
+        attempt: attempt.as_deref(),
+        is_candidate,
         took_ctrl_c: false,
     };
+
     let outcome = holder.run().await;
     let took_ctrl_c = holder.took_ctrl_c;
+    let is_stop_requested = holder.is_stop_requested();
     holder.close().await;
+
     if outcome.is_ok() && (took_ctrl_c || ctrl_c.was_pressed() && Terminal::open().is_own()) {
         die_of_ctrl_c(took_ctrl_c);
+    }
+    // systemd takes death by SIGTERM for a clean stop, but the exit code that stands for it for a failure.
+    if is_stop_requested && outcome.as_ref().is_ok_and(|code| *code == ExitCode::from(TERMINATED)) {
+        die_of(Signal::TERM);
     }
     outcome
 }
@@ -97,6 +124,8 @@ enum End {
     Finished(ExitCode),
     /// The lock was lost, or was given up because the service is unhealthy.
     Lost(Failure),
+    /// The lock was lost before a periodic command could start, and there is time to wait for it again.
+    QueueAgain,
 }
 
 struct Holder<'a, 'c> {
@@ -106,50 +135,53 @@ struct Holder<'a, 'c> {
     signals: Signals,
     /// Whether one of `signals` has arrived.
     was_signalled: Arc<AtomicBool>,
+    got_sigterm: Arc<AtomicBool>,
     service: Service<'a>,
-    attempt: Option<JobAttempt>,
+    attempt: Option<&'a JobAttempt>,
+    is_candidate: bool,
     /// Whether Ctrl-C has reached only the command.
     took_ctrl_c: bool,
 }
 
 impl<'a> Holder<'a, '_> {
     async fn run(&mut self) -> Result<ExitCode, Failure> {
-        // `self.signals` consumes a signal that arrives while the command is being stopped. This second listener
-        // still sees that signal afterwards, so the process exits instead of campaigning again.
-        let mut told_to_stop = Signals::all_but(&self.args.forward_signal)?;
-        if let Some(attempt) = &self.attempt {
-            let check = attempt.done_already(
-                &self.context.client,
-                &mut self.options.wait,
-                progress_printer(self.args),
-            );
-            let done = tokio::select! {
-                done = check => done?,
-                signal = self.signals.next() => return self.report(NotAcquired::Interrupted(signal)).await,
+        if let Some(attempt) = self.attempt {
+            let check = attempt.done_already(&self.context.client, report_retry);
+            let done = match self.signals.interrupt(check).await {
+                Ok(done) => done?,
+                Err(signal) => return Ok(self.report_interruption(signal)),
             };
             if let Some(run) = done {
-                last_run::report_skip(attempt, &run, self.args);
+                last_run::report_skip(attempt, &run, self.args)?;
                 return Ok(ExitCode::SUCCESS);
             }
         }
 
         loop {
+            if let Some(attempt) = self.attempt {
+                self.options.wait = Some(attempt.wait_left());
+            }
             let guard = match self.request().acquire().await {
                 Ok(guard) => guard,
                 Err(missed) => return self.report(missed).await,
             };
-            let failure = match self.hold(guard).await? {
+
+            match self.hold(guard).await? {
                 End::Finished(code) => return Ok(code),
-                End::Lost(failure) if self.campaigns_again() => failure,
-                End::Lost(failure) => return Err(failure),
-            };
-            note(format_args!("no longer the leader: {}", failure.message));
-            tokio::select! {
-                biased;
-                _ = told_to_stop.next() => return Ok(ExitCode::SUCCESS),
-                () = sleep(CAMPAIGN_PAUSE) => {}
+                End::Lost(failure) if !self.campaigns_again() => return Err(failure),
+                End::Lost(failure) => note(format_args!("no longer the leader: {}", failure.message)),
+                End::QueueAgain => {}
+            }
+
+            if let Err(signal) = self.signals.interrupt(sleep(CAMPAIGN_PAUSE)).await {
+                return Ok(self.report_interruption(signal));
             }
         }
+    }
+
+    /// Whether a supervisor has asked a service to stop.
+    fn is_stop_requested(&self) -> bool {
+        self.is_candidate && self.got_sigterm.load(SeqCst)
     }
 
     fn campaigns_again(&self) -> bool {
@@ -163,7 +195,11 @@ impl<'a> Holder<'a, '_> {
 
     fn request(&mut self) -> Request<'_, 'a> {
         Request {
-            policy: Policy { waits_for_cluster: self.campaigns_again(), queues_again: true },
+            policy: Policy {
+                waits_for_cluster: self.campaigns_again(),
+                waits_for_space: self.is_candidate,
+                queues_again: true,
+            },
             client: &self.context.client,
             options: &self.options,
             args: self.args,
@@ -173,23 +209,22 @@ impl<'a> Holder<'a, '_> {
     }
 
     /// Says why the lock was not acquired, and returns the exit code.
-    async fn report(&self, missed: NotAcquired) -> Result<ExitCode, Failure> {
+    async fn report(&mut self, missed: NotAcquired) -> Result<ExitCode, Failure> {
         let busy_code = self.args.busy_exit_code.map(ExitCode::from);
-        match (missed, &self.attempt) {
+        match (missed, self.attempt) {
             (NotAcquired::Failed(failure), _) => Err(failure),
-            (NotAcquired::Interrupted(signal), _) => {
-                note(format_args!("interrupted by {signal} while waiting for the lock"));
-                // A signal is the regular way to stop a standby.
-                Ok(success_if(self.campaigns_again()))
-            }
+            (NotAcquired::Interrupted(signal), _) => Ok(self.report_interruption(signal)),
             // The caller may take a busy lock as a success, so an outage must be reported as an error.
             (NotAcquired::Unanswered, _) if self.confirms_busy() => {
                 Err(Error::deadline("the cluster to say whether the lock is free").into())
             }
             (NotAcquired::Busy, Some(attempt)) => {
-                let is_covered =
-                    last_run::report_busy(&self.context.client, &self.options.name, attempt, self.args)
-                        .await?;
+                let check =
+                    last_run::report_busy(&self.context.client, &self.options.name, attempt, self.args);
+                let is_covered = match self.signals.interrupt(check).await {
+                    Ok(is_covered) => is_covered?,
+                    Err(signal) => return Ok(self.report_interruption(signal)),
+                };
                 Ok(busy_code.filter(|code| *code != ExitCode::SUCCESS).unwrap_or(success_if(is_covered)))
             }
             (missed @ (NotAcquired::Busy | NotAcquired::Unanswered), _) => {
@@ -203,6 +238,23 @@ impl<'a> Holder<'a, '_> {
                 }
                 Ok(busy_code.unwrap_or(ExitCode::FAILURE))
             }
+        }
+    }
+
+    /// Says that a signal has ended the wait for the lock, and returns the exit code.
+    fn report_interruption(&self, signal: &str) -> ExitCode {
+        note(format_args!("interrupted by {signal} while waiting for the lock"));
+        self.code_of_interrupted_wait()
+    }
+
+    fn code_of_interrupted_wait(&self) -> ExitCode {
+        // A signal is the regular way to stop a standby.
+        if self.campaigns_again() {
+            ExitCode::SUCCESS
+        } else if self.is_stop_requested() {
+            ExitCode::from(TERMINATED)
+        } else {
+            ExitCode::FAILURE
         }
     }
 
@@ -236,11 +288,13 @@ impl<'a> Holder<'a, '_> {
             worked = self.work(&guard) => worked,
         };
 
-        let has_run_out = worked.as_ref().is_ok_and(|ending| matches!(ending.judge(), Verdict::LockLost(_)));
+        let has_run_out =
+            matches!(&worked, Ok(Some(ending)) if matches!(ending.judge(), Verdict::LockLost(_)));
         let loss = guard.loss().or(cause).or_else(|| has_run_out.then(|| guard.loss_cause()));
-        let released = self.release(guard).await;
+        let released = self.write_last(guard.release()).await;
 
-        let mut ending = HoldEnd { loss, ..worked? };
+        let Some(worked) = worked? else { return Ok(End::QueueAgain) };
+        let mut ending = HoldEnd { loss, ..worked };
         ending.note_release(&released);
         let verdict = ending.judge();
         self.took_ctrl_c = ending.job.is_some_and(|job| job.took_ctrl_c);
@@ -248,9 +302,18 @@ impl<'a> Holder<'a, '_> {
         match (&verdict, &self.service.health) {
             (Verdict::LockLost(why), _) => return Ok(End::Lost(Failure::lock_lost(why))),
             (Verdict::Unhealthy, Some(health)) => return Ok(End::Lost(health.failure())),
+            (Verdict::NotStarted(signal), _) => {
+                note(format_args!("interrupted by {signal} before the start"))
+            }
             (Verdict::Unfinished, _) => {
                 note(
                     "a signal may have cut the command short, so it does not count as a success and will run again",
+                );
+            }
+            (Verdict::Incomplete, _) => {
+                note(
+                    "the job may be incomplete, because a process that it left running had to be ended. It will not run \
+                     again in this period. Let the command wait for its processes, or raise --grace",
                 );
             }
             _ => {}
@@ -258,14 +321,25 @@ impl<'a> Holder<'a, '_> {
         if let Err(error) = released {
             note(format_args!("cannot release the lock, so it will expire: {error}"));
         }
-        Ok(End::Finished(verdict.exit_code().into()))
+
+        Ok(End::Finished(match verdict {
+            Verdict::NotStarted(_) => self.code_of_interrupted_wait(),
+            verdict => verdict.exit_code().into(),
+        }))
     }
 
-    async fn work(&mut self, guard: &LockGuard<Client>) -> Result<HoldEnd, Failure> {
-        if self.args.command.is_empty() {
-            return self.hold_until_signal(guard).await;
+    /// Returns `None` if the holder must wait for the lock again.
+    async fn work(&mut self, guard: &LockGuard<Client>) -> Result<Option<HoldEnd>, Failure> {
+        // The lock can be granted just after a signal has asked the wait to end.
+        if let Err(signal) = self.signals.interrupt(ready(())).await {
+            return Ok(Some(HoldEnd::before_start(signal)));
         }
-        self.run_if_due(guard).await
+
+        match self.attempt {
+            Some(attempt) => self.run_if_due(attempt, guard).await,
+            None if self.args.command.is_empty() => self.hold_until_signal(guard).await.map(Some),
+            None => self.run_command(guard).await.map(Some),
+        }
     }
 
     async fn hold_until_signal(&mut self, guard: &LockGuard<Client>) -> Result<HoldEnd, Failure> {
@@ -280,35 +354,67 @@ impl<'a> Holder<'a, '_> {
         Ok(HoldEnd { interruption: Some(interruption), ..HoldEnd::default() })
     }
 
-    /// Runs the command. With `--once-per`, records the run, or skips it if another host has just succeeded.
-    async fn run_if_due(&mut self, guard: &LockGuard<Client>) -> Result<HoldEnd, Failure> {
-        let Some(attempt) = self.attempt.take() else { return self.run_command(guard).await };
-        let tenure = guard.tenure();
-        let run = match is_due(&attempt, guard).await? {
-            Due::Yes(last) => attempt.start(&tenure, last).await?,
-            Due::No(run) => {
-                last_run::report_skip(&attempt, &run, self.args);
-                return Ok(HoldEnd::default());
+    /// Runs a periodic command and records its run, or skips it if another host has just succeeded.
+    async fn run_if_due(
+        &mut self,
+        attempt: &JobAttempt,
+        guard: &LockGuard<Client>,
+    ) -> Result<Option<HoldEnd>, Failure> {
+        let start = match self.signals.interrupt(attempt.start(&guard.tenure(), report_retry)).await {
+            Ok(start) => start?,
+            Err(signal) => return Ok(Some(HoldEnd::before_start(signal))),
+        };
+        let run = match start {
+            Start::Run(run) => run,
+            Start::Skip(run) => {
+                last_run::report_skip(attempt, &run, self.args)?;
+                return Ok(Some(HoldEnd::default()));
+            }
+            Start::QueueAgain(error) => {
+                note(format_args!("lost the lock before the command could start: {error}; trying again"));
+                return Ok(None);
             }
         };
 
         let ending = self.run_command(guard).await.map(|ending| HoldEnd { is_periodic: true, ..ending });
-        if !ending.as_ref().is_ok_and(|ending| ending.judge().is_success()) {
-            // The job runs again whether or not its failure is recorded.
-            if guard.is_held() {
-                let _ = attempt.finish(&tenure, run, false).await;
+        match ending {
+            Ok(ending) if ending.judge().counts() => {
+                Ok(Some(self.record_success(attempt, guard, run, ending).await))
             }
-            return ending;
+            ending => {
+                self.record_failure(attempt, guard, run).await;
+                ending.map(Some)
+            }
         }
+    }
 
-        let Err(error) = attempt.finish(&tenure, run, true).await else { return ending };
-        let why =
-            format!("the command succeeded, but it may run again, because that was not recorded: {error}");
-        if guard.is_held() && !matches!(error, Error::LockLost { .. }) {
-            return Err(Failure::other(why));
+    /// Returns `ending`, with a note of the failure if the success cannot be recorded.
+    async fn record_success(
+        &mut self,
+        attempt: &JobAttempt,
+        guard: &LockGuard<Client>,
+        run: LastRun,
+        ending: HoldEnd,
+    ) -> HoldEnd {
+        let report =
+            |error: &Error| note(format_args!("cannot record the command's success: {error}; trying again"));
+        let Err(error) = self.write_last(attempt.record_success(&guard.tenure(), run, report)).await else {
+            return ending;
+        };
+        note(format_args!(
+            "the command succeeded, but it may run again, because recording that has failed: {error}"
+        ));
+
+        let is_lost = !guard.is_held() || matches!(error, Error::LockLost { .. });
+        HoldEnd { is_unrecorded: true, interruption: is_lost.then_some(Interruption::LockExpiring), ..ending }
+    }
+
+    async fn record_failure(&mut self, attempt: &JobAttempt, guard: &LockGuard<Client>, run: LastRun) {
+        if guard.is_held()
+            && let Err(error) = self.write_last(attempt.record_failure(&guard.tenure(), run)).await
+        {
+            note(format_args!("cannot record the command's failure: {error}"));
         }
-        note(why);
-        Ok(HoldEnd { interruption: Some(Interruption::LockExpiring), ..ending? })
     }
 
     async fn run_command(&mut self, guard: &LockGuard<Client>) -> Result<HoldEnd, Failure> {
@@ -330,20 +436,14 @@ impl<'a> Holder<'a, '_> {
         .await
     }
 
-    /// After a first signal, the release gets a little more time. A second one abandons it at once.
-    async fn release(&mut self, guard: LockGuard<Client>) -> Result<(), Error> {
-        let interrupted = async {
-            let first = self.signals.next().await;
-            timeout(RELEASE_WAIT_AFTER_SIGNAL, self.signals.next()).await.unwrap_or(first)
-        };
-
-        tokio::select! {
-            released = guard.release() => released,
-            signal = interrupted => Err(Error::Deadline {
-                waiting_for: format!("an answer to the release, interrupted by {signal}"),
+    /// Waits for a write that follows the command. A signal leaves it only a little more time.
+    async fn write_last(&mut self, write: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+        self.signals.interrupt_after(WRITE_TIME_AFTER_SIGNAL, write).await.map_err(|signal| {
+            Error::Deadline {
+                waiting_for: format!("the write, interrupted by {signal}"),
                 maybe_committed: true,
-            }),
-        }
+            }
+        })?
     }
 
     async fn close(self) {
@@ -385,15 +485,4 @@ fn print_held(context: &mut Context<'_>, guard: &LockGuard<Client>) -> io::Resul
         writeln!(context.out, "{}\t{}", output::bytes(guard.owner_key()), guard.token())?;
     }
     context.out.flush()
-}
-
-/// Checks again under the lock whether the job is due. Outlasts an outage for as long as the lock does.
-async fn is_due(attempt: &JobAttempt, guard: &LockGuard<Client>) -> Result<Due, Error> {
-    let tenure = guard.tenure();
-    loop {
-        match attempt.is_due(tenure.store()).await {
-            Err(error) if error.is_outage(true) && guard.is_held() => sleep(CAMPAIGN_PAUSE).await,
-            due => return due,
-        }
-    }
 }

@@ -104,20 +104,30 @@ fn is_shared(run: &LastRun) -> bool {
     run.successes().iter().any(|success| success.job.is_some() && success.job.as_ref() != run.job())
 }
 
-/// Says which success makes `attempt` needless, and warns if that may have been another job's.
-pub(super) fn report_skip(attempt: &JobAttempt, run: &LastRun, args: &HoldArgs) {
-    let Some(success) = attempt.success_in(run) else { return };
+/// Says which success makes `attempt` needless. Fails if that was the success of a different command.
+pub(super) fn report_skip(attempt: &JobAttempt, run: &LastRun, args: &HoldArgs) -> Result<(), Failure> {
+    let Some(success) = attempt.success_in(run) else { return Ok(()) };
     let when = if attempt.owns(run) { line(run, false) } else { format!("due at {}", time(success.due())) };
+    if attempt.is_other_command(success.command) {
+        return Err(other_command("has already succeeded", &when));
+    }
+
     args.remark(format_args!("skipped: the command has already succeeded in this period ({when})"));
     if success.job.is_none() {
         args.remark("an earlier release has recorded that success, so it counts for every job of this lock");
-    } else if attempt.is_other_command(success) {
-        note("warning: that was a different command; if these are two jobs, give each its own --job NAME");
     }
+    Ok(())
+}
+
+fn other_command(state: &str, when: &str) -> Failure {
+    Failure::usage(format!(
+        "skipped: a different command {state} with this lock and period ({when}). If these are two jobs, give each its \
+         own --job NAME. If they are the same job, give both the same name"
+    ))
 }
 
 /// Says why the lock was busy. Returns whether another host is running the command, or has succeeded.
-/// Fails if the holder is the same job of an earlier period.
+/// Fails if the holder is the same job of an earlier period, or runs a different command.
 pub(super) async fn report_busy(
     client: &Client,
     name: &Bytes,
@@ -129,7 +139,7 @@ pub(super) async fn report_busy(
     for _ in 0..RECORD_READS_MAX {
         match attempt.is_due(client).await? {
             Due::No(run) => {
-                report_skip(attempt, &run, args);
+                report_skip(attempt, &run, args)?;
                 return Ok(true);
             }
             Due::Yes(Some(run))
@@ -144,6 +154,9 @@ pub(super) async fn report_busy(
                 if attempt.is_after(&run) {
                     let why = "the command has not run in this period, because that of an earlier period still holds the lock";
                     return Err(Failure::other(format!("{why} ({})", line(&run, true))));
+                }
+                if attempt.is_other_command(run.command) {
+                    return Err(other_command("is running", &line(&run, true)));
                 }
                 args.remark("skipped: another host is running the command");
                 return Ok(true);

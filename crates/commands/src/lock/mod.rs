@@ -29,7 +29,12 @@ use quorate_client::recipes::{
 };
 use quorate_types::{ElectionLeader, Error, LockMode, LockState, Revision};
 
-use self::{holder::hold, http::LeaderEndpoint, last_run::LastRunObject, queue::TimedEntry};
+use self::{
+    holder::{Role, hold},
+    http::LeaderEndpoint,
+    last_run::LastRunObject,
+    queue::TimedEntry,
+};
 use super::{
     Context, Failure,
     args::{ClusterArgs, ElectArgs, HoldArgs, LockArgs, LockCommand, OutputForm},
@@ -63,7 +68,7 @@ pub(super) async fn lock(context: &mut Context<'_>, args: LockArgs) -> Result<Ex
         (Some(attempt), Some(name)) => Some(attempt.named(name)?),
         (attempt, _) => attempt.map(|attempt| attempt.with_command(checksum(&args.hold.command))),
     };
-    hold(context, options, args.hold, None, attempt).await
+    hold(context, options, args.hold, Role::Lock(attempt.map(Box::new))).await
 }
 
 /// Returns a checksum of a command. The command itself is not stored, because it may contain a secret.
@@ -77,7 +82,7 @@ pub(super) async fn elect(context: &mut Context<'_>, args: ElectArgs) -> Result<
         Some(address) => Some(LeaderEndpoint::bind(address, &args.hold).await?),
         None => None,
     };
-    hold(context, options, args.hold, endpoint, None).await
+    hold(context, options, args.hold, Role::Candidate(endpoint)).await
 }
 
 fn options(name: OsString, mode: LockMode, value: OsString, hold: &HoldArgs) -> LockOptions {

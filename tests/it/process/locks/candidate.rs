@@ -2,8 +2,9 @@
 
 use std::{
     fs::{self, File},
+    os::unix::process::ExitStatusExt,
     path::PathBuf,
-    process::Stdio,
+    process::{ExitStatus, Stdio},
 };
 
 use quorate::{CallOptions, KeyValue, recipes::lock};
@@ -133,9 +134,16 @@ impl Candidate {
         signal(self.process.0.id(), sent);
     }
 
-    pub async fn exits_with(&mut self, code: i32) {
+    async fn exit_status(&mut self) -> ExitStatus {
         let exited = async || self.process.0.try_wait().expect("a child").ok_or("it is running".to_owned());
-        let status = eventually("the process exits", SOON, exited).await;
-        assert_eq!(status.code(), Some(code), "{}", self.notes());
+        eventually("the process exits", SOON, exited).await
+    }
+
+    pub async fn exits_with(&mut self, code: i32) {
+        assert_eq!(self.exit_status().await.code(), Some(code), "{}", self.notes());
+    }
+
+    pub async fn dies_of(&mut self, signal: Signal) {
+        assert_eq!(self.exit_status().await.signal(), Some(signal.as_raw()), "{}", self.notes());
     }
 }

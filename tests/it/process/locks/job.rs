@@ -376,7 +376,7 @@ async fn a_service_behind_a_shell_gets_all_of_its_time_to_shut_down() {
         r#"(trap 'sleep 4; echo drained > "$0"; exit' TERM; echo $$ > "$0"; sleep 600 & wait); true"#;
     let mut holder = Holder::start(&jobs, &["elect", "job", "me", "--kill-after", "1m"], service).await;
     holder.signal(Signal::TERM);
-    assert_eq!((holder.exit_code(), &*jobs.written()), (Some(143), "drained\n"));
+    assert_eq!((holder.exit_code(), &*jobs.written()), (None, "drained\n"));
 }
 
 #[tokio::test]
@@ -399,7 +399,7 @@ async fn a_reload_reaches_the_service_and_ends_neither_a_leader_nor_a_standby() 
     .await;
     assert_eq!(jobs.cluster.cli(&["lock", "inspect", "job"]).expect(0).stdout.lines().count(), 2);
     leader.signal(Signal::TERM);
-    assert_eq!((leader.exit_code(), standby.exit_code()), (Some(143), Some(7)));
+    assert_eq!((leader.exit_code(), standby.exit_code()), (None, Some(7)));
     assert!(
         jobs.run(&["lock", "job", "--forward-signal", "TERM"], "true")
             .expect(2)

@@ -41,7 +41,7 @@ async fn a_job_runs_again_until_it_has_succeeded() {
     jobs.run(&on("a"), "exit 7").expect(7);
     assert!(inspect(&jobs).starts_with("last run: failed on a, started at 20"));
     jobs.run(&on("b"), "true").expect(0);
-    let skipped = jobs.run(&on("c"), "exit 7").expect(0);
+    let skipped = jobs.run(&on("c"), "true").expect(0);
     assert!(skipped.stderr.contains("skipped") && skipped.stderr.contains("succeeded on b"), "{skipped:?}");
     let last_run =
         jobs.cluster.cli(&["lock", "inspect", "job", "-o", "json"]).expect(1).json()["last_run"].take();
@@ -101,7 +101,7 @@ async fn quiet_leaves_out_only_the_notes_of_a_run_that_went_well() {
     }
 
     assert_eq!(jobs.run(&quiet, script).expect(0).stderr, "");
-    assert!(jobs.run(&quiet, "true").expect(0).stderr.contains("warning: that was a different command"));
+    assert!(jobs.run(&quiet, "true").expect(2).stderr.contains("a different command has already succeeded"));
 }
 
 async fn queue_of_job(jobs: &Jobs, length: usize) {
@@ -125,7 +125,41 @@ async fn a_success_counts_only_for_its_own_job() {
         }
     }
     assert!(inspect(&jobs).contains("\njob once per 50years: last success at 20"));
-    assert!(jobs.run(&ONCE, "exit 7").expect(0).stderr.contains("give each its own --job"));
+    assert!(jobs.run(&ONCE, "exit 7").expect(2).stderr.contains("give each its own --job"));
+    jobs.run(&named, "exit 7").expect(0);
+}
+
+#[tokio::test]
+async fn a_standby_succeeds_only_if_the_running_job_is_its_own() {
+    needs::require!(tool("bash"));
+    let script = r#"echo > "$0"; sleep 600"#;
+    for (name, code_of_other_command) in [(&[][..], 2), (&["--job", "report"], 0)] {
+        let (jobs, job) = (Jobs::new().await, [&ONCE[..], name, &["--wait", "0s", "--quiet"]].concat());
+        let _runner = Started(quorate(&jobs.cluster, &jobs.arguments(&job, script)).spawn().unwrap());
+        written_line(&jobs.file).await;
+
+        assert_eq!(jobs.run(&job, script).expect(0).stderr, "");
+        let other = jobs.run(&job, "exit 7").expect(code_of_other_command);
+        assert_eq!(other.stderr.contains("a different command is running"), name.is_empty(), "{other:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_job_whose_leftover_is_ended_fails_but_does_not_run_again() {
+    needs::require!(tool("bash"));
+    let jobs = Jobs::new().await;
+    // The job's name, its options, its script, and the exit code of its first run.
+    for (name, options, script, code) in [
+        ("worker", &["--grace", "100ms"][..], "sleep 600 &", 1),
+        ("writer", &["--grace", "100ms"], "exec > >(sleep 600)", 1),
+        ("daemon", &["--grace", "100ms", "--no-daemons"], "setsid -f sleep 600", 1),
+        ("in time", &["--grace", "10m"], "sleep 0.1 &", 0),
+    ] {
+        let job = [&ONCE[..], &["--job", name, "--quiet"], options].concat();
+        let done = jobs.run(&job, script).expect(code);
+        assert_eq!(done.stderr.contains("may be incomplete"), code == 1, "{name}: {done:?}");
+        jobs.run(&job, "exit 7").expect(0);
+    }
 }
 
 #[tokio::test]
@@ -161,7 +195,7 @@ async fn a_waiting_host_takes_over_from_a_runner_that_is_killed_or_interrupted()
         let runner = Started(runner.expect("the program starts"));
         written_line(&jobs.file).await;
         assert!(inspect(&jobs).contains("last run: running"));
-        let impatient = jobs.run(&[&ONCE[..], &["--wait", "0s"]].concat(), "exit 7").expect(0);
+        let impatient = jobs.run(&[&ONCE[..], &["--wait", "0s"]].concat(), script).expect(0);
         assert!(impatient.stderr.contains("another host is running"), "{impatient:?}");
         signal(runner.0.id(), sent);
         jobs.run(&ONCE, "exit 7").expect(7);
@@ -255,7 +289,8 @@ async fn three_hosts_run_a_job_once_in_each_of_twenty_periods_while_members_and_
             // In every fifth period, the first runner dies before it has done anything.
             let dies = if period % 5 == 2 && host == 0 { "kill -KILL $PPID; sleep 600;" } else { "" };
             let script = format!("{dies} echo {period} >> runs");
-            let arguments = ["lock", "job", "--once-per", "4s", "--ttl", "2s", "--", "sh", "-c", &script];
+            let job = ["lock", "job", "--once-per", "4s", "--job", "count", "--ttl", "2s"];
+            let arguments = [&job[..], &["--", "sh", "-c", &script]].concat();
             let started = quorate(&cluster, &arguments).current_dir(dir.path()).stderr(Stdio::null()).spawn();
             hosts.push(Started(started.expect("the program starts")));
             match (period % 5, host) {

@@ -1,6 +1,6 @@
 //! Decides whether a wait for a lock continues. Nothing here reads a clock or sends a request.
 
-use quorate_types::Error;
+use quorate_types::{Alarm, Error, Limit};
 
 use crate::recipes::lock::THE_LOCK;
 
@@ -10,13 +10,16 @@ use crate::recipes::lock::THE_LOCK;
 pub struct Policy {
     /// Whether to keep trying if the cluster is down from the start. A wait with a time limit always does.
     pub waits_for_cluster: bool,
+    /// Whether to keep trying if the disk or the index is full from the start. Needs `queues_again`.
+    pub waits_for_space: bool,
     /// Whether to start over with a new lease after any error that can heal, such as the loss of the old lease.
     pub queues_again: bool,
 }
 
 impl Policy {
     /// The policy of a candidate that stays in an election.
-    pub const CAMPAIGN: Policy = Policy { waits_for_cluster: true, queues_again: true };
+    pub const CAMPAIGN: Policy =
+        Policy { waits_for_cluster: true, waits_for_space: true, queues_again: true };
 }
 
 /// Why a lock was not acquired.
@@ -138,11 +141,17 @@ impl Record {
 
     /// Whether the policy tries again after `error`.
     fn outlasts(&self, error: &Error) -> bool {
-        let Policy { waits_for_cluster, queues_again } = self.policy;
+        let Policy { waits_for_cluster, waits_for_space, queues_again } = self.policy;
         if queues_again {
-            (waits_for_cluster || self.was_queued) && error.can_heal(self.fails_over)
+            let waits = waits_for_cluster || self.was_queued || (waits_for_space && is_store_full(error));
+            waits && error.can_heal(self.fails_over)
         } else {
             waits_for_cluster && !self.was_queued && error.is_outage(self.fails_over)
         }
     }
+}
+
+fn is_store_full(error: &Error) -> bool {
+    matches!(error, Error::NoSpace { .. } | Error::Alarm(Alarm::NoSpace))
+        || error.limit() == Some(Limit::IndexBytes)
 }

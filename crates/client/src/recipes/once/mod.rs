@@ -10,25 +10,23 @@
 mod job;
 mod period;
 mod record;
+mod retry;
 mod time;
 
 use std::{future::pending, time::Duration};
 
 use bytes::Bytes;
 use jiff::{Timestamp, tz::TimeZone};
-use quorate_types::{
-    CallOptions, Error, KeyRange, Level, LockMode, LockProgress, Put, Range, error::printable,
-};
+use quorate_types::{CallOptions, Error, KeyRange, Level, LockMode, Put, Range, error::printable};
+use tokio::time::Instant;
 
 pub use self::period::{MONTH, YEAR};
 pub use self::record::{LastRun, RunState};
-use self::time::LocalTime;
 #[doc(hidden)]
 pub use self::{job::Job, record::Success};
+use self::{retry::retry, time::LocalTime};
 use super::{
     acquire::{Policy, acquire, log_interruptions},
-    backoff::Backoff,
-    guard::LockGuard,
     leaving::call_timeout,
     lock::check_name,
     options::LockOptions,
@@ -89,6 +87,9 @@ pub struct JobAttempt {
     command: Option<u32>,
     zone: TimeZone,
     began: LocalTime,
+    /// The caller's limit on the wait for the lock, and when that wait began.
+    wait: Option<Duration>,
+    waiting_since: Instant,
 }
 
 /// Whether the job has yet to succeed in a period.
@@ -96,6 +97,17 @@ pub struct JobAttempt {
 pub enum Due {
     Yes(Option<LastRun>),
     No(LastRun),
+}
+
+/// What an attempt does once it holds the lock.
+#[doc(hidden)]
+pub enum Start {
+    /// The job is due, and this is the record of its start.
+    Run(LastRun),
+    /// The job has succeeded meanwhile, as this record shows.
+    Skip(LastRun),
+    /// The lock was lost before the job could start, and there is time to wait for it again.
+    QueueAgain(Error),
 }
 
 impl JobAttempt {
@@ -118,6 +130,8 @@ impl JobAttempt {
             command: None,
             began: LocalTime::new(Timestamp::now(), &zone),
             zone,
+            wait: options.wait,
+            waiting_since: Instant::now(),
         })
     }
 
@@ -133,7 +147,7 @@ impl JobAttempt {
         Ok(JobAttempt { job: self.job.named(name)?, ..self })
     }
 
-    /// Records a checksum of the job's command with its success. The command does not identify the job, because it may
+    /// Records a checksum of the job's command with its run. The command does not identify the job, because it may
     /// contain a host's name or the time.
     pub fn with_command(self, checksum: u32) -> JobAttempt {
         JobAttempt { command: Some(checksum), ..self }
@@ -149,9 +163,9 @@ impl JobAttempt {
         run.job().is_none_or(|job| *job == self.job)
     }
 
-    /// Whether `success` is known to be that of a different command.
-    pub fn is_other_command(&self, success: &Success) -> bool {
-        self.command.zip(success.command).is_some_and(|(own, other)| own != other)
+    /// Whether the `checksum` of a run or a success is known to be that of a different command.
+    pub fn is_other_command(&self, checksum: Option<u32>) -> bool {
+        self.command.zip(checksum).is_some_and(|(own, other)| own != other)
     }
 
     /// Reads whether the job has yet to succeed in the period of this attempt.
@@ -186,59 +200,49 @@ impl JobAttempt {
     /// Checks, before the caller waits for the lock, whether the job has already succeeded in this period. Returns that
     /// run if it has.
     ///
-    /// Otherwise this shortens `wait` by the time that the check took, and so that it ends with the period. An outage
-    /// is no error while some of `wait` remains, because the caller checks again once it holds the lock. Without a `wait`,
-    /// the check itself waits for the cluster, and gives `report` each error that it outlasts.
+    /// With a limit on the wait, an outage is no error while some of it remains, because the caller checks again once it
+    /// holds the lock. Without one, the check itself waits for the cluster, for at most [`OUTAGE_MAX`] and not beyond the
+    /// period. `report` receives the cause of that wait.
     ///
     /// # Errors
     /// Those of [`JobAttempt::is_due`].
     pub async fn done_already<A: Api>(
         &self,
         api: &A,
-        wait: &mut Option<Duration>,
-        report: impl FnMut(Result<&LockProgress, &Error>),
+        report: impl FnMut(&Error),
     ) -> Result<Option<LastRun>, Error> {
-        let began = api.env().now();
-        let timeout = call_timeout(&erase(api), wait.filter(|wait| !wait.is_zero()));
-        let due = match wait {
-            Some(_) => self.is_due_within(api, timeout).await,
-            None => self.is_due_after_outage(api, report).await,
+        let store = erase(api);
+        let is_outage = |error: &Error| error.is_outage(api.fails_over());
+
+        let due = match self.wait {
+            Some(wait) => {
+                let timeout = call_timeout(&store, Some(wait).filter(|wait| !wait.is_zero()));
+                match self.is_due_within(api, timeout).await {
+                    Err(error) if is_outage(&error) && self.waiting_since.elapsed() < wait => {
+                        return Ok(None);
+                    }
+                    due => due?,
+                }
+            }
+            None => {
+                let deadline = api.env().now() + self.time_left().min(OUTAGE_MAX);
+                let time_left = || deadline.since(api.env().now());
+
+                let read = || self.is_due_within(api, call_timeout(&store, Some(time_left())));
+                retry(&store, read, |error| is_outage(error) && !time_left().is_zero(), report).await?
+            }
         };
 
-        // Shorten the wait first, because an outage is an error only if no time remains.
-        *wait = wait.map(|wait| wait.saturating_sub(api.env().now().since(began)));
-        let has_time_left = wait.is_some_and(|wait| !wait.is_zero());
-        match due {
-            Ok(Due::No(run)) => return Ok(Some(run)),
-            Ok(Due::Yes(_)) => {}
-            Err(error) if error.is_outage(api.fails_over()) && has_time_left => {}
-            Err(error) => return Err(error),
-        }
-
-        *wait = Some(self.time_left().min(wait.unwrap_or(Duration::MAX)));
-        Ok(None)
+        Ok(match due {
+            Due::Yes(_) => None,
+            Due::No(run) => Some(run),
+        })
     }
 
-    /// Repeats [`JobAttempt::is_due`] during an outage, for at most [`OUTAGE_MAX`], and not beyond the period.
-    async fn is_due_after_outage<A: Api>(
-        &self,
-        api: &A,
-        mut report: impl FnMut(Result<&LockProgress, &Error>),
-    ) -> Result<Due, Error> {
-        let store = erase(api);
-        let deadline = api.env().now() + self.time_left().min(OUTAGE_MAX);
-        let time_left = || deadline.since(api.env().now());
-
-        let mut backoff = Backoff::default();
-        loop {
-            match self.is_due_within(api, call_timeout(&store, Some(time_left()))).await {
-                Err(error) if error.is_outage(api.fails_over()) && !time_left().is_zero() => {
-                    report(Err(&error));
-                    backoff.pause(&store, &error).await?;
-                }
-                due => return due,
-            }
-        }
+    /// How much longer this attempt may wait for the lock. No wait lasts beyond the period.
+    pub fn wait_left(&self) -> Duration {
+        let wait = self.wait.unwrap_or(Duration::MAX);
+        wait.saturating_sub(self.waiting_since.elapsed()).min(self.time_left())
     }
 
     /// How much longer this attempt may start the job.
@@ -252,12 +256,36 @@ impl JobAttempt {
         self.job.period.number_of(run.started) < self.job.period.number_of(self.began)
     }
 
-    /// Records that the job starts under `tenure`. `last` is the previous run, as [`JobAttempt::is_due`] read it while
-    /// the lock was held.
+    /// Checks again under the lock whether the job is due, because the previous holder may have run it. If so, records its
+    /// start. `report` receives the cause of each wait.
     ///
     /// # Errors
-    /// `LockLost`, or a refusal of the write. `Deadline` if the period is over. `Invalid` if too many jobs share the lock.
-    pub async fn start<A: Api>(&self, tenure: &Tenure<A>, last: Option<LastRun>) -> Result<LastRun, Error> {
+    /// Those of [`JobAttempt::is_due`], or a refusal of the write. `Deadline` if the period is over. `Invalid` if too many
+    /// jobs share the lock.
+    pub async fn start<A: Api>(
+        &self,
+        tenure: &Tenure<A>,
+        report: impl FnMut(&Error),
+    ) -> Result<Start, Error> {
+        // An outage soon costs the lock, but a full store can last, so it also counts against the caller's limit.
+        let may_retry = |error: &Error| {
+            let time_left = if error.is_outage(true) { self.time_left() } else { self.wait_left() };
+            can_retry_under(tenure, error) && !time_left.is_zero()
+        };
+
+        match retry(tenure.any_store(), || self.try_to_start(tenure), may_retry, report).await {
+            Err(error) if error.can_heal(tenure.store().fails_over()) && !self.wait_left().is_zero() => {
+                Ok(Start::QueueAgain(error))
+            }
+            start => start,
+        }
+    }
+
+    async fn try_to_start<A: Api>(&self, tenure: &Tenure<A>) -> Result<Start, Error> {
+        let last = match self.is_due(tenure.store()).await? {
+            Due::Yes(last) => last,
+            Due::No(run) => return Ok(Start::Skip(run)),
+        };
         if self.time_left().is_zero() {
             return Err(Error::deadline("the lock until the period was over"));
         }
@@ -268,54 +296,55 @@ impl JobAttempt {
         let is_same_period = self.job.period.number_of(now) == self.job.period.number_of(self.began);
         let started = if is_same_period { now } else { self.began };
 
-        let run = LastRun::begin(self.job.clone(), tenure.token(), self.value.clone(), started, last)?;
-        self.record(tenure, &run, || !self.time_left().is_zero()).await?;
-        Ok(run)
+        let mut run = LastRun::begin(self.job.clone(), tenure.token(), self.value.clone(), started, last)?;
+        run.command = self.command;
+        self.write(tenure, &run).await?;
+        Ok(Start::Run(run))
     }
 
-    /// Records how the job has ended.
+    /// Records that the job has succeeded, and tries again for as long as the lock is held. `report` receives the cause of
+    /// each wait.
     ///
     /// # Errors
-    /// The same as for [`JobAttempt::start`].
-    pub async fn finish<A: Api>(
+    /// `LockLost`, or the last error of the write.
+    pub async fn record_success<A: Api>(
         &self,
         tenure: &Tenure<A>,
         run: LastRun,
-        succeeded: bool,
+        report: impl FnMut(&Error),
     ) -> Result<(), Error> {
         let success = Success { job: Some(self.job.clone()), due: self.began, command: self.command };
-        let run = run.end(self.now(), succeeded.then_some(success));
-        self.record(tenure, &run, || true).await
+        let run = run.end(self.now(), Some(success));
+
+        let may_retry = |error: &Error| can_retry_under(tenure, error);
+        retry(tenure.any_store(), || self.write(tenure, &run), may_retry, report).await
     }
 
-    /// Writes the record, and tries again for as long as the lock is held and `is_in_time`.
-    async fn record<A: Api>(
-        &self,
-        tenure: &Tenure<A>,
-        run: &LastRun,
-        is_in_time: impl Fn() -> bool,
-    ) -> Result<(), Error> {
-        let api = tenure.store();
+    /// Records that the job has failed. It tries only once, because the job runs again whether or not this succeeds.
+    ///
+    /// # Errors
+    /// Any error of a guarded write.
+    pub async fn record_failure<A: Api>(&self, tenure: &Tenure<A>, run: LastRun) -> Result<(), Error> {
+        self.write(tenure, &run.end(self.now(), None)).await
+    }
+
+    async fn write<A: Api>(&self, tenure: &Tenure<A>, run: &LastRun) -> Result<(), Error> {
         let put = Put { key: key_of(&self.name), value: run.encode(), ..Put::default() };
-
-        let mut backoff = Backoff::default();
-        loop {
-            let options = CallOptions { guards: vec![tenure.guard()], ..CallOptions::default() };
-            match api.put_with(put.clone(), options).await {
-                Err(lost @ Error::LockLost { .. }) => return Err(lost),
-                Err(error) if error.can_heal(api.fails_over()) && tenure.is_held() && is_in_time() => {
-                    backoff.pause(tenure.any_store(), &error).await?;
-                }
-                written => return written.map(drop),
-            }
-        }
+        let options = CallOptions { guards: vec![tenure.guard()], ..CallOptions::default() };
+        tenure.store().put_with(put, options).await.map(drop)
     }
+}
+
+/// Whether a call that has failed with `error` may still succeed under the same lock.
+fn can_retry_under<A: Api>(tenure: &Tenure<A>, error: &Error) -> bool {
+    let is_lost = matches!(error, Error::LockLost { .. }) || !tenure.is_held();
+    !is_lost && error.can_heal(tenure.store().fails_over())
 }
 
 /// Implements [`LockRequest::once_per`](crate::requests::LockRequest::once_per).
 pub(crate) async fn run<A: Api, T, E: From<Error>, W: Future<Output = Result<T, E>>>(
     api: &A,
-    mut options: LockOptions,
+    options: LockOptions,
     job: Option<String>,
     period: Duration,
     work: impl FnOnce(Tenure<A>) -> W,
@@ -330,11 +359,25 @@ pub(crate) async fn run<A: Api, T, E: From<Error>, W: Future<Output = Result<T, 
     }
 
     // Check before taking the lock, so that a job that is done costs only a read.
-    if attempt.done_already(api, &mut options.wait, log_interruptions()).await?.is_some() {
+    if attempt.done_already(api, log_wait).await?.is_some() {
         return Ok(None);
     }
 
-    let Some((guard, run)) = start_when_possible(api, &attempt, options).await? else { return Ok(None) };
+    let (guard, run) = loop {
+        let options = LockOptions { wait: Some(attempt.wait_left()), ..options.clone() };
+        let acquired = acquire(api, options, Policy::CAMPAIGN, pending(), log_interruptions()).await;
+        let guard = acquired.map_err(Error::from)?;
+
+        match attempt.start(&guard.tenure(), log_wait).await {
+            Ok(Start::Run(run)) => break (guard, run),
+            Ok(Start::QueueAgain(_)) => guard.end().await,
+            ended @ (Ok(Start::Skip(_)) | Err(_)) => {
+                guard.end().await;
+                ended?;
+                return Ok(None);
+            }
+        }
+    };
 
     // The lock is released whatever the outcome, and only after the run is recorded.
     let outcome = run_and_record(&attempt, &guard.tenure(), run, work).await;
@@ -342,42 +385,8 @@ pub(crate) async fn run<A: Api, T, E: From<Error>, W: Future<Output = Result<T, 
     outcome.map(Some)
 }
 
-/// Takes the lock, and records that the job starts. Returns `None` if the job has succeeded in this period meanwhile.
-///
-/// Until `options.wait` has passed, it starts over after each error that can heal.
-async fn start_when_possible<A: Api>(
-    api: &A,
-    attempt: &JobAttempt,
-    options: LockOptions,
-) -> Result<Option<(LockGuard<A>, LastRun)>, Error> {
-    let began = api.env().now();
-    let time_left = || options.wait.map(|wait| wait.saturating_sub(api.env().now().since(began)));
-
-    let mut backoff = Backoff::default();
-    loop {
-        let options = LockOptions { wait: time_left(), ..options.clone() };
-        let guard = acquire(api, options, Policy::CAMPAIGN, pending(), log_interruptions()).await?;
-
-        let failure = match start_if_due(attempt, &guard.tenure()).await {
-            Ok(Some(run)) => return Ok(Some((guard, run))),
-            ended => ended.err(),
-        };
-        guard.end().await;
-
-        let Some(error) = failure else { return Ok(None) };
-        if !error.can_heal(api.fails_over()) || time_left() == Some(Duration::ZERO) {
-            return Err(error);
-        }
-        backoff.pause(&erase(api), &error).await?;
-    }
-}
-
-/// Checks again under the lock whether the job is due, because the previous holder may have run it.
-async fn start_if_due<A: Api>(attempt: &JobAttempt, tenure: &Tenure<A>) -> Result<Option<LastRun>, Error> {
-    match attempt.is_due(tenure.store()).await? {
-        Due::Yes(last) => attempt.start(tenure, last).await.map(Some),
-        Due::No(_) => Ok(None),
-    }
+fn log_wait(error: &Error) {
+    tracing::warn!(%error, "cannot read or write the record of a job: trying again");
 }
 
 async fn run_and_record<A: Api, T, E: From<Error>, W: Future<Output = Result<T, E>>>(
@@ -389,9 +398,11 @@ async fn run_and_record<A: Api, T, E: From<Error>, W: Future<Output = Result<T, 
     let output = tenure.run(async { work(tenure.clone()).await }).await;
     let output = output.ok_or_else(|| tenure.lost_error())?;
 
-    // A failure is recorded too. The job's own error takes precedence over a failure to record it.
-    let recorded = attempt.finish(tenure, run, output.is_ok()).await;
-    let output = output?;
-    recorded?;
-    Ok(output)
+    // The job's own error takes precedence over a failure to record it.
+    if output.is_ok() {
+        attempt.record_success(tenure, run, log_wait).await?;
+    } else {
+        let _ = attempt.record_failure(tenure, run).await;
+    }
+    output
 }

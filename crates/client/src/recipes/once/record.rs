@@ -48,7 +48,7 @@ pub struct Success {
     /// When the attempt began.
     pub(super) due: LocalTime,
     /// A checksum of the command, if the job ran a command.
-    pub(super) command: Option<u32>,
+    pub command: Option<u32>,
 }
 
 impl Success {
@@ -86,6 +86,9 @@ pub struct LastRun {
     pub(super) started: LocalTime,
     finished: Option<LocalTime>,
     job: Option<Job>,
+    /// A checksum of the command, if the run has one and its job has no name.
+    #[doc(hidden)]
+    pub command: Option<u32>,
     successes: Vec<Success>,
 }
 
@@ -153,6 +156,7 @@ impl LastRun {
             started,
             finished: None,
             job: Some(job),
+            command: None,
             successes,
         })
     }
@@ -173,6 +177,7 @@ impl LastRun {
             ("started", Some(self.started.to_string())),
             ("finished", self.finished.map(|time| time.to_string())),
             ("job", self.job.as_ref().map(Job::encode)),
+            ("command", self.command.map(|checksum| format!("{checksum:08x}"))),
         ];
         let successes = self.successes.iter().map(|success| ("success", Some(success.encode())));
 
@@ -215,6 +220,7 @@ impl LastRun {
             started: time("started")??,
             finished: time("finished")?,
             job,
+            command: field("command").and_then(|checksum| u32::from_str_radix(checksum, 16).ok()),
             successes,
         })
     }

@@ -34,8 +34,11 @@ fn decision() {
         let has = |word: &str| words.iter().any(|given| given == word);
         match command.name.as_str() {
             "begin" => {
-                let policy =
-                    Policy { waits_for_cluster: has("waits_for_cluster"), queues_again: has("queues_again") };
+                let policy = Policy {
+                    waits_for_cluster: has("waits_for_cluster"),
+                    waits_for_space: has("waits_for_space"),
+                    queues_again: has("queues_again"),
+                };
                 record = Record::new(policy, !has("embedded"));
             }
             _ => words.iter().for_each(|word| record.note(event(word))),

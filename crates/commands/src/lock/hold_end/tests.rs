@@ -22,6 +22,9 @@ fn ending(facts: &str) -> HoldEnd {
             "exit-7" => job.code = 7,
             "not-periodic" => ending.is_periodic = false,
             "seen-late" => job.safe_until = None,
+            "leftover-ended" => job.leftover_was_ended = true,
+            "signal-before-start" => ending.signal_before_start = Some("SIGTERM"),
+            "unrecorded" => ending.is_unrecorded = true,
             "ctrl-c" => job.took_ctrl_c = true,
             "signal-pending" => job.holder_was_signalled = true,
             "stopped-on-signal" => ending.interruption = Some(Signal),
@@ -56,6 +59,18 @@ fn each_ending_has_its_exit_code_its_message_and_its_count() {
         ("signal-pending", 1, false, ""),
         ("signal-pending exit-7", 7, false, ""),
         ("signal-pending not-periodic", 0, false, ""),
+        ("leftover-ended", 1, true, ""),
+        ("leftover-ended not-periodic", 0, true, ""),
+        ("leftover-ended exit-7", 7, false, ""),
+        ("leftover-ended signal-pending", 1, false, ""),
+        // A signal has ended the wait for the last check, or for the record of the start.
+        ("no-command signal-before-start", 1, false, ""),
+        ("no-command signal-before-start release-too-late", 1, false, ""),
+        // A signal, a refusal or the loss of the lock has ended the wait for the record of the success.
+        ("unrecorded", 3, false, ""),
+        ("unrecorded leftover-ended", 3, false, ""),
+        ("unrecorded release-unanswered", 3, false, ""),
+        ("unrecorded stopped-for-lock not-renewed release-unanswered", 3, false, NO_OVERLAP),
         ("ctrl-c", 130, false, ""),
         ("stopped-as-unhealthy", 3, false, ""),
         ("stopped-as-unhealthy signal-pending", 3, false, ""),
@@ -85,7 +100,7 @@ fn each_ending_has_its_exit_code_its_message_and_its_count() {
         ("no-command stopped-for-lock not-renewed", 3, false, "another client may hold it now"),
     ] {
         let verdict = ending(facts).judge();
-        assert_eq!((verdict.exit_code(), verdict.is_success()), (code, counts), "{facts}");
+        assert_eq!((verdict.exit_code(), verdict.counts()), (code, counts), "{facts}");
 
         let said = if let Verdict::LockLost(why) = &verdict { why } else { "" };
         assert!(said.contains(message) && said.is_empty() == message.is_empty(), "{facts}: {said}");
@@ -94,8 +109,10 @@ fn each_ending_has_its_exit_code_its_message_and_its_count() {
 
 #[test]
 fn no_combination_counts_an_interrupted_run_or_denies_a_possible_overlap() {
-    let choices: [&[&str]; 9] = [
+    let choices: [&[&str]; 11] = [
         &["", "exit-7"],
+        &["", "leftover-ended"],
+        &["", "unrecorded"],
         &["", "seen-late"],
         &["", "ctrl-c"],
         &["", "signal-pending"],
@@ -115,9 +132,9 @@ fn no_combination_counts_an_interrupted_run_or_denies_a_possible_overlap() {
         let has_any = |words: &[&str]| words.iter().any(|word| facts.contains(word));
         let verdict = ending(&facts).judge();
 
-        let is_spoiled = has_any(&["exit-7", "ctrl-c", "signal", "stopped", "release-too"]);
-        assert_eq!(verdict.is_success(), !is_spoiled, "{facts}");
-        assert_eq!(verdict.exit_code() == 0, !is_spoiled, "{facts}");
+        let is_spoiled = has_any(&["exit-7", "ctrl-c", "signal", "stopped", "release-too", "unrecorded"]);
+        assert_eq!(verdict.counts(), !is_spoiled, "{facts}");
+        assert_eq!(verdict.exit_code() == 0, !is_spoiled && !has_any(&["leftover-ended"]), "{facts}");
 
         let Verdict::LockLost(why) = verdict else { continue };
         let was_seen_gone = has_any(&["saw-break", "key-deleted", "lease-ended", "too-early"]);

@@ -39,13 +39,14 @@ pub(super) struct Leftovers<'a> {
 }
 
 impl Leftovers<'_> {
-    /// Gives the processes `grace` to exit, and output writers more while they work. Then ends them.
-    pub async fn finish(&self, grace: Duration) {
+    /// Gives the processes `grace` to exit, and output writers more while they work. Then ends them, and returns
+    /// whether any had to be ended.
+    pub async fn finish(&self, grace: Duration) -> bool {
         let all = || self.job.running();
         let others = || self.job.except_writers();
         let quiet = grace.min(QUIET_WAIT);
         if exit_within(quiet, all).await {
-            return;
+            return false;
         }
         if grace > quiet {
             note(format_args!(
@@ -54,12 +55,14 @@ impl Leftovers<'_> {
             ));
         }
         if exit_within(grace - quiet, all).await {
-            return;
+            return false;
         }
         self.job.admit_no_more_daemons();
-        self.end(others, "still running after --grace").await;
+        let ended_others = self.end(others, "still running after --grace").await;
         let _ = timeout(grace.saturating_mul(WRITER_PERIODS_MAX), self.writers_rest(grace)).await;
-        self.end(all, "still running after --grace, so the command's output may be incomplete").await;
+        let ended_writers =
+            self.end(all, "still running after --grace, so the command's output may be incomplete").await;
+        ended_others || ended_writers
     }
 
     /// Sends SIGTERM now, and SIGKILL after `time`. `terminated` is a group that has had its SIGTERM.
@@ -105,10 +108,14 @@ impl Leftovers<'_> {
         }
     }
 
-    /// Sends SIGTERM to the processes that `list` returns, and later SIGKILL.
-    async fn end(&self, list: impl Fn() -> Vec<Process>, why: &str) {
-        self.terminate(list(), why);
+    /// Sends SIGTERM to the processes that `list` returns, and later SIGKILL. Returns whether any was still running.
+    async fn end(&self, list: impl Fn() -> Vec<Process>, why: &str) -> bool {
+        let processes = list();
+        let was_running = processes.iter().any(|process| !process.is_zombie);
+
+        self.terminate(processes, why);
         kill_unless_exited(KILL_AFTER, list).await;
+        was_running
     }
 
     fn terminate(&self, processes: Vec<Process>, why: &str) {

@@ -89,7 +89,15 @@ pub(super) async fn run_locked(
     let watched = Watched::start(args, global, guard).map_err(failed)?;
     let descendants = &adoption.without(watched.watchdog()).of_command(watched.group, &watched.marker);
 
-    let job = Job { args, descendants, sigterm: &watched.sigterm, guard, signals, signal_count: 0 };
+    let mut job = Job {
+        args,
+        descendants,
+        sigterm: &watched.sigterm,
+        guard,
+        signals,
+        signal_count: 0,
+        leftover_was_ended: false,
+    };
     let (interruption, took_ctrl_c) = tokio::select! {
         biased;
         ended = job.run(monitor) => ended,
@@ -103,6 +111,7 @@ pub(super) async fn run_locked(
         code: exit_code(descendants),
         holder_was_signalled: was_signalled.load(SeqCst),
         took_ctrl_c,
+        leftover_was_ended: job.leftover_was_ended,
         watchdog_has_signalled: watched.sigterm.group.is_taken_by_other(),
         watchdog_notice: watched.notices.take(),
         safe_until: (!remaining.is_zero()).then(|| Instant::now() + remaining),
@@ -141,6 +150,8 @@ struct Job<'a> {
     signals: &'a mut Signals,
     /// How many of `signals` have been taken.
     signal_count: u32,
+    /// Whether a process had to be ended because it outlasted `--grace`.
+    leftover_was_ended: bool,
 }
 
 /// An interruption of the command, and how long its processes may take to exit from then on.
@@ -154,7 +165,7 @@ struct Termination {
 impl Job<'_> {
     /// Waits for the command, and then for its leftovers. Returns why they were ended early, and whether Ctrl-C has ended the
     /// command.
-    async fn run(mut self, monitor: impl Future<Output = Interruption>) -> (Option<Interruption>, bool) {
+    async fn run(&mut self, monitor: impl Future<Output = Interruption>) -> (Option<Interruption>, bool) {
         let (terminal, descendants) = (Terminal::open(), self.descendants);
         let termination = tokio::select! {
             termination = self.wait_or_terminate(monitor) => termination,
@@ -246,7 +257,7 @@ impl Job<'_> {
             if is_ctrl_c {
                 leftovers.pass_on_ctrl_c(args.time_to_exit()).await;
             }
-            leftovers.finish(args.grace).await;
+            leftovers.finish(args.grace).await
         };
         let (cause, time) = match earlier {
             // Those outside of the group may get their SIGTERM only now, so they get some time even if the command took all.
@@ -255,7 +266,10 @@ impl Job<'_> {
             }
             None => tokio::select! {
                 biased;
-                () = finished => return None,
+                was_ended = finished => {
+                    self.leftover_was_ended = was_ended;
+                    return None;
+                }
                 cause = self.interruption(TERM_FRACTION) => {
                     (cause, args.kill_after.unwrap_or(KILL_AFTER))
                 }

@@ -15,13 +15,16 @@ use nix::{
 use quorate_platform::Process;
 use rustix::{
     fs::{FileType, fstat},
-    process::{Pid, Signal, getpid, kill_current_process_group},
+    process::{Pid, Signal, kill_current_process_group},
     termios::{tcgetpgrp, tcsetpgrp},
 };
 use tokio::time::{sleep, timeout};
 
 use super::descendants::{Descendants, names};
-use crate::{note, signals::Signals};
+use crate::{
+    note,
+    signals::{Signals, die_of},
+};
 
 /// How often to look whether the command is stopped, or may have the terminal.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
@@ -151,10 +154,7 @@ pub(crate) fn die_of_ctrl_c(tell_caller: bool) {
     if tell_caller {
         let _ = kill_current_process_group(Signal::INT);
     }
-    // No signal ends the first process of a container.
-    if !getpid().is_init() {
-        let _ = signal_hook::low_level::emulate_default_handler(Signal::INT.as_raw());
-    }
+    die_of(Signal::INT);
 }
 
 /// Returns this process's group, or `None` if it was created outside the PID namespace, as happens with some
