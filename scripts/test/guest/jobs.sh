@@ -1,11 +1,11 @@
 # shellcheck shell=bash
-# The service and the timer from the guide to locks, under systemd. stages.sh runs this in the guest.
+# The services and the timer from the guide to locks, under systemd. stages.sh runs this in the guest.
 
 UNITS=/etc/systemd/system
 # The job appends a word to this file at each step.
 STEPS=/root/steps
 
-show_logs() { journalctl --no-pager -u nightly -u scheduler -n 40; }
+show_logs() { journalctl --no-pager -u nightly -u scheduler -u standby -n 40; }
 steps() { xargs <$STEPS; }
 
 is_free() {
@@ -13,6 +13,17 @@ is_free() {
     client lock inspect "$1" || code=$?
     [ $code = 1 ]
 }
+
+unit_state() { systemctl show --value -p ActiveState -p Result "$1" | sort | xargs; }
+stops_cleanly() { systemctl stop "$1" && prints 'inactive success' unit_state "$1"; }
+journal_of() { journalctl --no-pager -u "$1"; }
+
+fill_index() {
+    seq -f '{"key":"fill/%01000g","value":"v"}' 1000 >/root/fill.json
+    says index_bytes_max client load /root/fill.json
+}
+
+free_index() { client compact "$(client del fill/ --prefix | grep -o '[0-9]*$')"; }
 
 # unit_from_guide N: prints the guide's Nth unit.
 unit_from_guide() { awk -v n="$1" '/^```/ { inside = /^```ini/ && ++seen == n; next } inside' /input/locks.md; }
@@ -33,12 +44,15 @@ before_power_cut() {
     step "install a member, and the units"
     dpkg -i /input/quorate.deb
     echo '127.0.0.1 db1 db2 db3' >>/etc/hosts
+    mkdir $UNITS/quorate.service.d
+    printf '[Service]\nEnvironment=QUORATE_INDEX_BYTES_MAX=200000\n' >$UNITS/quorate.service.d/small-index.conf
     systemctl enable --now quorate
     write_job
     unit_from_guide 1 >$UNITS/nightly.service
     unit_from_guide 2 >$UNITS/nightly.timer
-    sed 's/^Type=.*/Type=exec\nRestart=always/; s/lock nightly --once-per 1d/elect scheduler host1/' \
-        $UNITS/nightly.service >$UNITS/scheduler.service
+    unit_from_guide 3 >$UNITS/scheduler.service
+    cp $UNITS/scheduler.service $UNITS/standby.service
+    cp /usr/local/bin/report.sh /usr/local/bin/scheduler
     systemctl daemon-reload
 
     step "the timer starts the job"
@@ -55,9 +69,24 @@ before_power_cut() {
     rm $STEPS
     systemctl start scheduler
     eventually prints start steps
-    systemctl stop scheduler
+    stops_cleanly scheduler
     prints 'start term clean' steps
-    prints success systemctl show --value -p Result scheduler
+    is_free scheduler
+
+    step "a service that starts on a full store leads once there is space"
+    printf '#!/bin/sh\nexec sleep infinity\n' >/usr/local/bin/scheduler
+    fill_index
+    systemctl enable --now scheduler
+    eventually says 'index_bytes_max.*trying again' journal_of scheduler
+    free_index
+    eventually client lock inspect scheduler
+    prints 0 systemctl show --value -p NRestarts scheduler
+
+    step "stopping a standby, or a leader without a signal handler, is no failure"
+    systemctl start standby
+    eventually says '1 ahead' journal_of standby
+    stops_cleanly standby
+    stops_cleanly scheduler
     is_free scheduler
 
     step "the stopped job does not count, so it starts again, and runs until the power cut"
@@ -69,6 +98,11 @@ before_power_cut() {
 }
 
 after_power_cut() {
+    step "the service leads again after a reboot"
+    eventually prints 'active success' unit_state scheduler
+    eventually client lock inspect scheduler
+    stops_cleanly scheduler
+
     step "the interrupted job does not count either"
     date --set "@$(cat /root/time-of-power-cut)"
     touch /root/may-finish
@@ -78,4 +112,14 @@ after_power_cut() {
     step "a job that has finished does not run again on that day"
     systemctl start nightly
     prints 'start start done' steps
+
+    step "a host that has missed a run, and comes back after midnight, waits for the next one"
+    systemctl stop nightly.timer
+    TZ=Europe/Berlin date --set '2 days 00:40'
+    systemctl start nightly.timer
+    sleep 10
+    prints 'inactive success' unit_state nightly
+    prints 'start start done' steps
+    TZ=Europe/Berlin date --set '04:00'
+    eventually prints 'start start done start done' steps
 }
