@@ -22,6 +22,19 @@ type request struct {
 var session *concurrency.Session
 var mutex *concurrency.Mutex
 
+// fencingToken returns the create revision of the mutex's key. mutex.Header().Revision is the revision at which the
+// wait has ended, which can be higher than the next holder's token.
+func fencingToken(ctx context.Context, etcd *clientv3.Client) (int64, error) {
+	own, err := etcd.Get(ctx, mutex.Key())
+	if err != nil {
+		return 0, err
+	}
+	if len(own.Kvs) == 0 {
+		return 0, concurrency.ErrSessionExpired
+	}
+	return own.Kvs[0].CreateRevision, nil
+}
+
 func run(etcd *clientv3.Client, r request, answer map[string]any) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(1+r.Wait)*time.Second)
 	defer cancel()
@@ -45,11 +58,12 @@ func run(etcd *clientv3.Client, r request, answer map[string]any) (err error) {
 			return err
 		}
 		mutex = concurrency.NewMutex(session, r.Lock)
-		if err = mutex.Lock(ctx); err != nil {
-			session.Orphan()
-			return err
+		if err = mutex.Lock(ctx); err == nil {
+			answer["token"], err = fencingToken(ctx, etcd)
 		}
-		answer["token"] = mutex.Header().Revision
+		if err != nil {
+			session.Orphan()
+		}
 	case "held":
 		answer["held"] = session.Ctx().Err() == nil
 	case "guarded":
