@@ -1,0 +1,164 @@
+package quorate
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode/utf8"
+
+	"quorate.invalid/quorate/internal/pb"
+)
+
+// cleanUpWait is how long a caller waits for a clean-up. If that fails, the lease in question expires by itself.
+const cleanUpWait = time.Second
+
+// Config says how to reach a cluster.
+type Config struct {
+	// Endpoints are the members' addresses, as host:port. List all members, because the client uses no others.
+	Endpoints []string
+
+	// TLS encrypts the connections, unless it is nil. Each member's certificate must name the host of its endpoint,
+	// or ServerName if that is set.
+	TLS *tls.Config
+
+	// Username and Password make the client log in, and log in again whenever its token has expired. They are
+	// ignored while the cluster's authentication is off.
+	Username, Password string
+
+	// Logger gets a warning while calls wait for an unavailable cluster. The default is [slog.Default].
+	Logger *slog.Logger
+}
+
+// A Client is a connection to a cluster. It is safe for concurrent use.
+type Client struct {
+	config  Config
+	members []*member
+
+	token   lazy[string]
+	session lazy[*session]
+
+	clusterID atomic.Uint64 // from the first response; members of other clusters then reject the client
+	revision  atomic.Uint64 // the highest in any response
+	warnedAt  atomic.Int64  // see uptime
+
+	closed context.Context
+	stop   context.CancelCauseFunc
+
+	mutex      sync.RWMutex // keeps goroutines from starting while Close waits for them
+	isClosing  bool
+	goroutines sync.WaitGroup
+	cleanUps   sync.WaitGroup
+	closeOnce  sync.Once
+}
+
+// New returns a client. It connects in the background, so it succeeds even while the cluster is down.
+func New(config Config) (*Client, error) {
+	switch {
+	case len(config.Endpoints) == 0:
+		return nil, errors.New("quorate: Config.Endpoints is empty")
+	case config.Username == "" && config.Password != "":
+		return nil, errors.New("quorate: a password needs a user name")
+	case !utf8.ValidString(config.Username) || !utf8.ValidString(config.Password):
+		return nil, errors.New("quorate: the user name and the password must be UTF-8")
+	}
+
+	config.Logger = cmp.Or(config.Logger, slog.Default())
+	c := &Client{config: config}
+	c.closed, c.stop = context.WithCancelCause(context.Background())
+
+	for _, endpoint := range config.Endpoints {
+		m, err := dial(endpoint, config.TLS)
+		if err != nil {
+			c.Close()
+			return nil, err
+		}
+		c.members = append(c.members, m)
+		c.spawn(func() { m.followRole(c.closed) })
+	}
+	return c, nil
+}
+
+// Close ends all calls and watches with [ErrClosed], and stops the client's goroutines. It waits for the cluster
+// for at most a second, and always returns nil.
+//
+// Close cancels the contexts of the locks that are still held, but leaves those locks to expire, because their work
+// may still be running. To hand a lock over at once, unlock it first.
+func (c *Client) Close() error {
+	c.closeOnce.Do(func() {
+		c.mutex.Lock()
+		c.isClosing = true
+		c.mutex.Unlock()
+
+		timeUp := time.AfterFunc(cleanUpWait, func() { c.stop(ErrClosed) })
+		defer timeUp.Stop()
+
+		// The clean-ups need the session, so it is closed after them.
+		c.cleanUps.Wait()
+		c.closeSession()
+
+		c.mutex.Lock()
+		c.stop(ErrClosed)
+		c.mutex.Unlock()
+
+		for _, m := range c.members {
+			m.conn.Close()
+		}
+		c.goroutines.Wait()
+	})
+	return nil
+}
+
+// spawn runs f in a goroutine that Close waits for. It does nothing if the client is closed.
+func (c *Client) spawn(f func()) {
+	c.mutex.RLock()
+	defer c.mutex.RUnlock()
+
+	if c.closed.Err() == nil {
+		c.goroutines.Go(f)
+	}
+}
+
+// A cleanUp is a call that goes on without its caller, such as the release of a lock.
+type cleanUp struct {
+	done chan struct{}
+	err  error // set before done is closed
+}
+
+// startCleanUp runs f for up to limit. Close gives it a moment to finish.
+func (c *Client) startCleanUp(limit time.Duration, f func(context.Context) error) *cleanUp {
+	c.mutex.RLock()
+	defer c.mutex.RUnlock()
+
+	task := &cleanUp{done: make(chan struct{})}
+	if c.isClosing {
+		task.err = errClosed()
+		close(task.done)
+		return task
+	}
+
+	c.cleanUps.Go(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), limit)
+		defer cancel()
+
+		task.err = f(ctx)
+		close(task.done)
+	})
+	return task
+}
+
+// learn records what a response says about the cluster.
+func (c *Client) learn(header *pb.Header) {
+	c.clusterID.CompareAndSwap(0, header.GetClusterId())
+
+	for {
+		seen := c.revision.Load()
+		if header.GetRevision() <= seen || c.revision.CompareAndSwap(seen, header.GetRevision()) {
+			return
+		}
+	}
+}

@@ -1,0 +1,149 @@
+package quorate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+)
+
+func TestBadConfigurationsAreNamed(t *testing.T) {
+	for message, config := range map[string]Config{
+		"Endpoints is empty":     {},
+		`"db1" does not have`:    {Endpoints: []string{"db1"}},
+		`"http://db1:7401" does`: {Endpoints: []string{"http://db1:7401"}},
+		`"srv:db" does not have`: {Endpoints: []string{shared.Endpoints[0], "srv:db"}},
+		"needs a user name":      {Endpoints: shared.Endpoints, Password: "secret"},
+		"must be UTF-8":          {Endpoints: shared.Endpoints, Username: "\xff"},
+	} {
+		if _, err := New(config); err == nil || !strings.Contains(err.Error(), message) {
+			t.Errorf("got %v, want %s", err, message)
+		}
+	}
+}
+
+// This test is not parallel, because it counts the goroutines of the process.
+func TestCloseEndsEverythingAndLeavesNoGoroutine(t *testing.T) {
+	ctx, name := within(t, patience), fmt.Sprint("close-", prefixes.Add(1))
+	before := runtime.NumGoroutine()
+
+	client := connect(t, shared.Endpoints...)
+	lock := must(client.Lock(ctx, name))
+	waiter := inBackground(func() (*Lock, error) { return client.Lock(ctx, name) })
+	watcher := inBackground(func() (bool, error) { return false, client.waitForChange(ctx, "quiet", 1<<40) })
+	waitForQueue(t, client, name, 2)
+
+	client.Close()
+	is(t, context.Cause(lock.Context()), ErrClosed)
+	is(t, errorOf(waiter()), ErrClosed)
+	is(t, errorOf(watcher()), ErrClosed)
+	is(t, errorOf(client.Get(ctx, name)), ErrClosed)
+	is(t, errorOf(client.Put(ctx, name, "")), ErrClosed)
+	is(t, lock.Unlock(ctx), ErrClosed)
+	eventually(t, "the goroutines have ended", func() bool { return runtime.NumGoroutine() <= before })
+
+	// The holder's work may still be running, so only the waiter has left.
+	waitForQueue(t, connect(t, shared.Endpoints...), name, 1)
+}
+
+func TestCallsPassAnEndpointThatIsSilentDownOrAnotherProgram(t *testing.T) {
+	ctx, _, key := begin(t)
+	listen := func() net.Listener {
+		listener := must(net.Listen("tcp", "127.0.0.1:0"))
+		t.Cleanup(func() { listener.Close() })
+		return listener
+	}
+
+	silent, other := listen(), listen()
+	server := grpc.NewServer()
+	go server.Serve(other)
+	defer server.Stop()
+
+	client, proxies := connectByProxies(t, shared.Endpoints[0], silent.Addr().String(), other.Addr().String(), shared.Endpoints[0])
+	proxies[0].Close()
+	must(client.Put(ctx, key, "1"))
+	equal(t, must(client.Get(ctx, key)).Value, "1")
+
+	hasReason(t, errorOf(connect(t, other.Addr().String()).Put(ctx, key, "2")), "protocol")
+}
+
+func TestAClientStaysWithItsCluster(t *testing.T) {
+	ctx, client, key := begin(t)
+	must(client.Get(ctx, key))
+
+	client.clusterID.Add(1)
+	hasReason(t, errorOf(client.Get(ctx, key)), "wrong_cluster")
+	hasReason(t, errorOf(client.Put(ctx, key, "")), "wrong_cluster")
+}
+
+func TestTLSAndLogins(t *testing.T) {
+	ctx := within(t, patience)
+	cluster := startCluster(t, "--tls", "QUORATE_TOKEN_TTL=1s")
+	password := filepath.Join(t.TempDir(), "password")
+	is(t, os.WriteFile(password, []byte("secret\n"), 0o600), nil)
+
+	// Only the constructor needs the variables, so the slow part can be parallel.
+	var client *Client
+	t.Run("NewFromEnv", func(t *testing.T) {
+		for name, value := range cluster.Env {
+			t.Setenv(name, value)
+		}
+		t.Setenv("QUORATE_USER", "shop")
+		t.Setenv("QUORATE_PASSWORD_FILE", password)
+		client = must(NewFromEnv())
+	})
+	defer client.Close()
+
+	// The credentials are ignored at first.
+	must(client.Put(ctx, "orders/1", "new"))
+	t.Parallel()
+	ctx = within(t, patience)
+
+	for _, user := range []string{"root", "shop"} {
+		role := map[string]string{"root": "root", "shop": "orders"}[user]
+		run(t, cluster, "role", "add", role, "--exist-ok")
+		run(t, cluster, "user", "add", user, "--role", role, "--new-password-file", password)
+	}
+	run(t, cluster, "role", "grant", "orders", "readwrite", "orders/", "--prefix")
+	run(t, cluster, "auth", "enable")
+
+	must(client.Put(ctx, "orders/1", "paid"))
+	hasReason(t, errorOf(client.Put(ctx, "salaries/1", "")), "permission_denied")
+
+	// A holder, a waiter and a watch outlast their tokens.
+	lock := must(client.Lock(ctx, "orders/lock"))
+	waiter := inBackground(func() (*Lock, error) { return client.Lock(ctx, "orders/lock") })
+	watcher := inBackground(func() (bool, error) { return false, client.waitForChange(ctx, "orders/2", lock.Token()) })
+	for range 2 {
+		token := client.token.peek()
+		eventually(t, "the token is replaced", func() bool {
+			must(client.Get(ctx, "orders/1"))
+			return client.token.peek() != token
+		})
+	}
+	must(client.Put(ctx, "orders/2", "new", WithGuard(lock.Guard())))
+	is(t, lock.Unlock(ctx), nil)
+	must(waiter())
+	must(watcher())
+
+	wrong := client.config
+	wrong.Password = "guess"
+	hasReason(t, errorOf(connectWith(t, wrong).Get(ctx, "orders/1")), "login_failed")
+
+	untrusting := client.config
+	untrusting.TLS = client.config.TLS.Clone()
+	untrusting.TLS.ServerName = "other"
+	doubter := connectWith(t, untrusting)
+	eventually(t, "the error names the certificate", func() bool {
+		_, err := doubter.Get(within(t, 200*time.Millisecond), "orders/1")
+		return errors.Is(err, context.DeadlineExceeded) && strings.Contains(err.Error(), "certificate")
+	})
+}

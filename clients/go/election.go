@@ -1,0 +1,105 @@
+package quorate
+
+import (
+	"context"
+	"errors"
+	"iter"
+
+	"quorate.invalid/quorate/internal/pb"
+)
+
+// A Leadership is one term as the leader of an election. It is renewed in the background until the leader resigns, or
+// loses it.
+type Leadership struct {
+	*hold
+}
+
+// A Leader describes the leader of an election.
+type Leader struct {
+	Value string // from Campaign or Proclaim, such as an address
+	Token int64  // the fencing token
+}
+
+// Campaign waits until the caller leads the election name, and publishes value to its observers. An election is a lock
+// with a value, so everything that [Client.Lock] says applies. Call [Leadership.Resign] afterwards.
+func (c *Client) Campaign(ctx context.Context, name, value string, options ...LockOption) (*Leadership, error) {
+	h, err := c.acquire(ctx, acquisition{name: name, value: value, waits: true}, options)
+	if err != nil {
+		return nil, err
+	}
+	return &Leadership{h}, nil
+}
+
+// Proclaim changes the leader's value without a new election. It fails with [ErrLockLost] if the leadership has ended.
+func (l *Leadership) Proclaim(ctx context.Context, value string) error {
+	send := func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.ProclaimResponse, error) {
+		return pb.NewElectionClient(m).Proclaim(ctx, &pb.ProclaimRequest{
+			OwnerKey:     []byte(l.guard.Key),
+			FencingToken: uint64(l.guard.Token),
+			Value:        []byte(value),
+			WriteOptions: &pb.WriteOptions{Session: seq},
+		})
+	}
+
+	_, err := write(ctx, l.lease.client, len(value), send)
+	return err
+}
+
+// Resign ends the leadership, as [Lock.Unlock] ends a lock.
+func (l *Leadership) Resign(ctx context.Context) error {
+	return l.release(ctx)
+}
+
+// Leader returns the current leader of an election, or [ErrNoLeader].
+func (c *Client) Leader(ctx context.Context, name string) (Leader, error) {
+	leader, _, err := c.leader(ctx, name)
+	if err == nil && leader.Token == 0 {
+		return Leader{}, ErrNoLeader
+	}
+	return leader, err
+}
+
+func (c *Client) leader(ctx context.Context, name string) (_ Leader, revision int64, _ error) {
+	request := &pb.LeaderRequest{Name: []byte(name)}
+	found, err := call(ctx, c, plan{}, func(ctx context.Context, m *member) (*pb.LeaderResponse, error) {
+		return pb.NewElectionClient(m).Leader(ctx, request)
+	})
+
+	kv := keyValueOf(found.GetLeader())
+	return Leader{Value: kv.Value, Token: kv.CreateRevision}, int64(found.GetHeader().GetRevision()), err
+}
+
+// Observe reports the current leader of an election, and then the new one after each change of the leader or its
+// value. The zero Leader means that there is none. A leader that comes and goes quickly may be skipped.
+//
+// Unless you leave the loop, its last element is an error, such as that of ctx.
+func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, error] {
+	// Election.Observe sends nothing while the leader stays, so it could not be told from a paused member.
+	return func(yield func(Leader, error) bool) {
+		var last *Leader
+		for {
+			leader, revision, err := c.leader(ctx, name)
+			if err != nil {
+				yield(Leader{}, err)
+				return
+			}
+
+			if (last == nil || leader != *last) && !yield(leader, nil) {
+				return
+			}
+			last = &leader
+
+			if err := c.waitForChange(ctx, name+"/", revision); err != nil && !errors.Is(err, ErrCompacted) {
+				yield(Leader{}, err)
+				return
+			}
+		}
+	}
+}
+
+func (c *Client) waitForChange(ctx context.Context, prefix string, after int64) error {
+	for _, err := range c.WatchPrefix(ctx, prefix, after+1) {
+		return err
+	}
+	return nil
+}

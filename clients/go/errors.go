@@ -1,0 +1,194 @@
+package quorate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"quorate.invalid/quorate/internal/pb"
+)
+
+// Test for these errors with [errors.Is].
+var (
+	// ErrUnknownOutcome means that a write may have been applied, or may still be. Test for it first, because such
+	// an error also matches its cause, such as [context.DeadlineExceeded] or [ErrLockLost].
+	ErrUnknownOutcome = errors.New("quorate: the write may have been applied")
+
+	// ErrLockLost means that a lock or a leadership has ended, so another process may have it by now.
+	ErrLockLost = errors.New("quorate: the lock is lost")
+
+	// ErrLocked means that [Client.TryLock] has found the lock busy.
+	ErrLocked = errors.New("quorate: the lock is busy")
+
+	// ErrNoLeader means that no candidate leads an election.
+	ErrNoLeader = errors.New("quorate: the election has no leader")
+
+	// ErrCompacted means that the cluster no longer has the requested revision. Read the current keys instead.
+	ErrCompacted = errors.New("quorate: the revision was compacted")
+
+	// ErrClosed means that [Client.Close] was called.
+	ErrClosed = errors.New("quorate: the client is closed")
+)
+
+// An Error describes a failed call. Get it with [errors.As].
+type Error struct {
+	// Reason is a stable name, such as "too_stale", "no_space" or "permission_denied". The manual lists them in
+	// docs/api.md. If the context has ended a call, Reason is that of the failure that it was retrying, or else
+	// "deadline" or "canceled".
+	Reason string
+
+	// Message is an explanation for people.
+	Message string
+
+	// MaybeApplied reports whether the call's write may have been applied, or may still be. The error then matches
+	// [ErrUnknownOutcome].
+	MaybeApplied bool
+
+	causes     []error
+	remedy     remedy
+	retryAfter time.Duration
+}
+
+func (e *Error) Error() string {
+	if e.MaybeApplied {
+		return "quorate: the write may have been applied: " + e.Message
+	}
+	return "quorate: " + e.Message
+}
+
+// Is reports whether e is one of this package's errors.
+func (e *Error) Is(target error) bool {
+	switch target {
+	case ErrUnknownOutcome:
+		return e.MaybeApplied
+	case ErrLockLost:
+		return e.Reason == "lock_lost"
+	case ErrCompacted:
+		return e.Reason == "compacted"
+	}
+	return false
+}
+
+// Unwrap returns the error and the cause of the context that has ended the call, if any.
+func (e *Error) Unwrap() []error {
+	return e.causes
+}
+
+// A remedy says what may help after an attempt has failed.
+type remedy int
+
+const (
+	giveUp      remedy = iota
+	retry              // the failure may pass, here or on another member
+	backOff            // the member is overloaded
+	logIn              // the token is missing or has expired
+	askEachOnce        // another member may have newer data
+	skipMember         // the address does not belong to this cluster
+)
+
+// fromDetail converts an error that a member has reported.
+func fromDetail(detail *pb.ErrorDetail, message string) *Error {
+	e := &Error{
+		Reason:       strings.ToLower(detail.GetReason().String()),
+		Message:      message,
+		MaybeApplied: detail.GetMaybeCommitted(),
+		retryAfter:   milliseconds(detail.GetRetryAfterMs()),
+	}
+	if detail.GetReason() == pb.Reason_INVALID && detail.GetSubject() != "" {
+		e.Reason = detail.GetSubject()
+	}
+
+	switch e.Reason {
+	case "no_credentials", "invalid_token":
+		e.remedy = logIn
+	case "too_stale", "future_revision":
+		e.remedy = askEachOnce
+	case "wrong_cluster":
+		e.remedy = skipMember
+	case "overloaded":
+		e.remedy = backOff
+	default:
+		// Every write has a sequence number, so repeating one with an unknown outcome is safe.
+		if detail.GetRetryable() || detail.GetMaybeCommitted() {
+			e.remedy = retry
+		}
+	}
+	return e
+}
+
+// fromStatus converts an error of gRPC. wasSent says whether the request may have left this process.
+func fromStatus(err error, endpoint string, wasSent bool) *Error {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e
+	}
+
+	s := status.Convert(err)
+	for _, detail := range s.Details() {
+		if detail, ok := detail.(*pb.ErrorDetail); ok {
+			return fromDetail(detail, s.Message())
+		}
+	}
+
+	// Without details, the error comes from a broken connection, a proxy or another program.
+	message := fmt.Sprintf("%s: %s", endpoint, s.Message())
+	switch s.Code() {
+	case codes.Unimplemented, codes.Unauthenticated, codes.PermissionDenied, codes.NotFound, codes.InvalidArgument:
+		message = fmt.Sprintf("%s does not serve Quorate's client API: %s: %s", endpoint, s.Code(), s.Message())
+		return &Error{Reason: "protocol", Message: message, remedy: skipMember}
+	case codes.ResourceExhausted:
+		return &Error{Reason: "too_large", Message: message, MaybeApplied: wasSent}
+	}
+	return &Error{Reason: "connection", Message: message, MaybeApplied: wasSent, remedy: retry}
+}
+
+// interrupted returns the error of a call whose context has ended. last is the failure that it was retrying, or nil.
+func interrupted(ctx context.Context, last *Error) *Error {
+	cause := context.Cause(ctx)
+	e := &Error{Reason: "canceled", Message: text(cause), causes: []error{ctx.Err(), cause}}
+	if ctx.Err() == context.DeadlineExceeded {
+		e.Reason = "deadline"
+	}
+
+	// The loss of a lock has its own explanation.
+	if last != nil && !errors.Is(cause, ErrLockLost) {
+		e.Reason = last.Reason
+		e.Message += ": " + last.Message
+	}
+	return e
+}
+
+func errClosed() *Error {
+	return &Error{Reason: "canceled", Message: text(ErrClosed), causes: []error{ErrClosed}}
+}
+
+func errInvalid(message string) *Error {
+	return &Error{Reason: "invalid", Message: message}
+}
+
+// withOutcome returns a copy of err that says whether the caller's write may have been applied.
+func withOutcome(err error, maybeApplied bool) error {
+	e, ok := err.(*Error)
+	if !ok {
+		return err
+	}
+
+	changed := *e
+	changed.MaybeApplied = maybeApplied
+	return &changed
+}
+
+// failedWith reports whether the cluster has definitely rejected a call for this reason.
+func failedWith(err error, reason string) bool {
+	e, ok := err.(*Error)
+	return ok && e.Reason == reason && !e.MaybeApplied && e.causes == nil
+}
+
+// text returns the message of err, for use inside another.
+func text(err error) string {
+	return strings.TrimPrefix(err.Error(), "quorate: ")
+}

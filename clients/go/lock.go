@@ -1,0 +1,163 @@
+package quorate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+)
+
+const (
+	defaultLockTTL = 10 * time.Second
+
+	// lockTTLMin leaves a lease some time beyond its margin. The members' own minimum is usually higher.
+	lockTTLMin = 200 * time.Millisecond
+
+	// keyCheckInterval is how often a holder looks for its key. Renewals do not notice that an operator has deleted it.
+	keyCheckInterval = 2 * time.Second
+)
+
+// A LockOption configures a lock or a campaign.
+type LockOption func(*lockOptions)
+
+type lockOptions struct {
+	ttl time.Duration
+}
+
+// WithLockTTL sets how long a lock outlives a holder that has died. A holder survives an outage of about three
+// quarters of that time. The default is 10 s.
+func WithLockTTL(ttl time.Duration) LockOption {
+	return func(o *lockOptions) { o.ttl = ttl }
+}
+
+// A Lock is one hold of a distributed lock. It is renewed in the background until it is unlocked or lost.
+type Lock struct {
+	*hold
+}
+
+// Lock waits until it holds the exclusive lock name. Callers get the lock in order of arrival, whichever client they
+// use. Each call has its own lease, so goroutines that share a client exclude each other too, and a holder that asks
+// again waits for itself.
+//
+// ctx limits only the wait, and leaving the queue can take a second more. The work belongs under [Lock.Context].
+// Call [Lock.Unlock] afterwards, even if the lock was lost.
+//
+// The lock's queue is stored under the prefix name + "/", so keep other keys out of it.
+func (c *Client) Lock(ctx context.Context, name string, options ...LockOption) (*Lock, error) {
+	return newLock(c.acquire(ctx, acquisition{name: name, value: thisProcess(), waits: true}, options))
+}
+
+// TryLock is like [Client.Lock], but fails with [ErrLocked] instead of waiting for another holder.
+func (c *Client) TryLock(ctx context.Context, name string, options ...LockOption) (*Lock, error) {
+	return newLock(c.acquire(ctx, acquisition{name: name, value: thisProcess()}, options))
+}
+
+func newLock(h *hold, err error) (*Lock, error) {
+	if err != nil {
+		return nil, err
+	}
+	return &Lock{h}, nil
+}
+
+// thisProcess is what `quorate locks` shows as the holder.
+var thisProcess = sync.OnceValue(func() string {
+	host, _ := os.Hostname()
+	return fmt.Sprintf("%s:pid=%d", host, os.Getpid())
+})
+
+// Unlock cancels the lock's context, and hands the lock to the next waiter. It returns [ErrLockLost] if the lock had
+// been lost before, in which case the work may have overlapped with that of another holder.
+//
+// If ctx ends first, the release continues in the background. Calling Unlock again is harmless.
+func (l *Lock) Unlock(ctx context.Context) error {
+	return l.release(ctx)
+}
+
+// A hold is what a lock and a leadership have in common.
+type hold struct {
+	lease *lease
+	guard Guard
+
+	releaseOnce sync.Once
+	removal     *cleanUp
+}
+
+func newHold(l *lease, guard Guard) *hold {
+	h := &hold{lease: l, guard: guard}
+	l.client.spawn(h.checkKey)
+	return h
+}
+
+// Token returns the fencing token. Each holder has a higher one than the last, so another system can reject a former
+// holder by remembering the highest token that it has seen.
+func (h *hold) Token() int64 {
+	return h.guard.Token
+}
+
+// Guard returns the guard for [WithGuard].
+func (h *hold) Guard() Guard {
+	return h.guard
+}
+
+// Context returns a context that is cancelled before the lease can expire, and when the holder lets go. It also ends
+// within about two seconds if an operator deletes the holder's key. After a loss, [context.Cause] matches [ErrLockLost],
+// and says what has happened.
+//
+// Its methods read the clock, so Err reports a loss even just after the process was paused. It has the values of the
+// context that acquired the lock, but not its deadline or cancellation.
+func (h *hold) Context() context.Context {
+	return leaseContext{h.lease.ctx, h.lease}
+}
+
+// checkKey ends the hold if its key is gone. Only a linearizable read proves that, so errors are ignored.
+func (h *hold) checkKey() {
+	l := h.lease
+	for sleep(l.ctx, keyCheckInterval) {
+		found, err := l.client.get(l.ctx, h.guard.Key, read{})
+		if err != nil {
+			continue
+		}
+
+		// On another lease, the key could disappear at any time.
+		kvs := found.GetKvs()
+		if len(kvs) == 0 || int64(kvs[0].GetCreateRevision()) != h.guard.Token || kvs[0].GetLease() != l.id {
+			l.end(errLost("its key was deleted or overwritten"))
+		}
+	}
+}
+
+func (h *hold) release(ctx context.Context) error {
+	// Tell the work first, because the removal hands the lock over.
+	l := h.lease
+	l.check()
+	l.end(nil)
+	h.releaseOnce.Do(func() { h.removal = l.client.startCleanUp(l.ttl, h.remove) })
+
+	var err error
+	select {
+	case <-h.removal.done:
+		err = h.removal.err
+	case <-ctx.Done():
+		err = withOutcome(interrupted(ctx, nil), true)
+	}
+
+	if cause := context.Cause(l.ctx); errors.Is(cause, ErrLockLost) {
+		return cause
+	}
+	return err
+}
+
+// remove deletes the holder's key and its lease.
+func (h *hold) remove(ctx context.Context) error {
+	c := h.lease.client
+	deleted, err := c.revoke(ctx, h.lease.id)
+	if err != nil || deleted > 0 {
+		return err
+	}
+
+	// The key has left the lease. If it was overwritten, it still blocks the queue. If it is gone, the guard fails.
+	_, err = c.Delete(ctx, h.guard.Key, WithGuard(h.guard))
+	return err
+}

@@ -1,0 +1,253 @@
+package quorate
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func TestGoroutinesThatShareAClientExcludeEachOther(t *testing.T) {
+	ctx, client, name := begin(t)
+
+	var holders, lastToken atomic.Int64
+	var workers sync.WaitGroup
+	for range 2 {
+		workers.Go(func() {
+			for range 10 {
+				lock := must(client.Lock(ctx, name))
+				if holders.Add(1) != 1 || lastToken.Swap(lock.Token()) >= lock.Token() {
+					t.Errorf("the holder of token %d overlaps another, or is out of order", lock.Token())
+				}
+
+				must(client.Put(ctx, name+"count", "", WithGuard(lock.Guard())))
+				holders.Add(-1)
+				if err := lock.Unlock(ctx); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	workers.Wait()
+	waitForQueue(t, client, name, 0)
+}
+
+func TestALockIsSharedWithTheCommandLine(t *testing.T) {
+	ctx, client, name := begin(t)
+	first := must(client.Lock(ctx, name))
+
+	command := shared.Command("lock", name, "--", "sh", "-c", "echo $QUORATE_FENCING_TOKEN")
+	second := inBackground(command.Output)
+	waitForQueue(t, client, name, 2)
+	third := inBackground(func() (*Lock, error) { return client.Lock(ctx, name) })
+	waitForQueue(t, client, name, 3)
+
+	is(t, first.Unlock(ctx), nil)
+	token := must(strconv.ParseInt(strings.TrimSpace(string(must(second()))), 10, 64))
+	if last := must(third()).Token(); token <= first.Token() || last <= token {
+		t.Errorf("the tokens are %d, %d and %d", first.Token(), token, last)
+	}
+}
+
+func TestACallerThatGivesUpLeavesTheQueue(t *testing.T) {
+	ctx, client, name := begin(t)
+	lock := must(client.TryLock(ctx, name))
+
+	is(t, errorOf(client.TryLock(ctx, name)), ErrLocked)
+	is(t, errorOf(client.Lock(within(t, 300*time.Millisecond), name)), context.DeadlineExceeded)
+	waitForQueue(t, client, name, 1)
+
+	// The lock's own context is cancelled by Unlock, and must not prevent the release.
+	_ = lock.Unlock(lock.Context())
+	is(t, lock.Unlock(ctx), nil)
+	is(t, context.Cause(lock.Context()), context.Canceled)
+	is(t, errorOf(client.Put(ctx, name, "", WithGuard(lock.Guard()))), ErrLockLost)
+	must(client.TryLock(ctx, name))
+}
+
+func TestALockOutlivesTheContextOfItsWait(t *testing.T) {
+	ctx, client, name := begin(t)
+	waiting, cancel := context.WithCancel(ctx)
+	lock := must(client.Lock(waiting, name))
+
+	cancel()
+	is(t, lock.Context().Err(), nil)
+}
+
+func TestBadLocksAreRejected(t *testing.T) {
+	ctx, client, name := begin(t)
+	rejectsAll := func() {
+		hasReason(t, errorOf(client.Lock(ctx, "")), "invalid")
+		for _, ttl := range []time.Duration{-time.Second, 0, 10, 300 * time.Millisecond} {
+			hasReason(t, errorOf(client.Lock(ctx, name, WithLockTTL(ttl))), "invalid")
+		}
+	}
+
+	rejectsAll()
+	must(client.Lock(ctx, name))
+	rejectsAll()
+}
+
+func TestAHolderThatIsCutOffStopsBeforeTheNextBegins(t *testing.T) {
+	ctx, direct, name := begin(t)
+	client, proxies := connectByProxies(t, shared.Endpoints[0])
+	lock := must(client.Lock(ctx, name, WithLockTTL(2*time.Second)))
+	done := lock.Context().Done()
+
+	proxies[0].Silence()
+	next := must(direct.Lock(ctx, name))
+	is(t, context.Cause(lock.Context()), ErrLockLost)
+	<-done
+
+	proxies[0].Heal()
+	is(t, errorOf(client.Put(ctx, name, "", WithGuard(lock.Guard()))), ErrLockLost)
+	is(t, lock.Unlock(ctx), ErrLockLost)
+	is(t, next.Unlock(ctx), nil)
+}
+
+func TestTheContextEndsWithoutBeingConsulted(t *testing.T) {
+	ctx, _, name := begin(t)
+	client, proxies := connectByProxies(t, shared.Endpoints[0])
+	lock := must(client.Lock(ctx, name, WithLockTTL(time.Second)))
+	work, cancel := context.WithCancel(lock.Context())
+	defer cancel()
+
+	proxies[0].Close()
+	<-work.Done()
+	is(t, context.Cause(work), ErrLockLost)
+}
+
+func TestALeaseCountsFromWhenItsRenewalWasSent(t *testing.T) {
+	ctx, _, name := begin(t)
+	client, proxies := connectByProxies(t, shared.Endpoints[0])
+	l := must(client.Lock(ctx, name, WithLockTTL(time.Hour))).lease
+
+	proxies[0].HoldResponsesAfter(0)
+	renewed := inBackground(func() (bool, error) { return false, l.renew(ctx) })
+	eventually(t, "the renewal is late", func() bool { return client.members[0].failedAt.Load() != 0 })
+	released := time.Now()
+	proxies[0].Heal()
+
+	must(renewed())
+	if latest := released.Add(time.Hour - l.margin()); !l.deadline.Before(latest) {
+		t.Errorf("the deadline is %v after the latest safe one", l.deadline.Sub(latest))
+	}
+}
+
+func TestTheContextReadsTheClock(t *testing.T) {
+	ctx, client, name := begin(t)
+	lock := must(client.Lock(ctx, name))
+
+	// This is what a process finds when it resumes, before any timer has fired.
+	lock.lease.mutex.Lock()
+	lock.lease.deadline = time.Now()
+	lock.lease.mutex.Unlock()
+	is(t, errorOf(client.Put(lock.Context(), name, "")), ErrLockLost, context.Canceled)
+}
+
+func TestAHolderNoticesThatItsLockWasBroken(t *testing.T) {
+	for how, breakLock := range map[string]func(context.Context, *Client, *Lock) error{
+		"deleted": func(ctx context.Context, c *Client, l *Lock) error { return errorOf(c.Delete(ctx, l.guard.Key)) },
+		"revoked": func(ctx context.Context, c *Client, l *Lock) error { return errorOf(c.revoke(ctx, l.lease.id)) },
+		"overwritten": func(ctx context.Context, c *Client, l *Lock) error {
+			return errorOf(c.Put(ctx, l.guard.Key, "", WithTTL(day)))
+		},
+	} {
+		t.Run(how, func(t *testing.T) {
+			ctx, client, name := begin(t)
+			lock := must(client.Lock(ctx, name))
+
+			is(t, breakLock(ctx, client, lock), nil)
+			eventually(t, "the context ends", func() bool { return lock.Context().Err() != nil })
+			is(t, lock.Unlock(ctx), ErrLockLost)
+			waitForQueue(t, client, name, 0)
+		})
+	}
+}
+
+func TestUnlockReportsALossThatWasNotNoticedYet(t *testing.T) {
+	ctx, client, name := begin(t)
+	lock := must(client.Lock(ctx, name))
+
+	must(client.Delete(ctx, lock.Guard().Key))
+	is(t, lock.Unlock(ctx), ErrLockLost)
+}
+
+func TestAWaiterKeepsItsPositionWhenItsMemberGoesSilent(t *testing.T) {
+	ctx, direct, name := begin(t)
+	client, proxies := connectByProxies(t, shared.Endpoints...)
+	member := preferred(t, client)
+
+	first := must(direct.Lock(ctx, name))
+	second := inBackground(func() (*Lock, error) { return client.Lock(ctx, name) })
+	waitForQueue(t, direct, name, 2)
+	queued := must(direct.Get(ctx, name)).Revision
+
+	proxies[member].Silence()
+	eventually(t, "the waiter has noticed", func() bool { return client.members[member].failedAt.Load() != 0 })
+	is(t, first.Unlock(ctx), nil)
+	if token := must(second()).Token(); token > queued {
+		t.Errorf("the waiter has joined again at revision %d, after %d", token, queued)
+	}
+}
+
+func TestAWaiterWhoseEntryIsDeletedJoinsAgain(t *testing.T) {
+	ctx, client, name := begin(t)
+	must(client.Lock(ctx, name))
+	waiter := inBackground(func() (*Lock, error) { return client.Lock(ctx, name) })
+	waitForQueue(t, client, name, 2)
+
+	must(client.DeletePrefix(ctx, name+"/"))
+	must(client.Put(ctx, name, "", WithGuard(must(waiter()).Guard())))
+}
+
+// `scripts/bench/run.sh go-faults` repeats this, and compares the module with etcd's client.
+func TestALeaderOutlastsAMinority(t *testing.T) {
+	for _, fault := range []string{"pause", "isolate"} {
+		t.Run(fault, func(t *testing.T) {
+			t.Parallel()
+			ctx, cluster := within(t, patience), startCluster(t, "--nodes=5")
+			client := connect(t, cluster.Endpoints...)
+			leader := must(client.Campaign(ctx, "election", ""))
+
+			// The client prefers the cluster's leader, and then its first endpoint.
+			first := preferred(t, client) + 1
+			second := 1
+			if first == 1 {
+				second = 2
+			}
+			run(t, cluster, "cluster", fault, fmt.Sprint(second))
+			run(t, cluster, "cluster", fault, fmt.Sprint(first))
+
+			sleep(leader.Context(), defaultLockTTL+time.Second)
+			must(client.Put(leader.Context(), "key", "", WithGuard(leader.Guard())))
+			is(t, leader.Resign(ctx), nil)
+		})
+	}
+}
+
+func TestAnElectionIsObserved(t *testing.T) {
+	ctx, client, name := begin(t)
+	next := pull(t, client.Observe(ctx, name))
+	equal(t, must(next()), Leader{})
+	is(t, errorOf(client.Leader(ctx, name)), ErrNoLeader)
+
+	a := must(client.Campaign(ctx, name, "a"))
+	equal(t, must(next()), Leader{Value: "a", Token: a.Token()})
+
+	// A candidate that only waits is no news.
+	candidate := inBackground(func() (*Leadership, error) { return client.Campaign(ctx, name, "b") })
+	waitForQueue(t, client, name, 2)
+	is(t, a.Proclaim(ctx, "a2"), nil)
+	equal(t, must(next()), Leader{Value: "a2", Token: a.Token()})
+
+	is(t, a.Resign(ctx), nil)
+	b := must(candidate())
+	equal(t, must(next()), Leader{Value: "b", Token: b.Token()})
+	equal(t, must(client.Leader(ctx, name)).Value, "b")
+	is(t, a.Proclaim(ctx, "a3"), ErrLockLost)
+}

@@ -1,0 +1,174 @@
+package quorate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"reflect"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"quorate.invalid/quorate/internal/testcluster"
+)
+
+// patience is the limit for anything that must happen, on a busy machine too.
+const patience = time.Minute
+
+// shared serves the examples, and the tests that break no member.
+var shared *testcluster.Cluster
+
+func TestMain(m *testing.M) {
+	var err error
+	if shared, err = testcluster.Start(); err != nil {
+		log.Fatal(err)
+	}
+	defer shared.Stop()
+
+	for _, name := range []string{"USER", "CLIENT_TLS_CA", "CLIENT_TLS_CERT", "CLIENT_TLS_KEY"} {
+		os.Unsetenv("QUORATE_" + name)
+	}
+	os.Setenv("QUORATE_ENDPOINTS", shared.Env["QUORATE_ENDPOINTS"])
+	m.Run()
+}
+
+var prefixes atomic.Int64
+
+// begin makes a test parallel. It returns the test's context, a client of the shared cluster, and an unused key.
+func begin(t *testing.T) (context.Context, *Client, string) {
+	t.Parallel()
+	return within(t, patience), connect(t, shared.Endpoints...), fmt.Sprintf("%s-%d.", t.Name(), prefixes.Add(1))
+}
+
+func within(t *testing.T, limit time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func connect(t *testing.T, endpoints ...string) *Client {
+	return connectWith(t, Config{Endpoints: endpoints})
+}
+
+func connectWith(t *testing.T, config Config) *Client {
+	client := must(New(config))
+	t.Cleanup(func() { client.Close() })
+	return client
+}
+
+// connectByProxies returns a client that reaches each of these endpoints through a proxy.
+func connectByProxies(t *testing.T, endpoints ...string) (*Client, []*testcluster.Proxy) {
+	var proxies []*testcluster.Proxy
+	var config Config
+	for _, endpoint := range endpoints {
+		proxy := must(testcluster.NewProxy(endpoint))
+		t.Cleanup(proxy.Close)
+		proxies = append(proxies, proxy)
+		config.Endpoints = append(config.Endpoints, proxy.Endpoint)
+	}
+	return connectWith(t, config), proxies
+}
+
+// preferred waits until the client knows the leader, and returns its index.
+func preferred(t *testing.T, client *Client) (leader int) {
+	eventually(t, "the client knows the leader", func() bool {
+		for index, m := range client.members {
+			if m.rank(true) < 0 {
+				leader = index
+				return true
+			}
+		}
+		return false
+	})
+	return leader
+}
+
+func startCluster(t *testing.T, settings ...string) *testcluster.Cluster {
+	cluster := must(testcluster.Start(settings...))
+	t.Cleanup(func() { cluster.Stop() })
+	return cluster
+}
+
+// run runs a quorate command, and returns its output.
+func run(t *testing.T, cluster *testcluster.Cluster, arguments ...string) string {
+	t.Helper()
+	output, err := cluster.Command(arguments...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("quorate %q: %v: %s", arguments, err, output)
+	}
+	return string(output)
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func errorOf[T any](_ T, err error) error {
+	return err
+}
+
+func equal[T any](t *testing.T, got, want T) {
+	t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		t.Fatalf("got %+v, want %+v", got, want)
+	}
+}
+
+// is checks that err matches all targets, and that it matches ErrUnknownOutcome only if that is one of them.
+func is(t *testing.T, err error, targets ...error) {
+	t.Helper()
+	isUnknown := false
+	for _, target := range targets {
+		isUnknown = isUnknown || target == ErrUnknownOutcome
+		if !errors.Is(err, target) {
+			t.Fatalf("got %v, want %v", err, target)
+		}
+	}
+	if !isUnknown && errors.Is(err, ErrUnknownOutcome) {
+		t.Fatalf("the outcome is unknown: %v", err)
+	}
+}
+
+func hasReason(t *testing.T, err error, reason string) {
+	t.Helper()
+	if e, ok := errors.AsType[*Error](err); !ok || e.Reason != reason || e.MaybeApplied {
+		t.Fatalf("got %#v, want the reason %s", err, reason)
+	}
+}
+
+func eventually(t *testing.T, what string, condition func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(patience); !condition(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+// inBackground returns a function that waits for the result of f.
+func inBackground[T any](f func() (T, error)) func() (T, error) {
+	var value T
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		value, err = f()
+	}()
+
+	return func() (T, error) {
+		<-done
+		return value, err
+	}
+}
+
+func waitForQueue(t *testing.T, client *Client, name string, length int) {
+	t.Helper()
+	eventually(t, fmt.Sprintf("the queue has %d entries", length), func() bool {
+		return len(must(client.List(t.Context(), name+"/")).KVs) == length
+	})
+}

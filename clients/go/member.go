@@ -1,0 +1,133 @@
+package quorate
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"math"
+	"net"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	grpcbackoff "google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	health "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/peer"
+)
+
+// leaderAvoidance is how long calls prefer the other members after the leader has failed or was late.
+const leaderAvoidance = time.Second
+
+var dialOptions = []grpc.DialOption{
+	// By default, gRPC waits up to two minutes before it reconnects. The next member may fail sooner.
+	grpc.WithConnectParams(grpc.ConnectParams{
+		Backoff:           grpcbackoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second},
+		MinConnectTimeout: 5 * time.Second,
+	}),
+	// Pings replace a connection that died silently. Calls move to another member much sooner.
+	grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
+	// With dynamic windows, gRPC follows most responses with a ping.
+	grpc.WithStaticStreamWindowSize(2 << 20),
+	grpc.WithStaticConnWindowSize(16 << 20),
+	// The members limit the size of a response.
+	grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
+}
+
+// A member is the connection to one endpoint, and what the client knows about it. Its times are uptimes.
+type member struct {
+	endpoint string
+	conn     *grpc.ClientConn
+
+	leadsSince atomic.Int64
+	answeredAt atomic.Int64 // the last success of a call that needs the leader
+	failedAt   atomic.Int64 // the last failure since then
+	failure    atomic.Pointer[Error]
+}
+
+func dial(endpoint string, config *tls.Config) (*member, error) {
+	_, port, _ := net.SplitHostPort(endpoint)
+	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
+		return nil, fmt.Errorf("quorate: the endpoint %q does not have the form host:port", endpoint)
+	}
+
+	security := insecure.NewCredentials()
+	if config != nil {
+		security = credentials.NewTLS(config)
+	}
+
+	// With passthrough, each reconnection looks the name up again.
+	options := append([]grpc.DialOption{grpc.WithTransportCredentials(security)}, dialOptions...)
+	conn, err := grpc.NewClient("passthrough:///"+endpoint, options...)
+	if err != nil {
+		return nil, fmt.Errorf("quorate: the endpoint %q: %w", endpoint, err)
+	}
+	return &member{endpoint: endpoint, conn: conn}, nil
+}
+
+// Invoke implements [grpc.ClientConnInterface]. Its errors say whether the request was sent.
+func (m *member) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
+	// gRPC reports the peer only for a request that it has handed to a connection.
+	var receiver peer.Peer
+	if err := m.conn.Invoke(ctx, method, request, response, append(options, grpc.Peer(&receiver))...); err != nil {
+		return fromStatus(err, m.endpoint, receiver.Addr != nil)
+	}
+	return nil
+}
+
+// NewStream implements [grpc.ClientConnInterface].
+func (m *member) NewStream(
+	ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
+	return m.conn.NewStream(ctx, desc, method, options...)
+}
+
+// followRole tracks whether the member leads, until ctx ends. That only saves a hop: any member accepts any call.
+func (m *member) followRole(ctx context.Context) {
+	request := &health.HealthCheckRequest{Service: "leader"}
+	for {
+		updates, err := health.NewHealthClient(m.conn).Watch(ctx, request, grpc.WaitForReady(true))
+		for err == nil {
+			var update *health.HealthCheckResponse
+			update, err = updates.Recv()
+
+			if update.GetStatus() == health.HealthCheckResponse_SERVING {
+				m.leadsSince.Store(uptime())
+			} else {
+				m.leadsSince.Store(0)
+			}
+		}
+
+		if !sleep(ctx, time.Second) {
+			return
+		}
+	}
+}
+
+// rank orders the members for an attempt, lowest first: the newest leader, and then those that failed longest ago.
+func (m *member) rank(prefersLeader bool) int64 {
+	leadsSince := m.leadsSince.Load()
+	failedAt := m.failedAt.Load()
+
+	if prefersLeader && leadsSince != 0 && !isRecent(failedAt, leaderAvoidance) {
+		return -leadsSince
+	}
+	return failedAt
+}
+
+func (m *member) noteAnswer() {
+	m.answeredAt.Store(uptime())
+	m.failedAt.Store(0)
+}
+
+func (m *member) noteFailure(failure *Error) {
+	m.failure.Store(failure)
+	m.failedAt.Store(uptime())
+}
+
+func (m *member) errSilent() *Error {
+	return &Error{Reason: "connection", Message: m.endpoint + " does not respond", remedy: retry}
+}

@@ -1,0 +1,104 @@
+package quorate
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestEveryLevelHasItsEvidence(t *testing.T) {
+	ctx, client, key := begin(t)
+	put := must(client.Put(ctx, key, "1"))
+
+	mechanisms := map[Level]string{
+		Linearizable: "read-index",
+		Log:          "log-entry",
+		Lease:        "leader-lease",
+		LeaseOrIndex: "leader-lease",
+		LeaderLocal:  "local",
+		Bounded:      "staleness-bound",
+		Session:      "local",
+		Eventual:     "local",
+	}
+	for level := range levels {
+		option := WithLevel(level)
+		if level == Bounded {
+			option = WithMaxAge(time.Minute)
+		}
+
+		eventually(t, fmt.Sprint("a read at ", level, " uses ", mechanisms[level]), func() bool {
+			got, listed := must(client.Get(ctx, key, option)), must(client.List(ctx, key, option))
+			return got.Value == "1" && len(listed.KVs) == 1 && got.Revision >= put.Revision &&
+				got.Evidence.Mechanism == mechanisms[level] && listed.Evidence.Mechanism == mechanisms[level]
+		})
+	}
+
+	bounded := must(client.Get(ctx, key, WithMaxAge(time.Minute))).Evidence
+	if bounded.Level != Bounded || !bounded.HasMaxAge || bounded.MaxAge > time.Minute || bounded.MemberID == 0 {
+		t.Errorf("got %+v", bounded)
+	}
+}
+
+func TestASessionReadAsksForTheClientsOwnWrites(t *testing.T) {
+	ctx, client, key := begin(t)
+	put := must(client.Put(ctx, key, "1"))
+
+	r := must(client.prepareRead([]ReadOption{WithLevel(Session)}))
+	equal(t, int64(r.consistency.MinRevision), put.Revision)
+}
+
+func TestPastRevisions(t *testing.T) {
+	ctx, client, key := begin(t)
+	first := must(client.Put(ctx, key, "1")).Revision
+	must(client.Delete(ctx, key))
+
+	equal(t, must(client.Get(ctx, key)).Found, false)
+	past := must(client.Get(ctx, key, WithRevision(first)))
+	equal(t, past.KeyValue, KeyValue{Key: key, Value: "1", CreateRevision: first, ModRevision: first, Version: 1})
+	equal(t, past.Revision, first)
+	hasReason(t, errorOf(client.Get(ctx, key, WithRevision(1<<40))), "future_revision")
+}
+
+func TestBadReadsAreRejected(t *testing.T) {
+	ctx, client, key := begin(t)
+	for _, options := range [][]ReadOption{
+		{WithLevel("strong")},
+		{WithLevel(Bounded)},
+		{WithMaxAge(-time.Second)},
+		{WithRevision(-1)},
+		{WithMaxAge(time.Second), WithLevel(Eventual)},
+		{WithMinRevision(1), WithLevel(Eventual)},
+	} {
+		hasReason(t, errorOf(client.Get(ctx, key, options...)), "invalid")
+		hasReason(t, errorOf(client.List(ctx, key, options...)), "invalid")
+	}
+	hasReason(t, errorOf(client.Get(ctx, "")), "invalid")
+}
+
+func TestAListingContinuesOnAnotherMemberAtTheSameRevision(t *testing.T) {
+	ctx, direct, prefix := begin(t)
+	prefix += "\xff"
+	for i := range 20 {
+		must(direct.Put(ctx, fmt.Sprintf("%s%02d", prefix, i), strings.Repeat("x", 100<<10)))
+	}
+
+	client, proxies := connectByProxies(t, shared.Endpoints...)
+	first := preferred(t, client)
+	proxies[first].HoldResponsesAfter(1 << 20)
+	listing := inBackground(func() (*ListResponse, error) { return client.List(ctx, prefix) })
+
+	eventually(t, "the listing has begun", func() bool { return client.revision.Load() > 0 })
+	must(direct.Put(ctx, prefix+"later", ""))
+	listed := must(listing())
+	equal(t, listed.KVs, must(direct.List(ctx, prefix, WithRevision(listed.Revision))).KVs)
+	equal(t, len(listed.KVs), 20)
+}
+
+func TestRestOfPrefix(t *testing.T) {
+	for prefix, end := range map[string][]byte{"": nil, "\xff": nil, "a/": []byte("a0"), "a\xff\xff": []byte("b")} {
+		rest := restOfPrefix(prefix, prefix+"k").GetInterval()
+		equal(t, string(rest.Start), prefix+"k\x00")
+		equal(t, rest.End, end)
+	}
+}

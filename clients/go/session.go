@@ -1,0 +1,160 @@
+package quorate
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"quorate.invalid/quorate/internal/pb"
+)
+
+const (
+	// sessionTTL is much longer than an election.
+	sessionTTL = time.Minute
+
+	// A write has two sequence numbers, because it may grant a lease as well.
+	numbersPerWrite = 2
+
+	// sessionWindow limits the writes that have started since the oldest unfinished one, so that their responses
+	// fit into the 1,024 that the cluster stores for a session. Further writes wait.
+	sessionWindow = 1024/numbersPerWrite - 1
+)
+
+// A session numbers the client's writes, so that the cluster recognizes a retry, and does not apply it again.
+type session struct {
+	id    uint64
+	slots chan struct{} // one for each write in the window
+
+	mutex    sync.Mutex
+	next     uint64          // the number of the next write
+	oldest   uint64          // all writes below this number have finished
+	finished map[uint64]bool // the finished writes above oldest
+}
+
+// write makes a call that is applied at most once. send gets the sequence number for each attempt. size is the length
+// of the request in bytes.
+func write[T response](
+	ctx context.Context, c *Client, size int, send func(context.Context, *member, *pb.SessionSeq) (T, error),
+) (T, error) {
+	var none T
+	p := plan{isWrite: true, patience: time.Duration(size) * hedgeDelayPerByte}
+
+	for {
+		s, err := c.session.get(ctx, c, c.openSession)
+		if err != nil {
+			return none, err
+		}
+
+		select {
+		case s.slots <- struct{}{}:
+		case <-ctx.Done():
+			return none, interrupted(ctx, c.recentFailure())
+		}
+
+		number := s.begin()
+		value, err := call(ctx, c, p, func(ctx context.Context, m *member) (T, error) {
+			return send(ctx, m, s.seq(number))
+		})
+		s.finish(number)
+
+		if e, ok := err.(*Error); ok && e.Reason == "session_expired" {
+			c.session.discard(s)
+		}
+
+		// A new session knows nothing of earlier attempts, so the write goes on only if none can have been applied.
+		if !failedWith(err, "session_expired") {
+			return value, err
+		}
+	}
+}
+
+func (s *session) begin() uint64 {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+
+	number := s.next
+	s.next += numbersPerWrite
+	return number
+}
+
+// seq also acknowledges the finished writes. The cluster then frees their responses, and rejects late copies of them.
+func (s *session) seq(number uint64) *pb.SessionSeq {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+
+	return &pb.SessionSeq{SessionId: s.id, Seq: number, AckBelow: s.oldest}
+}
+
+func (s *session) finish(number uint64) {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+
+	s.finished[number] = true
+	for s.finished[s.oldest] {
+		delete(s.finished, s.oldest)
+		s.oldest += numbersPerWrite
+		<-s.slots
+	}
+}
+
+func (s *session) oldestAndNext() (uint64, uint64) {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+
+	return s.oldest, s.next
+}
+
+// openSession may leave further sessions behind if it is retried. They expire unused.
+func (c *Client) openSession() (*session, error) {
+	request := &pb.SessionOpenRequest{TtlMs: uint64(sessionTTL.Milliseconds())}
+	opened, err := call(context.Background(), c, plan{}, func(ctx context.Context, m *member) (*pb.SessionOpenResponse, error) {
+		return pb.NewSessionClient(m).Open(ctx, request)
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	s := &session{
+		id:       opened.GetSessionId(),
+		slots:    make(chan struct{}, sessionWindow),
+		next:     1,
+		oldest:   1,
+		finished: map[uint64]bool{},
+	}
+	c.spawn(func() { c.keepSession(s) })
+	return s, nil
+}
+
+// keepSession renews a session while it is in use. An idle one expires, because a cluster allows only so many.
+func (c *Client) keepSession(s *session) {
+	defer c.session.discard(s)
+
+	var nextBefore uint64
+	for sleep(c.closed, sessionTTL/3) {
+		oldest, next := s.oldestAndNext()
+		if isIdle := oldest == next && next == nextBefore; isIdle {
+			return
+		}
+		nextBefore = next
+
+		ctx, cancel := context.WithTimeout(context.Background(), sessionTTL)
+		_, err := c.keepAlive(ctx, s.id)
+		cancel()
+		if failedWith(err, "lease_not_found") {
+			return
+		}
+	}
+}
+
+// closeSession frees the session's memory in the cluster. If that fails, the session expires.
+func (c *Client) closeSession() {
+	s := c.session.peek()
+	if s == nil {
+		return
+	}
+
+	request := &pb.SessionCloseRequest{SessionId: s.id}
+	_, _ = call(context.Background(), c, plan{}, func(ctx context.Context, m *member) (*pb.SessionCloseResponse, error) {
+		return pb.NewSessionClient(m).Close(ctx, request)
+	})
+}

@@ -1,0 +1,149 @@
+package quorate
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"quorate.invalid/quorate/internal/pb"
+)
+
+func TestTransactions(t *testing.T) {
+	ctx, client, key := begin(t)
+	revision := must(client.Put(ctx, key, "b")).Revision
+
+	for want, conditions := range map[bool][]Cmp{
+		true:  {Value(key).Equal("b"), Value(key).Less("c"), Version(key).Greater(0), ModRevision(key).Equal(revision)},
+		false: {Value(key).NotEqual("b"), Value(key + "missing").NotEqual("b"), CreateRevision(key).Equal(0)},
+	} {
+		for _, condition := range conditions {
+			equal(t, must(client.Txn(ctx, Txn{If: []Cmp{condition}})).Succeeded, want)
+		}
+	}
+
+	done := must(client.Txn(ctx, Txn{
+		If:   []Cmp{Version(key).Equal(0)},
+		Else: []Op{OpPut(key+"2", "c"), OpGet(key + "2"), OpDelete(key), OpGet(key)},
+	}))
+	written := KeyValue{Key: key + "2", Value: "c", CreateRevision: done.Revision, ModRevision: done.Revision, Version: 1}
+	equal(t, done.Results, []OpResult{{}, {KeyValue: written, Found: true}, {Found: true}, {}})
+	equal(t, must(client.DeletePrefix(ctx, key)).Deleted, 1)
+}
+
+func TestBadWritesAreRejected(t *testing.T) {
+	ctx, client, key := begin(t)
+	for _, err := range []error{
+		errorOf(client.Put(ctx, "", "")),
+		errorOf(client.Put(ctx, key, "", WithTTL(0))),
+		errorOf(client.Put(ctx, key, "", WithTTL(-time.Second))),
+		errorOf(client.Put(ctx, key, "", WithGuard(Guard{}))),
+		errorOf(client.Delete(ctx, key, WithTTL(time.Second))),
+		errorOf(client.DeletePrefix(ctx, "")),
+		errorOf(client.Txn(ctx, Txn{If: []Cmp{{}}})),
+		errorOf(client.Txn(ctx, Txn{If: []Cmp{Version(key).Greater(-1)}})),
+	} {
+		hasReason(t, err, "invalid")
+	}
+	hasReason(t, errorOf(client.Put(ctx, key, strings.Repeat("x", 8<<20))), "too_large")
+}
+
+func TestAWriteWhoseResponseIsLostIsAppliedOnce(t *testing.T) {
+	ctx, direct, key := begin(t)
+	client, proxies := connectByProxies(t, shared.Endpoints...)
+	must(client.Put(ctx, key, "0"))
+
+	proxies[preferred(t, client)].HoldResponsesAfter(0)
+	swap := Txn{If: []Cmp{Value(key).Equal("0")}, Then: []Op{OpPut(key, "1")}}
+	equal(t, must(client.Txn(ctx, swap)).Succeeded, true)
+	equal(t, must(direct.Get(ctx, key)).Version, 2)
+}
+
+func TestAnOutcomeIsUnknownOnlyIfTheWriteWasSent(t *testing.T) {
+	ctx, direct, key := begin(t)
+	client, proxies := connectByProxies(t, shared.Endpoints[0])
+	must(client.Put(ctx, key, "0"))
+
+	// Later attempts are refused, which must not make the outcome definite.
+	proxies[0].HoldResponsesAfter(0)
+	writing, cancel := context.WithCancel(ctx)
+	put := inBackground(func() (*PutResponse, error) { return client.Put(writing, key, "1") })
+	eventually(t, "the write is applied", func() bool { return must(direct.Get(ctx, key)).Value == "1" })
+	proxies[0].Close()
+	eventually(t, "a retry is refused", func() bool {
+		failure := client.members[0].failure.Load()
+		return failure != nil && strings.Contains(failure.Message, "refused")
+	})
+	cancel()
+	is(t, errorOf(put()), ErrUnknownOutcome, context.Canceled)
+
+	_, err := client.Put(within(t, 300*time.Millisecond), key, "2")
+	is(t, err, context.DeadlineExceeded)
+	is(t, errorOf(direct.Put(writing, key, "3")), context.Canceled)
+	equal(t, must(direct.Get(ctx, key)).Value, "1")
+}
+
+func TestAnExpiredSessionIsReplacedUnlessTheWriteMayHaveBeenApplied(t *testing.T) {
+	ctx, direct, key := begin(t)
+	client, proxies := connectByProxies(t, shared.Endpoints[0])
+	must(client.Put(ctx, key, "0"))
+
+	must(direct.revoke(ctx, client.session.peek().id))
+	must(client.Put(ctx, key, "1"))
+
+	proxies[0].HoldResponsesAfter(0)
+	put := inBackground(func() (*PutResponse, error) { return client.Put(ctx, key, "2") })
+	eventually(t, "the write is applied", func() bool { return must(direct.Get(ctx, key)).Value == "2" })
+	must(direct.revoke(ctx, client.session.peek().id))
+	proxies[0].Disconnect()
+
+	is(t, errorOf(put()), ErrUnknownOutcome)
+	equal(t, must(direct.Get(ctx, key)).Version, 3)
+}
+
+func TestMoreWritesAtOnceThanASessionStores(t *testing.T) {
+	ctx, client, key := begin(t)
+
+	var writers sync.WaitGroup
+	for range 1100 {
+		writers.Go(func() { must(client.Put(ctx, key, "")) })
+	}
+	writers.Wait()
+	equal(t, must(client.Get(ctx, key)).Version, 1100)
+}
+
+func TestKeysExpire(t *testing.T) {
+	ctx, client, key := begin(t)
+	must(client.Put(ctx, key+"1", "", WithTTL(time.Second)))
+	must(client.Txn(ctx, Txn{Then: []Op{OpPut(key+"2", ""), OpPut(key+"3", "")}}, WithTTL(time.Second)))
+
+	eventually(t, "the keys have expired", func() bool { return len(must(client.List(ctx, key)).KVs) == 0 })
+}
+
+func TestTTLsLeaveNoLeaseBehind(t *testing.T) {
+	ctx, client, key := begin(t)
+	ttl := 100*day + time.Duration(prefixes.Add(1))*time.Hour
+
+	// The first lease is vacated, the third is for a branch that does not run, and the fourth for a rejected write.
+	must(client.Put(ctx, key, "1", WithTTL(ttl)))
+	must(client.Txn(ctx, Txn{Then: []Op{OpPut(key, "2")}, Else: []Op{OpPut(key, "3")}}, WithTTL(ttl)))
+	is(t, errorOf(client.Put(ctx, key, "4", WithTTL(ttl), WithGuard(Guard{Key: "gone/1", Token: 1}))), ErrLockLost)
+
+	eventually(t, "one lease is left", func() bool {
+		count := 0
+		for _, lease := range must(pb.NewLeaseClient(client.members[0]).List(ctx, &pb.LeaseListRequest{})).Leases {
+			if milliseconds(lease.TtlMs) == ttl {
+				count++
+			}
+		}
+		return count == 1
+	})
+	equal(t, must(client.Get(ctx, key)).Value, "2")
+}
+
+// crates/types/src/ttl_lease.rs tests the same id.
+func TestTheIDOfALeaseHasTheClustersFormat(t *testing.T) {
+	equal(t, fmt.Sprintf("%x", ttlLeaseID([]byte("key"), 30*day, 7<<44)), "3c54548500007")
+}
