@@ -28,7 +28,7 @@ help:
 		END { if (!all) print "\n`make help ALL=1` also lists single test suites, fault tests, benchmarks and release tasks." }' $(MAKEFILE_LIST)
 
 ##@ Try Quorate
-.PHONY: demo playground cluster clean-cluster contrast examples grpc-worker
+.PHONY: demo playground cluster clean-cluster contrast examples
 
 demo: ## Start three members, compare the reads in a partition, fence a lock holder, kill the leader
 	@scripts/deps.sh --demo
@@ -54,10 +54,6 @@ examples: compiler ## Run the examples of locks and elections
 	$(CARGO) run --locked --example paused_holder
 	$(CARGO) run --locked --example cron
 	$(CARGO) run --locked --example leader
-
-grpc-worker: ## Generate gRPC stubs for Go, and run a leader-elected worker: make grpc-worker [ARGS='-pages 60']
-	@scripts/deps.sh --grpc
-	@examples/grpc-worker/run.sh $(ARGS)
 
 ##@ Build
 .PHONY: build optimized package wheel
@@ -125,13 +121,13 @@ checked:
 	@CARGO_TERM_QUIET=true $(STAGE) nice scripts/build.sh checked >/dev/null
 
 real-time-tests:
-	@$(IN_TURN) test-browser test-python test-hosts test-planted test-slow BUGS='$(CI_PLANTED)'
+	@$(IN_TURN) test-browser test-python test-go test-hosts test-planted test-slow BUGS='$(CI_PLANTED)'
 
 long-sim:
 	@$(STAGE) scripts/test/rust.sh long-sim
 
 long-real-time-tests:
-	@$(IN_TURN) test-planted long-slow BUGS=
+	@$(IN_TURN) test-planted torture-go long-slow BUGS=
 
 long-slow:
 	@$(STAGE) scripts/test/rust.sh long-slow
@@ -154,8 +150,9 @@ fix: ## Format the code, and apply the fixes that clippy suggests
 	$(CARGO) clippy --locked --workspace --all-targets --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
 
-proto: ## Generate the Rust code of the protobuf files
+proto: ## Generate the Rust and Go code of the protobuf files
 	$(CARGO) run --locked -p quorate-codegen
+	clients/go/generate.sh
 
 deps: ## Install the tools for building and checking
 	@$(STAGE) scripts/deps.sh
@@ -164,7 +161,7 @@ compiler:
 	@scripts/deps.sh --build
 
 ##+ Run one suite of test-all
-.PHONY: test-slow test-sim test-python test-browser test-hosts test-planted check-macos
+.PHONY: test-slow test-sim test-python test-go torture-go test-browser test-hosts test-planted check-macos
 
 test-slow: deps ## Run the slow Rust tests, mostly on real processes, without the long tier
 	@$(LIST_SKIPS) $(STAGE) scripts/test/rust.sh slow
@@ -174,6 +171,12 @@ test-sim: deps ## Run the tests of the model and the simulator, without the long
 
 test-python: deps ## Run the tests of the Python package: make test-python [ARGS='-k fork']
 	@$(LIST_SKIPS) $(STAGE) scripts/test/python.sh test $(ARGS)
+
+test-go: deps ## Run the tests of the Go module: make test-go [ARGS='-run Watch']
+	@$(LIST_SKIPS) $(STAGE) scripts/test/go.sh test $(ARGS)
+
+torture-go: deps ## Test the Go module under faults: make torture-go [ARGS='--nodes 5']
+	@$(LIST_SKIPS) $(STAGE) scripts/test/go.sh torture $(ARGS)
 
 test-browser: deps ## Test the console and the playground in Chromium
 	@$(LIST_SKIPS) $(STAGE) scripts/test/browser.sh test $(ARGS)

@@ -3,7 +3,6 @@
 #   scripts/deps.sh            what a build needs, and the tools for `make check` and `make test-all`
 #   scripts/deps.sh --build    only what a build and `make test` need
 #   scripts/deps.sh --demo     what `make demo` needs
-#   scripts/deps.sh --grpc     what `make grpc-worker` needs
 #   scripts/deps.sh --package  what `make package` needs
 #   scripts/deps.sh --guest    what `make deploy-test` needs
 # Most tools go to target/tools, and Node's packages to tests/browser. System packages are installed only for root.
@@ -139,10 +138,6 @@ if [ "${1:-}" != --demo ] || [ -z "${QUORATE_BIN:-}" ]; then compilers; fi
 case "${1:-}" in
     --build) ;;
     --demo) has bash || system_package bash || fail "the demo needs bash 3.2 or later" ;;
-    --grpc)
-        has go || fail "the worker needs Go (https://go.dev/dl)"
-        has protoc || system_package protobuf-compiler || fail "the worker needs protoc: install protobuf-compiler"
-        ;;
     --package) system_tool dpkg-shlibdeps dpkg-dev ;;
     --guest)
         { has mmdebstrap && has qemu-system-x86_64 && has mke2fs; } || system_package mmdebstrap qemu-system-x86 e2fsprogs ||
@@ -153,5 +148,5 @@ case "${1:-}" in
         other_tools
         node_packages
         ;;
-    *) fail "usage: $0 [--build | --demo | --grpc | --package | --guest]" ;;
+    *) fail "usage: $0 [--build | --demo | --package | --guest]" ;;
 esac

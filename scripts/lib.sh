@@ -27,6 +27,12 @@ skip() {
 # can_check CHECK TOOL: succeeds if the tool is installed, and records a skip if not.
 can_check() { has "$2" || { skip "$1" "$2" && false; }; }
 
+# has_go_for MODULE CHECK: succeeds if Go is new enough for the module in that folder, and records a skip if not.
+has_go_for() {
+    release=$(sed -n 's/^go \([0-9]*\.[0-9]*\).*/\1/p' "$1/go.mod")
+    go list -f '{{context.ReleaseTags}}' runtime 2>/dev/null | grep -qFw "go$release" || { skip "$2" "Go $release" && false; }
+}
+
 # sources PATHSPEC…: prints the files that the linters must read, also those that are not committed yet.
 sources() {
     git ls-files --cached --others --exclude-standard -- "$@" | grep -vxFf scripts/check/exempt.txt |

@@ -30,25 +30,28 @@ vet() {
     module=$1
     while [ ! -f "$module/go.mod" ] && [ "$module" != . ]; do module=$(dirname "$module"); done
 
-    release=$(sed -n 's/^go \([0-9]*\.[0-9]*\).*/\1/p' "$module/go.mod")
-    if ! go list -f '{{context.ReleaseTags}}' runtime 2>/dev/null | grep -qFw "go$release"; then
-        skip "$1" "Go $release"
-        return
-    fi
-
-    if [ -x "$module/generate.sh" ]; then
-        can_check "$1" protoc || return 0
-        "$module/generate.sh"
-    fi
+    has_go_for "$module" "$1" || return 0
     go vet -C "$module" -trimpath "$PWD/$1"/*.go
+}
+
+check_go_module() {
+    go vet -C clients/go -trimpath ./...
+
+    can_check "the generated Go code" protoc || return 0
+    fresh=$(mktemp -d)
+    trap 'rm -rf "$fresh"' EXIT
+    clients/go/generate.sh "$fresh"
+    diff -rq "$fresh" clients/go/internal/pb || fail "the generated Go code is out of date: run \`make proto\`"
 }
 
 check_go() {
     unformatted=$(gofmt -l $(sources '*.go'))
     [ -z "$unformatted" ] || fail "run gofmt -w $unformatted"
 
+    if has_go_for clients/go clients/go; then check_go_module; fi
+
     # Vetting the outside suites would compile etcd's server and Kubernetes, so the scripts that run them do that.
-    for folder in $(sources '*.go' ':!tests/etcd-robustness' ':!tests/kubernetes-storage' | folders); do
+    for folder in $(sources '*.go' ':!clients/go' ':!tests/etcd-robustness' ':!tests/kubernetes-storage' | folders); do
         vet "$folder"
     done
 }

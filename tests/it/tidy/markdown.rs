@@ -5,7 +5,8 @@ use std::{fs, path::Path};
 use crate::support::repository::root;
 
 /// Text in backticks is a path in the repository if it begins with one of these.
-const FOLDERS: [&str; 8] = ["src/", "crates/", "tools/", "tests/", "scripts/", "proto/", "deploy/", "docs/"];
+const FOLDERS: [&str; 9] =
+    ["src/", "crates/", "clients/", "tools/", "tests/", "scripts/", "proto/", "deploy/", "docs/"];
 
 /// Returns the problems in the document `text` at `path`.
 pub fn check(path: &Path, text: &str) -> Vec<String> {

@@ -1,4 +1,4 @@
-//! The commands in `docs/http.md`, and the examples in Go and Node.
+//! The commands in `docs/http.md`, and the example in Node.
 
 use std::{fs, process::Command};
 
@@ -8,7 +8,6 @@ use crate::support::{needs, repository::root};
 fn run(script: &str, endpoints: &str) {
     let mut shell = Command::new("sh");
     shell.args(["-ec", script]).env("QUORATE_ENDPOINTS", endpoints).env("no_proxy", "*").current_dir(root());
-    // Not `cli::finish`, whose time limit is too short for Go's first build.
     let output = shell.output().unwrap();
     assert!(output.status.success(), "{output:?}");
 }
@@ -24,23 +23,13 @@ async fn three_curl_commands_lock_write_and_release() {
     curl.call("POST /v1/locks/ledger").ok();
 }
 
-/// Runs a worker whose first endpoint accepts connections and never answers, like a paused member.
-async fn worker_fails_over(script: &str) {
-    let (_cluster, curl) = member().await;
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    run(script, &format!("{},{}", silent.local_addr().unwrap(), curl.address));
-    assert_eq!(curl.call("GET /v1/kv/report/page").ok()["kvs"][0]["value"], "3");
-    curl.call("POST /v1/locks/jobs/report").ok();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_go_worker_fails_over() {
-    needs::require!(tool("curl"), go(&root().join("examples/go")));
-    worker_fails_over("cd examples/go; go run -trimpath ./worker").await;
-}
-
+/// The worker's first endpoint accepts connections and never answers, like a paused member.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_node_worker_fails_over() {
     needs::require!(tool("curl"), probed("Node 18", "node -e 'fetch, AbortSignal.timeout(1)'"));
-    worker_fails_over("node examples/node/worker.mjs").await;
+    let (_cluster, curl) = member().await;
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    run("node examples/node/worker.mjs", &format!("{},{}", silent.local_addr().unwrap(), curl.address));
+    assert_eq!(curl.call("GET /v1/kv/report/page").ok()["kvs"][0]["value"], "3");
+    curl.call("POST /v1/locks/jobs/report").ok();
 }

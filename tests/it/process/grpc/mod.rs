@@ -3,4 +3,3 @@
 mod cut_off;
 mod no_leader;
 mod service_config;
-mod worker;

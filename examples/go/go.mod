@@ -1,3 +1,0 @@
-module example.com/quorate
-
-go 1.24

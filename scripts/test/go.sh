@@ -1,0 +1,30 @@
+#!/bin/sh
+# Tests the Go module on real members. scripts/check/scripts.sh lints it.
+#   scripts/test/go.sh test [ARGS…]      runs its tests with the race detector; ARGS go to `go test`
+#   scripts/test/go.sh torture [ARGS…]   runs it through `quorate torture`; ARGS go to each run
+# The members run QUORATE_BIN, or else the slow tests' build.
+set -eu
+cd "$(dirname "$0")/../.."
+. scripts/lib.sh
+
+case "${1:-}" in
+    test | torture) task=$1 && shift ;;
+    *) fail "usage: $0 test [ARGS…] | torture [ARGS…]" ;;
+esac
+has_go_for clients/go "the $task of the Go module" || exit 0
+
+QUORATE_BIN=$(realpath "${QUORATE_BIN:-$(scripts/build.sh checked)}")
+export QUORATE_BIN
+
+if [ "$task" = test ]; then
+    # Most tests wait rather than compute.
+    exec go test -C clients/go -trimpath -race -vet=off -count 1 -parallel 8 "$@" .
+fi
+
+work=target/torture/go
+rm -rf $work
+go build -C clients/go -trimpath -buildvcs=false -o "$PWD/$work/client" ./internal/torture
+
+torture() { "$QUORATE_BIN" torture --client $work/client --duration 20s --rate 100 --holders 4 "$@"; }
+torture --workload register,cas,set,lock --out $work/plain "$@"
+torture --workload register,append,lock --nemesis kill,pause,partition --tls --auth --out $work/secure "$@"
