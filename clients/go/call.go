@@ -274,7 +274,6 @@ func (r *race[T]) onFailure(ctx context.Context, o outcome[T]) (time.Duration, e
 		return r.start(ctx)
 
 	case backOff:
-		r.states[o.member] = untried
 		r.rounds++
 		return o.err.retryAfter + backoff(r.rounds-1), nil
 

@@ -134,6 +134,10 @@ func TestTLSAndLogins(t *testing.T) {
 	must(waiter())
 	must(watcher())
 
+	anonymous := client.config
+	anonymous.Username, anonymous.Password = "", ""
+	hasReason(t, errorOf(connectWith(t, anonymous).Put(ctx, "orders/1", "")), "permission_denied")
+
 	wrong := client.config
 	wrong.Password = "guess"
 	hasReason(t, errorOf(connectWith(t, wrong).Get(ctx, "orders/1")), "login_failed")

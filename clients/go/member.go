@@ -7,6 +7,7 @@ import (
 	"math"
 	"net"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -46,6 +47,9 @@ type member struct {
 	answeredAt atomic.Int64 // the last success of a call that needs the leader
 	failedAt   atomic.Int64 // the last failure since then
 	failure    atomic.Pointer[Error]
+
+	pipelineMutex sync.Mutex
+	pipeline      *pipeline
 }
 
 func dial(endpoint string, config *tls.Config) (*member, error) {

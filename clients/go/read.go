@@ -89,7 +89,12 @@ func (c *Client) Get(ctx context.Context, key string, options ...ReadOption) (*G
 func (c *Client) get(ctx context.Context, key string, r read) (*pb.RangeResponse, error) {
 	request := &pb.RangeRequest{Query: &pb.RangeQuery{Keys: oneKey(key), Revision: r.revision}, Consistency: r.consistency}
 	return call(ctx, c, r.plan, func(ctx context.Context, m *member) (*pb.RangeResponse, error) {
-		return pb.NewKvClient(m).Range(ctx, request)
+		if len(key) > pipelinedBytesMax {
+			return pb.NewKvClient(m).Range(ctx, request)
+		}
+
+		answer, err := c.viaPipeline(ctx, m, &pb.PipelineCall{Request: &pb.PipelineCall_Range{Range: request}})
+		return answer.GetRange(), err
 	})
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"quorate.invalid/quorate/internal/pb"
 )
 
@@ -69,7 +71,12 @@ func (c *Client) Put(ctx context.Context, key, value string, options ...WriteOpt
 
 	done, err := write(ctx, c, len(value), func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.PutResponse, error) {
 		request := &pb.PutRequest{Key: []byte(key), Value: []byte(value), WriteOptions: o.forAttempt(seq)}
-		return pb.NewKvClient(m).Put(ctx, request)
+		if proto.Size(request) > pipelinedBytesMax {
+			return pb.NewKvClient(m).Put(ctx, request)
+		}
+
+		answer, err := c.viaPipeline(ctx, m, &pb.PipelineCall{Request: &pb.PipelineCall_Put{Put: request}})
+		return answer.GetPut(), err
 	})
 	if err != nil {
 		return nil, err

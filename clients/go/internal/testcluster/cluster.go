@@ -23,7 +23,10 @@ type Cluster struct {
 // Start starts a cluster of the program in QUORATE_BIN, or else of the installed one. Each setting is an option of
 // `quorate cluster run` such as "--nodes=5", or a variable for the members such as "QUORATE_TOKEN_TTL=1s".
 func Start(settings ...string) (*Cluster, error) {
+	// With the default timeouts, members on a busy machine take each other for dead.
 	launcher := command("cluster", "run")
+	launcher.Env = append(launcher.Env,
+		"QUORATE_HEARTBEAT=150ms", "QUORATE_ELECTION_TIMEOUT_MIN=500ms", "QUORATE_ELECTION_TIMEOUT_MAX=1s")
 	for _, setting := range settings {
 		if strings.HasPrefix(setting, "--") {
 			launcher.Args = append(launcher.Args, setting)
