@@ -17,8 +17,9 @@ QUORATE_BIN=$(realpath "${QUORATE_BIN:-$(scripts/build.sh checked)}")
 export QUORATE_BIN
 
 if [ "$task" = test ]; then
-    # Most tests wait rather than compute.
-    exec go test -C clients/go -trimpath -race -vet=off -count 1 -parallel 8 "$@" .
+    # The race detector needs its own build of every dependency, which is faster without optimizations. Most tests wait
+    # rather than compute, so many run at once.
+    exec go test -C clients/go -trimpath -race -gcflags 'all=-N -l -dwarf=false' -vet=off -count 1 -parallel 8 "$@" .
 fi
 
 work=target/torture/go
