@@ -3,6 +3,7 @@ package quorate
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strconv"
 	"time"
 
@@ -79,6 +80,7 @@ type race[T response] struct {
 	rounds, hedges, logins int
 	skipped                int    // the members of this round that belong to another cluster
 	refusal                *Error // the result if this round ends without a success
+	rejection              *Error // the result if no pending attempt succeeds
 	failure                *Error // the most informative one so far
 	maybeApplied           bool
 }
@@ -137,6 +139,15 @@ func (r *race[T]) start(ctx context.Context) (time.Duration, error) {
 	if r.client.closed.Err() != nil {
 		return 0, errClosed()
 	}
+
+	// Another member may accept the write that one has rejected, so the outcome is known only when all have responded.
+	if r.rejection != nil && slices.Contains(r.states, pending) {
+		return r.patience(), nil
+	}
+	if r.rejection != nil {
+		return 0, r.rejection
+	}
+
 	if deadline, ok := ctx.Deadline(); ok && r.plan.isWrite && r.failure != nil && time.Until(deadline) < writeTimeMin {
 		return writeTimeMin, nil
 	}
@@ -233,6 +244,7 @@ func (r *race[T]) onTimer(ctx context.Context) (time.Duration, error) {
 		m.noteFailure(m.errSilent())
 		r.failure = cmp.Or(r.failure, m.errSilent())
 		r.hedges++
+		r.client.spawn(func() { m.probe(r.client.closed) })
 	}
 	return r.start(ctx)
 }
@@ -262,7 +274,11 @@ func (r *race[T]) onFailure(ctx context.Context, o outcome[T]) (time.Duration, e
 
 	switch o.err.remedy {
 	case giveUp:
-		return 0, o.err
+		if !r.plan.isWrite || isFinalRefusal(o.err) {
+			return 0, o.err
+		}
+		r.rejection = o.err
+		return r.start(ctx)
 
 	case logIn:
 		r.logins++

@@ -109,6 +109,16 @@ func TestAHolderThatIsCutOffStopsBeforeTheNextBegins(t *testing.T) {
 	is(t, next.Unlock(ctx), nil)
 }
 
+func TestAHolderReplacesAConnectionThatHasDiedSilently(t *testing.T) {
+	ctx, _, name := begin(t)
+	client, proxies := connectByProxies(t, shared.Endpoints[0])
+	lock := must(client.Lock(ctx, name))
+
+	proxies[0].Forget()
+	sleep(lock.Context(), defaultLockTTL+time.Second)
+	is(t, lock.Unlock(ctx), nil)
+}
+
 func TestTheContextEndsWithoutBeingConsulted(t *testing.T) {
 	ctx, _, name := begin(t)
 	client, proxies := connectByProxies(t, shared.Endpoints[0])

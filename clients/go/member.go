@@ -29,7 +29,7 @@ var dialOptions = []grpc.DialOption{
 		Backoff:           grpcbackoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second},
 		MinConnectTimeout: 5 * time.Second,
 	}),
-	// Pings replace a connection that died silently. Calls move to another member much sooner.
+	// Pings keep an idle connection open in firewalls, and notice if it has died.
 	grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
 	// With dynamic windows, gRPC follows most responses with a ping.
 	grpc.WithStaticStreamWindowSize(2 << 20),
@@ -42,6 +42,7 @@ var dialOptions = []grpc.DialOption{
 type member struct {
 	endpoint string
 	conn     *grpc.ClientConn
+	prober   prober
 
 	leadsSince atomic.Int64
 	answeredAt atomic.Int64 // the last success of a call that needs the leader
@@ -63,13 +64,16 @@ func dial(endpoint string, config *tls.Config) (*member, error) {
 		security = credentials.NewTLS(config)
 	}
 
+	m := &member{endpoint: endpoint}
+	options := append([]grpc.DialOption{grpc.WithTransportCredentials(security), grpc.WithContextDialer(m.prober.dial)}, dialOptions...)
+
 	// With passthrough, each reconnection looks the name up again.
-	options := append([]grpc.DialOption{grpc.WithTransportCredentials(security)}, dialOptions...)
 	conn, err := grpc.NewClient("passthrough:///"+endpoint, options...)
 	if err != nil {
 		return nil, fmt.Errorf("quorate: the endpoint %q: %w", endpoint, err)
 	}
-	return &member{endpoint: endpoint, conn: conn}, nil
+	m.conn = conn
+	return m, nil
 }
 
 // Invoke implements [grpc.ClientConnInterface]. Its errors say whether the request was sent.

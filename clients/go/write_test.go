@@ -61,6 +61,19 @@ func TestAWriteWhoseResponseIsLostIsAppliedOnce(t *testing.T) {
 	equal(t, must(direct.Get(ctx, key)).Version, 2)
 }
 
+func TestARejectionIsDefiniteOnceAllAttemptsHaveIt(t *testing.T) {
+	ctx, _, key := begin(t)
+	client, proxies := connectByProxies(t, shared.Endpoints...)
+	must(client.Put(ctx, key, ""))
+
+	late := preferred(t, client)
+	proxies[late].HoldResponsesAfter(0)
+	put := inBackground(func() (*PutResponse, error) { return client.Put(ctx, "", "") })
+	eventually(t, "the put is hedged", func() bool { return client.members[late].failedAt.Load() != 0 })
+	proxies[late].Heal()
+	hasReason(t, errorOf(put()), "invalid")
+}
+
 func TestAnOutcomeIsUnknownOnlyIfTheWriteWasSent(t *testing.T) {
 	ctx, direct, key := begin(t)
 	client, proxies := connectByProxies(t, shared.Endpoints[0])

@@ -3,6 +3,7 @@ package testcluster
 import (
 	"math"
 	"net"
+	"slices"
 	"sync"
 )
 
@@ -17,6 +18,7 @@ type Proxy struct {
 	changed             *sync.Cond
 	requests, responses int // how many more bytes may pass in each direction
 	connections         []net.Conn
+	forgotten           int // this many connections, from the first, carry no more data
 }
 
 // NewProxy starts a proxy on a free port.
@@ -48,6 +50,14 @@ func (p *Proxy) allow(requests, responses int) {
 
 	p.requests, p.responses = requests, responses
 	p.changed.Broadcast()
+}
+
+// Forget drops all data of the current connections without closing them, as a firewall may. New connections work.
+func (p *Proxy) Forget() {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+
+	p.forgotten = len(p.connections)
 }
 
 // Disconnect breaks all connections, and heals the proxy for new ones.
@@ -103,6 +113,9 @@ func (p *Proxy) forward(from, to net.Conn, allowance *int) {
 			p.changed.Wait()
 		}
 		*allowance -= count
+		if slices.Contains(p.connections[:p.forgotten], from) {
+			count = 0
+		}
 		p.mutex.Unlock()
 
 		if err != nil {
