@@ -18,7 +18,7 @@ use quorate_api::ProbePages;
 use quorate_config::Config;
 use quorate_node::{PeerAccess, StartError, StartLink, explain_tls};
 use quorate_transport::Acceptor;
-use quorate_types::Error;
+use quorate_types::{Error, StartCause};
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -80,6 +80,20 @@ pub enum ServerError {
     /// The shutdown did not complete. The member recovers at its next start.
     #[error("the shutdown was not clean: {0}")]
     Shutdown(Error),
+}
+
+/// Lets a function that returns [`Error`] use `?` on [`Node::serve`]. A port that cannot be opened becomes [`Error::Start`], as
+/// the port for peers does in [`Node::start`].
+impl From<ServerError> for Error {
+    fn from(failed: ServerError) -> Error {
+        let message = failed.to_string();
+        match failed {
+            ServerError::Config(error) | ServerError::Start(error) | ServerError::Shutdown(error) => error,
+            ServerError::Listen { why, .. } => StartCause::Address.because(message).with_origin(why).into(),
+            ServerError::Serve(_) => Error::Stopped(message),
+            ServerError::Failed(why) | ServerError::Removed(why) => Error::Stopped(why),
+        }
+    }
 }
 
 /// Runs a member until `shutdown` resolves or the member fails. A program that also wants to use the member

@@ -69,14 +69,15 @@ impl KeyRange {
         KeyRange { start: Bytes::new(), end: None }
     }
 
-    /// The keys from `start`, inclusive, to `end`, exclusive.
+    /// The keys from `start`, inclusive, to `end`, exclusive. If there is an end, you can also write `start..end`.
     ///
     /// ```
     /// # use quorate_types as quorate;
-    /// use quorate::KeyRange;
+    /// use quorate::{KeyRange, bytes};
     ///
-    /// let january = KeyRange::interval("log/01-01", Some("log/02-01".into()));
+    /// let january = KeyRange::interval("log/01-01", Some(bytes("log/02-01")));
     /// assert!(january.contains(b"log/01-01") && !january.contains(b"log/02-01"));
+    /// assert_eq!(january, ("log/01-01".."log/02-01").into());
     /// ```
     pub fn interval(start: impl IntoBytes, end: Option<Bytes>) -> Self {
         KeyRange { start: start.into_bytes(), end }
@@ -120,6 +121,13 @@ impl KeyRange {
 impl<K: IntoBytes> From<K> for KeyRange {
     fn from(key: K) -> Self {
         KeyRange::key(key)
+    }
+}
+
+/// Converts `start..end` into the keys from `start`, inclusive, to `end`, exclusive.
+impl<K: IntoBytes> From<std::ops::Range<K>> for KeyRange {
+    fn from(keys: std::ops::Range<K>) -> Self {
+        KeyRange::interval(keys.start, Some(keys.end.into_bytes()))
     }
 }
 

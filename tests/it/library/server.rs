@@ -34,7 +34,11 @@ async fn a_server_stops_and_starts_again_while_its_node_runs() -> Outcome {
     let node = start(dir.path(), &address).await?;
     let server = node.serve().await?;
     assert_eq!(server.local_addr().to_string(), address);
-    assert!(matches!(node.serve().await, Err(ServerError::Listen { .. })));
+    let busy = node.serve().await.unwrap_err();
+    assert!(matches!(busy, ServerError::Listen { .. }));
+    assert!(
+        matches!(busy.into(), quorate::Error::Start(failed) if failed.cause() == quorate::StartCause::Address)
+    );
     let client = ClientBuilder::new([&address]).timeout(SOON).build()?;
     client.put("a", "1").await?;
     server.stop().await?;
