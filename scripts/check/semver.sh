@@ -20,7 +20,7 @@ describe() (
     # shellcheck disable=SC2046,SC2086 # one word per crate
     RUSTC_BOOTSTRAP=1 RUSTDOCFLAGS="-Z unstable-options --output-format=json --document-private-items \
         --document-hidden-items --cap-lints=allow" $CARGO doc --locked --quiet --no-deps --lib --target-dir "$work" \
-        --no-default-features --features quorate/serde $(printf -- '--package %s ' $crates)
+        --no-default-features --features serde $(printf -- '--package %s ' $crates)
     mv "$work/doc" "$work/$2"
 )
 

@@ -71,7 +71,7 @@ pub enum Error {
         /// The whole message.
         why: String,
     },
-    /// The request exceeds a limit.
+    /// The request, its result or a mirror exceeds a limit.
     #[error("{}", excess(.what, *.limit, *.actual))]
     TooLarge {
         /// The name of the limit, such as `limits.key_bytes_max`. [`Error::limit`] returns it as a type.

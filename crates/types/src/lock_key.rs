@@ -21,6 +21,7 @@ const GENERATED_DIGITS: RangeInclusive<usize> = 14..=16;
 
 /// The decoded key of an entry in a lock's queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct LockKey {
     /// The name of the lock.
     pub name: Bytes,

@@ -75,6 +75,7 @@ pub(crate) async fn lead<A: Api, T, E: WorkError, W: Future<Output = Result<T, E
 ///
 /// # Errors
 /// `Deadline` if `options.wait` passes or `stop` resolves; any error that cannot heal.
+#[doc(hidden)]
 pub async fn lock_through_outages<A: Api>(
     api: &A,
     options: LockOptions,

@@ -12,6 +12,7 @@ use quorate_types::{
 use crate::any_store::AnyStore;
 
 /// The search for a session's detached entry in the queue of a lock.
+#[doc(hidden)]
 pub struct DetachedEntry {
     /// The name of the lock.
     pub name: Bytes,

@@ -199,6 +199,8 @@ macro_rules! request_methods {
         /// revision order. The watch exists once the request has been awaited. A client resumes the stream
         /// on another member if it loses the current one.
         ///
+        /// The first item is [`WatchUpdate::Created`]($crate::WatchUpdate::Created), and the changes follow it.
+        ///
         /// ```no_run
         /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
         /// use futures::StreamExt;
@@ -280,6 +282,7 @@ macro_rules! request_methods {
         /// [`Error::Deadline`]($crate::Error::Deadline) if the lock was not acquired within the
         /// time that [`LockRequest::wait`]($crate::requests::LockRequest::wait) allows.
         /// [`Error::is_not_acquired`]($crate::Error::is_not_acquired) tells it from other timeouts.
+        /// [`Error::Refused`]($crate::Error::Refused) unless the user may read and write the prefix `NAME/`.
         $($public)? fn lock(&self, name: impl $crate::IntoBytes) -> $crate::requests::LockRequest<'_, Self> {
             $crate::requests::LockRequest::new(self, name.into_bytes())
         }
