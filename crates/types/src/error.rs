@@ -62,7 +62,7 @@ pub enum Error {
     },
     /// A member cannot start with its settings, its data directory or its address.
     #[error(transparent)]
-    Start(Box<StartError>),
+    Start(StartError),
     /// A stored key or value is not the text, or the type, that the caller expects.
     #[error("{why}")]
     Decode {

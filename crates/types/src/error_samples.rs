@@ -22,7 +22,7 @@ impl Error {
         every_error! {
             Invalid(text()),
             Refused { refusal: Refusal::PermissionDenied, why: text() },
-            Start(Box::new(StartCause::Settings.because(text()))),
+            Start(StartCause::Settings.because(text())),
             Decode { key: "key".into(), why: text() },
             TooLarge { what: text(), limit: 1, actual: 2 },
             Compacted { requested: 1, compacted: 2 },

@@ -16,7 +16,7 @@ use crate::Error;
 #[derive(Clone, Debug)]
 pub struct StartError {
     cause: StartCause,
-    error: Error,
+    error: Box<Error>,
     /// The failure that `error` explains. Only its source is reported.
     origin: Option<Arc<dyn StdError + Send + Sync>>,
 }
@@ -62,7 +62,7 @@ impl StartError {
 impl StartCause {
     #[doc(hidden)]
     pub fn of(self, error: Error) -> StartError {
-        StartError { cause: self, error, origin: None }
+        StartError { cause: self, error: Box::new(error), origin: None }
     }
 
     #[doc(hidden)]
@@ -98,7 +98,7 @@ impl RefUnwindSafe for StartError {}
 impl From<Error> for StartError {
     fn from(error: Error) -> StartError {
         let cause = match error {
-            Error::Start(failed) => return *failed,
+            Error::Start(failed) => return failed,
             Error::Removed(_) => StartCause::Removed,
             Error::WrongCluster(_) => StartCause::OtherCluster,
             Error::MemberNotFound(_) => StartCause::Settings,
@@ -111,9 +111,9 @@ impl From<Error> for StartError {
 /// Returns [`Error::Start`], unless a more specific variant describes the failure, such as [`Error::Removed`].
 impl From<StartError> for Error {
     fn from(failed: StartError) -> Error {
-        match failed.error {
-            Error::Invalid(_) => Error::Start(Box::new(failed)),
-            error => error,
+        match *failed.error {
+            Error::Invalid(_) => Error::Start(failed),
+            _ => *failed.error,
         }
     }
 }
