@@ -129,8 +129,8 @@ type cleanUp struct {
 	err  error // set before done is closed
 }
 
-// startCleanUp runs f for up to limit. Close gives it a moment to finish.
-func (c *Client) startCleanUp(limit time.Duration, f func(context.Context) error) *cleanUp {
+// startCleanUp runs f in the background. Close gives it a moment to finish.
+func (c *Client) startCleanUp(f func(context.Context) error) *cleanUp {
 	c.mutex.RLock()
 	defer c.mutex.RUnlock()
 
@@ -142,10 +142,7 @@ func (c *Client) startCleanUp(limit time.Duration, f func(context.Context) error
 	}
 
 	c.cleanUps.Go(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), limit)
-		defer cancel()
-
-		task.err = f(ctx)
+		task.err = f(context.Background())
 		close(task.done)
 	})
 	return task

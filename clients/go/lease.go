@@ -182,7 +182,10 @@ func (c *Client) revoke(ctx context.Context, id uint64) (uint64, error) {
 
 // revokeInBackground tries for up to limit to end a lease that is no longer needed.
 func (c *Client) revokeInBackground(id uint64, limit time.Duration) *cleanUp {
-	return c.startCleanUp(limit, func(ctx context.Context) error {
+	return c.startCleanUp(func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
+
 		_, err := c.revoke(ctx, id)
 		return err
 	})

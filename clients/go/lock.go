@@ -70,7 +70,8 @@ var thisProcess = sync.OnceValue(func() string {
 // Unlock cancels the lock's context, and hands the lock to the next waiter. It returns [ErrLockLost] if the lock had
 // been lost before, in which case the work may have overlapped with that of another holder.
 //
-// If ctx ends first, the release continues in the background. Calling Unlock again is harmless.
+// Unlock waits until ctx ends, or for at most the lock's TTL. The release then continues in the background until the
+// client is closed. Calling Unlock again is harmless.
 func (l *Lock) Unlock(ctx context.Context) error {
 	return l.release(ctx)
 }
@@ -102,7 +103,7 @@ func (h *hold) Guard() Guard {
 }
 
 // Context returns a context that is cancelled before the lease can expire, and when the holder lets go. It also ends
-// within about two seconds if an operator deletes the holder's key. After a loss, [context.Cause] matches [ErrLockLost],
+// within about two seconds if an operator deletes or overwrites the holder's key. After a loss, [context.Cause] matches [ErrLockLost],
 // and says what has happened.
 //
 // Its methods read the clock, so Err reports a loss even just after the process was paused. It has the values of the
@@ -133,7 +134,10 @@ func (h *hold) release(ctx context.Context) error {
 	l := h.lease
 	l.check()
 	l.end(nil)
-	h.releaseOnce.Do(func() { h.removal = l.client.startCleanUp(l.ttl, h.remove) })
+	h.releaseOnce.Do(func() { h.removal = l.client.startCleanUp(h.removeThroughOutages) })
+
+	ctx, cancel := context.WithTimeout(ctx, l.ttl)
+	defer cancel()
 
 	var err error
 	select {
@@ -147,6 +151,18 @@ func (h *hold) release(ctx context.Context) error {
 		return cause
 	}
 	return err
+}
+
+// removeThroughOutages has no time limit, because a key that was overwritten does not expire with the holder's lease.
+func (h *hold) removeThroughOutages(ctx context.Context) error {
+	for attempts := 0; ; attempts++ {
+		err := h.remove(ctx)
+
+		// An outage that outlasts the client's session leaves the outcome unknown, but a second removal is harmless.
+		if !errors.Is(err, ErrUnknownOutcome) || !sleep(h.lease.client.closed, backoff(attempts)) {
+			return err
+		}
+	}
 }
 
 // remove deletes the holder's key and its lease.

@@ -179,6 +179,24 @@ func TestAHolderNoticesThatItsLockWasBroken(t *testing.T) {
 	}
 }
 
+func TestAnOverwrittenKeyIsReleasedAfterAnOutageThatOutlastsItsLease(t *testing.T) {
+	ctx, direct, name := begin(t)
+	client, proxies := connectByProxies(t, shared.Endpoints...)
+	lock := must(client.Lock(ctx, name, WithLockTTL(2*time.Second)))
+	must(direct.Put(ctx, lock.Guard().Key, ""))
+
+	for _, proxy := range proxies {
+		proxy.Silence()
+	}
+	equal(t, lock.Unlock(ctx) != nil, true)
+
+	for _, proxy := range proxies {
+		proxy.Forget()
+		proxy.Heal()
+	}
+	waitForQueue(t, direct, name, 0)
+}
+
 func TestUnlockReportsALossThatWasNotNoticedYet(t *testing.T) {
 	ctx, client, name := begin(t)
 	lock := must(client.Lock(ctx, name))
