@@ -144,7 +144,7 @@ until --timeout. With --once-per, it waits for such a cluster for up to an hour,
 With --once-per, the first host that tries in a period runs COMMAND. The others wait for it, and then exit with 0 \
 without running COMMAND. If COMMAND fails or its host dies, the next host runs it. Jobs with different periods can \
 share a lock. If they have the same period, name each with --job. Without --job, it is an error if a different command \
-has succeeded in the period, or is running. With --job, commands are not compared.
+has succeeded in the period, or is still running when --wait ends. With --job, commands are not compared.
 
 A signal ends every wait for the cluster. Recording a run and releasing the lock each get another 2 s.
 
@@ -161,7 +161,8 @@ when COMMAND starts. Without a COMMAND, or with --health-external, the lock is n
 Exit codes: that of COMMAND (128 + N if signal N ended it), 1 or --busy-exit-code if the lock was not acquired \
 within --wait, 3 if the lock was lost, the service is unhealthy or the cluster cannot be reached. With --once-per, a \
 COMMAND that exits with 0 gives 1 if quorate got a signal or had to end a process after --grace, and 3 if the success \
-could not be recorded. The code is 2 if COMMAND was skipped because of a different command.
+could not be recorded. The code is 2 if COMMAND was skipped because of a different command. A host whose --wait \
+ends while another one runs the job exits with 0, unless --busy-exit-code is given.
 
 Examples:
   quorate lock backup -- ./backup.sh
