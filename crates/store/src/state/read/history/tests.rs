@@ -140,6 +140,7 @@ impl World {
 }
 
 #[test]
+#[expect(clippy::print_stdout, reason = "the output of a failed test names its seed")]
 fn a_read_that_skips_returns_the_events_of_a_plain_scan() {
     for seed in 0..SEEDS {
         println!("seed {seed}");
