@@ -38,7 +38,7 @@ fn calls_in(source: &str, with_hidden: bool) -> Vec<String> {
     let lines: Vec<_> = source.lines().collect();
     for (number, line) in lines.iter().enumerate() {
         if line.starts_with(char::is_alphabetic) {
-            is_in_public_trait = line.starts_with("pub trait");
+            is_in_public_trait = line.starts_with("pub trait") && lines[number - 1] != "#[doc(hidden)]";
         }
         is_hidden = *line == "    #[doc(hidden)]" || (is_hidden && !line.is_empty());
 
