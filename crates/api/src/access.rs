@@ -104,6 +104,14 @@ pub async fn confirm(
     check(node, path, call)
 }
 
+/// Fails if the token with which a stream was opened has expired since.
+pub fn check_unexpired(node: &Node, token: &[u8]) -> Result<(), Error> {
+    match node.bearer_of(token) {
+        (caller @ Caller::BadToken, _) if node.is_auth_enabled() => node.check_for(&caller, Need::Identity),
+        _ => Ok(()),
+    }
+}
+
 /// Identifies the sender of a call. A token takes precedence over the certificate, even if it is invalid.
 fn identify(node: &Node, metadata: &HeaderMap, call: &mut RpcContext) {
     let (caller, in_use) = match token(metadata) {
@@ -125,7 +133,7 @@ fn check(node: &Node, path: &str, call: &RpcContext) -> Result<(), Error> {
     }
 }
 
-fn token(metadata: &HeaderMap) -> Option<&[u8]> {
+pub fn token(metadata: &HeaderMap) -> Option<&[u8]> {
     let value = metadata.get(TOKEN).or_else(|| metadata.get(AUTHORIZATION))?.as_bytes();
     let token = match value.split_at_checked(BEARER.len()) {
         Some((scheme, token)) if scheme.eq_ignore_ascii_case(BEARER) => token,

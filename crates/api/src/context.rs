@@ -112,7 +112,7 @@ impl RpcContext {
         Origin::Client(self.memory.connection().id)
     }
 
-    /// Returns who has sent the call. A stream keeps its caller when the token expires.
+    /// Returns who has sent the call. A stream keeps its caller when the token expires, but a pipeline then rejects its calls.
     pub(super) fn caller(&self) -> &Caller {
         &self.caller
     }

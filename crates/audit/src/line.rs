@@ -98,6 +98,11 @@ impl AuditedCall {
         Arc::new(AuditedCall { log: log.clone(), method, address, has_line: AtomicBool::new(false) })
     }
 
+    /// Returns the record for a call of `path` that has arrived on this stream.
+    pub fn part(&self, path: &str) -> Arc<AuditedCall> {
+        AuditedCall::new(&self.log, path, self.address)
+    }
+
     /// Begins a line about this call.
     pub fn line(self: &Arc<Self>, event: Event, user: Option<&str>, request_id: &str) -> Box<Line> {
         Box::new(Line {

@@ -51,7 +51,7 @@ async fn logins_refusals_and_administration_get_one_line_each_and_writes_on_requ
         "login eve:… quorate.v1.Auth/Login login_failed",
         "refused - etcdserverpb.KV/Range no_credentials",
         "write ann etcdserverpb.KV/Put ok",
-        "refused ann quorate.v1.Kv/Pipeline permission_denied",
+        "refused ann quorate.v1.Kv/Put permission_denied",
         "refused ann etcdserverpb.Watch/Watch permission_denied",
         "admin root etcdserverpb.Auth/UserGrantRole ok",
         "admin root etcdserverpb.Maintenance/Hash ok",
@@ -174,7 +174,8 @@ async fn a_revision_is_credited_only_to_the_request_that_created_it() {
         let before = newest().await;
         root.call(name, request).await.served();
 
-        let method = method(name);
+        // A pipelined request is logged like a separate one.
+        let method = method(if name == "Kv.Pipeline" { "Kv.Put" } else { name });
         let path = format!("{}/{}", method.parent_service().full_name(), method.name());
         created.extend((before + 1..=newest().await).map(|revision| json!([path, revision.to_string()])));
     }

@@ -13,7 +13,7 @@ use tonic::{Request, Response, Streaming};
 
 use super::pipeline;
 use crate::{
-    Handlers, Messages, Reply,
+    Handlers, Messages, Reply, access,
     context::RpcContext,
     large::{
         self,
@@ -228,8 +228,9 @@ impl v1::kv_server::Kv for Handlers {
         &self,
         request: Request<Streaming<v1::PipelineRequest>>,
     ) -> Reply<Self::PipelineStream> {
+        let token = access::token(request.metadata().as_ref()).map(<[u8]>::to_vec);
         let (call, requests) = RpcContext::split(request)?;
-        Ok(Response::new(pipeline::responses(self.clone(), call, requests)))
+        Ok(Response::new(pipeline::responses(self.clone(), call, token, requests)))
     }
 
     async fn compact(&self, request: Request<v1::CompactRequest>) -> Reply<v1::CompactResponse> {

@@ -33,7 +33,7 @@ use tokio::{
 use tonic::{Code, Status};
 
 use crate::{
-    Handlers, Messages,
+    Handlers, Messages, access,
     context::{RpcContext, stream_from_task},
     refusal,
 };
@@ -86,27 +86,39 @@ type Response = Result<v1::PipelineResponse, Status>;
 pub(crate) fn responses(
     handlers: Handlers,
     stream: RpcContext,
+    token: Option<Vec<u8>>,
     requests: tonic::Streaming<v1::PipelineRequest>,
 ) -> Messages<v1::PipelineResponse> {
     let stopping = handlers.node.watches_closed();
     let calls = Calls::new(requests.boxed(), stream.clone());
-    let start = move |call, arrived| answer(&handlers, &stream, call, arrived);
+    let start = move |call, arrived| answer(&handlers, &stream, token.as_deref(), call, arrived);
     // Opt out of tokio's cooperative scheduling, which would cut batches short. This is safe because the task
     // yields on its own after each message's worth of work.
     stream_from_task(|sender| unconstrained(serve(calls, start, sender, stopping)))
 }
 
-/// Executes a call. Its timeout is measured from `arrived`.
+/// Executes a call, as long as the stream's `token` is valid. Its timeout is measured from `arrived`.
 fn answer(
     handlers: &Handlers,
     stream: &RpcContext,
+    token: Option<&[u8]>,
     call: v1::PipelineCall,
     arrived: Instant,
 ) -> impl Future<Output = v1::PipelineAnswer> + Send + use<> {
+    let path = call.request.as_ref().map(path);
+    let mut counted = path.and_then(|path| handlers.calls.begin_pipelined(path, arrived));
+
     let context = stream.pipelined(&call, arrived).map_err(|error| stream.failure(&error));
+    let context = context.and_then(|mut context| {
+        if let Some((audited, path)) = stream.audited().zip(path) {
+            context.set_audited(audited.part(path));
+        }
+        let checked = token.map_or(Ok(()), |token| access::check_unexpired(&handlers.node, token));
+        checked.map_err(|error| context.failure(&error))?;
+        Ok(context)
+    });
+
     let v1::PipelineCall { id, request, .. } = call;
-    let mut counted =
-        request.as_ref().and_then(|request| handlers.calls.begin_pipelined(path(request), arrived));
     let handlers = handlers.clone();
     async move {
         let answer = match context {
