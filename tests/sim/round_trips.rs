@@ -3,7 +3,7 @@
 
 use std::{cell::RefCell, ops::ControlFlow, time::Duration};
 
-use futures::future::try_join_all;
+use futures::future::{try_join, try_join_all};
 use libtest_mimic::{Failed, Trial};
 use quorate_client::{
     Client, ClientBuilder,
@@ -94,6 +94,7 @@ fn check(members: u64) -> Result<(), Failed> {
                 too_slow
                     .extend((took > least + SLACK).then(|| format!("{call:?} by {callers} takes {took:?}")));
             }
+            too_slow.extend(slow_openings(&world).await?);
             if too_slow.is_empty() { Ok(()) } else { Err(too_slow.join(", ").into()) }
         });
         for (at, one) in names.iter().enumerate() {
@@ -107,6 +108,33 @@ fn check(members: u64) -> Result<(), Failed> {
             Ending::Finished | Ending::Stopped => Ok(()),
         }
     })
+}
+
+/// Lists the calls that take longer because they open a pipeline: a client's first, and one after a pause.
+async fn slow_openings(world: &World) -> Result<Vec<String>, Error> {
+    let times = async |pipeline_above| {
+        let builder = ClientBuilder::new([client_addr(LEADER)]).env(world.client_env());
+        let client = builder.pipeline_above(pipeline_above).build()?;
+
+        let mut times = Vec::new();
+        for (is_put, pause) in [(false, 0), (true, 0), (false, 12_000), (true, 12_000)] {
+            sleep(ms(pause)).await;
+            let began = Instant::now();
+            if is_put {
+                client.put("k", "v").await?;
+            } else {
+                client.get("k").await?;
+            }
+            times.push(began.elapsed());
+        }
+        Ok::<_, Error>(times)
+    };
+
+    let (pipelined, separate) = try_join(times(0), times(usize::MAX)).await?;
+    let slow = pipelined.into_iter().zip(separate).filter(|(took, least)| *took > *least + SLACK);
+    Ok(slow
+        .map(|(took, least)| format!("a call that opens a pipeline takes {took:?}, not {least:?}"))
+        .collect())
 }
 
 /// Returns the time within which nine of ten calls end. The rest includes those that open a connection or a session.

@@ -111,8 +111,6 @@ const ENDPOINTS_MAX: usize = 64;
 ///
 /// Calls need a tokio runtime. A call begins when it is first polled. `docs/library.md` says which calls then go on by themselves.
 /// Dropping its future cancels it, but a write that was sent may still be applied.
-/// A call that shares a stream ([`ClientBuilder::pipeline_above`]) continues on the member
-/// until its deadline.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), quorate_client::Error> {
@@ -173,7 +171,6 @@ struct Inner {
 ///     .connect_timeout(Duration::from_millis(300))
 ///     .retry_budget(10)
 ///     .sessions(false)
-///     .pipeline_above(8)
 ///     .build()?;
 /// # Ok(()) }
 /// ```
@@ -212,7 +209,7 @@ impl ClientBuilder {
             retry_budget: None,
             sessions: true,
             is_confined: false,
-            pipeline_above: 32,
+            pipeline_above: 0,
             tls: None,
             credentials: None,
             env: Env::real(),
@@ -248,10 +245,10 @@ impl ClientBuilder {
     }
 
     /// Sends key-value calls over one shared stream per connection (`Kv.Pipeline`) while at least this many
-    /// are in flight. This saves most of the cost of a gRPC call. Guarantees and errors stay the same, but a
-    /// call whose future is dropped continues on the member until its deadline. Requests above 16 KiB, and
-    /// those that can return several pairs, are sent as separate calls.
-    /// 0 always pipelines; `usize::MAX` never does. Default: 32.
+    /// are in flight. This saves most of the cost of a gRPC call, and guarantees and errors stay the same. Requests
+    /// above 16 KiB, and those that can return several pairs, are always sent as separate calls.
+    ///
+    /// The default, 0, always pipelines. `usize::MAX` never does, which suits a proxy that buffers whole requests.
     pub fn pipeline_above(mut self, calls: usize) -> ClientBuilder {
         self.pipeline_above = calls;
         self

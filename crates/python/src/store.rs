@@ -191,7 +191,7 @@ impl Store {
         let tls = tls.map(|(ca, cert, key)| TlsFiles { ca, cert, key });
         let build = || {
             let builder = ClientBuilder::new(endpoints).timeout(timeout.0).tls(tls).credentials(credentials);
-            builder.pipeline_above(0).build()
+            builder.build()
         };
         let client = worker.within(build).map_err(CallError::from)?;
         *opened.lock() = Opened::Client(client);

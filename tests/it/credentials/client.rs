@@ -114,24 +114,31 @@ async fn a_password_outlasts_a_token_that_was_handed_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_busy_pipeline_does_not_keep_an_expired_token_working() {
+async fn an_open_pipeline_does_not_keep_an_expired_token_working() {
     let cluster = start(Duration::from_secs(2)).await;
     cluster.enable_auth("root").await.unwrap();
-    let client = app(&cluster).pipeline_above(0).retry_budget(0).build().unwrap();
-    let borrowed = eventually("a token is used in time", SOON, async || {
+    let client = app(&cluster).retry_budget(0).build().unwrap();
+    let (pipelined, unary) = eventually("a token is used in time", SOON, async || {
         let token = Credentials::token(client.token().await.unwrap().unwrap());
-        let borrowed = builder(&cluster, token).pipeline_above(0).build().unwrap();
-        borrowed.get("app/a").await.map(|_| borrowed.clone()).map_err(|error| error.to_string())
+        let borrow = |above| builder(&cluster, token.clone()).pipeline_above(above).build().unwrap();
+        let (pipelined, unary) = (borrow(0), borrow(usize::MAX));
+        // The first call makes the client learn its cluster, for which the second opens another stream.
+        for _ in 0..2 {
+            pipelined.get("app/a").await.map_err(|error| error.to_string())?;
+        }
+        Ok((pipelined, unary))
     })
     .await;
+
     eventually("the token expires", SOON, async || {
         client.put("app/a", "1").await.expect("a client with a password notices nothing");
-        match refusal(borrowed.get("app/a").await) {
+        match refusal(unary.get("app/a").await) {
             Some(Refusal::InvalidToken) => Ok(()),
             other => Err(format!("{other:?}")),
         }
     })
     .await;
+    assert_eq!(refusal(pipelined.get("app/a").await), Some(Refusal::InvalidToken));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -23,7 +23,7 @@ mod locks;
 mod log;
 mod members;
 mod memory;
-mod monitoring;
+pub mod monitoring;
 mod one_cluster;
 mod operator;
 mod outages;

@@ -25,7 +25,7 @@ pub fn scenarios() -> Vec<Scenario> {
 /// A client whose puts are not cancelled on the member when a hedge wins, because they share a stream.
 fn client(stage: &Stage, sessions: bool) -> Client {
     let builder = ClientBuilder::new([1, 2, 3].map(client_addr)).env(stage.world().client_env());
-    builder.sessions(sessions).pipeline_above(0).build().expect("endpoints are valid")
+    builder.sessions(sessions).build().expect("endpoints are valid")
 }
 
 /// Delays the messages between the clients and the leader while `calls` begin. Returns whether they ended meanwhile.

@@ -106,7 +106,11 @@ impl Clients {
 
     /// Creates a client for one of the users of a run with authentication.
     pub fn client_as(&self, user: &str, sessions: bool) -> Client {
+        // Half of the seeds use the default. The others switch between both ways of sending, or never pipeline.
+        let pipeline_above = [0, 0, 1, usize::MAX][self.plan.seed as usize % 4];
+
         ClientBuilder::new(self.endpoints())
+            .pipeline_above(pipeline_above)
             .credentials(self.plan.auth.then(|| credentials(user)))
             .timeout(ms(2000))
             .connect_timeout(ms(300))

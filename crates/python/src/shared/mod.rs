@@ -58,7 +58,7 @@ impl SharedMember {
     pub fn open(directory: Arc<Directory>) -> Result<SharedMember, CallError> {
         let net: Arc<dyn Net> = Arc::new(Socket::new(directory.clone()));
         let builder = ClientBuilder::new([ENDPOINT]).env(Env::real().with_net(net.clone())).confined();
-        let client = builder.timeout(directory.config.default_timeout).pipeline_above(0).build()?;
+        let client = builder.timeout(directory.config.default_timeout).build()?;
         let pages = net.channel(ENDPOINT).map_err(Error::Invalid)?;
         let (standby, start_failure) = Standby::start(directory.clone())?;
         Ok(SharedMember { client, pages, directory, standby: Arc::new(standby), start_failure })

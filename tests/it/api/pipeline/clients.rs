@@ -2,23 +2,25 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::future::select_all;
+use futures::future::{join_all, select_all};
 use quorate_client::{Client, ClientBuilder};
 use quorate_types::{Compare, CompareTarget, Error, KeyRange, Level, Op, Operator, Route};
-use tokio::task::JoinSet;
+use tokio::{runtime::Builder, task::JoinSet};
 
-use crate::support::{
-    SOON,
-    cluster::{Cluster, Spec},
-    eventually, setting,
+use crate::{
+    process::monitoring::page::{Page, reaches},
+    support::{
+        SOON,
+        cluster::{Cluster, Spec},
+        eventually, setting,
+    },
 };
 
 /// Timeout for calls that must survive leader changes.
 const PATIENT: Duration = Duration::from_secs(20);
-/// Creates a client that uses pipelines regardless of how many calls are in flight.
+
 fn client(cluster: &Cluster, sessions: bool) -> Client {
-    let builder = ClientBuilder::new(cluster.endpoints()).sessions(sessions).pipeline_above(0);
-    builder.build().expect("a client")
+    ClientBuilder::new(cluster.endpoints()).sessions(sessions).build().expect("a client")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,6 +57,62 @@ async fn stuck_transactions_do_not_hold_up_a_read() {
         _ = select_all((0..20).map(txn).map(Box::pin)) => panic!("the read waited for a transaction"),
         answer = read() => assert!(answer.expect("read").kv.is_none()),
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_calls_end_on_the_member_but_others_on_their_stream_do_not() {
+    const RANGE: &str = r#"grpc_method="Range""#;
+    let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
+    let (client, address) = (client(&cluster, true), cluster.client_addr(1));
+    let revision = client.put("k", "v").await.expect("written").header.revision;
+
+    // Such a read waits on the member for a later write.
+    let parked = |min_revision| {
+        let client = client.clone();
+        async move { client.get("k").at(Level::Session { min_revision }).timeout(SOON * 2).await }
+    };
+    let before = Page::scrape(address).await.sum("grpc_server_started_total", &[RANGE]);
+    let drop_ten = async |started: f64| {
+        tokio::select! {
+            _ = join_all((0..10).map(|_| parked(u64::MAX >> 8))) => panic!("no such revision exists"),
+            () = reaches(address, "grpc_server_started_total", &[RANGE], before + started) => {}
+        }
+    };
+    let cancelled =
+        async |count| reaches(address, "grpc_server_handled_total", &[RANGE, "Canceled"], count).await;
+
+    let patient = tokio::spawn(parked(revision + 1));
+    reaches(address, "grpc_server_started_total", &[RANGE], before + 1.0).await;
+    drop_ten(11.0).await;
+    // The patient call keeps the first ten running, but no later ones.
+    drop_ten(21.0).await;
+    cancelled(10.0).await;
+
+    client.put("k", "new").await.expect("written");
+    assert_eq!(patient.await.expect("no panic").expect("read").header.revision, revision + 1);
+    cancelled(20.0).await;
+    let started = Page::scrape(address).await.sum("grpc_server_started_total", &[RANGE]);
+    assert_eq!(started, before + 21.0, "the patient call was not repeated");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_outlives_the_runtime_of_the_call_that_has_opened_it() {
+    let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
+    let client = client(&cluster, false);
+    client.put("k", "v").await.expect("connected");
+    client.put("", "v").await.expect_err("a failure retires the stream");
+
+    let other = client.clone();
+    let thread = std::thread::spawn(move || {
+        let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
+        runtime.block_on(other.put("k", "v").into_future()).expect("written");
+        runtime
+    });
+    let idle = thread.join().expect("no panic");
+
+    let written = client.put("k", "v").await;
+    idle.shutdown_background();
+    written.expect("written while nobody drives the other runtime");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -110,7 +168,7 @@ async fn a_broken_stream_leaves_sessionless_writes_unknown_and_retries_reads() {
 #[tokio::test(flavor = "multi_thread")]
 async fn session_writes_are_applied_once_while_leaders_are_killed() {
     let mut cluster = Cluster::three().await;
-    let builder = ClientBuilder::new(cluster.endpoints()).pipeline_above(0).retry_budget(u32::MAX);
+    let builder = ClientBuilder::new(cluster.endpoints()).retry_budget(u32::MAX);
     let client = Arc::new(builder.build().expect("a client"));
     let (writers, each) = (64u64, setting("QUORATE_PIPELINED_WRITES", 3200) / 64);
     let mut writing = JoinSet::new();

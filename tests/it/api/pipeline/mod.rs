@@ -3,6 +3,7 @@
 
 mod answers;
 mod clients;
+mod nginx;
 mod streams;
 
 use std::{collections::BTreeMap, time::Duration};

@@ -37,7 +37,7 @@ async fn calls_are_counted_by_method_code_and_level() {
     assert_eq!(values("etcd_network_client_grpc_sent_bytes_total"), 2.0);
     assert!(page.sum("etcd_disk_wal_fsync_duration_seconds_sum", &[]) > 0.0);
 
-    // With many calls in flight, the client uses a pipeline.
+    // The client sends these through a pipeline.
     let client = Client::connect([address]).unwrap();
     let deletes = (0..100).map(|_| async { client.delete("missing").await });
     futures::future::try_join_all(deletes).await.unwrap();
