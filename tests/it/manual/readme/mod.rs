@@ -18,8 +18,16 @@ mod program {
     }
 }
 
+/// The commands that this test cannot run, because they provide the binary under test.
+const SET_UP: [&str; 3] = ["make demo ", "make test ", "export PATH="];
+
 #[tokio::test]
-async fn the_transcripts_are_real() {
+async fn the_commands_work_from_top_to_bottom_in_one_directory() {
+    let scripts = README.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
+    for line in scripts.flat_map(str::lines) {
+        assert!(SET_UP.iter().any(|start| line.starts_with(start)), "only `console` blocks are run: {line}");
+    }
+
     follow("README.md").await;
 }
 
