@@ -14,9 +14,9 @@ Consistency levels (--consistency); --evidence shows how the read was served:
   session         reflects at least --min-revision: read your own writes
   eventual        the applied state of any member; works without a quorum
 
-For a follower read, add --route follower. It is current at linearizable, and may be stale at eventual.
+For a follower read, add --route follower. Its result is current at linearizable, and may be stale at eventual.
 
-In a terminal, control characters are escaped. A pipe or a file gets keys and values as they are.
+In a terminal, control characters are escaped. Output to a pipe or a file contains the keys and values unchanged.
 
 Examples:
   quorate get greeting
@@ -113,12 +113,13 @@ Examples:
   quorate watch config/ --prefix -- sh -c 'echo \"$QUORATE_WATCH_KEY\" changed'";
 
 pub(super) const LEASE: &str = "\
-A lease expires when it has not been renewed for its time to live. Its keys are then deleted, in one \
-revision unless there are more than 10,000. A new leader continues the countdown, so a lease never expires \
-early, and a lease that is not renewed expires even if the leader keeps changing.
+A lease expires when it has not been renewed for its time to live. Its keys are then deleted, in one revision unless \
+there are more than 10,000. A new leader continues the countdown, so leader changes neither shorten a lease nor keep \
+an abandoned one alive.
 
-An id is decimal. It is hexadecimal if it starts with 0x, or has 16 digits with a leading zero or a letter. \
-`list` includes client sessions. `keep-alive` keeps trying for as long as the cluster has no leader.
+A lease id is read as decimal, unless it starts with 0x, or has 16 digits that include a leading zero or a letter, as \
+etcdctl prints it. `list` includes client sessions. `keep-alive` keeps trying for as long as the cluster has no \
+leader.
 
 Examples:
   lease=$(quorate lease grant --ttl 30s)
@@ -132,21 +133,23 @@ Examples:
 
 pub(super) const LOCK: &str = "\
 COMMAND runs in its own process group while the lock is held, with QUORATE_ENDPOINTS, QUORATE_LOCK_KEY and \
-QUORATE_FENCING_TOKEN in its environment. If the lock is being lost, or if quorate is \
-stopped, killed or told to terminate, that group gets SIGTERM. Processes that have left the group get it at the latest \
-when COMMAND has exited. SIGKILL follows after --kill-after, and for those processes up to 3 s later. All are killed \
-before the lock expires, and at once on a second signal or if the lock is revoked. In a systemd unit, set KillMode=mixed, \
-so that they get only one SIGTERM.
+QUORATE_FENCING_TOKEN in its environment. That group gets SIGTERM if the lock is about to be lost, or if quorate is \
+stopped, killed or told to terminate, and SIGKILL follows after --kill-after. Descendants that have left the group get \
+SIGTERM no later than when COMMAND exits, and SIGKILL up to 3 s after the group does. Every process is killed before \
+the lock expires, and immediately on a second signal or if the lock is revoked. In a systemd unit, set KillMode=mixed, \
+so that each process gets only one SIGTERM.
 
-Without --wait, `lock` waits for a busy lock without a limit, but for a cluster that is down at the start only \
-until --timeout. With --once-per, it waits for such a cluster for up to an hour, and no wait lasts beyond the period.
+Without --wait, `lock` waits indefinitely for a busy lock, but gives up after --timeout if the cluster is down when it \
+starts. With --once-per, it waits up to an hour for the cluster, and never waits beyond the end of the period.
 
 With --once-per, the first host that tries in a period runs COMMAND. The others wait for it, and then exit with 0 \
 without running COMMAND. If COMMAND fails or its host dies, the next host runs it. Jobs with different periods can \
-share a lock. If they have the same period, name each with --job. Without --job, it is an error if a different command \
-has succeeded in the period, or is still running when --wait ends. With --job, commands are not compared.
+share a lock. Jobs with the same lock and period need a name each, given with --job. Without --job, `lock` identifies \
+a job by its command, and fails if a different command has succeeded in the period or is still running when --wait \
+ends.
 
-A signal ends every wait for the cluster. Recording a run and releasing the lock each get another 2 s.
+A signal interrupts any wait for the cluster. After it, `lock` still spends up to 2 s on recording the run, and up to \
+2 s on releasing the lock.
 
 When COMMAND exits, the lock stays held for the processes that it left running. After --grace they get \
 SIGTERM, and 3 s later SIGKILL. A process that reads a pipe, such as gzip in `tee >(gzip > FILE)`, may continue \
@@ -158,11 +161,12 @@ pass it to `quorate put --guard`, or to a resource that rejects older tokens.
 With --health, an unhealthy service gives up the lock. By default the service is COMMAND, so the checks begin \
 when COMMAND starts. Without a COMMAND, or with --health-external, the lock is not taken until a check passes.
 
-Exit codes: that of COMMAND (128 + N if signal N ended it), 1 or --busy-exit-code if the lock was not acquired \
-within --wait, 3 if the lock was lost, the service is unhealthy or the cluster cannot be reached. With --once-per, a \
-COMMAND that exits with 0 gives 1 if quorate got a signal or had to end a process after --grace, and 3 if the success \
-could not be recorded. The code is 2 if COMMAND was skipped because of a different command. A host whose --wait \
-ends while another one runs the job exits with 0, unless --busy-exit-code is given.
+Exit codes: that of COMMAND (128 + N if signal N ended it), 1 or --busy-exit-code if the lock was not acquired within \
+--wait, 3 if the lock was lost, the service is unhealthy or the cluster cannot be reached. With --once-per, a \
+successful COMMAND still results in 1 if quorate received a signal or had to terminate a process after --grace, and in \
+3 if the success could not be recorded. The code is 2 if COMMAND was skipped because a different command uses the same \
+lock and period. A host whose --wait ends while another one runs the job exits with 0, unless --busy-exit-code is \
+given.
 
 Examples:
   quorate lock backup -- ./backup.sh
@@ -179,11 +183,11 @@ An election is an exclusive lock whose holder is the leader and whose value can 
 COMMAND runs while this candidate is the leader. Signals, environment, health checks and exit codes are \
 described in `quorate lock --help`.
 
-Without --wait, `elect` waits for its turn without a limit. It waits for a cluster that is down at the start until \
---timeout, and with --http without a limit. It outlasts a full disk or index.
+Without --wait, `elect` waits indefinitely for its turn, and keeps trying while the cluster's disk or index is full. \
+If the cluster is down when it starts, it gives up after --timeout, unless --http is given.
 
-If SIGTERM ends COMMAND, or a wait without --http, `elect` leaves the election and then dies of that signal. A shell \
-reports that as 143, and systemd as a clean stop.
+If SIGTERM terminates COMMAND, or interrupts a waiting candidate that has no --http, `elect` leaves the election and \
+then terminates with the same signal. A shell reports that as 143, and systemd as a clean stop.
 
 With --http, GET, HEAD and OPTIONS on any path return 200 while this candidate leads, and 503 \
 otherwise. After lost leadership, a cluster outage or a failed health check, `elect` campaigns again, and restarts \
@@ -205,11 +209,13 @@ Examples:
   quorate observe scheduler --after 1200 -o json";
 
 pub(super) const HISTORY: &str = "\
-Prints one line for each revision that has changed the keys, newest first. A line for many keys names the lowest and \
-the highest. The `quorate undo` command for the same keys follows on standard error. Exit code 1 if the kept history has no change.
+Prints one line for each revision that has changed the keys, newest first. If a revision changed many keys, its line \
+shows the first and the last. The `quorate undo` command for the same keys follows on standard error. Exit code 1 if \
+the retained history contains no change.
 
-The cluster knows a time only within a range, which is usually a few seconds long. After a change of leader, the \
-range of any earlier change can reach back to the write before it. TIME is - if the times cannot be read.
+The cluster records the time of a change only as an interval, which is usually a few seconds long. After a leader \
+change, the interval of an older change can widen to start at the preceding write. TIME is - if the times cannot be \
+read.
 
 Examples:
   quorate history app/port
@@ -217,24 +223,27 @@ Examples:
 
 pub(super) const UNDO: &str = "\
 Reverts what the listed revisions did to the selected keys: each key gets back its earlier value, or is deleted if \
-they created it. Select keys as for `history` and `del`. `quorate history` shows the revisions, and `load`, `del` and \
-`undo` print exactly their own. A range includes the writes of other clients, so prefer those lists. Undo several mistakes \
-in one command, by joining their revisions with commas.
+those revisions created it. Select keys as for `history` and `del`. `quorate history` shows the revisions, and `load`, \
+`del` and `undo` print exactly the revisions that they wrote. Prefer those lists to a range of revisions, which \
+includes the writes of other clients. Undo several mistakes in one command, by joining their revisions with commas.
 
-If an unlisted revision has changed a key again, that change stays, and the key is listed as a conflict. An earlier undo \
-is such a change too. `undo` then names the revisions in the way, what they changed, and the command that would discard them too.
+If a later revision that is not listed has changed a key again, even through an earlier undo, that change stays and \
+the key is reported as a conflict. `undo` then prints the conflicting revisions, what they changed, and the command \
+that would revert them too.
 
-A key returns to its lease if that is still alive. These keys are listed and left out:
+A restored key is attached to its old lease, if that lease is still alive. The following keys are reported and \
+skipped:
   - entries of locks and elections, which include any key that ends with / and its own lease's id in hex, as etcd's do
   - keys whose lease has ended
   - keys that were created on a lease, or taken over by another lease
   - a --once-per record, unless it is missing and was the latest
 
-Exit code 1 if a key is in conflict or left out, unless it is a lock's entry, or if the revisions changed no selected key.
+Exit code 1 if the revisions changed no selected key, or if a key other than a lock's entry is in conflict or skipped.
 
-`undo` needs permission to read the selected keys and to write the changed ones. It first collects all old values, above \
-16 MiB in a temporary file. From then on, it waits out an outage, overload, or a full index or disk, until Ctrl-C. It writes \
-new revisions, which can be undone too. It is not atomic, but can be repeated.
+`undo` needs permission to read the selected keys and to write the changed ones. It first collects all old values, \
+using a temporary file if they exceed 16 MiB. From then on, it keeps retrying through an outage, an overload, or a \
+full index or disk, until you press Ctrl-C. An undo is not atomic, but it is safe to repeat, and the new revisions \
+that it writes can themselves be undone.
 
 Examples:
   quorate history app/port
@@ -260,12 +269,12 @@ caught up, stop it, and point the clients at Quorate, where they must restart th
 Users and roles are copied too, and compared every 5 seconds and when the import is stopped. etcd does not \
 reveal passwords: set them with `quorate user passwd`, and then run `quorate auth enable`.
 
-A user or role that is deleted in etcd is deleted in Quorate. Root, and those that Quorate had before, \
-are emptied instead, but the user root keeps the role root.
+A user or role that is deleted in etcd is deleted in Quorate. The exceptions are root, and the users and roles that \
+existed before the import: they only lose their roles or permissions, and the user root always keeps the role root.
 
-The import keeps and counts the keys whose origin it cannot tell: after an import of a second etcd, or \
-after etcd's revision has jumped by 500,000,000. If its records under quorate/import/ were deleted, it \
-needs --extra-keys.
+The import cannot tell where a key came from after a second etcd has been imported, or after etcd's revision has \
+jumped by 500,000,000. It keeps such keys, and reports their number. If its own records under quorate/import/ were \
+deleted, pass --extra-keys to say what should happen to keys that etcd lacks.
 
 The --etcd options apply to the connection to etcd. --user and the --tls options apply to Quorate.
 
@@ -277,9 +286,9 @@ Examples:
       --etcd-cert apiserver-etcd-client.crt --etcd-key apiserver-etcd-client.key";
 
 pub(super) const LOCKS: &str = "\
-WHO is the value of the holder or waiter, which `quorate lock` sets to its host's name, and the libraries to host and \
-process id. SINCE is when a holder got the lock, or a waiter began to wait, as far as the kept history reaches. \
-To break a lock, pass its LEASE to `quorate lease revoke`.
+WHO is the value of the holder or waiter, which is the host name for `quorate lock`, and the host name and process id \
+for the libraries. SINCE is when a holder acquired the lock or a waiter began to wait, as far back as the retained \
+history reaches. To break a lock, pass its LEASE to `quorate lease revoke`.
 
 This scans all keys with the prefix.
 
@@ -292,16 +301,16 @@ An export has one line of JSON for each key, all from one revision. `load` also 
 and `etcdctl get -w json`, with or without gzip. Both commands leave out keys that expire, the queues of locks, and \
 the records of --once-per.
 
-`export --time` can miss the writes of the seconds before that time, and says so, but includes no later one. Its forms are \
-\"10m ago\", @UNIX_SECONDS, and a time of day, with or without a date. Add a zone, unless this host is in UTC: Z, UTC, \
-local, an offset such as +02:00, or a name such as Europe/Berlin.
+`export --time` never includes a later write, but it can miss those of the last few seconds before that time, and then \
+says so. It accepts \"10m ago\", @UNIX_SECONDS, and a time of day, with or without a date. Add a zone, unless this \
+host is in UTC: Z, UTC, local, an offset such as +02:00, or a name such as Europe/Berlin.
 
 `load` first checks the whole file, the sizes and the permissions. It then puts the keys whose values differ. It is \
 not atomic, but can be repeated. It prints exactly the revisions that it wrote, even if it fails or is interrupted. To \
 revert it, run `quorate undo REVISIONS PREFIX --prefix` with that list.
 
-`load` drops Consul's flags. It refuses a file without keys, and output of etcdctl that is truncated or has no \
-values. To copy etcd's leases and users too, use `quorate import`.
+`load` drops Consul's flags. It rejects a file without keys, and output of etcdctl that is truncated or has no values. \
+To copy etcd's leases and users too, use `quorate import`.
 
 Examples:
   quorate export app/ > app.jsonl
@@ -315,7 +324,7 @@ Exit codes: 0 if all members are ready, 1 if the cluster has a quorum but lacks 
 quorum or cannot be reached, 5 without a valid login.
 
 --local is for a container's health check, and needs no login. It exits with 0 if the member is live, and otherwise \
-with 1. Without --endpoints, it asks the port in QUORATE_LISTEN_PROBES if that is set, or else the one in \
+with 1. Without --endpoints, it queries the port in QUORATE_LISTEN_PROBES if that is set, or else the one in \
 QUORATE_ENDPOINTS or QUORATE_LISTEN_CLIENT, or else 127.0.0.1:7401.
 
 Examples:
@@ -346,16 +355,16 @@ Examples:
   quorate status -o json | jq '.[] | select(.role == \"leader\") | .id'";
 
 pub(super) const MEMBERS: &str = "\
-A member without a vote is `not started` until it joins. It is then `catching up` if it will become a voter, and \
-otherwise a `read replica`. It is `unreachable` if the leader cannot reach it.
+A member without a vote is shown as `not started` until it joins. It is then `catching up` if it will become a voter, \
+and otherwise a `read replica`. It is `unreachable` if the leader cannot reach it.
 
 Examples:
   quorate members
   quorate member list -o json";
 
 pub(super) const MEMBER: &str = "\
-The leader makes one change at a time. It refuses a change that would leave the voters without a majority \
-that is reachable and up to date; --force overrides this check. Exit code 1 if there is no member with this id.
+The leader makes one change at a time. It rejects a change that would leave the voters without a majority that is \
+reachable and up to date; --force overrides this check. Exit code 1 if there is no member with this id.
 
 A removed replica with --peers joins again when it is restarted, so stop it for good before you remove it.
 
@@ -374,9 +383,9 @@ Examples:
   quorate transfer-leader 2";
 
 pub(super) const UPGRADE: &str = "\
-First restart the members with the new version, one at a time, and wait each time until the member is \
-ready. Until you run this command, you can return to the old version in the same way, and requests that the \
-old version cannot store are refused. Afterwards, the old version may be unable to read the log.
+First restart the members with the new version, one at a time, and wait each time until the member is ready. Until you \
+run this command, you can return to the old version in the same way, and requests that the old version cannot store \
+are rejected. Afterwards, the old version may be unable to read the log.
 
 Example:
   quorate upgrade";
@@ -423,9 +432,9 @@ Examples:
   quorate role get shop";
 
 pub(super) const AUTH: &str = "\
-Credentials do no harm while authentication is off, so give them to all clients first. The password of --user \
-comes from --password-file, from QUORATE_PASSWORD, or from the terminal. With a token, commands do not need to \
-log in. The token is not renewed.
+Credentials are ignored while authentication is off, so you can give them to all clients before you enable it. The \
+password of --user comes from --password-file, from QUORATE_PASSWORD, or from the terminal. A token from `auth login` \
+saves each command its own login, but is not renewed.
 
 `enable` fails unless the user root has a password, or your certificate names a user with the role root.
 

@@ -153,8 +153,8 @@ pub struct RestoreArgs {
 
 #[derive(Debug, Args)]
 pub struct BumpArgs {
-    /// Begin N above the data's last revision and log index, instead of at a revision of 16 digits. You vouch that
-    /// neither the old cluster nor an earlier restore of it got that far. Otherwise, fencing tokens repeat
+    /// Start N above the data's last revision and log index, instead of at a revision of 16 digits. Make sure that
+    /// neither the old cluster nor an earlier restore of it got that far, or fencing tokens will repeat
     #[arg(long, value_name = "N", value_parser = super::restore::parse_bump, allow_negative_numbers = true)]
     pub bump_revision: Option<NonZeroU64>,
 }

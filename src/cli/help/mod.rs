@@ -39,8 +39,8 @@ assigns its id, and promotes it to voter once it has caught up. The same command
 Exit codes: 0 stopped by a signal, 2 invalid configuration, 3 failed to start or failed while \
 running, 4 removed from the cluster.
 
-SIGHUP is ignored. --print-config does not open the files and ports that the settings name. It only warns about \
-a template, which lacks the member's own id, address or data directory.
+SIGHUP is ignored. --print-config does not open the files and ports that the settings name. It also accepts a template \
+that lacks the member's own id, address or data directory, and only warns about what is missing.
 
 Examples:
   quorate serve
@@ -133,14 +133,16 @@ revisions begin far above the old ones, which are compacted. Leases are reset to
 to live. The data directory must be empty. Exit code 2 if it is not, or if the backup is damaged. \
 A backup from standard input needs room for a temporary copy.
 
---revision and --time restore the keys as they were earlier; `quorate backup inspect` prints the \
-possible values. While clients write, the time is recorded every 5 seconds. Older times are kept further \
-apart, by up to about 2 % of their age. --time takes the same forms as in `quorate export`, and rejects a \
-time in the future. It restores no later write, and names the revisions that it leaves out although they \
-may be earlier. A running cluster knows more times than its backups, so `quorate export --time` can name a \
-later revision, which you can pass to --revision. A key \
-that was put with a time to live gets that time back. Other leases that have since ended are granted again \
-for 60 seconds, and their keys are listed.
+--revision and --time restore the keys as they were earlier; `quorate backup inspect` prints the possible values. \
+--time takes the same forms as in `quorate export`, and rejects a time in the future.
+
+The cluster records the time every 5 seconds while clients write, and later thins these records out, to gaps of up to \
+about 2 % of their age. --time therefore stops at the last revision that is known to be early enough, and prints the \
+revisions that it had to leave out. A running cluster has finer records than its backups, so `quorate export --time` \
+may find a later revision, which you can pass to --revision.
+
+A key that was put with a time to live gets that time back. Other leases that have since ended are granted again for \
+60 seconds, and their keys are listed.
 
 The backup is verified before anything changes. If FILE is -, standard input is first copied to the data \
 directory's disk, or to TMPDIR if that is set. For etcd's data, use `quorate import`.

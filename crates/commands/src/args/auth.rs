@@ -37,8 +37,8 @@ pub enum UserCommand {
         /// Grant this role too. Repeatable.
         #[arg(long = "role", value_name = "ROLE")]
         roles: Vec<String>,
-        /// Succeed if the user exists. It then gets this password and these roles, and keeps its other roles. Its
-        /// clients notice nothing unless the password differs.
+        /// Succeed if the user exists. The user then gets this password and these roles, and keeps any other roles.
+        /// Existing tokens stay valid unless the password changes.
         #[arg(long)]
         exist_ok: bool,
     },
@@ -60,7 +60,7 @@ pub enum UserCommand {
     /// List the users with their roles.
     #[command(after_help = help::USER)]
     List,
-    /// Give a role to a user.
+    /// Grant a role to a user.
     #[command(after_help = help::USER, alias = "grant-role")]
     Grant {
         /// Name of the user.
@@ -68,7 +68,7 @@ pub enum UserCommand {
         /// Name of the role.
         role: String,
     },
-    /// Take a role from a user.
+    /// Revoke a role from a user.
     #[command(after_help = help::USER, alias = "revoke-role")]
     Revoke {
         /// Name of the user.
@@ -100,7 +100,7 @@ pub enum RoleCommand {
         #[arg(long)]
         exist_ok: bool,
     },
-    /// Delete a role, and take it from all users.
+    /// Delete a role, and revoke it from all users.
     #[command(after_help = help::ROLE)]
     Delete {
         /// Name of the role.
@@ -126,7 +126,7 @@ pub enum RoleCommand {
         #[command(flatten)]
         keys: KeyArgs,
     },
-    /// Take a permission from a role. Give exactly the range that was granted.
+    /// Revoke a permission from a role. Give exactly the range that was granted.
     #[command(after_help = help::ROLE, alias = "revoke-permission")]
     Revoke {
         /// Name of the role.

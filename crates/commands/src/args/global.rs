@@ -38,7 +38,7 @@ pub struct GlobalArgs {
     /// True if `endpoints` is the default, in which case some of the members may not exist.
     #[arg(skip)]
     pub endpoints_defaulted: bool,
-    /// Consistency level; see `get --help` [default: linearizable]
+    /// Level such as lease or eventual [default: linearizable]
     #[arg(long, global = true, default_value = "linearizable", value_name = "LEVEL")]
     #[arg(value_parser = level())]
     #[arg(hide_possible_values = true, hide_default_value = true)]

@@ -80,8 +80,8 @@ pub struct HoldArgs {
     /// Pass these signals on to COMMAND, and keep the lock: HUP, QUIT, USR1, USR2 or WINCH.
     #[arg(long, value_parser = signals::forwardable, value_delimiter = ',', value_name = "SIGNAL,…")]
     pub forward_signal: Vec<Wanted>,
-    /// Leave out the notes of a run that goes well, such as waiting or skipping. Errors, warnings and the output of
-    /// COMMAND stay.
+    /// Suppress progress messages, such as those about waiting or skipping. Errors, warnings and the output of COMMAND
+    /// are still printed.
     #[arg(long)]
     pub quiet: bool,
     /// Command to run while holding the lock. Without one, print the key and token, and hold the

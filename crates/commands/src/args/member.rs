@@ -72,7 +72,7 @@ pub enum MemberCommand {
         /// New addresses of the member.
         #[arg(value_name = "PEER[,CLIENT]", value_parser = member_addr)]
         addresses: MemberAddrArg,
-        /// Change them even if the safety check refuses. The cluster may become unavailable.
+        /// Change them even if the safety check fails. The cluster may become unavailable.
         #[arg(long)]
         force: bool,
     },

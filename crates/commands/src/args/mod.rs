@@ -98,7 +98,7 @@ pub enum ClientCommand {
     Load {
         /// The file, or `-` for standard input.
         file: PathBuf,
-        /// Refuse a file that is larger than this after decompression, because it is checked in memory.
+        /// Reject a file that is larger than this after decompression, because it is checked in memory.
         #[arg(long, value_parser = byte_size::parse::<u64>, default_value = "256MiB", value_name = "SIZE")]
         bytes_max: u64,
         /// The format of the file, if its fields do not show that.

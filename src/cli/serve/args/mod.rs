@@ -179,7 +179,7 @@ struct UserFlags {
     /// How long the token of a login is valid [default: 5m]
     #[arg(long, env = "QUORATE_TOKEN_TTL", value_parser = duration, value_name = "TIME")]
     token_ttl: Option<String>,
-    /// Append a line of JSON to this file for each login, refused call and administrative call. The file is
+    /// Append a line of JSON to this file for each login, denied request and administrative request. The file is
     /// created again when it has been moved away [default: no audit log]
     #[arg(long, env = "QUORATE_AUDIT_LOG", value_name = "FILE")]
     audit_log: Option<PathBuf>,
@@ -241,13 +241,14 @@ struct StorageFlags {
     /// Take a snapshot when the log has grown by this much [default: 64MiB]
     #[arg(long, env = "QUORATE_SNAPSHOT_LOG_BYTES", value_parser = byte_size::<u64>, value_name = "SIZE")]
     snapshot_log_bytes: Option<u64>,
-    /// Keep earlier versions of keys for this long, even if a full index or disk then refuses writes. 0 disables
+    /// Keep earlier versions of keys for this long, even if that fills the index or the disk and writes are rejected. 0
+    /// disables
     /// automatic compaction. Without this option, a small history is kept at any age, a large one for an hour,
     /// and either is discarded early to make room for writes [default: not set]
     #[arg(long, env = "QUORATE_HISTORY_KEPT", value_parser = duration, value_name = "TIME")]
     history_kept: Option<String>,
-    /// History that is kept even if a full index or disk then refuses writes. Without this option, that is
-    /// all of --history-kept if it is set, and otherwise 10 seconds [default: not set]
+    /// Minimum history to keep, even if that fills the index or the disk and writes are rejected. Without this option,
+    /// the minimum is --history-kept if it is set, and otherwise 10 seconds [default: not set]
     #[arg(long, env = "QUORATE_HISTORY_KEPT_MIN", value_parser = duration, value_name = "TIME")]
     history_kept_min: Option<String>,
     /// Log entries to keep after a snapshot, for slow followers [default: 10000]
@@ -262,10 +263,10 @@ struct StorageFlags {
     /// Size of the cache of the newest values [default: 1/32 of the memory]
     #[arg(long, env = "QUORATE_VALUE_CACHE_BYTES", value_parser = byte_size::<usize>, value_name = "SIZE")]
     value_cache_bytes: Option<usize>,
-    /// Disk space to keep free. Writes that add data are refused below this threshold [default: 128MiB]
+    /// Disk space to keep free. Writes that add data are rejected below this threshold [default: 128MiB]
     #[arg(long, env = "QUORATE_FREE_BYTES_MIN", value_parser = byte_size::<u64>, value_name = "SIZE")]
     free_bytes_min: Option<u64>,
-    /// Memory for the index of keys. Above it, puts are refused [default: 1/4 of the memory beyond
+    /// Memory for the index of keys. Above it, puts are rejected [default: 1/4 of the memory beyond
     /// 100MiB]
     #[arg(long, env = "QUORATE_INDEX_BYTES_MAX", value_parser = byte_size::<u64>, value_name = "SIZE")]
     index_bytes_max: Option<u64>,
@@ -299,7 +300,7 @@ struct MonitoringFlags {
     /// build with the feature otlp [default: no traces]
     #[arg(long, env = "QUORATE_OTLP_ENDPOINT", value_name = "HOST:PORT")]
     otlp_endpoint: Option<String>,
-    /// Share of the calls without a traceparent that are traced, from 0 to 1 [default: 0]
+    /// Fraction of the requests without a traceparent that are traced, from 0 to 1 [default: 0]
     #[arg(long, env = "QUORATE_OTLP_SAMPLE_RATE", value_name = "FRACTION")]
     otlp_sample_rate: Option<f64>,
 }
@@ -338,7 +339,7 @@ struct LimitFlags {
     /// [default: 8192]
     #[arg(long, env = "QUORATE_INFLIGHT_READS_MAX", value_name = "COUNT")]
     inflight_reads_max: Option<usize>,
-    /// Maximum memory for the calls of all clients on this member [default: between 1/8 and 1/4 of the
+    /// Maximum memory for the requests of all clients on this member [default: between 1/8 and 1/4 of the
     /// memory, as close to 128MiB as possible]
     #[arg(long, env = "QUORATE_CLIENT_BYTES_MAX", value_parser = byte_size::<usize>, value_name = "SIZE")]
     client_bytes_max: Option<usize>,

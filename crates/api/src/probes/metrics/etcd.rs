@@ -16,7 +16,7 @@ const COPIES: [(&str, &str); 11] = [
     ("quorate_entries_committed_total", "etcd_server_proposals_committed_total"),
     ("quorate_entries_applied_total", "etcd_server_proposals_applied_total"),
     ("quorate_state_size_bytes", "etcd_mvcc_db_total_size_in_bytes"),
-    // etcd reports the size that would be left after a defragmentation, which frees nothing here.
+    // etcd reports the size that would be left after a defragmentation, which is not known here.
     ("quorate_state_size_bytes", "etcd_mvcc_db_total_size_in_use_in_bytes"),
     ("quorate_revision", "etcd_debugging_mvcc_current_revision"),
     ("quorate_compact_revision", "etcd_debugging_mvcc_compact_revision"),
