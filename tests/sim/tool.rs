@@ -44,7 +44,7 @@ enum Command {
     /// Runs each known bug until it is caught, then the same seeds without it. The exit code is 1
     /// if a bug was not caught, or if a seed failed without it.
     Mutants {
-        /// Names of the bugs to run (see docs/mutants.md). Default: all.
+        /// Names of the bugs to run (see crates/types/src/mutant.rs). Default: all.
         names: Vec<String>,
     },
     /// Prints the table of latencies in docs/performance.md.
@@ -118,7 +118,7 @@ struct One {
     /// Also prints the results of calls during each kind of fault.
     #[arg(long)]
     cells: bool,
-    /// Enables a known bug (see docs/mutants.md).
+    /// Enables a known bug (see crates/types/src/mutant.rs).
     #[arg(long)]
     mutant: Option<String>,
 }

@@ -1,8 +1,10 @@
 //! Known bugs that can be switched on, to prove that the simulator and the checker catch them.
 //!
 //! They require the `mutants` feature, which no release enables. Without it, `Mutant::is_on` is the constant
-//! `false`, and the compiler removes the bugs. `docs/mutants.md` says which real system had each bug, and
-//! `tests/sim/gallery.rs` lists them all.
+//! `false`, and the compiler removes the bugs. `tests/sim/gallery.rs` lists the runs that catch each.
+//!
+//! An *origin* is the system or paper in which a similar bug or hazard was described. The other bugs come from Quorate's own
+//! development.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -13,22 +15,28 @@ static CHOSEN: AtomicU8 = AtomicU8::new(0);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mutant {
     /// A restarted leader campaigns at once, although the read leases that it has granted may still be valid.
+    /// Origin: openraft.
     LeaderRestored,
     /// A restarted voter votes immediately, although it may have promised a lease to the leader before the
     /// restart.
+    /// Origin: openraft.
     VoteUnguarded,
     /// A member applies entries that its own log has not synced yet.
+    /// Origin: openraft.
     ApplyBeforeDurable,
     /// A restarted member forgets its committed position and serves reads from a state that is older than the
     /// one it served before the restart.
     CommittedPositionForgotten,
     /// A leader serves a linearizable read without confirming its leadership with a quorum.
+    /// Origin: etcd.
     ReadWithoutRound,
     /// A read joins a ReadIndex round that began before the read arrived.
+    /// Origin: etcd.
     RoundShared,
     /// A voter's answer to an earlier round confirms a later one.
     EarlierAnswerCounted,
     /// A command from the previous leader expires a lease that the new leader has renewed.
+    /// Origin: etcd.
     ExpiredByOldLeader,
     /// Snapshots omit the stored responses of sessions.
     SessionsForgotten,
@@ -36,46 +44,64 @@ pub enum Mutant {
     /// request was sent.
     StalenessFromReceipt,
     /// Writes are applied without checking their guards.
+    /// Origin: etcd 3.4.3 (Jepsen).
     GuardIgnored,
     /// The leader and its followers acknowledge entries before they are durable.
+    /// Origin: etcd.
     AcknowledgedBeforeDurable,
     /// A new leader serves reads before the first entry of its term is committed.
+    /// Origin: etcd, RedisRaft.
     FirstCommitUnawaited,
     /// A leader trusts its lease after its machine was suspended.
+    /// Origin: openraft.
     SuspensionIgnored,
     /// A leader that has lost its quorum does not check whether it was replaced, and keeps the followers it
     /// can still reach from electing a new leader.
+    /// Origin: openraft.
     QuorumUnprobed,
     /// Watches are not notified when a snapshot replaces the state.
+    /// Origin: etcd.
     SnapshotWithoutWatchEvent,
     /// The leader stops waiting for a proposed lease expiry whose outcome is unknown, although the
     /// expiry may still be committed.
     ExpiryOutcomeIgnored,
     /// A leader uses its lease for the full promised time, without a margin for clock drift.
+    /// Origin: openraft.
     LeaseWithoutMargin,
     /// A vote is sent before it is durable, so a restarted member can vote twice in a term.
+    /// Origin: Raft paper, figure 2; openraft in Databend.
     VoteNotPersisted,
     /// The applied position is written separately, after the data.
+    /// Origin: etcd.
     AppliedPositionSeparate,
     /// A restarted member applies its last entry again.
+    /// Origin: etcd.
     AppliedTwice,
     /// A lock waiter does not check whether its own queue entry still exists.
+    /// Origin: etcd.
     LockToDeadSession,
     /// Releasing a lock does not compare the fencing token.
+    /// Origin: etcd.
     UnlockWithoutToken,
     /// A watch that moves to another member resumes at that member's current revision and misses
     /// events.
+    /// Origin: etcd.
     WatchGap,
     /// A watch that moves to another member resumes at the last delivered revision, not after it,
     /// and repeats events.
+    /// Origin: etcd.
     WatchRepeatsEvents,
     /// A follower serves linearizable reads from its local state, without asking the leader.
+    /// Origin: Consul's default reads, ZooKeeper.
     StaleFollower,
     /// A client without a session retries a write whose outcome is unknown.
+    /// Origin: jetcd 0.8.2 (Jepsen).
     RetriedWithoutSession,
     /// A client without a session sends a write to a second member while the first is silent.
+    /// Origin: jetcd 0.8.2 (Jepsen).
     HedgedWithoutSession,
     /// Compaction also removes versions that are visible at the oldest readable revision.
+    /// Origin: etcd.
     CompactionTooFar,
     /// A leader treats one follower's read-index request as the acknowledgement of a quorum, in a
     /// cluster of any size.
@@ -84,8 +110,10 @@ pub enum Mutant {
     FoundersCounted,
     /// During joint consensus, a leader confirms a follower's read without heartbeats if it and the follower
     /// form a quorum of the new voters, even if they are not a quorum of the old voters.
+    /// Origin: Raft paper, section 6.
     OldVotersIgnored,
     /// A leader assumes that every voter promises the same lease duration as the leader does.
+    /// Origin: openraft.
     PromisesIgnored,
     /// A member whose log has lost entries rebuilds its state from the remaining ones instead of refusing to
     /// start.
@@ -134,6 +162,7 @@ pub enum Mutant {
     /// A leader keeps renewing the grant of a member that no longer stores entries.
     LaggardRenewed,
     /// A leader keeps its role although its disk hangs or crawls, or its processor is starved.
+    /// Origin: etcd.
     SickLeaderStays,
     /// A member keeps reading locally although it is sick, so that writes wait for it.
     SickMemberBorrows,

@@ -1,4 +1,4 @@
-//! Known bugs of linearizable reads, which the simulator must catch (docs/mutants.md). A release build
+//! Known bugs of linearizable reads, which the simulator must catch (docs/testing.md). A release build
 //! contains none of this.
 //!
 //! While one of them is switched on, a faulty relay sits between the reads and the task that confirms them.
