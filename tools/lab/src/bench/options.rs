@@ -211,9 +211,10 @@ impl Options {
         !matches!(self.consistency.route, Route::Any | Route::Leader)
     }
 
-    /// Whether operations share streams.
+    /// Whether operations share streams, as they always do in the Rust client.
     pub(super) fn is_pipelined(&self) -> bool {
-        self.pipeline || self.workload == Workload::Pipeline
+        let is_bare = matches!(self.driver, Driver::Plain | Driver::Etcd);
+        self.pipeline || self.workload == Workload::Pipeline || (!is_bare && self.workload.is_single_key())
     }
 
     /// Checks that the options are compatible with each other.

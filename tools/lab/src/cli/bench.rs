@@ -76,7 +76,7 @@ pub struct BenchArgs {
     /// Make plain gRPC calls, without the Rust client (put, get, mixed, txn, bulk, pipeline).
     #[arg(long)]
     pub plain: bool,
-    /// Send operations over one stream per connection instead of as separate calls (put, get,
+    /// With --plain: send operations over one stream per connection, as the Rust client always does (put, get,
     /// mixed, txn).
     #[arg(long, conflicts_with = "etcd")]
     pub pipeline: bool,

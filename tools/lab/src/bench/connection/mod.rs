@@ -297,10 +297,7 @@ fn connect_rust(
         ClientBuilder::new(endpoints).tls(options.tls.clone()).credentials(credentials.cloned());
     builder = builder.timeout(options.load.timeout).sessions(is_retrying);
     if !is_retrying {
-        builder = builder.retry_budget(0).pipeline_above(usize::MAX);
-    }
-    if options.is_pipelined() {
-        builder = builder.pipeline_above(0);
+        builder = builder.retry_budget(0);
     }
     Ok(Connection::Rust(builder.build()?, options.consistency))
 }
