@@ -7,6 +7,7 @@ use quorate_types::{CallOptions, Error, KeyValue, WriteAnswer};
 use serde::Serialize;
 
 use crate::{
+    Source,
     args::{GlobalArgs, GuardArgs, OutputForm},
     evidence,
     output::{self, AnswerObject},
@@ -36,6 +37,11 @@ impl<'a> Context<'a> {
     pub fn options(&self) -> CallOptions {
         let request_id = self.global.request_id.clone();
         CallOptions { timeout: Some(self.global.timeout), request_id, ..CallOptions::default() }
+    }
+
+    /// Returns the client with these options.
+    pub(crate) fn source(&self) -> Source {
+        Source { client: self.client.clone(), options: self.options() }
     }
 
     /// Returns the call options of a write with fencing guards.

@@ -18,7 +18,7 @@ pub mod evidence;
 pub mod exit_code;
 mod failure;
 mod help;
-mod history;
+pub mod history;
 mod import;
 mod interrupt;
 mod kv;
@@ -30,6 +30,7 @@ pub mod output;
 pub mod progress;
 mod revisions;
 pub mod signals;
+mod source;
 pub mod text_file;
 pub mod times;
 mod transfer;
@@ -55,6 +56,7 @@ pub use self::{
     credentials::SECRET_VARIABLES,
     failure::Failure,
     lock::{health::run_health_check, job::watchdog, since::times_of_entries},
+    source::Source,
 };
 
 impl ClientCommand {

@@ -21,6 +21,11 @@ impl Progress {
         Progress { in_place: io::stderr().is_terminal(), interval, printed: Mutex::new(Instant::now()) }
     }
 
+    /// Creates a printer that prints only urgent lines.
+    pub(crate) fn silent() -> Progress {
+        Progress { in_place: false, ..Progress::new(Duration::MAX) }
+    }
+
     /// Prints a line. If `urgent` is set, the minimum interval does not apply.
     pub fn print(&self, line: &str, urgent: bool) {
         if self.in_place {

@@ -3,18 +3,15 @@
 use std::time::Duration;
 
 use futures::{TryStreamExt, stream::BoxStream};
-use quorate_client::{
-    Client,
-    pb::{convert::error::from_detail, v1},
-};
-use quorate_types::{CallOptions, Error, Refusal, Revision, Watch, WatchEvent};
+use quorate_client::pb::{convert::error::from_detail, v1};
+use quorate_types::{Error, Refusal, Revision, Watch, WatchEvent};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
 };
 
 use super::REOPENINGS_MAX;
-use crate::Context;
+use crate::Source;
 
 /// The pause before a member is asked again whether it has reached a revision.
 const PROMPT_PAUSE: Duration = Duration::from_millis(1);
@@ -31,8 +28,7 @@ pub struct Part {
 /// A watch that can tell when it has delivered everything up to a revision. It continues on another member if its
 /// own fails.
 pub struct Events {
-    client: Client,
-    options: CallOptions,
+    source: Source,
     /// `start_revision` is the first revision that has not been received completely.
     watch: Watch,
     /// How many events of that revision have been received.
@@ -51,10 +47,9 @@ struct Stream {
 }
 
 impl Events {
-    pub fn new(context: &Context<'_>, watch: Watch) -> Events {
+    pub fn new(source: &Source, watch: Watch) -> Events {
         debug_assert!(watch.start_revision > 0, "a watch from revision 0 would skip the history");
-        let (client, options) = (context.client.clone(), context.options());
-        Events { client, options, watch, received: 0, stream: None, early: None }
+        Events { source: source.clone(), watch, received: 0, stream: None, early: None }
     }
 
     /// Returns the next part, or `None` once all events up to the revision `last` have been returned. That revision
@@ -71,7 +66,7 @@ impl Events {
             }
 
             // A member that is cut off keeps responding, but never reaches the revision.
-            let is_stuck = self.options.timeout.is_some_and(|timeout| moved_at.elapsed() > timeout);
+            let is_stuck = self.source.options.timeout.is_some_and(|timeout| moved_at.elapsed() > timeout);
             let error = match received {
                 Ok(()) if is_stuck => Error::deadline(format!("the changes up to revision {last}")),
                 Ok(()) => continue,
@@ -106,7 +101,7 @@ impl Events {
     async fn receive(&mut self) -> Result<(), Error> {
         let stream = match &mut self.stream {
             Some(stream) => stream,
-            None => self.stream.insert(self.open().await?),
+            None => self.stream.insert(Stream::open(&self.source, &self.watch, self.received).await?),
         };
         let response = stream.next().await?;
         let revision = response.header.map_or(0, |header| header.revision);
@@ -133,18 +128,18 @@ impl Events {
         self.early = Some(Part { revision, events });
         Ok(())
     }
-
-    async fn open(&self) -> Result<Stream, Error> {
-        let (prompts, receiver) = watch::channel(());
-        let create = v1::WatchCreate { fragment: true, ..self.watch.clone().into() };
-        let responses = self.client.watch_fragments(create, receiver, self.options.clone()).await?;
-
-        // Nothing is asked until the watch exists.
-        Ok(Stream { responses, prompts, awaits_progress: true, repeated: self.received })
-    }
 }
 
 impl Stream {
+    async fn open(source: &Source, watch: &Watch, repeated: usize) -> Result<Stream, Error> {
+        let (prompts, receiver) = watch::channel(());
+        let create = v1::WatchCreate { fragment: true, ..watch.clone().into() };
+        let responses = source.client.watch_fragments(create, receiver, source.options.clone()).await?;
+
+        // Nothing is asked until the watch exists.
+        Ok(Stream { responses, prompts, awaits_progress: true, repeated })
+    }
+
     /// Returns the next response. A request for progress makes sure that there is one.
     async fn next(&mut self) -> Result<v1::WatchResponse, Error> {
         if !self.awaits_progress {

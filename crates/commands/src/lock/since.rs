@@ -57,7 +57,7 @@ impl Departures {
         let mut deletions_left = DELETIONS_PER_READ * locks.len();
 
         let watch = Watch { start_revision: start + 1, no_put: true, ..Watch::new(keys.clone()) };
-        let mut events = Events::new(context, watch);
+        let mut events = Events::new(&context.source(), watch);
         while let Some(part) = events.next_until(now).await.ok()? {
             deletions_left = deletions_left.checked_sub(part.events.len())?;
             for name in part.events.iter().filter_map(|event| LockKey::name_in(&event.kv.key)) {

@@ -20,6 +20,11 @@ pub struct Revisions {
 }
 
 impl Revisions {
+    /// Returns the revisions `first..=last`.
+    pub fn run(first: Revision, last: Revision) -> Revisions {
+        Revisions { runs: vec![(first, last)] }
+    }
+
     /// Merges runs that are in any order, and may overlap.
     fn from_runs(mut runs: Vec<(Revision, Revision)>) -> Revisions {
         runs.sort_unstable();
@@ -78,7 +83,7 @@ impl Revisions {
 
 impl From<Revision> for Revisions {
     fn from(revision: Revision) -> Revisions {
-        Revisions { runs: vec![(revision, revision)] }
+        Revisions::run(revision, revision)
     }
 }
 

@@ -15,7 +15,7 @@ use super::{
     key_id::{KeyId, KeyIds},
     waste::Waste,
 };
-use crate::{Context, history::events::Events, progress::Progress, revisions::Revisions};
+use crate::{Source, history::events::Events, progress::Progress, revisions::Revisions};
 
 /// The keys are kept in memory up to this size. Beyond it, they can only be found by reading everything between the
 /// lowest and the highest.
@@ -71,13 +71,13 @@ struct Span(Option<(Bytes, Bytes)>);
 impl Changes {
     /// Reads the changes to `keys` from the first to the last of the `named` revisions.
     pub async fn read(
-        context: &Context<'_>,
+        source: &Source,
         named: &Revisions,
         keys: &KeyRange,
         progress: &Progress,
     ) -> Result<Changes, Error> {
         let watch = Watch { start_revision: named.first(), ..Watch::new(keys.clone()) };
-        let mut events = Events::new(context, watch);
+        let mut events = Events::new(source, watch);
         let mut changes = Changes::default();
         let mut changed_in_gaps = HashSet::new();
 
@@ -108,13 +108,13 @@ impl Changes {
     /// the keys between them are so busy that a watch for each is cheaper.
     pub async fn read_later(
         &mut self,
-        context: &Context<'_>,
+        source: &Source,
         named: &Revisions,
         now: Revision,
         progress: &Progress,
     ) -> Result<(), Error> {
         let Some(keys) = self.span().filter(|_| now > named.last()) else { return Ok(()) };
-        let mut events = Events::new(context, Watch { start_revision: named.last() + 1, ..Watch::new(keys) });
+        let mut events = Events::new(source, Watch { start_revision: named.last() + 1, ..Watch::new(keys) });
         let mut waste = Waste::new(self.keys(), WATCH_BYTES);
 
         while let Some(part) = events.next_until(now).await? {
@@ -133,7 +133,7 @@ impl Changes {
             if waste.is_excessive() && events.position() <= now {
                 let from = events.position();
                 drop(events);
-                return self.read_each_key(context, from, now, progress).await;
+                return self.read_each_key(source, from, now, progress).await;
             }
         }
         Ok(())
@@ -142,7 +142,7 @@ impl Changes {
     /// Adds each key's changes in the revisions `from..=now`. Adding a change twice does no harm.
     async fn read_each_key(
         &mut self,
-        context: &Context<'_>,
+        source: &Source,
         from: Revision,
         now: Revision,
         progress: &Progress,
@@ -150,7 +150,7 @@ impl Changes {
         let follow = async |key: &Bytes| {
             let mut trace = self.trace(key).unwrap_or_default();
             let watch = Watch { start_revision: from, ..Watch::new(KeyRange::key(key.clone())) };
-            let mut events = Events::new(context, watch);
+            let mut events = Events::new(source, watch);
             while let Some(part) = events.next_until(now).await? {
                 part.events.iter().for_each(|event| trace.add_unnamed(event));
             }

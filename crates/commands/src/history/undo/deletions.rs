@@ -6,7 +6,7 @@
 use quorate_types::{Error, KeyRange, Revision, Watch};
 
 use super::{key_id::KeySet, patience::Patience};
-use crate::{Context, Failure, history::events::Events};
+use crate::{Failure, Source, history::events::Events};
 
 /// The watch is read at least after this many revisions, so that it does not fall behind a compaction.
 const UNREAD_REVISIONS_MAX: u64 = 16;
@@ -24,12 +24,12 @@ pub(super) struct LaterDeletions {
 impl LaterDeletions {
     /// Starts to watch `keys` for deletions after a revision.
     pub async fn watch(
-        context: &Context<'_>,
+        source: &Source,
         keys: Option<KeyRange>,
         after: Revision,
     ) -> Result<LaterDeletions, Error> {
         let watch = keys.map(|keys| Watch { start_revision: after + 1, no_put: true, ..Watch::new(keys) });
-        let events = watch.map(|watch| Events::new(context, watch));
+        let events = watch.map(|watch| Events::new(source, watch));
 
         let mut deletions = LaterDeletions { events, keys: KeySet::default(), read: after, own: after };
         deletions.try_read_until(after).await?;

@@ -3,11 +3,13 @@
 use quorate_types::{Error, KeyRange, Revision, Watch, WatchEvent};
 
 use super::{plan::read_key, steps::Step};
-use crate::{Context, history::events::Events};
+use crate::{Source, history::events::Events};
 
 /// What has become of a transaction.
-pub(super) enum Fate {
+pub enum Fate {
+    /// It was applied at this revision.
     Applied(Revision),
+    /// It has changed nothing so far.
     NotApplied,
     /// The history that would tell is compacted.
     Unknown,
@@ -15,26 +17,26 @@ pub(super) enum Fate {
 
 /// Looks for the revision after `after`, and up to `last`, that has taken exactly these steps. They are sorted by key.
 pub(super) async fn find(
-    context: &Context<'_>,
+    source: &Source,
     steps: &[Step],
     after: Revision,
     last: Revision,
 ) -> Result<Fate, Error> {
-    match find_in_history(context, steps, after, last).await {
-        Err(Error::Compacted { .. }) => find_in_keys(context, steps, last).await,
+    match find_in_history(source, steps, after, last).await {
+        Err(Error::Compacted { .. }) => find_in_keys(source, steps, last).await,
         fate => fate,
     }
 }
 
 async fn find_in_history(
-    context: &Context<'_>,
+    source: &Source,
     steps: &[Step],
     after: Revision,
     last: Revision,
 ) -> Result<Fate, Error> {
     let (Some(lowest), Some(highest)) = (steps.first(), steps.last()) else { return Ok(Fate::NotApplied) };
     let keys = KeyRange::interval(lowest.key.clone(), KeyRange::key(highest.key.clone()).end);
-    let mut events = Events::new(context, Watch { start_revision: after + 1, ..Watch::new(keys) });
+    let mut events = Events::new(source, Watch { start_revision: after + 1, ..Watch::new(keys) });
 
     let is_planned = |WatchEvent { deleted, kv, .. }: &WatchEvent| {
         let step = steps.binary_search_by(|step| step.key.cmp(&kv.key)).map(|index| &steps[index]);
@@ -56,10 +58,10 @@ async fn find_in_history(
 }
 
 /// A key that is still as planned shows that the transaction was not applied. A restored key has its revision.
-async fn find_in_keys(context: &Context<'_>, steps: &[Step], last: Revision) -> Result<Fate, Error> {
+async fn find_in_keys(source: &Source, steps: &[Step], last: Revision) -> Result<Fate, Error> {
     let mut fate = Fate::Unknown;
     for step in steps {
-        match read_key(context, &step.key, 0).await? {
+        match read_key(source, &step.key, 0).await? {
             Some(pair) if pair.mod_revision == step.mod_revision => return Ok(Fate::NotApplied),
             Some(pair) if step.has_led_to(Some(&pair)) && pair.mod_revision <= last => {
                 fate = Fate::Applied(pair.mod_revision);

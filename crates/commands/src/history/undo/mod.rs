@@ -9,6 +9,8 @@
 //!    `deletions` finds the later changes that no condition can detect, and `leases` the keys that would have expired.
 //! 4. `obstacles` explains the conflicts.
 //!
+//! `one_key` applies the same rules to a single key, for the console.
+//!
 //! docs/adr/0040-undo.md has the reasons.
 
 mod changes;
@@ -17,6 +19,7 @@ mod key_id;
 mod leases;
 mod lost_write;
 mod obstacles;
+mod one_key;
 mod pairs;
 mod patience;
 mod permissions;
@@ -35,6 +38,10 @@ use tokio::time::Instant;
 use self::{
     changes::Changes, deletions::LaterDeletions, leases::Leases, obstacles::Obstacles, patience::Patience,
     report::Report, steps::Steps, write::Writer,
+};
+pub use self::{
+    lost_write::Fate,
+    one_key::{KeyWrite, Unwritten},
 };
 use super::Kept;
 use crate::{
@@ -100,15 +107,16 @@ async fn make_plan(
 ) -> Result<Plan, Failure> {
     let unreadable = |error| unreadable(error, selection.is_some());
     let searched = selection.clone().unwrap_or_else(KeyRange::all);
-    let kept = Kept::read(context, &searched).await.map_err(unreadable)?;
+    let source = &context.source();
+    let kept = Kept::read(source, &searched).await.map_err(unreadable)?;
     check_kept(named, &kept)?;
 
-    let mut changes = Changes::read(context, named, &searched, progress).await.map_err(unreadable)?;
+    let mut changes = Changes::read(source, named, &searched, progress).await.map_err(unreadable)?;
     let keys = selected_keys(named, selection, &changes)?;
 
     let now = kept.header.revision;
-    let deletions = LaterDeletions::watch(context, changes.deleted(), now).await?;
-    changes.read_later(context, named, now, progress).await?;
+    let deletions = LaterDeletions::watch(source, changes.deleted(), now).await?;
+    changes.read_later(source, named, now, progress).await?;
 
     let steps = plan::plan(context, &changes, named.first() - 1, now, report).await?;
     Ok(Plan { keys, steps, deletions })
@@ -128,7 +136,8 @@ async fn carry_out<'p>(
     permissions::check(context, &mut steps, patience, report).await?;
 
     if !report.is_dry_run {
-        let newest = patience.retry(|| Kept::read(context, &keys)).await??.header.revision;
+        let source = &context.source();
+        let newest = patience.retry(|| Kept::read(source, &keys)).await??.header.revision;
         Writer::new(context, report, patience, deletions, newest).write_all(&mut steps).await?;
     }
 

@@ -51,9 +51,10 @@ impl Obstacles {
         keys: &KeyRange,
         report: &Report<'_>,
     ) -> Result<Obstacles, Error> {
-        let now = Kept::read(context, keys).await?.header.revision;
+        let source = &context.source();
+        let now = Kept::read(source, keys).await?.header.revision;
         let watch = Watch { start_revision: named.first(), ..Watch::new(keys.clone()) };
-        let mut events = Events::new(context, watch);
+        let mut events = Events::new(source, watch);
 
         let mut obstacles = Obstacles::default();
         // The keys in conflict that a named revision has changed so far.

@@ -12,7 +12,7 @@ use super::{
     steps::{Action, Step, StepWriter, Steps},
     waste::Waste,
 };
-use crate::{Context, Failure};
+use crate::{Context, Failure, Source};
 
 /// The number of keys between two reports of progress.
 const PROGRESS_KEYS: u64 = 1024;
@@ -27,12 +27,12 @@ const GETS_BYTES: usize = 4 << 10;
 const READS_MAX: usize = 32;
 
 /// A key that the named revisions have changed.
-struct Versions {
-    key: Bytes,
+pub(super) struct Versions {
+    pub key: Bytes,
     /// The pair that the named revisions have replaced.
-    old: Option<KeyValue>,
-    now: Option<KeyValue>,
-    trace: Trace,
+    pub old: Option<KeyValue>,
+    pub now: Option<KeyValue>,
+    pub trace: Trace,
 }
 
 /// Compares the changed keys at the revision `start`, which precedes the named ones, and at the revision `now`. A key
@@ -96,7 +96,7 @@ impl Planner<'_, '_, '_> {
 
             let [mut old, now] = scans.each_mut().map(|scan| scan.take(&key));
             if let Some((_, revision)) = late_starts.next_if(|(late, _)| **late == key) {
-                old = read_key(context, &key, *revision).await?;
+                old = read_key(&context.source(), &key, *revision).await?;
             }
 
             match changes.trace(&key) {
@@ -110,9 +110,10 @@ impl Planner<'_, '_, '_> {
     /// Reads each of `keys` at both revisions.
     async fn read_each(&mut self, keys: impl Iterator<Item = &Bytes>) -> Result<(), Failure> {
         let Planner { context, changes, start, now, .. } = *self;
+        let source = &context.source();
         let read = async |key: &Bytes| {
             let start = changes.late_starts().get(key).copied().unwrap_or(start);
-            let (old, now) = try_join(read_key(context, key, start), read_key(context, key, now)).await?;
+            let (old, now) = try_join(read_key(source, key, start), read_key(source, key, now)).await?;
             Ok::<_, Error>(Versions {
                 key: key.clone(),
                 old,
@@ -148,17 +149,17 @@ impl Planner<'_, '_, '_> {
 
 /// Reads a key at a revision, where 0 means the latest.
 pub(super) async fn read_key(
-    context: &Context<'_>,
+    source: &Source,
     key: &Bytes,
     revision: Revision,
 ) -> Result<Option<KeyValue>, Error> {
     let range = Range { revision, ..Range::new(KeyRange::key(key.clone())) };
-    let mut answer = context.client.range_with(range, Consistency::default(), context.options()).await?;
+    let mut answer = source.client.range_with(range, Consistency::default(), source.options.clone()).await?;
     Ok(answer.result.kvs.pop())
 }
 
 impl Versions {
-    fn decide(&self, changes: &Changes) -> &'static [Action] {
+    pub fn decide(&self, changes: &Changes) -> &'static [Action] {
         let Versions { old, now, trace, .. } = self;
         let has_old_value = contents(now) == contents(old) || changes.was_left_as(*trace, old.as_ref());
         if has_old_value && !trace.is_interleaved {
@@ -213,7 +214,7 @@ impl Versions {
         }
     }
 
-    fn step(&self, action: Action, is_dry_run: bool) -> Step {
+    pub fn step(&self, action: Action, is_dry_run: bool) -> Step {
         let (old, now) = (self.old.as_ref(), self.now.as_ref());
         Step {
             key: self.key.clone(),

@@ -39,10 +39,10 @@ struct KeyLine {
 }
 
 /// Why a key is left out.
-struct Reason {
+pub(super) struct Reason {
     /// The name in JSON.
     name: &'static str,
-    text: &'static str,
+    pub text: &'static str,
 }
 
 pub(super) struct Report<'a> {
@@ -234,7 +234,7 @@ fn name(action: Action) -> &'static str {
     }
 }
 
-fn reason(action: Action) -> Option<Reason> {
+pub(super) fn reason(action: Action) -> Option<Reason> {
     let (name, text) = match action {
         Action::Restore | Action::Delete | Action::Conflict | Action::TooLarge => return None,
         Action::LeaveLockEntry => ("lock_entry", "an entry of a lock or an election"),

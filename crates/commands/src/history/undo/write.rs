@@ -144,7 +144,8 @@ impl<'a, 'c, 'p> Writer<'a, 'c, 'p> {
 
     /// The conditions of a repeated transaction also fail if an earlier attempt was applied.
     async fn find_earlier_attempt(&self, steps: &[Step], last: Revision) -> Result<Outcome, Failure> {
-        match self.patience.retry(|| lost_write::find(self.context, steps, self.newest, last)).await?? {
+        let source = &self.context.source();
+        match self.patience.retry(|| lost_write::find(source, steps, self.newest, last)).await?? {
             Fate::Applied(revision) if revision > self.newest => return Ok(Outcome::Applied(revision)),
             Fate::Applied(_) | Fate::NotApplied => {}
             Fate::Unknown => self.patience.note(
@@ -217,12 +218,13 @@ impl<'a, 'c, 'p> Writer<'a, 'c, 'p> {
             .await??;
         self.deletions.read_until(answer.header.revision, self.patience).await?;
 
+        let source = &self.context.source();
         let mut rest = Vec::new();
         for (mut step, result) in steps.into_iter().zip(answer.result.results) {
             // Large values can fill the response, which then leaves out the remaining pairs.
             let now = match result {
                 OpResult::Range(mut found) if !found.more => found.kvs.pop(),
-                _ => self.patience.retry(|| read_key(self.context, &step.key, 0)).await??,
+                _ => self.patience.retry(|| read_key(source, &step.key, 0)).await??,
             };
             if now.as_ref().map_or(0, |pair| pair.mod_revision) == step.mod_revision {
                 rest.push(step);
@@ -247,7 +249,7 @@ impl<'a, 'c, 'p> Writer<'a, 'c, 'p> {
 }
 
 /// Returns a transaction that takes the steps if all their keys are as planned.
-fn conditional(steps: &[Step]) -> Txn {
+pub(super) fn conditional(steps: &[Step]) -> Txn {
     let keys = |step: &Step| KeyRange::key(step.key.clone());
     let compare = |step: &Step| Compare {
         keys: keys(step),
