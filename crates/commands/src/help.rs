@@ -96,7 +96,8 @@ pub(super) const WATCH: &str = "\
 Delivers every event exactly once and in order, even if members fail. Prints \
 put<TAB>KEY<TAB>VALUE and delete<TAB>KEY lines, followed by the previous value with --prev-kv; \
 with -o json one object per event. Exits on SIGINT, on SIGTERM, or when its output is closed. \
---timeout limits the wait for the watch to start. Exit code 3 if the next event to deliver has \
+--timeout limits the wait for the watch to start. While no quorum answers, the watch waits, and says so on standard \
+error. Exit code 3 if the next event to deliver has \
 been compacted, or if the cluster was rebuilt. With a stored revision, also pass --cluster-id.
 
 COMMAND gets QUORATE_WATCH_EVENT_TYPE (put or delete), QUORATE_WATCH_KEY, QUORATE_WATCH_VALUE and \

@@ -28,6 +28,7 @@ mod lock;
 mod member;
 pub mod output;
 pub mod progress;
+pub mod quorum;
 mod revisions;
 pub mod signals;
 mod source;

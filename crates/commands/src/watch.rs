@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures::StreamExt;
-use quorate_client::api::{KvApi, WatchApi};
+use quorate_client::api::{KvApi, WatchApi, WatchStream};
 use quorate_types::{
     CallOptions, Consistency, Error, FIRST_REVISION, Range, Revision, Watch, WatchEvent, WatchUpdate,
 };
@@ -22,6 +22,7 @@ use super::{
     credentials::withhold,
     note,
     output::{self, EventObject, ProgressObject},
+    quorum,
     signals::{GRACE, Signals},
 };
 
@@ -50,7 +51,7 @@ pub(super) async fn watch(context: &mut Context<'_>, args: WatchArgs) -> Result<
         }
         context.client.watch_with(watch).await
     };
-    let mut updates = tokio::select! {
+    let updates = tokio::select! {
         updates = start => updates?,
         _ = signals.next() => return Ok(ExitCode::SUCCESS),
     };
@@ -58,6 +59,17 @@ pub(super) async fn watch(context: &mut Context<'_>, args: WatchArgs) -> Result<
         writeln!(context.out, "{}", row("REVISION", "TYPE", "KEY", "VALUE"))?;
         context.out.flush()?;
     }
+    quorum::warn_during(context.client.clone(), args.keys.range(), follow(context, &args, updates, signals))
+        .await
+}
+
+/// Prints each update, or runs the command for its events.
+async fn follow(
+    context: &mut Context<'_>,
+    args: &WatchArgs,
+    mut updates: WatchStream,
+    mut signals: Signals,
+) -> Result<ExitCode, Failure> {
     let mut left = args.count.map_or(usize::MAX, usize::from);
     while left > 0 {
         let mut update = tokio::select! {

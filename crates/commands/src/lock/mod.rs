@@ -27,7 +27,7 @@ use quorate_client::recipes::{
     LockOptions, election, lock,
     once::{self, JobAttempt},
 };
-use quorate_types::{ElectionLeader, Error, LockMode, LockState, Revision};
+use quorate_types::{ElectionLeader, Error, LockKey, LockMode, LockState, Revision};
 
 use self::{
     holder::{Role, hold},
@@ -40,6 +40,7 @@ use super::{
     args::{ClusterArgs, ElectArgs, HoldArgs, LockArgs, LockCommand, OutputForm},
     hint, note,
     output::{self, AnswerObject, LeaderObject, LockQueueObject},
+    quorum,
     signals::Signals,
     success_if,
     times::Timeline,
@@ -148,16 +149,21 @@ pub(super) async fn observe(
     let mut signals = Signals::new()?;
     let name = name.into_vec().into();
     let mut leaders = election::observe(&context.client, &name, after, context.options()).await?;
-    loop {
-        let leader = tokio::select! {
-            leader = leaders.next() => leader,
-            _ = signals.next() => None,
-        };
-        match leader {
-            Some(leader) => print_leader(context, leader?)?,
-            None => return Ok(ExitCode::SUCCESS),
+
+    let client = context.client.clone();
+    let follow = async {
+        loop {
+            let leader = tokio::select! {
+                leader = leaders.next() => leader,
+                _ = signals.next() => None,
+            };
+            match leader {
+                Some(leader) => print_leader(context, leader?)?,
+                None => return Ok(ExitCode::SUCCESS),
+            }
         }
-    }
+    };
+    quorum::warn_during(client, LockKey::queue(&name), follow).await
 }
 
 fn print_leader(context: &mut Context<'_>, leader: ElectionLeader) -> io::Result<()> {

@@ -1,6 +1,7 @@
 //! Tests of `quorate watch`.
 
 use std::{
+    fs::{self, File},
     io::{BufRead, BufReader, Read},
     process::{Child, Command, Stdio},
     time::Duration,
@@ -135,6 +136,45 @@ async fn a_command_that_ignores_signals_is_killed() {
         "the command was killed before its ten-second grace period ended"
     );
     assert_eq!(exit_code(&mut signalled_once.child).await, Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watch_and_observe_report_a_lost_quorum_and_its_return() {
+    let mut cluster = Cluster::three().await;
+    let from = cluster.node(1).put("k", "before").await.expect("a put").to_string();
+    let dir = tempfile::tempdir().expect("a directory");
+
+    let lines = [&["watch", "k", "--from-revision", &from][..], &["observe", "election"]];
+    let commands = lines.map(|line| {
+        let notes = dir.path().join(line[0]);
+        let mut command = cli::command();
+        command.args(["--endpoints", &cluster.endpoints().join(",")]).args(line);
+        command.stdout(Stdio::piped()).stderr(File::create(&notes).expect("a file"));
+
+        let mut child = command.spawn().expect("the program starts");
+        let mut running = Watching { lines: child.stdout.take().map(BufReader::new), child };
+        assert_ne!(running.line(), "", "{line:?} has started");
+        (running, notes)
+    });
+    let all_note = async |wanted: &str| {
+        for (_, notes) in &commands {
+            eventually(wanted, SOON, async || {
+                let text = fs::read_to_string(notes).expect("the notes");
+                if text.lines().last().is_some_and(|last| last.contains(wanted)) { Ok(()) } else { Err(text) }
+            })
+            .await;
+        }
+    };
+
+    cluster.kill(2);
+    cluster.kill(3);
+    all_note("warning: no quorum answers").await;
+    cluster.launch(2, &[]);
+    all_note("a quorum answers again").await;
+
+    cluster.cli(&["put", "k", "after", "--timeout", "30s"]).expect(0);
+    let [(mut watching, _), _observing] = commands;
+    assert_eq!(watching.line(), "put\tk\tafter\n");
 }
 
 async fn exit_code(child: &mut Child) -> Option<i32> {
