@@ -1,21 +1,9 @@
 // What the console says when it cannot reach the cluster.
 
-import { Cluster } from "./support/cluster.js";
-import { expect, test as base } from "./support/test.js";
-
-const test = base.extend(
-  /** @type {import("@playwright/test").Fixtures<{secure: Cluster}>} */ ({
-    secure: async ({}, use) => {
-      const cluster = await Cluster.ofThree("--tls");
-      await use(cluster);
-      await cluster.remove();
-    },
-  }),
-);
+import { expect, panes, test } from "./support/console.js";
 
 test("over TLS, the page names each stage of an outage, and recovers", async ({ page, start, secure }) => {
-  const file = (/** @type {string} */ name) => `${secure.dir}/certs/${name}.pem`;
-  const tls = ["--tls-ca", file("ca"), "--tls-cert", file("admin"), "--tls-key", file("admin-key")];
+  const { tls } = secure;
   // On a busy machine, an election can leave the outcome of a write unknown.
   await expect(() => secure.client(["put", "greeting", "hello", ...tls])).toPass();
   await expect(() => secure.client(["get", "greeting", "--route", "3", ...tls])).toPass();
@@ -50,4 +38,28 @@ test("over TLS, the page names each stage of an outage, and recovers", async ({ 
   await secure.control("start");
   await expect(page.getByRole("link", { name: "greeting" })).toBeVisible();
   await expect(page.getByRole("alert")).toHaveCount(0);
+});
+
+test("without a quorum, a watch says so, and a key loads or is read stale", async ({ page, start, three }) => {
+  await expect(() => three.client(["put", "greeting", "hello"])).toPass();
+  await expect(() => three.client(["get", "greeting", "--route", "1"])).toPass();
+  const url = await start("console", "--endpoints", three.address(1), "--timeout", "2s").url();
+  const watch = await page.context().newPage();
+  await watch.goto(`${url}#watch`);
+  await expect(watch.getByText("● live")).toBeVisible();
+  await page.goto(`${url}#keys`);
+  const { tree, detail } = panes(page);
+  await expect(tree.getByRole("link")).toBeVisible();
+
+  for (const id of ["2", "3"]) await three.control("kill", id);
+  await tree.getByRole("link").click();
+  await expect(detail).toContainText("Loading…");
+  await detail.getByRole("link", { name: "accept stale data" }).click();
+  await expect(detail.getByLabel("Value")).toHaveText("hello");
+  await expect(watch.getByRole("alert")).toContainText("No quorum answers");
+  await expect(watch.getByText("● live")).toHaveCount(0);
+
+  await three.control("start");
+  await expect(watch.getByText("● live")).toBeVisible();
+  await expect(watch.getByRole("alert")).toHaveCount(0);
 });

@@ -2,12 +2,7 @@
 
 import { readFile } from "node:fs/promises";
 
-import { expect, test } from "./support/test.js";
-
-/** @param {import("@playwright/test").Page} page */
-function panes(page) {
-  return { tree: page.getByRole("navigation", { name: "Keys" }), detail: page.getByRole("region", { name: "Chosen key" }) };
-}
+import { expect, lookUp, panes, test } from "./support/console.js";
 
 test("the tree is paged, searched and walked by keyboard", async ({ page, start, cluster }) => {
   const names = Array.from({ length: 130 }, (_, i) => String(i).padStart(3, "0"));
@@ -26,8 +21,7 @@ test("the tree is paged, searched and walked by keyboard", async ({ page, start,
 
   const search = async (/** @type {string} */ kind, /** @type {string} */ text) => {
     await page.getByLabel("Kind of search").selectOption(kind);
-    await page.getByRole("searchbox").fill(text);
-    await page.getByRole("searchbox").press("Enter");
+    await lookUp(page, text);
   };
   await search("Value contains", "LEAF 129");
   await expect(tree.getByRole("link")).toHaveText(["tree/129"]);
@@ -35,6 +29,7 @@ test("the tree is paged, searched and walked by keyboard", async ({ page, start,
   await expect(tree.getByRole("link")).toHaveCount(10);
   await search("Key contains", "nowhere");
   await expect(tree).toContainText(/0 results in \d+ keys\./);
+  await page.getByLabel("Escapes").check();
   await search("Key contains", "\\q");
   await expect(tree.getByRole("alert")).toContainText("is not an escape");
 });
@@ -81,6 +76,7 @@ test("an edit never overwrites a version that its author has not seen", async ({
   await save("unanswered");
   await expect(detail).toContainText("The outcome is unknown");
 
+  page.once("dialog", (dialog) => dialog.accept());
   await page.reload();
   await detail.getByRole("button", { name: "Delete" }).click();
   await detail.getByRole("button", { name: "Delete this key" }).click();
@@ -106,4 +102,14 @@ test("a large binary value is shown in part, downloaded whole, and survives an e
   await expect(detail).toContainText("The values are the same");
   const [download] = await Promise.all([page.waitForEvent("download"), detail.getByRole("link", { name: "Download" }).click()]);
   expect((await readFile(await download.path())).equals(value)).toBe(true);
+});
+
+test("the way back from stale data keeps the chosen key", async ({ page, start, cluster }) => {
+  await cluster.put(["stale", "chosen"]);
+  await page.goto(`${await start("console", ...cluster.options).url()}#keys?stale=1`);
+  const { tree, detail } = panes(page);
+  await tree.getByRole("link", { name: "stale" }).click();
+  await page.getByRole("link", { name: "Read current data" }).click();
+  await expect(page.getByText("This data may be stale")).toHaveCount(0);
+  await expect(detail.getByLabel("Value")).toHaveText("chosen");
 });

@@ -1,6 +1,6 @@
 // The tabs "Watch", "Locks" and "Leases", and hostile text in every tab.
 
-import { expect, test } from "./support/test.js";
+import { expect, lookUp, test } from "./support/console.js";
 
 test("a watch keeps a bounded number of rows, and resumes after a pause without a gap", async ({ page, start, cluster }) => {
   await page.goto(`${await start("console", ...cluster.options).url()}#watch?prefix=watched/`);
@@ -18,9 +18,55 @@ test("a watch keeps a bounded number of rows, and resumes after a pause without 
   }
   await expect(rows).toHaveCount(300);
 
-  await page.getByRole("searchbox").fill("\\q");
-  await page.getByRole("searchbox").press("Enter");
+  await page.getByLabel("Escapes").check();
+  await lookUp(page, "\\q");
   await expect(page.getByRole("alert")).toContainText("is not an escape");
+});
+
+test("a watch keeps its log during a visit to a key, and adds what happened meanwhile", async ({ page, start, cluster }) => {
+  await page.goto(`${await start("console", ...cluster.options).url()}#watch?prefix=visited/`);
+  await expect(page.getByText("● live")).toBeVisible();
+  await cluster.put(["visited/before", "shown"]);
+  await page.getByRole("link", { name: "visited/before" }).click();
+  await expect(page.getByLabel("Value")).toHaveText("shown");
+
+  await cluster.put(["visited/meanwhile", ""]);
+  await page.goBack();
+  await expect(page.locator(".changes tbody tr")).toHaveText([/meanwhile/, /before/]);
+});
+
+test("a selection survives the updates of Locks, Leases and Members", async ({ page, start, fresh }) => {
+  const url = await start("console", ...fresh.options).url();
+  const lock = (/** @type {string} */ name) => start("lock", name, "--ttl", "5m", ...fresh.options);
+  /** @type {(text: import("@playwright/test").Locator, update: () => Promise<void>) => Promise<void>} */
+  const expectSelected = async (text, update) => {
+    const selected = await text.innerText();
+    await text.selectText();
+    await update();
+    expect(await page.evaluate(() => String(getSelection()))).toBe(selected);
+  };
+
+  lock("second");
+  await page.goto(`${url}#locks`);
+  await expectSelected(page.locator(".queue a"), async () => {
+    const age = page.locator(".queue td:last-child");
+    await expect(age).not.toHaveText(await age.innerText());
+    lock("first");
+    await expect(page.locator(".lock h2")).toHaveText(["first", "second"]);
+  });
+  await expect(page.locator(".queue th:nth-child(2)")).toHaveText(["Who", "Who"]);
+
+  await page.goto(`${url}#leases`);
+  await expectSelected(page.locator(".leases a").first(), async () => {
+    await fresh.gateway("lease/grant", { ID: 1, TTL: 3000 });
+    await expect(page.locator(".leases a").first()).toHaveText("1");
+  });
+
+  await page.goto(`${url}#members`);
+  await expectSelected(page.locator(".address .mono"), async () => {
+    const figures = page.locator(".facts");
+    await expect(figures).not.toHaveText(String(await figures.textContent()));
+  });
 });
 
 test("a lock shows its holder, its token and its queue, and follows a handover", async ({ page, start, cluster }) => {

@@ -56,6 +56,12 @@ export class Cluster {
     this.options = ["--endpoints", endpoints.join(), "--timeout", "30s"];
   }
 
+  /** The client options that reach a cluster which was started with `--tls`. */
+  get tls() {
+    const file = (/** @type {string} */ name) => `${this.dir}/certs/${name}.pem`;
+    return ["--tls-ca", file("ca"), "--tls-cert", file("admin"), "--tls-key", file("admin-key")];
+  }
+
   /** @param {number} id */
   address(id) {
     return `127.0.0.1:${this.basePort + id}`;
@@ -97,6 +103,17 @@ export class Cluster {
     const base64 = (/** @type {string | Buffer} */ bytes) => Buffer.from(bytes).toString("base64");
     const puts = pairs.map(([key, value, lease]) => ({ requestPut: { key: base64(key), value: base64(value), lease } }));
     while (puts.length > 0) await this.gateway("kv/txn", { success: puts.splice(0, 100) });
+  }
+
+  /** Returns the newest revision. */
+  async revision() {
+    return Number((await this.gateway("kv/range", { key: btoa("any") })).header.revision);
+  }
+
+  /** Discards all history. */
+  async compact() {
+    await this.put(["compaction", ""]);
+    await this.client(["compact", String(await this.revision())]);
   }
 
   async remove() {

@@ -15,8 +15,9 @@ use crate::support::{
 };
 
 /// Every route of the API, with parameters that would reveal or change the key `secret`.
-const ROUTES: [&str; 13] = [
+const ROUTES: [&str; 15] = [
     "GET /api/tabs?",
+    "GET /api/client-options?",
     "GET /api/members?",
     "GET /api/keys?",
     "GET /api/keys/value?key=secret",
@@ -28,6 +29,7 @@ const ROUTES: [&str; 13] = [
     "GET /api/leases?",
     "GET /api/leases/keys?id=1",
     "POST /api/keys/write?",
+    "POST /api/keys/outcome?",
     "GET /api/unknown?",
 ];
 
@@ -190,6 +192,49 @@ async fn a_write_needs_the_option_and_the_current_revision() {
     assert_eq!(client.get("key").await.unwrap().value().unwrap()[..], *b"\xff\0");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restoration_follows_the_rules_of_undo() {
+    let (cluster, client) = one_member().await;
+    let console = Console::start(&cluster, &["--allow-writes"]);
+    let run = |lines: &[&str]| {
+        for line in lines {
+            cluster.cli(&Vec::from_iter(line.split(' '))).expect(0);
+        }
+    };
+    let revision = || console.get("/keys/value?key=any")["revision"].clone();
+    run(&["lease grant --id 7 --ttl 1h", "lease grant --id 8 --ttl 1h"]);
+
+    // Each row has the put to restore, what happens before and after the page reads the key, and the response.
+    let rows: [(&str, &[&str], &[&str], &str); 7] = [
+        ("put a old", &["put a new", "del a"], &[], "revision"),
+        ("put b old --lease 7", &["put b new", "del b"], &[], "revision"),
+        ("put c old --lease 8", &["lease revoke 8"], &[], "its former lease has ended"),
+        ("put d/7 old --lease 7", &["del d/7"], &[], "an entry of a lock"),
+        ("put e old", &["del e", "put e leader --lease 7"], &[], "taken it over with its lease"),
+        ("put f old", &["del f"], &["put f new", "del f"], "has changed since you read it"),
+        ("put g old", &["put g new", "put g old"], &[], "already has this value"),
+    ];
+    for (put, before, after, expected) in rows {
+        let key = put.split(' ').nth(1).unwrap();
+        run(&[put]);
+        let (to, old) = (revision(), client.get(key).await.unwrap().kv.unwrap());
+        run(before);
+        let seen = revision();
+        run(after);
+
+        let edit = json!({"key": key, "seen": seen, "mod_revision": 0, "change": {"restore": to}});
+        let unwritten = revision();
+        let reply = console.call("POST /api/keys/write?", &edit);
+        assert!(reply.body.contains(expected), "{put}: {}", reply.body);
+        if reply.status == 200 {
+            let now = client.get(key).await.unwrap().kv.unwrap();
+            assert_eq!((now.value, now.lease), (old.value, old.lease), "{put}");
+        } else {
+            assert_eq!(revision(), unwritten, "{put}");
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_listing_that_is_cut_continues_without_gaps_or_repeats() {
     let (cluster, client) = one_member().await;
@@ -240,4 +285,7 @@ async fn a_user_sees_the_keys_that_its_roles_allow_and_no_others() {
     assert_eq!(console.list("search=e").0, ["a/mine/1", "b/mine"]);
     let refused = console.call("GET /api/keys/value?key=secret", &Value::Null);
     assert!(refused.body.contains("permission denied"), "{}", refused.body);
+
+    let endpoints = format!("--endpoints {}", cluster.client_addr(1));
+    assert_eq!(console.get("/client-options?"), json!([endpoints, "--user app"]), "without the password");
 }

@@ -1,6 +1,11 @@
 //! The options that the client commands share.
 
-use std::{path::PathBuf, sync::OnceLock, time::Duration};
+use std::{
+    os::unix::ffi::OsStrExt,
+    path::{self, Path, PathBuf},
+    sync::OnceLock,
+    time::Duration,
+};
 
 use clap::{Args, ValueEnum};
 use futures::future::join_all;
@@ -14,6 +19,7 @@ use super::parsers::{level, positive_duration};
 use crate::{
     credentials::{PASSWORD, TOKEN, USER_VARIABLE},
     note,
+    output::shell_word,
 };
 
 /// Options of the client commands. Each has one line of help. `src/cli/client_options` in the
@@ -203,6 +209,36 @@ impl GlobalArgs {
             }
             token => Ok(token),
         }
+    }
+
+    /// Returns the options with which another command reaches the same cluster as the same user, quoted for a shell. They
+    /// contain no secret.
+    pub fn access_options(&self) -> Vec<String> {
+        let option = |name: &str, value: &[u8]| format!("--{name} {}", shell_word(value));
+        let mut options = Vec::new();
+        if !self.endpoints_defaulted {
+            options.push(option("endpoints", self.endpoints.join(",").as_bytes()));
+        }
+
+        // The password can follow the name, after a colon.
+        let user = self.user.as_ref().and_then(|user| user.expose().split(':').next());
+        options.extend(user.filter(|name| !name.is_empty()).map(|name| option("user", name.as_bytes())));
+
+        let files = [
+            ("tls-ca", &self.tls_ca),
+            ("tls-cert", &self.tls_cert),
+            ("tls-key", &self.tls_key),
+            ("password-file", &self.password_file),
+            ("token-file", &self.token_file),
+        ];
+        for (name, file) in files {
+            // The other command has its own standard input, and may run in another directory.
+            let file = file.as_deref().filter(|file| *file != Path::new("-"));
+            if let Some(Ok(file)) = file.map(path::absolute) {
+                options.push(option(name, file.as_os_str().as_bytes()));
+            }
+        }
+        options
     }
 
     /// Returns the TLS files, or `None` for a plaintext connection.

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     leases::{self, CALLS_MAX},
     preview::Preview,
+    suggestions,
 };
 use crate::{
     escaped::Escaped,
@@ -55,6 +56,8 @@ pub(super) struct Page {
 #[derive(Default, Serialize)]
 struct Lock {
     name: Escaped,
+    /// The name as an argument of a command.
+    argument: Option<String>,
     /// The first entries of the queue.
     entries: Vec<Entry>,
     holders: usize,
@@ -136,8 +139,9 @@ impl Lock {
         queue: Option<LockState>,
         timeline: Option<&Timeline>,
     ) -> Lock {
+        let argument = suggestions::argument(&name);
         let Some(queue) = queue else {
-            return Lock { name: Escaped(name), has_more: true, ..Lock::default() };
+            return Lock { name: Escaped(name), argument, has_more: true, ..Lock::default() };
         };
         let shown = &queue.entries[..queue.entries.len().min(ENTRIES_MAX)];
         let mut entries: Vec<_> = shown.iter().map(Entry::new).collect();
@@ -154,6 +158,7 @@ impl Lock {
         let holders = queue.entries.iter().filter(|entry| entry.holds).count();
         Lock {
             name: Escaped(name),
+            argument,
             entries,
             holders,
             waiters: queue.entries.len() - holders,

@@ -9,19 +9,20 @@ mod locks;
 mod members;
 mod preview;
 mod rights;
+mod suggestions;
 mod watch;
 
-use std::{io::Write, process::ExitCode};
+use std::{future::ready, io::Write, process::ExitCode};
 
 use axum::{Router, routing::get};
 use clap::Args;
 use futures::future::LocalBoxFuture;
-use quorate_client::ClientBuilder;
+use quorate_client::{Client, ClientBuilder};
 use quorate_commands::{Failure, GlobalArgs, OutputForm, output, signals::Signals};
 use quorate_types::Error;
 use serde_json::json;
 
-use crate::server::{Asset, ListenArgs, Server, Site, Tab, assets};
+use crate::server::{Asset, Exact, ListenArgs, Server, Site, Tab, assets};
 
 const TABS: [Tab; 5] = [
     Tab { id: "members", title: "Members", module: "page/views/members.js" },
@@ -32,12 +33,14 @@ const TABS: [Tab; 5] = [
 ];
 
 const ASSETS: &[Asset] = assets![
+    "page/views/command.js",
     "page/views/format.js",
     "page/views/keys/detail.js",
     "page/views/keys/diff.js",
     "page/views/keys/editor.js",
     "page/views/keys/history.js",
     "page/views/keys/index.js",
+    "page/views/keys/submit.js",
     "page/views/keys/tree.js",
     "page/views/leases.js",
     "page/views/live.js",
@@ -88,7 +91,7 @@ pub fn run(
 ) -> LocalBoxFuture<'_, Result<ExitCode, Failure>> {
     // Boxed, so that the commands are compiled here and not again in the crate that awaits them.
     Box::pin(async move {
-        let site = site(global.client()?, args.allow_writes)?;
+        let site = tabs(connect(global.client()?)?, args.allow_writes, &global.access_options());
         let mut signals = Signals::new().map_err(Failure::other)?;
         let server = Server::bind(&args.listen).await?;
         match global.output {
@@ -101,14 +104,26 @@ pub fn run(
     })
 }
 
-/// Returns the tabs of the console, for the cluster that `client` reaches.
+/// Returns the tabs of the console, for a cluster that `client` reaches without TLS or credentials.
 ///
 /// # Errors
 /// Fails if the client cannot be built.
 pub fn site(client: ClientBuilder, allow_writes: bool) -> Result<Site, Error> {
+    let client = connect(client)?;
+    let endpoints = format!("--endpoints {}", output::shell_word(client.endpoints().join(",").as_bytes()));
+    Ok(tabs(client, allow_writes, &[endpoints]))
+}
+
+fn connect(client: ClientBuilder) -> Result<Client, Error> {
     // Without a session, the console adds no lease to the cluster that it shows.
-    let client = client.sessions(false).retry_budget(RETRY_BUDGET).build()?;
+    client.sessions(false).retry_budget(RETRY_BUDGET).build()
+}
+
+/// `options` lead the commands that the page suggests to the same cluster.
+fn tabs(client: Client, allow_writes: bool, options: &[String]) -> Site {
+    let options = options.to_vec();
     let api = Router::new()
+        .route("/client-options", get(move || ready(Exact(options.clone()))))
         .route("/watch", get(watch::watch))
         .route("/locks", get(locks::list))
         .route("/leases", get(leases::list))
@@ -116,5 +131,5 @@ pub fn site(client: ClientBuilder, allow_writes: bool) -> Result<Site, Error> {
         .merge(keys::router(allow_writes))
         .with_state(client.clone())
         .merge(members::router(client));
-    Ok(Site::new(&TABS, ASSETS, api))
+    Site::new(&TABS, ASSETS, api)
 }

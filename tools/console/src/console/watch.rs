@@ -1,23 +1,23 @@
 //! A live watch. The page gets a few batches a second, however fast the keys change.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, future::ready, time::Duration};
 
 use axum::{
     extract::{Query, State},
     response::Response,
 };
-use futures::{StreamExt, stream};
+use futures::{Stream, StreamExt, stream};
 use quorate_client::{
     Client,
     api::{WatchApi, WatchStream},
 };
+use quorate_commands::{output, quorum};
 use quorate_types::{Error, KeyRange, Refusal, Revision, Watch, WatchEvent, WatchUpdate};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{preview::Preview, rights};
+use super::{preview::Preview, rights, suggestions};
 use crate::{escaped::Escaped, server::Events};
-use quorate_commands::output;
 
 /// How long changes are collected for one batch.
 const BATCH_TIME: Duration = Duration::from_millis(150);
@@ -35,6 +35,20 @@ pub(super) struct Request {
     prefix: String,
     /// The `next` of the last batch, or 0 to start now.
     from: Revision,
+}
+
+#[derive(Serialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+enum Message {
+    /// The watch has started. `example_key` is one of its keys, as an argument of a command.
+    Started {
+        example_key: Option<String>,
+    },
+    Batch(Batch),
+    /// Whether a quorum answers, and otherwise why not. A member without one still reports progress.
+    Quorum {
+        problem: Option<String>,
+    },
 }
 
 #[derive(Default, Serialize)]
@@ -58,18 +72,33 @@ struct Change {
     value: Option<Preview>,
 }
 
-/// Streams batches. After an error the stream ends, and the page opens another.
+/// Streams messages. After an error the stream ends, and the page opens another.
 pub(super) async fn watch(
     State(client): State<Client>,
     Query(request): Query<Request>,
     events: Events,
 ) -> Response {
-    let updates = open(&client, request).await.unwrap_or_else(|error| stream::iter([Err(error)]).boxed());
-    // The end of the stream may be seen twice: while filling a batch, and when starting the next.
-    events.send(stream::unfold(updates.fuse().boxed(), next_batch))
+    let (keys, updates) = match open(&client, request).await {
+        Ok(opened) => opened,
+        Err(error) => return events.send(batches(stream::iter([Err(error)]).boxed())),
+    };
+
+    let started = Message::Started { example_key: suggestions::example_key(&keys) };
+    let quorum = quorum::changes(client, keys)
+        .map(|answer| Message::Quorum { problem: answer.err().map(|error| error.to_string()) });
+
+    // The checks of the quorum never end, so `None` marks the end of the batches.
+    let merged = stream::select(batches(updates).map(Some).chain(stream::iter([None])), quorum.map(Some));
+    events.send(stream::iter([started]).chain(merged.scan((), |(), message| ready(message))))
 }
 
-async fn open(client: &Client, request: Request) -> Result<WatchStream, Error> {
+fn batches(updates: WatchStream) -> impl Stream<Item = Message> {
+    // The end of the updates may be seen twice: while filling a batch, and when starting the next.
+    stream::unfold(updates.fuse().boxed(), next_batch).map(Message::Batch)
+}
+
+/// Returns the keys that are watched, and their updates.
+async fn open(client: &Client, request: Request) -> Result<(KeyRange, WatchStream), Error> {
     let Escaped(prefix) = request.prefix.parse().map_err(Error::Invalid)?;
     let watch = Watch {
         start_revision: request.from,
@@ -79,9 +108,9 @@ async fn open(client: &Client, request: Request) -> Result<WatchStream, Error> {
     match client.watch_with(watch.clone()).await {
         Err(error) if rights::is_denied(&error) => {
             let keys = readable_part(client, &watch.keys).await?;
-            client.watch_with(Watch { keys, ..watch }).await
+            Ok((keys.clone(), client.watch_with(Watch { keys, ..watch }).await?))
         }
-        whole => whole,
+        whole => Ok((watch.keys, whole?)),
     }
 }
 

@@ -2,6 +2,7 @@
 
 import { get } from "./lib/api.js";
 import { configure, el, fill } from "./lib/dom.js";
+import { mayDiscardDraft } from "./lib/draft.js";
 
 /** @typedef {{id: string, title: string, module: string}} Tab */
 
@@ -45,6 +46,10 @@ function unavailable(error) {
 const tabs = await get("/tabs").catch(() => []);
 if (tabs.length > 0) {
   fill(navigation, tabs.map((tab) => el("a", { href: `#${tab.id}` }, tab.title)));
-  addEventListener("hashchange", () => showCurrent(tabs));
+  addEventListener("hashchange", ({ oldURL }) => {
+    // The browser has changed the URL already, and cannot be stopped.
+    if (mayDiscardDraft()) showCurrent(tabs);
+    else history.pushState(null, "", oldURL);
+  });
   await showCurrent(tabs);
 }

@@ -29,6 +29,7 @@ const SHARED: &[Asset] = assets![
     "page/lib/api.js",
     "page/lib/bytes.js",
     "page/lib/dom.js",
+    "page/lib/draft.js",
     "page/main.js",
     "page/style.css",
 ];

@@ -28,6 +28,7 @@ pub(super) fn router(allow_writes: bool) -> Router<Client> {
         .route("/keys/download", get(versions::download))
         .route("/keys/history", get(versions::history))
         .route("/keys/writable", get(move || ready(Exact(allow_writes))))
+        .route("/keys/outcome", post(write::outcome).layer(DefaultBodyLimit::max(EDIT_BYTES_MAX)))
         .route("/keys/write", write.layer(DefaultBodyLimit::max(EDIT_BYTES_MAX)))
 }
 

@@ -10,13 +10,27 @@ const MARKS_MAX = 1000;
 const PLAIN = { "\\\\": "\\", "\\n": "\n", "\\t": "\t", "\\x20": " " };
 
 /**
- * Shows escaped bytes, with the escapes marked.
+ * Shows escaped bytes. Text that needs no escape but for its backslashes appears as it is typed.
  * @param {string} escaped
  */
 export function bytes(escaped) {
+  const parts = escaped.split("\\\\");
+  return parts.some((part) => part.includes("\\")) ? withEscapes(escaped) : isolated(parts.join("\\"));
+}
+
+/**
+ * Shows escaped bytes, with every escape marked.
+ * @param {string} escaped
+ */
+export function withEscapes(escaped) {
   const parts = escaped.split(ESCAPES);
   const marked = parts.slice(0, 2 * MARKS_MAX).map((part, i) => (i % 2 ? el("span", { class: "escape" }, part) : part));
-  return el("bdi", { class: "bytes", dir: "ltr" }, marked, parts.slice(2 * MARKS_MAX).join(""));
+  return isolated(marked, parts.slice(2 * MARKS_MAX).join(""));
+}
+
+/** @param {import("./dom.js").Child[]} parts */
+function isolated(...parts) {
+  return el("bdi", { class: "bytes", dir: "ltr" }, ...parts);
 }
 
 /**
@@ -33,9 +47,10 @@ export function toPlain(escaped) {
 }
 
 /**
- * Escapes ordinary text for the API.
+ * Escapes what the user has typed for the API. A backslash stands for itself, unless the user has asked for escapes.
  * @param {string} text
+ * @param {boolean} hasEscapes
  */
-export function fromPlain(text) {
-  return text.replaceAll("\\", "\\\\");
+export function fromTyped(text, hasEscapes) {
+  return hasEscapes ? text : text.replaceAll("\\", "\\\\");
 }

@@ -1,9 +1,10 @@
 // The tab "Leases": each lease with the time that it has left, and the keys of one lease.
 
 import { el, fill } from "../lib/dom.js";
+import { command } from "./command.js";
 import { duration, number } from "./format.js";
 import { poll } from "./live.js";
-import { badge, empty, heading, href, keyLink, layOut, leaseLink, lookup, pager, refresh, row, table } from "./parts.js";
+import { badge, empty, heading, href, keyLink, layOut, leaseLink, lookup, pager, refresh, rowWithId, table } from "./parts.js";
 
 /** @typedef {import("../lib/api.js").U64} U64 */
 /** @typedef {{id: U64, ttl_ms: U64, remaining_ms: U64, is_session: boolean, key_count: U64}} Lease */
@@ -28,15 +29,11 @@ export function show(root, signal, parameters) {
   signal.addEventListener("abort", () => clearInterval(timer));
 
   const [leases, links] = [el("div"), el("div")];
-  let shown = "";
   const keys = id === null ? null : keysOf(id, parameters.get("keys_after"), signal);
   poll("/leases", { id, after }, { notices, signal }, (/** @type {{leases: Lease[], next: U64 | null}} */ page) => {
     if (!leases.isConnected) fill(list, leases, keys, links);
     if (keys) keys.hidden = page.leases.length === 0;
-    // The table is rebuilt only if more than the countdowns has changed, so that an id can be selected and copied.
-    const layout = JSON.stringify(page.leases.map((lease) => ({ ...lease, remaining_ms: 0 })));
-    if (layout !== shown) refresh(leases, page.leases.length > 0 ? card(page.leases) : none(id));
-    shown = layout;
+    refresh(leases, page.leases.length > 0 ? card(page.leases) : none(id));
     ticks = [...leases.querySelectorAll(".countdown")].map((cell, i) => countdown(cell, page.leases[i]));
     refresh(links, pager("leases", id === null && after === null, page.next));
   });
@@ -45,13 +42,13 @@ export function show(root, signal, parameters) {
 /** @param {string | null} id */
 function none(id) {
   if (id !== null) return empty("No such lease", `Lease ${id} has expired, was revoked, or never existed.`);
-  return empty("No leases", "Run ", el("code", {}, "quorate lease grant 60s"), " to see one count down.");
+  return empty("No leases", "Run ", command("lease", "grant", "--ttl", "60s"), " to see one count down.");
 }
 
 /** @param {Lease[]} leases */
 function card(leases) {
   const rows = leases.map(({ id, ttl_ms, is_session, key_count }) =>
-    row([leaseLink(id), " ", is_session && badge("", "session")], el("div", { class: "countdown" }), duration(ttl_ms), number(key_count)),
+    rowWithId(id, [leaseLink(id), " ", is_session && badge("", "session")], el("div", { class: "countdown" }), duration(ttl_ms), number(key_count)),
   );
   return el("div", { class: "card flush" }, table("leases", ["Lease", "Time left", "Time to live", "Keys"], el("tbody", {}, rows)));
 }

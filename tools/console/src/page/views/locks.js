@@ -2,21 +2,22 @@
 
 import { bytes } from "../lib/bytes.js";
 import { el } from "../lib/dom.js";
+import { command } from "./command.js";
 import { number } from "./format.js";
 import { poll } from "./live.js";
-import { badge, empty, heading, href, layOut, leaseLink, lookup, notice, pager, preview, refresh, row, table } from "./parts.js";
+import { badge, bytesLookup, empty, heading, href, layOut, leaseLink, notice, pager, preview, refresh, rowWithId, table, typed } from "./parts.js";
 
 /** @typedef {import("../lib/api.js").U64} U64 */
 /** @typedef {{holds: boolean, mode: string, token: U64, lease: U64, value: import("./parts.js").Preview, since: string | null}} Entry */
-/** @typedef {{name: string, entries: Entry[], holders: number, waiters: number, has_more: boolean}} Lock */
+/** @typedef {{name: string, argument: string | null, entries: Entry[], holders: number, waiters: number, has_more: boolean}} Lock */
 /** @typedef {{locks: Lock[], next: U64 | null, is_partial: boolean}} Page */
 
 const EXPLANATION = "An election is a lock whose holder is the leader. Each new holder gets a larger fencing token.";
 
 /** @type {import("../main.js").View["show"]} */
 export function show(root, signal, parameters) {
-  const [name, after] = [parameters.get("name"), parameters.get("after")];
-  const find = lookup({ label: "Name of a lock", action: "Find", value: name }, (text) => (location.hash = href("locks", { name: text || null })));
+  const [name, after] = [typed(parameters, "name"), parameters.get("after")];
+  const find = bytesLookup({ label: "Name of a lock", action: "Find", name: "name", parameters }, (query) => (location.hash = href("locks", query)));
   const notices = el("div", { class: "notices" });
   const list = el("div", { class: "stack" }, el("p", { class: "quiet" }, "Loading…"));
   layOut(root, heading("Locks and elections", EXPLANATION, find), notices, list);
@@ -38,25 +39,26 @@ export function show(root, signal, parameters) {
 function none(name, isPart) {
   if (name !== null) return empty("This lock is free", "No client holds ", bytes(name), " or waits for it.");
   if (isPart) return empty("No locks on this page", "None of the leases that were searched has one.");
-  return empty("No locks are held", "Run ", el("code", {}, "quorate lock backup"), " in two terminals to see a holder and a queue.");
+  return empty("No locks are held", "Run ", command("lock", "backup"), " in two terminals to see a holder and a queue.");
 }
 
 /** @param {Lock} lock */
-function card({ name, entries, holders, waiters, has_more }) {
+function card({ name, argument, entries, holders, waiters, has_more }) {
+  const advice = argument !== null && [" To see the whole queue, run ", command("lock", "inspect", argument)];
   if (entries.length === 0) {
-    return notice("", "Not read:", "too many keys start with ", bytes(`${name}/`), ". If it is a lock, ", el("code", {}, "quorate lock inspect"), " lists its queue.");
+    return notice("", "Not read:", "too many keys start with ", bytes(`${name}/`), ".", advice);
   }
   const atLeast = has_more ? "at least " : "";
   const hidden = holders + waiters - entries.length;
   let place = 0;
   const rows = entries.map((entry) =>
-    row(entry.holds ? badge("good", "✓ holds") : badge("", `waits, #${++place}`), preview(entry.value), entry.token, entry.mode, leaseLink(entry.lease), entry.since ?? "unknown"),
+    rowWithId(entry.token, entry.holds ? badge("good", "✓ holds") : badge("", `waits, #${++place}`), preview(entry.value), entry.token, entry.mode, leaseLink(entry.lease), entry.since ?? "unknown"),
   );
   return el(
     "section",
-    { class: "card lock" },
+    { class: "card lock", "data-id": name },
     el("header", {}, el("h2", {}, bytes(name)), el("span", { class: "quiet" }, `${number(holders)} holding, ${atLeast}${number(waiters)} waiting`)),
-    table("queue", ["State", "Value", "Token", "Mode", "Lease", "Since"], el("tbody", {}, rows)),
-    hidden > 0 && el("p", { class: "quiet" }, `And ${atLeast}${number(hidden)} more: `, el("code", {}, "quorate lock inspect"), " lists them."),
+    table("queue", ["State", "Who", "Token", "Mode", "Lease", "Since"], el("tbody", {}, rows)),
+    hidden > 0 && el("p", { class: "quiet" }, `And ${atLeast}${number(hidden)} more.`, advice),
   );
 }

@@ -1,8 +1,8 @@
 // The elements that several of the console's tabs use.
 
 import { parameters } from "../lib/api.js";
-import { bytes } from "../lib/bytes.js";
-import { el, fill, stylesheet } from "../lib/dom.js";
+import { bytes, fromTyped } from "../lib/bytes.js";
+import { configure, el, fill, stylesheet } from "../lib/dom.js";
 import { sentence, size } from "./format.js";
 
 /** @typedef {import("../lib/api.js").U64} U64 */
@@ -61,6 +61,30 @@ export function lookup({ label, action, value, pattern }, submit, ...before) {
 }
 
 /**
+ * A form that asks for a key, a prefix or a name, and starts with the text that the URL has under `name`.
+ * @param {{label: string, action: string, name: string, parameters: URLSearchParams}} field
+ * @param {(changes: Record<string, string | null>) => unknown} submit Gets the parameters that {@link typed} reads.
+ * @param {Child[]} before Other controls.
+ */
+export function bytesLookup({ label, action, name, parameters }, submit, ...before) {
+  const hasEscapes = el("input", { type: "checkbox", checked: parameters.has("escapes") });
+  const submitText = (/** @type {string} */ text) => submit({ [name]: text || null, escapes: text && hasEscapes.checked ? "1" : null });
+  const form = lookup({ label, action, value: parameters.get(name) }, submitText, ...before);
+  form.append(el("label", { class: "option", title: "Read escapes such as \\xff and \\\\" }, hasEscapes, "Escapes"));
+  return form;
+}
+
+/**
+ * Returns what the user has entered in a {@link bytesLookup}, escaped for the API.
+ * @param {URLSearchParams} parameters
+ * @param {string} name
+ */
+export function typed(parameters, name) {
+  const text = parameters.get(name);
+  return text ? fromTyped(text, parameters.has("escapes")) : null;
+}
+
+/**
  * @param {string} label
  * @param {() => unknown} onclick
  * @param {string} [kind] A class of the theme.
@@ -93,6 +117,7 @@ export function notice(state, title, ...details) {
  */
 export function failure(problem, ...remedies) {
   if (problem.status === 0) return null;
+  if (problem.status === 410) return notice("loose", "This version was compacted.", "The cluster no longer has it, but a backup may.");
   if (problem.status !== 502) return notice("bad", "The request was refused.", sentence(problem.message));
   const members = el("a", { href: "#members" }, "See the members");
   return notice("bad", "Cannot read from the cluster.", sentence(problem.message), " Trying again. ", members, ...remedies);
@@ -121,6 +146,15 @@ export function table(name, columns, body) {
 /** @param {Child[]} cells */
 export function row(...cells) {
   return el("tr", {}, cells.map((cell) => el("td", {}, cell)));
+}
+
+/**
+ * A row that {@link refresh} recognizes by its id, wherever it moves.
+ * @param {U64} id
+ * @param {Child[]} cells
+ */
+export function rowWithId(id, ...cells) {
+  return configure(row(...cells), { "data-id": id });
 }
 
 /** @param {[name: string, value: Child][]} pairs */
@@ -159,15 +193,35 @@ export function pager(tab, isFirst, next) {
 }
 
 /**
- * Replaces the children of an element unless they are the same, so that a refresh keeps the user's selection and a
- * screen reader does not repeat itself. The focus stays on the link that had it.
+ * Updates the children of an element, but keeps every node that is still the same. So a refresh does not disturb the
+ * selection, the focus or a click, and a screen reader does not repeat itself. The children must have no listeners.
  * @param {HTMLElement} element
  * @param {Child[]} children
  */
 export function refresh(element, ...children) {
-  const fresh = fill(/** @type {HTMLElement} */ (element.cloneNode()), ...children);
-  if (fresh.isEqualNode(element)) return;
-  const focused = element.contains(document.activeElement) && document.activeElement;
-  fill(element, [...fresh.childNodes]);
-  if (focused) [...element.querySelectorAll("a")].find((link) => link.isEqualNode(focused))?.focus();
+  patch(element, fill(el("div"), ...children));
+}
+
+/**
+ * Gives a node the children of `model`. An old child is reused for a new one with the same tag and attributes.
+ * @param {Node} node
+ * @param {Node} model
+ */
+function patch(node, model) {
+  const unused = [...node.childNodes];
+  const children = [...model.childNodes].map((fresh) => {
+    const shell = fresh.cloneNode();
+    const index = unused.findIndex((old) => old.cloneNode().isEqualNode(shell));
+    if (index < 0) return fresh;
+
+    const [old] = unused.splice(index, 1);
+    if (!old.isEqualNode(fresh)) patch(old, fresh);
+    return old;
+  });
+
+  // Removing comes first, so that the reused children need not move, which would clear a selection too.
+  for (const old of unused) old.remove();
+  for (const [i, child] of children.entries()) {
+    if (node.childNodes[i] !== child) node.insertBefore(child, node.childNodes[i] ?? null);
+  }
 }

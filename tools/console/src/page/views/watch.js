@@ -2,82 +2,113 @@
 
 import { subscribe } from "../lib/api.js";
 import { el, fill } from "../lib/dom.js";
+import { command } from "./command.js";
 import { count, sentence } from "./format.js";
-import { badge, button, empty, heading, href, keyLink, layOut, lookup, notice, preview, refresh, row, table } from "./parts.js";
+import { badge, button, bytesLookup, empty, heading, href, keyLink, layOut, notice, preview, refresh, row, table, typed } from "./parts.js";
 
 /** @typedef {import("../lib/api.js").U64} U64 */
 /** @typedef {{revision: U64, key: string, value: import("./parts.js").Preview | null}} Change */
 /** @typedef {{changes: Change[], skipped: number, next: U64 | null, is_compacted: boolean, problem: string | null}} Batch */
+/** @typedef {{type: "started", example_key: string | null} | {type: "quorum", problem: string | null} | ({type: "batch"} & Batch)} Message */
 
 /** The page keeps this many rows, and drops the oldest. */
 const ROWS_MAX = 300;
 
+/** @type {Log | null} It outlives a visit to another tab, and then continues where it stopped. */
+let lastLog = null;
+
 /** @type {import("../main.js").View["show"]} */
 export function show(root, signal, parameters) {
-  const prefix = parameters.get("prefix");
-  const field = { label: "Prefix, or empty for all keys", action: "Watch", value: prefix };
-  const choose = lookup(field, (text) => (location.hash = href("watch", { prefix: text || null })));
-  const log = new Log();
-  const toggle = button("Pause", () => {
-    toggle.textContent = log.toggle() ? "Resume" : "Pause";
-  });
-  layOut(root, heading("Watch", `Changes as they happen, newest first. The page keeps the last ${ROWS_MAX}.`, choose, toggle), log.element);
+  const prefix = typed(parameters, "prefix");
+  const log = lastLog?.prefix === prefix ? lastLog : new Log(prefix);
+  lastLog = log;
+
+  const field = { label: "Prefix, or empty for all keys", action: "Watch", name: "prefix", parameters };
+  const choose = bytesLookup(field, (query) => (location.hash = href("watch", query)));
+  layOut(root, heading("Watch", `Changes as they happen, newest first. The page keeps the last ${ROWS_MAX}.`, choose, log.toggle), log.element);
+
   signal.addEventListener("abort", () => log.connection.abort());
-  log.start(prefix);
+  log.setPaused(log.isPaused);
 }
 
 class Log {
   notices = el("div", { class: "notices" });
-  state = el("p", { class: "state" }, badge("", "connecting"));
+  state = el("p", { class: "state" });
   body = el("tbody");
-  content = el("div", {}, empty("No changes yet", "Run ", el("code", {}, "quorate put greeting hello"), " to see one."));
+  content = el("div", {}, empty("No changes yet"));
   element = el("div", { class: "log" }, this.notices, this.state, this.content);
+  toggle = button("Pause", () => this.setPaused(!this.isPaused));
   connection = new AbortController();
-  /** @type {string | null} */
-  prefix = null;
+  isPaused = false;
   /** @type {U64 | null} The revision at which to resume after a pause or a lost connection. */
   next = null;
   total = 0;
+  /** @type {{quorum?: string | null, watch?: string | null}} Each is undefined until it is known, and null if all is well. */
+  problems = {};
 
   /** @param {string | null} prefix */
-  start(prefix) {
+  constructor(prefix) {
     this.prefix = prefix;
-    this.connection = new AbortController();
-    subscribe("/watch", (batch) => this.receive(batch), this.connection.signal, () => ({ prefix, from: this.next }));
   }
 
-  /** Pauses or resumes, and returns true if the watch is now paused. */
-  toggle() {
-    const isPausing = !this.connection.signal.aborted;
-    if (isPausing) this.connection.abort();
-    else this.start(this.prefix);
-    this.showState(badge("", isPausing ? "paused" : "connecting"));
-    return isPausing;
+  /** @param {boolean} isPaused */
+  setPaused(isPaused) {
+    this.isPaused = isPaused;
+    this.toggle.textContent = isPaused ? "Resume" : "Pause";
+    this.problems = {};
+    this.showState();
+
+    this.connection.abort();
+    if (isPaused) return;
+    this.connection = new AbortController();
+    subscribe("/watch", (message) => this.receive(message), this.connection.signal, () => ({ prefix: this.prefix, from: this.next }));
+  }
+
+  /** @param {Message} message */
+  receive(message) {
+    if (message.type === "started") this.suggest(message.example_key);
+    else if (message.type === "quorum") this.problems.quorum = message.problem && `no quorum answers: ${message.problem}`;
+    else this.addBatch(message);
+    this.showState();
+  }
+
+  /** @param {string | null} key */
+  suggest(key) {
+    if (key === null || this.body.childElementCount > 0) return;
+    refresh(this.content, empty("No changes yet", "Run ", command("put", key, "hello"), " to see one."));
   }
 
   /** @param {Batch} batch */
-  receive({ changes, skipped, next, is_compacted, problem }) {
+  addBatch({ changes, skipped, next, is_compacted, problem }) {
     this.next = next ?? this.next;
     this.total += changes.length + skipped;
+    this.problems.watch = problem;
+
     if (skipped > 0) this.add(gap(`${count(skipped, "change")} came too fast to be shown.`));
     changes.forEach((change) => this.add(changeRow(change)));
     if (is_compacted) this.add(gap(`Changes before revision ${next} were compacted before they could be shown.`));
-    refresh(this.notices, problem !== null && notice("bad", "The watch is interrupted.", sentence(problem), " Trying again."));
-    this.showState(problem === null ? badge("good", "● live") : badge("bad", "✕ interrupted"));
   }
 
   /** @param {HTMLElement} line */
   add(line) {
-    if (!this.body.isConnected) {
+    if (this.body.childElementCount === 0) {
       fill(this.content, el("div", { class: "card flush" }, table("changes", ["Revision", "Change", "Key", "Value"], this.body)));
     }
     this.body.prepend(line);
     if (this.body.childElementCount > ROWS_MAX) this.body.lastElementChild?.remove();
   }
 
-  /** @param {HTMLElement} state */
-  showState(state) {
-    refresh(this.state, state, el("span", { class: "quiet num" }, count(this.total, "change")));
+  showState() {
+    const problem = this.problems.quorum ?? this.problems.watch ?? null;
+    refresh(this.notices, problem !== null && notice("bad", "The watch is interrupted.", sentence(problem), " Trying again."));
+    refresh(this.state, this.stateBadge(), el("span", { class: "quiet num" }, count(this.total, "change")));
+  }
+
+  stateBadge() {
+    const { quorum, watch } = this.problems;
+    if (this.isPaused) return badge("", "paused");
+    if (quorum || watch) return badge("bad", "✕ interrupted");
+    return quorum === null && watch === null ? badge("good", "● live") : badge("", "connecting");
   }
 }
 

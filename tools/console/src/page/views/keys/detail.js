@@ -1,20 +1,22 @@
 // One key: its value, its facts and its history.
 
 import { url } from "../../lib/api.js";
-import { bytes, toPlain } from "../../lib/bytes.js";
+import { bytes, toPlain, withEscapes } from "../../lib/bytes.js";
 import { el, fill } from "../../lib/dom.js";
+import { mayDiscardDraft } from "../../lib/draft.js";
 import { size } from "../format.js";
 import { read } from "../live.js";
 import { badge, button, empty, facts, href, leaseLink, notice } from "../parts.js";
-import { deletion, editor } from "./editor.js";
+import { deletion, editor, restoration } from "./editor.js";
 import { history } from "./history.js";
 
 /** @typedef {import("../../lib/api.js").U64} U64 */
 /** @typedef {import("./index.js").Context} Context */
 /**
  * @template [Value=string]
- * @typedef {{value: Value, size: number, create_revision: U64, mod_revision: U64, version: U64, lease: U64, time: string | null}} Version
+ * @typedef {{value: Value, size: number, create_revision: U64, mod_revision: U64, version: U64, lease: U64}} Version
  */
+/** @typedef {{revision: U64, version: Version | null, time: string | null}} Snapshot A key at one revision. */
 
 /** A longer value is shown in part, because laying out megabytes of text takes a browser seconds. */
 const SHOWN_CHARACTERS_MAX = 20_000;
@@ -26,31 +28,56 @@ const SHOWN_CHARACTERS_MAX = 20_000;
  */
 export async function showKey(pane, { key, revision, outcome }, context) {
   if (key === null) return void fill(pane, empty("Choose a key", "Its value and its history appear here."));
-  const [actions, notices, body] = [el("div", { class: "tools" }), el("div"), el("div", { class: "stack" })];
-  fill(pane, el("header", {}, el("h2", {}, bytes(key)), actions), outcome, notices, body);
-  /** @type {Version | null | undefined} */
-  const version = await read("/keys/value", { key, revision, stale: context.stale }, { ...context, notices });
-  if (version === undefined) return;
-  if (version === null) return void fill(body, empty("This key does not exist", "It was deleted, or never written."));
+  const [actions, notices, main, rest] = [el("div", { class: "tools" }), el("div"), el("div"), el("div", { class: "stack" })];
+  fill(pane, el("header", {}, el("h2", {}, bytes(key)), actions), outcome, notices, main, rest);
 
-  const main = el("div", {}, valueBox(version.value));
-  // A past version is edited as a new key, which fails if the key exists now.
-  const base = revision === null ? version : null;
-  const edit = (/** @type {string} */ value) => replace(main, editor({ key, base, value }, context));
+  /** @type {(revision: string | null) => Promise<Snapshot | undefined>} */
+  const readAt = (revision) => read("/keys/value", { key, revision, stale: context.stale }, { ...context, notices });
+  fill(main, el("p", { class: "quiet" }, "Loading…"));
+  // Every change is made to the present key, even while a past version is shown. Reading it second keeps it the newer.
+  const past = revision === null ? undefined : await readAt(revision);
+  const pastNotices = [...notices.childNodes];
+  const now = await readAt(null);
+  fill(main);
+  if (now === undefined) return;
+
+  const base = { key, now };
   const isEditable = context.isWritable && !context.stale;
+  const edit = (/** @type {string} */ value) => replace(main, () => editor(base, value, context));
+  /** @param {Snapshot} old */
+  const restore = ({ revision, version }) => {
+    if (version === null) return;
+    const shown = valueBox(version.value);
+    replace(main, () => restoration(base, { revision, version, shown, edit }, context));
+  };
+  fill(rest, history(base, isEditable ? restore : null, context));
+
+  const shown = revision === null ? now : past;
+  if (revision !== null) {
+    const present = el("a", { href: href("keys", { key, stale: context.stale || null }) }, "Show it as it is now");
+    fill(notices, pastNotices, past ? notice("loose", `This is the key at revision ${revision}.`, present) : present);
+  }
+  if (shown === undefined) return;
+
+  const { version, time } = shown;
+  if (version === null) return void fill(main, absence(revision));
+  fill(main, valueBox(version.value));
+  rest.prepend(factsOf(version, time));
+
+  const isCurrent = version.mod_revision === now.version?.mod_revision;
   fill(
     actions,
     el("a", { class: "button", href: url("/keys/download", { key, revision, stale: context.stale }), download: true }, "Download"),
-    isEditable && button(base ? "Edit" : "Restore", () => edit(version.value)),
-    isEditable && base && button("Delete", () => replace(main, deletion(key, base, context)), "danger"),
+    isEditable && isCurrent && button("Edit", () => edit(version.value)),
+    isEditable && isCurrent && button("Delete", () => replace(main, () => deletion(base, context)), "danger"),
+    isEditable && !isCurrent && button("Restore", () => restore(shown)),
   );
-  fill(
-    body,
-    revision !== null && notice("loose", `This is the key at revision ${revision}.`, el("a", { href: href("keys", { key }) }, "Show it as it is now")),
-    main,
-    factsOf(version),
-    history(key, version, isEditable ? edit : null, context),
-  );
+}
+
+/** @param {string | null} revision */
+function absence(revision) {
+  if (revision !== null) return empty("This key did not exist then");
+  return empty("This key does not exist", "It was deleted, or never written.");
 }
 
 /**
@@ -60,26 +87,31 @@ export async function showKey(pane, { key, revision, outcome }, context) {
 export function showNewKey(pane, context) {
   const main = el("div");
   fill(pane, el("header", {}, el("h2", {}, "New key")), main);
-  replace(main, editor({ key: null, base: null, value: "" }, context));
+  replace(main, () => editor(null, "", context));
 }
 
 /**
- * Shows a form, and moves the focus to its first control.
+ * Shows a form, unless the user prefers to keep a draft, and moves the focus to its first control.
  * @param {HTMLElement} place
- * @param {HTMLFormElement} form
+ * @param {() => HTMLFormElement} makeForm
  */
-function replace(place, form) {
+function replace(place, makeForm) {
+  if (!mayDiscardDraft()) return;
+  const form = makeForm();
   fill(place, form);
   /** @type {HTMLElement} */ (form.elements[0]).focus();
 }
 
-/** @param {Version} version */
-function factsOf(version) {
+/**
+ * @param {Version} version
+ * @param {string | null} time
+ */
+function factsOf(version, time) {
   return facts(
     ["Size", size(version.size)],
     ["Version", version.version],
     ["Modified at revision", version.mod_revision],
-    ["Written", version.time ?? "unknown"],
+    ["Written", time ?? "unknown"],
     ["Created at revision", version.create_revision],
     ["Lease", version.lease === 0 ? "none" : leaseLink(version.lease)],
   );
@@ -95,7 +127,7 @@ function valueBox(escaped) {
   const box = el("pre", { class: "value", tabindex: 0, "aria-label": "Value" });
   const showUpTo = (/** @type {number} */ length) => {
     const part = text.slice(0, length);
-    fill(box, plain === null ? bytes(part) : part || el("em", { class: "quiet" }, "empty"));
+    fill(box, plain === null ? withEscapes(part) : part || el("em", { class: "quiet" }, "empty"));
     fill(rest, length < text.length && ["Only the beginning is shown. ", button("Show all", () => showUpTo(Infinity), "link")]);
   };
   const rest = el("span", { class: "quiet" });

@@ -1,6 +1,6 @@
 // The difference between two values, line by line.
 
-import { bytes, toPlain } from "../../lib/bytes.js";
+import { toPlain, withEscapes } from "../../lib/bytes.js";
 import { el } from "../../lib/dom.js";
 import { count } from "../format.js";
 
@@ -28,7 +28,7 @@ export function difference(from, to) {
   const shown = nearChanges(lines);
   const rows = shown.slice(0, LINES_SHOWN_MAX).flatMap((index, i) => [
     index > (shown[i - 1] ?? -1) + 1 && el("div", { class: "skip" }, count(index - (shown[i - 1] ?? -1) - 1, "unchanged line")),
-    lineRow(lines, index, isPlain ? (text) => text : bytes),
+    lineRow(lines, index, isPlain ? (text) => text : withEscapes),
   ]);
   const cut = shown.length > LINES_SHOWN_MAX && el("div", { class: "skip" }, "The rest is not shown. Download both versions to compare them.");
   return el("div", { class: "diff", tabindex: 0, role: "group", "aria-label": "Difference" }, rows, cut);

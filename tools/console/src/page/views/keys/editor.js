@@ -1,77 +1,119 @@
 // The forms that change a key. Each change applies only if the key is still as the user saw it.
 
-import { Problem, post } from "../../lib/api.js";
-import { fromPlain, toPlain } from "../../lib/bytes.js";
+import { Problem } from "../../lib/api.js";
+import { fromTyped, toPlain } from "../../lib/bytes.js";
 import { el, fill } from "../../lib/dom.js";
+import { protectDraft } from "../../lib/draft.js";
 import { sentence } from "../format.js";
 import { button, href, notice } from "../parts.js";
+import { Submitter } from "./submit.js";
 
+/** @typedef {import("../../lib/dom.js").Child} Child */
 /** @typedef {import("./index.js").Context} Context */
-/** @typedef {import("./detail.js").Version} Version */
-/** @typedef {{key: string, mod_revision: import("../../lib/api.js").U64, change: unknown}} Edit */
+/** @typedef {import("./submit.js").Edit} Edit */
+/** @typedef {{key: string, now: import("./detail.js").Snapshot}} Base A key as the user saw it. */
 
 /**
- * A form that writes a value. It asks for the key if that is null, and creates the key if `base` is null.
- * @param {{key: string | null, base: Version | null, value: string}} draft
+ * A form that writes a value. Without a base, it asks for the name of a new key.
+ * @param {Base | null} base
+ * @param {string} value
  * @param {Context} context
  */
-export function editor({ key, base, value }, context) {
+export function editor(base, value, context) {
   const plain = toPlain(value);
   const name = el("input", { required: true, spellcheck: "false", autocapitalize: "off" });
   const text = el("textarea", { rows: 10, spellcheck: "false", autocapitalize: "off" });
-  text.value = plain ?? value;
+  const initial = plain ?? value;
+  text.value = initial;
   const hasEscapes = el("input", { type: "checkbox", checked: plain === null });
+  const scope = base ? " in the value" : " in the key and the value";
   const fields = [
-    key === null && el("label", {}, "Key", name),
+    !base && el("label", {}, "Key", name),
     el("label", {}, "Value", text),
-    el("label", { class: "option" }, hasEscapes, el("span", {}, "Read escapes such as ", el("code", {}, "\\xff"), " and ", el("code", {}, "\\\\"), " in the value")),
+    el("label", { class: "option" }, hasEscapes, el("span", {}, "Read escapes such as ", el("code", {}, "\\xff"), " and ", el("code", {}, "\\\\"), scope)),
   ];
-  const edit = () => ({
-    key: key ?? name.value,
-    mod_revision: base?.mod_revision ?? 0,
-    change: { put: { value: hasEscapes.checked ? text.value : fromPlain(text.value), lease: base?.lease ?? 0 } },
-  });
-  const condition = base ? `Saved only if the key is unchanged since revision ${base.mod_revision}.` : "Saved only if the key does not exist.";
-  return form({ fields, submit: el("button", { class: "primary" }, "Save"), condition, done: "Saved", edit }, context);
+
+  const edit = () => {
+    const change = { put: { value: fromTyped(text.value, hasEscapes.checked), lease: base?.now.version?.lease ?? 0 } };
+    return base ? editOf(base, change) : { key: fromTyped(name.value, hasEscapes.checked), mod_revision: 0, change };
+  };
+  const element = form({ base, fields, submit: el("button", { class: "primary" }, "Save"), done: "Saved", edit }, context);
+  protectDraft(element, () => name.value !== "" || text.value !== initial);
+  return element;
+}
+
+/**
+ * A form that asks before it restores an old version, as the command `undo` would.
+ * @param {Base} base
+ * @param {object} old
+ * @param {import("../../lib/api.js").U64} old.revision A revision at which the key had this version.
+ * @param {import("./detail.js").Version} old.version
+ * @param {HTMLElement} old.shown Its value.
+ * @param {(value: string) => void} old.edit Opens the editor instead.
+ * @param {Context} context
+ */
+export function restoration(base, { revision, version, shown, edit }, context) {
+  const lease = version.lease === 0 ? "without a lease" : `on lease ${version.lease}`;
+  const fields = [el("p", {}, `Restore the value of revision ${version.mod_revision}, ${lease}?`), shown];
+  const submit = el("button", { class: "primary" }, "Save");
+  const other = button("Edit a copy", () => edit(version.value));
+  return form({ base, fields, submit, other, done: "Saved", edit: () => editOf(base, { restore: revision }) }, context);
 }
 
 /**
  * A form that asks before it deletes a key.
- * @param {string} key
- * @param {Version} base
+ * @param {Base} base
  * @param {Context} context
  */
-export function deletion(key, base, context) {
-  const edit = () => ({ key, mod_revision: base.mod_revision, change: "delete" });
-  const condition = `Deleted only if the key is unchanged since revision ${base.mod_revision}.`;
-  return form({ fields: [], submit: el("button", { class: "danger" }, "Delete this key"), condition, done: "Deleted", edit }, context);
+export function deletion(base, context) {
+  const submit = el("button", { class: "danger" }, "Delete this key");
+  return form({ base, fields: [], submit, done: "Deleted", edit: () => editOf(base, "delete") }, context);
 }
 
 /**
- * @param {{fields: import("../../lib/dom.js").Child, submit: HTMLButtonElement, condition: string, done: string, edit: () => Edit}} parts
+ * @param {Base} base
+ * @param {unknown} change
+ * @returns {Edit}
+ */
+function editOf({ key, now }, change) {
+  return { key, seen: now.revision, mod_revision: now.version?.mod_revision ?? 0, change };
+}
+
+/**
+ * @param {{base: Base | null, fields: Child, submit: HTMLElement, other?: HTMLElement, done: string, edit: () => Edit}} parts
  * @param {Context} context
  */
-function form({ fields, submit, condition, done, edit }, context) {
-  const outcome = el("div");
+function form({ base, fields, submit, other, done, edit }, context) {
+  const version = base?.now.version;
+  const condition = `${done} only if the key ${version ? `is unchanged since revision ${version.mod_revision}` : "does not exist"}.`;
   const cancel = button("Cancel", () => context.choose(context.current()));
-  const onsubmit = async (/** @type {Event} */ event) => {
+  const outcome = el("div");
+  const element = el("form", { class: "editor" }, fields, outcome, el("div", { class: "tools" }, submit, other, cancel, el("span", { class: "quiet small" }, condition)));
+
+  const submitter = new Submitter();
+  // Text that is typed during a save would be lost when the save succeeds.
+  const setBusy = (/** @type {boolean} */ isBusy) => [...element.elements].forEach((control) => control.toggleAttribute("disabled", isBusy));
+  element.onsubmit = async (event) => {
     event.preventDefault();
     const request = edit();
-    submit.disabled = cancel.disabled = true;
+    setBusy(true);
     fill(outcome);
     try {
-      const revision = await post("/keys/write", request);
-      if (!context.signal.aborted) context.choose(request.key, notice("good", `${done} at revision ${revision}.`));
+      const { key, revision, wasEarlier } = await submitter.submit(request);
+      const summary = `${done} at revision ${revision}.`;
+      const success = wasEarlier ? notice("good", "Your change was saved.", `${summary} Only the response was lost.`) : notice("good", summary);
+      // The user may have left, or opened another form.
+      if (element.isConnected && !context.signal.aborted) context.conclude(key, success);
       context.relist();
     } catch (error) {
       if (!(error instanceof Problem)) throw error;
       // The form stays, so that the user's text is not lost.
       fill(outcome, explain(error, request.key));
-      submit.disabled = cancel.disabled = false;
+      setBusy(false);
       submit.focus();
     }
   };
-  return el("form", { class: "editor", onsubmit }, fields, outcome, el("div", { class: "tools" }, submit, cancel, el("span", { class: "quiet small" }, condition)));
+  return element;
 }
 
 /**
@@ -81,7 +123,8 @@ function form({ fields, submit, condition, done, edit }, context) {
 function explain(problem, key) {
   const look = el("a", { href: href("keys", { key }), target: "_blank" }, "Open the key in a new tab");
   if (problem.maybeCommitted) {
-    return notice("loose", "The outcome is unknown.", sentence(problem.message), " The change may have been applied, or may still be. ", look);
+    return notice("loose", "The outcome is unknown.", sentence(problem.message), " The change may have been applied, or may still be. It is safe to try again. ", look);
   }
-  return notice("bad", "This attempt changed nothing.", sentence(problem.message), " ", problem.status === 409 && look);
+  const why = problem.status === 410 ? "This version was compacted." : sentence(problem.message);
+  return notice("bad", "This attempt changed nothing.", why, " ", problem.status === 409 && look);
 }

@@ -2,7 +2,8 @@
 
 import { get } from "../../lib/api.js";
 import { configure, el, fill } from "../../lib/dom.js";
-import { badge, button, heading, href, layOut, lookup, notice } from "../parts.js";
+import { mayDiscardDraft } from "../../lib/draft.js";
+import { badge, button, bytesLookup, heading, href, layOut, notice, typed } from "../parts.js";
 import { showKey, showNewKey } from "./detail.js";
 import { listing, markCurrent, moveFocus } from "./tree.js";
 
@@ -14,7 +15,8 @@ import { listing, markCurrent, moveFocus } from "./tree.js";
  * @property {boolean} isWritable
  * @property {() => import("../../lib/dom.js").Child} remedy What to offer when a read fails.
  * @property {() => string | null} current Returns the chosen key.
- * @property {(key: string | null, outcome?: HTMLElement) => void} choose Shows a key, with the outcome of an edit.
+ * @property {(key: string | null) => void} choose Shows a key, unless the user prefers to keep a draft.
+ * @property {(key: string, outcome: HTMLElement) => void} conclude Shows a key with the outcome of its edit.
  * @property {() => void} relist Reads the tree again.
  */
 
@@ -24,6 +26,9 @@ const SEARCHES = {
   prefix: ["Key starts with", (prefix) => ({ prefix })],
   value: ["Value contains", (search) => ({ search, in_values: true })],
 };
+
+/** @type {Set<string>} The folders that the user has opened. They stay open when Back shows the tab anew. */
+const opened = new Set();
 
 /**
  * @param {HTMLElement} root
@@ -35,47 +40,65 @@ export async function show(root, signal, parameters) {
   const list = el("nav", { class: "tree", "aria-label": "Keys", onkeydown: moveFocus });
   const detail = el("section", { class: "card detail", "aria-label": "Chosen key", tabindex: -1 });
   const [nextListing, nextDetail] = [successive(signal), successive(signal)];
-  /** @type {Set<string>} The folders that the user has opened. */
-  const opened = new Set();
 
-  /** Records the state in the URL, without showing the tab anew. */
-  const remember = (/** @type {Record<string, string | null>} */ changes) => {
+  // These links lead to the same place, but with stale data instead of current data, or the other way round.
+  const switched = () => href("keys", { ...Object.fromEntries(parameters), stale: parameters.has("stale") ? null : 1 });
+  const switchLink = (/** @type {string} */ text) => el("a", { class: "switch", href: switched() }, text);
+
+  /**
+   * Records the state in the URL, without showing the tab anew.
+   * @param {Record<string, string | null>} changes
+   * @param {"pushState" | "replaceState"} method
+   */
+  function remember(changes, method) {
     Object.entries(changes).forEach(([name, value]) => (value ? parameters.set(name, value) : parameters.delete(name)));
-    history.replaceState(null, "", href("keys", Object.fromEntries(parameters)));
-  };
+    history[method](null, "", href("keys", Object.fromEntries(parameters)));
+    root.querySelectorAll("a.switch").forEach((link) => link.setAttribute("href", switched()));
+  }
+
+  /**
+   * @param {string | null} key
+   * @param {HTMLElement} [outcome]
+   */
+  function open(key, outcome) {
+    remember({ key, revision: null }, key === context.current() ? "replaceState" : "pushState");
+    markCurrent(list, key);
+    // On a narrow screen, the key appears below the tree, and the focus brings it into view.
+    const takesFocus = !list.contains(document.activeElement) || matchMedia("(max-width: 760px)").matches;
+    showKey(detail, { key, revision: null, outcome }, { ...context, signal: nextDetail() });
+    if (takesFocus) detail.focus();
+  }
+
   /** @type {Context} */
   const context = {
     signal,
     isWritable,
     stale: parameters.has("stale"),
-    remedy: () => !parameters.has("stale") && [", or ", el("a", { href: href("keys", { ...Object.fromEntries(parameters), stale: 1 }) }, "accept stale data"), "."],
+    remedy: () => !parameters.has("stale") && [", or ", switchLink("accept stale data"), "."],
     current: () => parameters.get("key"),
-    choose(key, outcome) {
-      remember({ key, revision: null });
-      markCurrent(list, key);
-      // On a narrow screen, the key appears below the tree, and the focus brings it into view.
-      const takesFocus = !list.contains(document.activeElement) || matchMedia("(max-width: 760px)").matches;
-      showKey(detail, { key, revision: null, outcome }, { ...context, signal: nextDetail() });
-      if (takesFocus) detail.focus();
-    },
+    choose: (key) => mayDiscardDraft() && open(key),
+    conclude: open,
     relist() {
-      const text = parameters.get("text");
+      const text = typed(parameters, "text");
       const query = text ? (SEARCHES[parameters.get("by") ?? ""] ?? SEARCHES.key)[1](text) : {};
-      fill(list, listing(query, { ...context, opened, signal: nextListing() }));
+      const results = listing(query, { ...context, opened, signal: nextListing() });
+      // No listing has a deleted key, so this is the way to its history.
+      const byName = text && !query.in_values && button("Open the key with exactly this name, even if it was deleted", () => context.choose(text), "link");
+      fill(list, results, byName && el("p", { class: "more" }, byName));
     },
   };
 
-  const search = searchForm(parameters, (by, text) => {
-    remember({ by: text && by, text });
+  const search = searchForm(parameters, (changes) => {
+    remember(changes, "replaceState");
     context.relist();
   });
   const create = isWritable
-    ? button("New key", () => showNewKey(detail, { ...context, signal: nextDetail() }), "primary")
+    ? button("New key", () => mayDiscardDraft() && showNewKey(detail, { ...context, signal: nextDetail() }), "primary")
     : configure(badge("", "read-only"), { title: "To edit keys, start the console with --allow-writes." });
   layOut(
     root,
     heading("Keys", "Each slash in a key makes a folder.", create),
-    context.stale && notice("loose", "This data may be stale.", "It comes from any member that answers. ", el("a", { href: "#keys" }, "Read current data")),
+    context.stale && notice("loose", "This data may be stale.", "It comes from any member that answers. ", switchLink("Read current data")),
     el("div", { class: "panes" }, el("div", { class: "card browser" }, search, list), detail),
   );
   context.relist();
@@ -84,14 +107,15 @@ export async function show(root, signal, parameters) {
 
 /**
  * @param {URLSearchParams} parameters
- * @param {(by: string, text: string) => void} search
+ * @param {(changes: Record<string, string | null>) => void} search
  */
 function searchForm(parameters, search) {
   const options = Object.entries(SEARCHES).map(([value, [label]]) => el("option", { value, selected: value === parameters.get("by") }, label));
   const by = el("select", { "aria-label": "Kind of search" }, options);
-  const form = lookup({ label: "Text", action: "Search", value: parameters.get("text") }, (text) => search(by.value, text), by);
+  const field = { label: "Text", action: "Search", name: "text", parameters };
+  const form = bytesLookup(field, (changes) => search({ by: changes.text && by.value, ...changes }), by);
   // Emptying the field brings the tree back.
-  return configure(form, { oninput: (event) => event.target.value === "" && search(by.value, "") });
+  return configure(form, { oninput: (event) => event.target.value === "" && form.requestSubmit() });
 }
 
 /**
