@@ -8,6 +8,7 @@ use std::{
     sync::Arc,
 };
 
+use parking_lot::Mutex;
 use quorate_client::env::{Env, blocking, is_machine_failure};
 use quorate_config::{Config, MemberAddr};
 use quorate_node::{Disks, StartError};
@@ -16,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     busy, failed,
-    network::{Link, MemberNet},
+    network::{Links, MemberNet},
     port::Port,
 };
 use crate::{
@@ -30,7 +31,6 @@ pub(super) struct MemberSetup {
     config: Config,
     net: Arc<MemberNet>,
     client_port: Port,
-    pub link: Arc<Link>,
 }
 
 impl MemberSetup {
@@ -38,6 +38,7 @@ impl MemberSetup {
     pub fn arrange(
         size: usize,
         dir: &Path,
+        links: &Arc<Mutex<Links>>,
         mut configure: impl FnMut(&mut Config),
     ) -> Result<Vec<MemberSetup>, Error> {
         let ports = (0..size).map(|_| Ok((Port::reserve()?, Port::reserve()?)));
@@ -47,8 +48,7 @@ impl MemberSetup {
             client: client.address.to_string(),
         };
         let members: BTreeMap<_, _> = (1..).zip(ports.iter().map(addrs)).collect();
-        let links: BTreeMap<_, Arc<Link>> =
-            members.values().map(|addr| (addr.peer.clone(), Arc::default())).collect();
+        let ids: BTreeMap<_, _> = members.iter().map(|(id, addr)| (addr.peer.clone(), *id)).collect();
 
         let election_timeout_max = busy::election_timeout_max(size);
         let setup = |(id, (peer_port, client_port)): (u64, (Port, Port))| {
@@ -58,9 +58,8 @@ impl MemberSetup {
             let mut config = given.clone();
             configure(&mut config);
             check_placement(&given, &config)?;
-            let link = links[&members[&id].peer].clone();
-            let net = Arc::new(MemberNet { peer_port, own: link.clone(), all: links.clone() });
-            Ok(MemberSetup { config, net, client_port, link })
+            let net = Arc::new(MemberNet { id, peer_port, ids: ids.clone(), links: links.clone() });
+            Ok(MemberSetup { config, net, client_port })
         };
         (1..).zip(ports).map(setup).collect()
     }
@@ -86,7 +85,7 @@ fn check_placement(given: &Config, changed: &Config) -> Result<(), Error> {
 
 /// One run of a member, from a start to the next one.
 pub(super) struct Member {
-    pub setup: Arc<MemberSetup>,
+    setup: Arc<MemberSetup>,
     /// Counts the starts.
     run: u32,
     pub node: Node,

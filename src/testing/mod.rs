@@ -24,6 +24,7 @@ use futures::{
     FutureExt,
     future::{BoxFuture, try_join_all},
 };
+use parking_lot::Mutex;
 use quorate_client::{Client, ClientBuilder, Credentials, api::AuthApi};
 use quorate_config::Config;
 use quorate_types::{AuthChange, CallOptions, Error, MemberRole, NodeId, ROOT, Route};
@@ -33,6 +34,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::{
     background::Background,
     member::{Member, MemberSetup},
+    network::Links,
 };
 use crate::node::Node;
 
@@ -80,6 +82,7 @@ pub struct Cluster {
     // The fields are dropped in this order: the tasks end before their files are closed and removed.
     background: Background,
     members: BTreeMap<NodeId, Member>,
+    links: Arc<Mutex<Links>>,
     _dir: TempDir,
 }
 
@@ -122,9 +125,10 @@ impl Cluster {
         let dir =
             tempfile::Builder::new().prefix("quorate-").tempdir().map_err(failed("create a directory"))?;
         let background = Background::start().map_err(failed("start a runtime"))?;
-        let setups = MemberSetup::arrange(size, dir.path(), configure)?;
+        let links = Arc::default();
+        let setups = MemberSetup::arrange(size, dir.path(), &links, configure)?;
 
-        let cluster = Cluster { background, members: BTreeMap::new(), _dir: dir };
+        let cluster = Cluster { background, members: BTreeMap::new(), links, _dir: dir };
         Ok(cluster.start_members(setups).boxed())
     }
 
@@ -269,12 +273,31 @@ impl Cluster {
     /// Cuts a member off from the other members until [`heal`](Self::heal), even across a restart. Clients still
     /// reach it.
     pub fn isolate(&self, id: NodeId) {
-        self.member(id).setup.link.disconnect();
+        self.isolate_together(&[id]);
     }
 
-    /// Lets an isolated member reach the others again.
+    /// Splits the cluster: these members reach each other, but no other member, until you [`heal`](Self::heal) each of
+    /// them. A member that was isolated before leaves its earlier group.
+    ///
+    /// ```no_run
+    /// # async fn example() -> Result<(), quorate::Error> {
+    /// let cluster = quorate::testing::Cluster::start(5).await?;
+    /// cluster.isolate_together(&[1, 2]);
+    /// assert!(cluster.leader().await?.id() > 2);
+    ///
+    /// cluster.heal(1);
+    /// cluster.heal(2);
+    /// # Ok(()) }
+    /// ```
+    pub fn isolate_together(&self, ids: &[NodeId]) {
+        let group = ids.iter().map(|id| self.member(*id).node.id()).collect();
+        self.links.lock().isolate(&group);
+    }
+
+    /// Lets an isolated member reach the members that are not isolated again.
     pub fn heal(&self, id: NodeId) {
-        self.member(id).setup.link.reconnect();
+        let id = self.member(id).node.id();
+        self.links.lock().heal(id);
     }
 
     fn member(&self, id: NodeId) -> &Member {

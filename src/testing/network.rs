@@ -1,65 +1,77 @@
-//! The network between the members of a test cluster: TCP, with a link for each member that a test can disconnect.
+//! The network between the members of a test cluster: TCP, with a link for each pair of members that a test can cut.
 //!
 //! Every connection between members is opened by one of them, so it is enough to break connections on the side
 //! that dials.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
 };
 
-use futures::{
-    FutureExt, StreamExt,
-    future::{BoxFuture, select_all},
-};
+use futures::{FutureExt, StreamExt, future::BoxFuture};
 use parking_lot::Mutex;
 use quorate_client::env::{BoxIo, Listener, Net, Tcp};
+use quorate_types::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::TcpIncoming;
 
 use super::port::Port;
 
-/// Connects one member to the others.
+/// The links between all members.
 #[derive(Default)]
-pub(super) struct Link {
-    /// Cancelled while the link is disconnected. Connections keep the token that they began with.
-    disconnected: Mutex<CancellationToken>,
+pub(super) struct Links {
+    /// The group with which each isolated member was cut off. Members reach each other if their entries are equal.
+    groups: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    /// The links that have been used since they were last cut. Cancelling a token breaks the link's connections.
+    open: BTreeMap<(NodeId, NodeId), CancellationToken>,
 }
 
-impl Link {
-    pub fn disconnect(&self) {
-        self.disconnected.lock().cancel();
+impl Links {
+    pub fn isolate(&mut self, group: &BTreeSet<NodeId>) {
+        self.groups.extend(group.iter().map(|id| (*id, group.clone())));
+        self.break_connections();
     }
 
-    pub fn reconnect(&self) {
-        let mut disconnected = self.disconnected.lock();
-        if disconnected.is_cancelled() {
-            *disconnected = CancellationToken::new();
+    pub fn heal(&mut self, id: NodeId) {
+        self.groups.remove(&id);
+        self.break_connections();
+    }
+
+    fn break_connections(&mut self) {
+        let is_cut = |(from, to): &(NodeId, NodeId)| self.groups.get(from) != self.groups.get(to);
+        for (_, cut) in self.open.extract_if(.., |link, _| is_cut(link)) {
+            cut.cancel();
         }
+    }
+
+    /// Returns a token that is cancelled when the link is cut, or `None` if it is cut already.
+    fn connect(&mut self, from: NodeId, to: NodeId) -> Option<CancellationToken> {
+        let is_open = self.groups.get(&from) == self.groups.get(&to);
+        is_open.then(|| self.open.entry((from, to)).or_default().clone())
     }
 }
 
 /// The network as one member sees it.
 pub(super) struct MemberNet {
+    pub id: NodeId,
     pub peer_port: Port,
-    pub own: Arc<Link>,
-    /// The links of all members, by their peer addresses.
-    pub all: BTreeMap<String, Arc<Link>>,
+    /// The ids of all members, by their peer addresses.
+    pub ids: BTreeMap<String, NodeId>,
+    pub links: Arc<Mutex<Links>>,
 }
 
 impl Net for MemberNet {
     fn dial(&self, addr: String) -> BoxFuture<'static, io::Result<BoxIo>> {
-        let links = [&self.own].into_iter().chain(self.all.get(&addr));
-        let disconnected: Vec<_> = links.map(|link| link.disconnected.lock().clone()).collect();
+        // A member that the test has added by itself is never isolated. The unused id 0 stands for it.
+        let to = self.ids.get(&addr).copied().unwrap_or(0);
+        let cut = self.links.lock().connect(self.id, to);
         Box::pin(async move {
-            if disconnected.iter().any(CancellationToken::is_cancelled) {
-                return Err(isolated());
-            }
-            Ok(BoxIo::new(Connection::new(Tcp.dial(addr).await?, disconnected)))
+            let cut = cut.ok_or_else(isolated)?;
+            Ok(BoxIo::new(Connection::new(Tcp.dial(addr).await?, cut)))
         })
     }
 
@@ -72,25 +84,21 @@ impl Net for MemberNet {
     }
 }
 
-/// A connection that breaks when one of its links is disconnected.
+/// A connection that breaks when its link is cut.
 struct Connection {
     io: BoxIo,
-    disconnected: Vec<CancellationToken>,
+    cut: CancellationToken,
     /// Wakes the reader when the connection breaks.
     broken: BoxFuture<'static, ()>,
 }
 
 impl Connection {
-    fn new(io: BoxIo, disconnected: Vec<CancellationToken>) -> Connection {
-        let each = disconnected.iter().map(|token| Box::pin(token.clone().cancelled_owned()));
-        Connection { io, broken: select_all(each).map(drop).boxed(), disconnected }
+    fn new(io: BoxIo, cut: CancellationToken) -> Connection {
+        Connection { io, broken: cut.clone().cancelled_owned().boxed(), cut }
     }
 
     fn intact(&mut self) -> io::Result<Pin<&mut BoxIo>> {
-        match self.disconnected.iter().any(CancellationToken::is_cancelled) {
-            true => Err(isolated()),
-            false => Ok(Pin::new(&mut self.io)),
-        }
+        if self.cut.is_cancelled() { Err(isolated()) } else { Ok(Pin::new(&mut self.io)) }
     }
 }
 

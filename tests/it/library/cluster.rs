@@ -59,6 +59,33 @@ async fn an_isolated_leader_is_replaced_and_catches_up_once_healed() -> Result<(
     Ok(())
 }
 
+#[tokio::test]
+async fn a_leader_and_a_follower_that_are_isolated_together_lose_to_the_other_three() -> Result<(), Error> {
+    let cluster = start(5).await?;
+    let former = cluster.leader().await?.id();
+    let minority = [former, former % 5 + 1];
+    cluster.isolate_together(&minority);
+    assert!(!minority.contains(&cluster.leader().await?.id()));
+    cluster.client().put("a", "1").timeout(SOON).await?;
+    for id in minority {
+        assert_eq!(cluster.node(id).get("a").at(Level::Eventual).await?.kv, None);
+    }
+
+    // A third member leaves the majority for the isolated two, which shows that a group's own links work.
+    let majority = [minority[0], minority[1], minority[1] % 5 + 1];
+    cluster.isolate_together(&majority);
+    assert!(majority.contains(&cluster.leader().await?.id()));
+    with_quorum(async || cluster.leader().await?.put("b", "2").await).await?;
+
+    for id in majority {
+        cluster.heal(id);
+    }
+    for node in cluster.nodes() {
+        assert_eq!(pairs(&with_quorum(async || node.get("b").await).await?.kv), "b=2");
+    }
+    Ok(())
+}
+
 /// Confines this thread to one core, which it shares with busy loops until the result is dropped.
 fn crowd_this_thread() -> DropGuard {
     let mut core = CpuSet::new();
