@@ -19,7 +19,7 @@ Runs `quorate cluster COMMAND`. `scripts/cluster.sh COMMAND --help` lists the co
   status                 show every member
   kill ID, restart ID    kill a member, or start it again. ID may be `leader`
   pause ID, resume ID    pause a member, or resume it
-  isolate ID, heal       cut the links between a member and the others, or restore all links
+  isolate ID..., heal    cut the links between these members and the others, or restore all links
   stop, clean            stop all members, or delete the data of a stopped cluster
 
 The members run QUORATE_BIN, or else a binary that is built in this checkout, or else the installed one.

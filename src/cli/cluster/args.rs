@@ -84,8 +84,12 @@ pub(super) enum ClusterCommand {
         /// The id of the member.
         id: NodeId,
     },
-    /// Cut the links between a member and the others. Clients still reach it.
-    Isolate(NodeArgs),
+    /// Cut members off from the others. They still reach each other, and clients still reach them.
+    Isolate {
+        /// The ids of the members. One of them may be `leader`.
+        #[arg(required = true, value_name = "ID", value_delimiter = ',', value_parser = parse_target)]
+        targets: Vec<Target>,
+    },
     /// Restore all links, and wait until the isolated members have caught up.
     Heal,
     /// Stop a member if it is running, start it, and wait until it is ready.

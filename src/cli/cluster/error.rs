@@ -31,6 +31,10 @@ pub(super) enum ClusterError {
     NoLeader,
     #[error("there is no member {id}: the id must be between 1 and {nodes}")]
     NoSuchNode { id: NodeId, nodes: u16 },
+    #[error("member {0} is named twice: name each member once, and remember that `leader` is one of them")]
+    NamedTwice(NodeId),
+    #[error("all {0} members are named, so no link would be cut: name the members of only one side")]
+    NoOtherSide(u16),
     #[error("{} does not describe a cluster ({why}): correct it, or choose another --dir", file.display())]
     ForeignSettings { file: PathBuf, why: String },
     #[error("the cluster in {} was created with {}, not {}: start it without that, choose another --dir, or delete its data with `clean`",
@@ -79,6 +83,8 @@ impl From<ClusterError> for Failure {
             NoSuchNode { .. }
             | ForeignSettings { .. }
             | OtherCluster { .. }
+            | NamedTwice(_)
+            | NoOtherSide(_)
             | Taken(_)
             | DelayWithoutRelay => (exit_code::USAGE, "invalid"),
             AlreadyRunning(_) | StillRunning(_) => (exit_code::FAILED, "running"),

@@ -110,13 +110,12 @@ impl LocalCluster {
         self.client(node)?.get("ready-probe").await.map(drop)
     }
 
-    /// Returns the running node that claims to lead and is not isolated. Of several, the highest term wins.
+    /// Returns the running node that claims to lead and is not cut off from a majority. Of several, the highest term wins.
     pub async fn leader(&self) -> Option<NodeId> {
         let answers = join_all(self.awake_nodes().iter().map(|node| self.status(node))).await;
         let leaders = answers.into_iter().flatten().filter(|status| status.leader_id == status.id);
         let term = |status: &StatusResponse| status.header.as_ref().map_or(0, |header| header.term);
-        let isolated = self.dir.relay().isolated();
-        leaders.filter(|status| !isolated.contains(&status.id)).max_by_key(term).map(|status| status.id)
+        leaders.filter(|status| !self.is_in_minority(status.id)).max_by_key(term).map(|status| status.id)
     }
 
     async fn wait_for_leader(&self) -> Result<NodeId, ClusterError> {
@@ -139,15 +138,26 @@ impl LocalCluster {
         answers.into_iter().filter_map(Result::err).find(|error| error.refusal().is_some())
     }
 
-    /// Whether a majority of the nodes is running, and neither paused nor isolated.
+    /// Whether a majority of the nodes is running, not paused, and linked to each other.
     pub fn has_quorum(&self) -> bool {
-        let isolated = self.dir.relay().isolated();
-        let connected = self.awake_nodes().into_iter().filter(|node| !isolated.contains(&node.id));
-        connected.count() > usize::from(self.settings.nodes / 2)
+        let awake = self.awake_nodes();
+        awake.iter().any(|node| self.is_majority(node.id, &awake))
     }
 
     pub fn reaches_quorum(&self, node: &LocalNode) -> bool {
-        self.has_quorum() && !self.dir.relay().isolated().contains(&node.id)
+        self.is_majority(node.id, &self.awake_nodes())
+    }
+
+    /// Whether a member's group is too small for a quorum, even if all its members run.
+    pub fn is_in_minority(&self, id: NodeId) -> bool {
+        !self.is_majority(id, &self.nodes())
+    }
+
+    /// Whether those of `nodes` that are in the group of member `id` are a majority of the cluster.
+    fn is_majority(&self, id: NodeId, nodes: &[LocalNode]) -> bool {
+        let groups = self.dir.relay().groups();
+        let linked = nodes.iter().filter(|node| groups.are_linked(id, node.id));
+        linked.count() > usize::from(self.settings.nodes / 2)
     }
 
     pub fn stopped_nodes(&self) -> Vec<LocalNode> {

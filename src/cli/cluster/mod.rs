@@ -8,6 +8,7 @@ mod args;
 mod daemon;
 mod dir;
 mod error;
+mod groups;
 mod local;
 mod node;
 mod partition;
@@ -80,9 +81,9 @@ pub(super) async fn run(
         ClusterCommand::Resume { id } => {
             report.node(&act(dir, Target::Node(id), Daemon::resume).await?, "has resumed")?;
         }
-        ClusterCommand::Isolate(node) => {
-            let node = partition::isolate(dir, node.target).await?;
-            report.node(&node, &format!("is isolated; clients still reach it at {}", node.addrs.client))?;
+        ClusterCommand::Isolate { targets } => {
+            let nodes = partition::isolate(dir, &targets).await?;
+            report.isolated(&LocalCluster::open(dir)?, &nodes).await?;
         }
         ClusterCommand::Heal => report.outcome(partition::heal(dir).await.map(|()| Outcome::Healed)?)?,
         ClusterCommand::Restart { node, program } => {

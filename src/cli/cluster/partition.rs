@@ -6,49 +6,73 @@ use futures::TryFutureExt;
 use quorate_commands::launcher;
 
 use super::{
-    args::Target, dir::ClusterDir, error::ClusterError, local::LocalCluster, node::LocalNode, report,
+    args::Target, dir::ClusterDir, error::ClusterError, groups::Groups, local::LocalCluster, node::LocalNode,
+    report,
 };
 
 /// How long the nodes have to react to a change of their links.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Cuts the links between a node and the others. Nodes that are isolated already stay so.
-pub(super) async fn isolate(dir: &ClusterDir, target: Target) -> Result<LocalNode, ClusterError> {
+/// Cuts the links between a group of nodes and the others. Other nodes that are isolated already stay so.
+pub(super) async fn isolate(dir: &ClusterDir, targets: &[Target]) -> Result<Vec<LocalNode>, ClusterError> {
     let _lock = dir.lock().await?;
     let cluster = LocalCluster::open(dir)?;
-    let node = cluster.node(target).await?;
-    node.daemon.running()?;
-    let mut isolated = dir.relay().isolated();
-    isolated.insert(node.id);
-    dir.relay().isolate(&isolated).await?;
-    settle(|| check_replaced(&cluster, &node)).await;
-    Ok(node)
-}
 
-/// Checks that an isolated node refuses writes at once, and that the others have a leader if they can elect one.
-async fn check_replaced(cluster: &LocalCluster, node: &LocalNode) -> Result<(), String> {
-    match cluster.status(node).await {
-        // Without a login, nothing more can be learned.
-        Err(error) if error.refusal().is_some() => Ok(()),
-        Ok(status) if status.leader_id != 0 => Err(format!("member {} still reports a leader", node.id)),
-        _ if cluster.has_quorum() && cluster.leader().await.is_none() => Err("there is no leader".into()),
-        _ => Ok(()),
+    let mut nodes = Vec::new();
+    let mut group = BTreeSet::new();
+    for target in targets {
+        let node = cluster.node(*target).await?;
+        node.daemon.running()?;
+        if !group.insert(node.id) {
+            return Err(ClusterError::NamedTwice(node.id));
+        }
+        nodes.push(node);
     }
+    if group.len() == usize::from(cluster.settings.nodes) {
+        return Err(ClusterError::NoOtherSide(cluster.settings.nodes));
+    }
+
+    let mut groups = dir.relay().groups();
+    groups.isolate(&group);
+    dir.relay().separate(&groups).await?;
+    settle(|| check_split(&cluster)).await;
+    Ok(nodes)
 }
 
-/// Restores all links. If a quorum is running, waits for the nodes that were isolated to catch up.
+/// Checks that every minority refuses writes at once, and that a majority has a leader if it can elect one.
+async fn check_split(cluster: &LocalCluster) -> Result<(), String> {
+    for node in cluster.awake_nodes() {
+        match cluster.status(&node).await {
+            // Without a login, nothing more can be learned.
+            Err(error) if error.refusal().is_some() => return Ok(()),
+            Ok(status) if status.leader_id != 0 && cluster.is_in_minority(node.id) => {
+                return Err(format!("member {} still reports a leader", node.id));
+            }
+            _ => {}
+        }
+    }
+
+    if cluster.has_quorum() && cluster.leader().await.is_none() {
+        return Err("there is no leader".into());
+    }
+    Ok(())
+}
+
+/// Restores all links. If a quorum is running, waits for the nodes that were cut off from it to catch up.
 pub(super) async fn heal(dir: &ClusterDir) -> Result<(), ClusterError> {
     let _lock = dir.lock().await?;
-    let (cluster, isolated) = (LocalCluster::open(dir)?, dir.relay().isolated());
-    if !isolated.is_empty() {
-        dir.relay().isolate(&BTreeSet::new()).await?;
+    let cluster = LocalCluster::open(dir)?;
+    let mut behind = Vec::new();
+    if !dir.relay().groups().is_whole() {
+        behind.extend(cluster.awake_nodes().into_iter().filter(|node| !cluster.reaches_quorum(node)));
+        dir.relay().separate(&Groups::default()).await?;
     }
     for node in cluster.stopped_nodes() {
         report::warn(ClusterError::NotRunning(node.daemon.name));
     }
 
     if cluster.has_quorum() {
-        for node in cluster.awake_nodes().iter().filter(|node| isolated.contains(&node.id)) {
+        for node in &behind {
             settle(|| cluster.probe(node).map_err(|error| format!("member {}: {error}", node.id))).await;
         }
     }

@@ -1,14 +1,9 @@
 //! The relay: a process with a proxy on each link between two nodes, so that links can be cut and delayed.
 //!
 //! Commands talk to it through two files in `DIR/relay`, because the path of a socket could be too long. A command
-//! writes the nodes to isolate to `wanted`, and sends SIGUSR1. The relay cuts their links, and confirms that in `state`.
+//! writes the groups of nodes to `wanted`, and sends SIGUSR1. The relay cuts the links between them, and confirms that in `state`.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs, io,
-    path::Path,
-    time::Duration,
-};
+use std::{collections::BTreeMap, fs, io, path::Path, time::Duration};
 
 use quorate_commands::launcher::proxy::{LinkFault, Network};
 use quorate_store::atomic_file::{self, ignore_not_found};
@@ -24,6 +19,7 @@ use super::{
     daemon::{Daemon, SYSTEM_TIMEOUT, Signature},
     dir::{ClusterDir, cannot},
     error::ClusterError,
+    groups::Groups,
     local::LocalCluster,
     until,
 };
@@ -40,7 +36,8 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct State {
     /// For each node, its values of `--peer-dial`.
     pub peer_dial: BTreeMap<NodeId, Vec<String>>,
-    pub isolated: BTreeSet<NodeId>,
+    #[serde(default)]
+    groups: Groups,
 }
 
 pub(super) struct Relay {
@@ -58,27 +55,27 @@ impl Relay {
         self.read(STATE).filter(|_| self.daemon.process().is_some())
     }
 
-    pub fn isolated(&self) -> BTreeSet<NodeId> {
-        self.state().unwrap_or_default().isolated
+    pub fn groups(&self) -> Groups {
+        self.state().unwrap_or_default().groups
     }
 
     /// Starts the relay, and waits until its proxies listen. The caller must have locked the directory.
     pub async fn start(&self, dir: &ClusterDir) -> Result<(), ClusterError> {
         self.forget_state()?;
         self.daemon.launch(dir.own_command(RELAY)?).await?;
-        self.wait_for(&BTreeSet::new()).await
+        self.wait_for(&Groups::default()).await
     }
 
-    /// Cuts the links of exactly these nodes. The caller must have locked the directory.
-    pub async fn isolate(&self, nodes: &BTreeSet<NodeId>) -> Result<(), ClusterError> {
+    /// Cuts exactly the links between these groups. The caller must have locked the directory.
+    pub async fn separate(&self, groups: &Groups) -> Result<(), ClusterError> {
         let process = self.daemon.process().ok_or(ClusterError::NoRelay)?;
-        self.write(WANTED, nodes)?;
+        self.write(WANTED, groups)?;
         process.signal(Signal::USR1);
-        self.wait_for(nodes).await
+        self.wait_for(groups).await
     }
 
-    async fn wait_for(&self, isolated: &BTreeSet<NodeId>) -> Result<(), ClusterError> {
-        let is_confirmed = || self.state().is_some_and(|state| state.isolated == *isolated);
+    async fn wait_for(&self, groups: &Groups) -> Result<(), ClusterError> {
+        let is_confirmed = || self.state().is_some_and(|state| state.groups == *groups);
         until(SYSTEM_TIMEOUT, || (is_confirmed() || self.daemon.process().is_none()).then_some(())).await;
         is_confirmed().then_some(()).ok_or_else(|| ClusterError::RelayFailed(self.daemon.dir.join("log")))
     }
@@ -90,14 +87,17 @@ impl Relay {
         let _ = quorate_platform::raise_descriptor_limit();
         let (network, mut state) = listen(cluster).await.map_err(ClusterError::io("cannot listen"))?;
         network.inject(network.between_members(), LinkFault::Delay(cluster.settings.round_trip / 2));
-        let mut cuts = Vec::new();
+        let mut cut = network.inject([], LinkFault::Cut);
         self.write(STATE, &state)?;
         loop {
             if timeout(IDLE_CHECK_INTERVAL, orders.recv()).await.is_ok() {
-                state.isolated = self.read(WANTED).unwrap_or_default();
+                state.groups = self.read(WANTED).unwrap_or_default();
+                let mut links = network.between_members();
+                links.retain(|(from, to)| !state.groups.are_linked(*from, *to));
+
                 // The relay has one thread, so no traffic passes between these steps.
-                cuts.drain(..).for_each(|cut| network.end(cut));
-                cuts.extend(state.isolated.iter().map(|id| network.isolate(*id)));
+                network.end(cut);
+                cut = network.inject(links, LinkFault::Cut);
                 self.write(STATE, &state)?;
             } else if !cluster.is_running() {
                 // The command that has locked the directory may be about to start a node.

@@ -62,10 +62,10 @@ impl Report<'_> {
         if self.is_json() {
             return output::json(self.out, &ClusterObject::new(cluster).await);
         }
+        let groups = self.dir.relay().groups();
         for node in cluster.nodes() {
-            let NodeObject { id, state, pid, client_addr, peer_addr, isolated, .. } =
-                NodeObject::new(&node, self.dir);
-            let isolated = if isolated { "  isolated" } else { "" };
+            let NodeObject { id, state, pid, client_addr, peer_addr, .. } = NodeObject::new(&node, self.dir);
+            let isolated = groups.describe(id).map(|words| format!("  {words}")).unwrap_or_default();
             let state = pid.map_or(state.to_owned(), |pid| format!("{state} (pid {pid})"));
             writeln!(
                 self.out,
@@ -78,6 +78,19 @@ impl Report<'_> {
     /// Says what has happened to a node, such as "was killed".
     pub fn node(&mut self, node: &LocalNode, event: &str) -> io::Result<()> {
         self.either(&NodeObject::new(node, self.dir), format!("member {} {event}", node.id))
+    }
+
+    /// Says that these nodes were isolated together. JSON has one document, so several nodes print the whole status.
+    pub async fn isolated(&mut self, cluster: &LocalCluster, nodes: &[LocalNode]) -> io::Result<()> {
+        if self.is_json() && nodes.len() > 1 {
+            return self.status(cluster).await;
+        }
+        let groups = self.dir.relay().groups();
+        for node in nodes {
+            let isolated = groups.describe(node.id).unwrap_or_default();
+            self.node(node, &format!("is {isolated}; clients still reach it at {}", node.addrs.client))?;
+        }
+        Ok(())
     }
 
     /// Says what has happened to the whole cluster.
@@ -159,7 +172,7 @@ impl NodeObject {
                 Some(process) if process.is_stopped => "paused",
                 Some(_) => "running",
             },
-            isolated: dir.relay().isolated().contains(&node.id),
+            isolated: dir.relay().groups().is_isolated(node.id),
             pid: process.as_ref().map(pid_of),
             client_addr: node.addrs.client.clone(),
             peer_addr: node.addrs.peer.clone(),
@@ -187,8 +200,8 @@ pub(super) fn warn_of_faults(cluster: &LocalCluster) {
         if process.is_stopped {
             warn(format!("member {id} is paused until you run `quorate cluster resume {id}`"));
         }
-        if cluster.dir.relay().isolated().contains(&id) {
-            warn(format!("member {id} is isolated until you run `quorate cluster heal`"));
+        if let Some(isolated) = cluster.dir.relay().groups().describe(id) {
+            warn(format!("member {id} is {isolated} until you run `quorate cluster heal`"));
         }
     }
 }

@@ -68,7 +68,7 @@ QUORATE_HEARTBEAT, except those that set the identity, addresses or certificates
 Exit codes: 0 success, 1 no such cluster, running member or leader, 2 usage error, 3 any other failure.
 
 The first `start` fixes the size, the ports, --log-store and --tls. Do not move the directory while the cluster \
-runs. `isolate` returns once the member refuses writes, and the others have a leader if they form a quorum. `clean` keeps unrelated \
+runs. `isolate` returns once the minority refuses writes, and the majority has a leader if it can elect one. `clean` keeps unrelated \
 files, and then also the certificates.
 
 Examples:
@@ -77,6 +77,7 @@ Examples:
   quorate cluster status
   quorate cluster restart 1
   quorate cluster isolate leader && quorate cluster heal
+  quorate cluster isolate 1 2
   quorate cluster run -- pytest
   quorate cluster stop && quorate cluster clean
   quorate cluster start --nodes 5 --tls --dir five --base-port 8400 -o json";

@@ -15,7 +15,7 @@ use crate::support::{SOON, cli, eventually, needs, repository::root};
 
 /// The base port of `quorate cluster start`, and the distances from it of the ports that the tutorials use.
 const BASE_PORT: u16 = 7400;
-const OFFSETS: [u16; 8] = [1, 2, 3, 11, 12, 101, 102, 103];
+const OFFSETS: [u16; 12] = [1, 2, 3, 4, 5, 11, 12, 101, 102, 103, 104, 105];
 /// The shell prints this after each command's output and exit code.
 const SEPARATOR: char = '\x1e';
 

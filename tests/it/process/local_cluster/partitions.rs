@@ -46,6 +46,49 @@ fn an_isolated_follower_keeps_no_write_waiting() {
 }
 
 #[test]
+fn five_members_split_into_two_and_three_whichever_side_is_named() {
+    let place = Place::new();
+    place.start(&["--nodes", "5"]).expect(0);
+    let at =
+        |id: u32, arguments: &[&str]| cli::run(&[arguments, &["--endpoints", &place.endpoint(id)]].concat());
+    let read =
+        |id: u32| at(id, &["get", "key", "--consistency", "eventual", "--route", &id.to_string()]).stdout;
+    at(1, &["put", "key", "old", "--timeout", "30s"]).expect(0);
+
+    for (named, old, new) in [("1,2", "old", "new"), ("3,4,5", "new", "newer")] {
+        at(1, &["transfer-leader", "1", "--timeout", "30s"]).expect(0);
+        at(2, &["get", "key", "--route", "2", "--timeout", "30s"]).expect(0);
+        let split = place.run(&["isolate", named, "-o", "json"]).expect(0);
+        assert_eq!(split.stderr, "");
+        assert!(split.json()["leader"].as_u64() > Some(2), "{}", split.stdout);
+
+        at(3, &["put", "key", new, "--timeout", "30s"]).expect(0);
+        assert_eq!([1, 2].map(|id| read(id).trim().to_owned()), [old, old]);
+
+        place.run(&["heal"]).expect(0);
+        assert_eq!([1, 2].map(|id| read(id).trim().to_owned()), [new, new]);
+    }
+}
+
+#[test]
+fn a_member_leaves_its_group_when_it_is_isolated_again() {
+    let place = Place::new();
+    place.start(&[]).expect(0);
+    assert_fails(place.run(&["isolate", "1", "1"]), 2, "member 1 is named twice");
+    assert_fails(place.run(&["isolate", "1", "2", "3"]), 2, "no link would be cut");
+    assert_fails(place.run(&["isolate", "1", "4"]), 2, "there is no member 4");
+    assert_eq!(place.status()["nodes"][0]["isolated"], false);
+
+    let shown = place.run(&["isolate", "1", "2"]).expect(0).stdout;
+    assert!(shown.starts_with("member 1 is isolated with member 2; clients still reach it at"), "{shown}");
+
+    assert!(place.run(&["isolate", "2", "3"]).expect(0).stderr.is_empty());
+    let shown = place.run(&["status"]).expect(0).stdout;
+    let groups: Vec<_> = shown.lines().take(3).filter_map(|line| line.rsplit("  ").next()).collect();
+    assert_eq!(groups, ["isolated", "isolated with member 3", "isolated with member 2"]);
+}
+
+#[test]
 fn direct_links_cannot_be_cut() {
     let place = Place::new();
     place.start(&["--direct"]).expect(0);
