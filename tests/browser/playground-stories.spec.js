@@ -1,64 +1,144 @@
-// Each story of the playground, on a cluster of its own.
+// Each story of the playground, on a cluster of its own. What a step says is compared with the rest of the page.
 
 import { readFileSync } from "node:fs";
 
-import { checkSavedHistory, open, save, step } from "./support/playground.js";
+import { checkSavedHistory, expectFault, open, save, startOver, step } from "./support/playground.js";
 import { expect, test } from "./support/test.js";
+
+/** @import {Locator, Page} from "@playwright/test" */
+/** @typedef {Awaited<ReturnType<typeof open>> & {page: Page, next: (name: string) => ReturnType<typeof step>}} Play */
 
 const ERROR = expect.stringMatching(/^error: /);
 const STALE = expect.stringMatching(/^\d+, stale by /);
+const NONE_STALE = expect.stringMatching(/^0 of \d+ stale$/);
+
+const VARIANTS = [
+  { name: "three members", nodes: "3", tag: [] },
+  { name: "five members", nodes: "5", tag: ["@long"] },
+  { name: "starting over before each step", nodes: "3", tag: ["@long"], startsOver: true },
+];
+
+/**
+ * Declares the test of a story in each variant. `next` presses a button of the story.
+ * @param {string} title
+ * @param {(play: Play) => Promise<void>} body
+ */
+function story(title, body) {
+  for (const { name, nodes, tag, startsOver } of VARIANTS) {
+    test(`${title} (${name})`, { tag }, async ({ page, start }) => {
+      const next = async (/** @type {string} */ button) => {
+        if (startsOver) await startOver(page);
+        return step(page, button);
+      };
+      await body({ page, next, ...(await open(page, start("playground", "--nodes", nodes))) });
+    });
+  }
+}
 
 const ms = (/** @type {string} */ time) => parseFloat(time) * (time.endsWith("ms") ? 1 : 1000);
 
-test("three regions add a round trip to every read that needs another member", async ({ page, start }) => {
-  await open(page, start("playground"));
-  await step(page, "What does consistency cost?");
+/**
+ * Expects that a part of the page shows about the latency that a story has reported. A busy machine adds noise to both.
+ * @param {Locator} place
+ * @param {string} reported
+ */
+async function expectLatency(place, reported) {
+  const shown = async () => ms((await place.innerText()).match(/took (\S+\sm?s)/)?.[1] ?? "");
+  const difference = async () => Math.abs((await shown()) - ms(reported));
+  await expect.poll(difference, `a latency of about ${reported}`).toBeLessThan(20 + ms(reported) / 4);
+}
+
+/**
+ * Returns the verdict's number of stale reads at a level.
+ * @param {Page} page
+ * @param {string} level
+ */
+async function staleInVerdict(page, level) {
+  return Number(await page.locator(`.verdict [data-level="${level}"] [data-stale]`).getAttribute("data-stale"));
+}
+
+story("three regions add a round trip to every read that needs another member", async ({ page, next, cell }) => {
+  const measure = async (/** @type {string} */ button) => {
+    const { member, facts } = await next(button);
+    for (const [level, latency] of Object.entries(facts)) await expectLatency(cell(level, member), latency);
+    return { member, linearizable: ms(facts.linearizable), lease: ms(facts.lease), eventual: ms(facts.eventual) };
+  };
+  await measure("What does consistency cost?");
 
   // A busy machine adds to the latencies, so only their lower bounds are certain.
-  const near = await step(page, "Move to three regions");
+  const near = await measure("Move to three regions");
   await expect(page.getByRole("button", { name: "Link 1–2, delayed 64 ms" })).toBeVisible();
-  expect(ms(near.facts.linearizable)).toBeGreaterThanOrEqual(64);
-  expect(ms(near.facts.lease)).toBeLessThan(ms(near.facts.linearizable));
+  await expectFault(page, "three regions");
+  await expect(cell("lease", near.member)).toContainText("local");
+  expect(near.linearizable).toBeGreaterThanOrEqual(64);
+  expect(near.lease).toBeLessThan(near.linearizable);
 
-  const far = await step(page, "Read far from the leader");
-  expect(ms(far.facts.linearizable)).toBeGreaterThanOrEqual(64);
-  expect(ms(far.facts.eventual)).toBeLessThan(ms(far.facts.linearizable));
+  const far = await measure("Read far from the leader");
+  expect(Math.min(far.linearizable, far.lease)).toBeGreaterThanOrEqual(64);
+  expect(far.eventual).toBeLessThan(far.linearizable);
 });
 
-test("a leader that is cut off returns stale leader-local reads, and no stale linearizable ones", async ({ page, start }) => {
-  const { cell } = await open(page, start("playground"));
-  await step(page, "The leader is cut off");
+story("a leader that is cut off returns stale leader-local reads, and no stale linearizable ones", async ({ page, next, cell, track }) => {
+  const healthy = await next("The leader is cut off");
+  for (const level of Object.keys(healthy.facts)) await expect(cell(level, healthy.member)).toContainText("current");
 
-  const { text, facts } = await step(page, "Cut it off");
+  const { text, member: old, facts } = await next("Cut it off");
   expect(facts).toEqual({ linearizable: ERROR, lease: ERROR, eventual: STALE, "leader-local": STALE });
-  const old = Number(text.match(/Member (\d) still believes/)?.[1]);
   await expect(page.getByRole("button", { name: `Member ${old}, old leader, cut off` })).toBeVisible();
-  await expect(cell("leader-local", old)).toContainText("stale");
-  await expect(cell("linearizable", old)).toContainText("error");
+  await expect(page.locator(".timeline .leaders")).toContainText(`${text.match(/member \d(?= led)/)}, term`);
+  await expectFault(page, `member ${old} cut off`);
+  for (const level of ["linearizable", "lease"]) {
+    await expect(cell(level, old)).toContainText("error");
+    await expect(track(level, old).locator(".failed").last()).toBeVisible();
+    expect(facts[level]).toMatch(/no majority|lease expired|timed out|no leader/);
+  }
+  for (const level of ["eventual", "leader-local"]) {
+    await expect(cell(level, old).locator("b")).toHaveText(String(parseInt(facts[level])));
+    await expect(cell(level, old)).toContainText("stale");
+    await expect(track(level, old).locator(".stale").last()).toBeVisible();
+  }
 
   // The stale run grows from the right end of its track.
-  const track = page.locator(`.timeline [data-level="leader-local"] [data-member="${old}"]`);
+  const stale = track("leader-local", old);
   const missed = new RegExp(`acknowledged the write of \\d+.*member ${old} returned ${parseInt(facts["leader-local"])}revision`);
   await expect(async () => {
-    await track.click({ position: { x: Number((await track.boundingBox())?.width) - 15, y: 5 } });
+    await stale.click({ position: { x: Number((await stale.boundingBox())?.width) - 15, y: 5 } });
     await expect(page.getByRole("dialog")).toContainText(missed, { timeout: 3000 });
   }).toPass();
   await page.keyboard.press("Escape");
 
-  expect((await step(page, "Heal the network")).facts.linearizable).toMatch(/^0 of [1-9]\d* stale$/);
+  const healed = await next("Heal the network");
+  expect(healed.facts.linearizable).toMatch(/^0 of [1-9]\d* stale$/);
+  await expect(cell("linearizable", old)).toContainText("current");
+  await expect.poll(() => staleInVerdict(page, "eventual")).toBeGreaterThanOrEqual(parseInt(healed.facts.eventual));
   await expect(page.getByRole("status")).toHaveAttribute("data-verdict", "ok");
   const { verdict, guarantees } = await checkSavedHistory(page);
   expect([verdict, guarantees.linearizable.linearizable.violations]).toEqual(["ok", 0]);
   expect(guarantees["leader-local"].linearizable.violations).toBeGreaterThan(0);
 });
 
-test("a slow clock makes lease reads stale, and the page's verdict is that of quorate check", async ({ page, start }) => {
-  await open(page, start("playground"));
-  await step(page, "A slow clock");
-  expect((await step(page, "Cut it off")).facts).toEqual({ linearizable: ERROR, lease: STALE });
-  const { facts } = await step(page, "Ask the checker");
-  expect(facts).toEqual({ linearizable: expect.stringMatching(/^0 of /), lease: expect.stringMatching(/^[1-9]\d* of /) });
-  await expect(page.getByRole("status")).toContainText("Caught stale lease reads");
+story("a slow clock makes lease reads stale, and the page's verdict is that of quorate check", async ({ page, next, cell, track }) => {
+  const slowed = await next("A slow clock");
+  expect(slowed.facts).toEqual({ linearizable: NONE_STALE, lease: NONE_STALE });
+  await expect(cell("lease", slowed.member)).toContainText("current");
+  await expectFault(page, `member ${slowed.member}'s clock slow`);
+
+  const { member, facts } = await next("Cut it off");
+  expect(facts).toEqual({ linearizable: ERROR, lease: STALE });
+  await expect(cell("linearizable", member)).toContainText("error");
+  await track("lease", member).scrollIntoViewIfNeeded();
+  await expect(async () => {
+    const run = await track("lease", member).locator(".wrong").last().evaluate((run) => run.getBoundingClientRect().toJSON());
+    await page.mouse.click(run.x + run.width / 2, run.y + run.height / 2);
+    await expect(page.getByRole("dialog")).toContainText("stale", { timeout: 3000 });
+  }).toPass();
+  await expect(page.getByRole("dialog")).toContainText(`lease assumes that clocks keep time, but member ${member}'s clock was slowed.`);
+  await page.keyboard.press("Escape");
+
+  const checked = await next("Ask the checker");
+  expect(checked.facts).toEqual({ linearizable: NONE_STALE, lease: expect.stringMatching(/^[1-9]\d* of /) });
+  await expect(page.getByRole("status")).toContainText(/stale lease reads/i);
+  await expect.poll(() => staleInVerdict(page, "lease")).toBeGreaterThanOrEqual(parseInt(checked.facts.lease));
 
   await page.getByRole("button", { name: "Leave" }).click();
   await expect(page.getByRole("button", { name: /^Member \d, .*(old leader|cut off)/ })).toHaveCount(0);
@@ -67,38 +147,97 @@ test("a slow clock makes lease reads stale, and the page's verdict is that of qu
     const { violations, excused } = guarantees.lease.linearizable;
     expect([verdict, excused, guarantees.linearizable.linearizable.violations]).toEqual(["ok", violations, 0]);
     await expect(page.getByRole("status")).toHaveAttribute("data-verdict", verdict);
-    const shown = page.locator('.verdict [data-level="lease"] [data-stale]');
-    await expect(shown).toHaveAttribute("data-stale", String(violations), { timeout: 5000 });
+    await expect.poll(() => staleInVerdict(page, "lease"), { timeout: 5000 }).toBe(violations);
   }).toPass();
   expect(readFileSync(await save(page, "Save report"), "utf8")).toContain("clock slow");
+
+  // The next story has a verdict of its own.
+  await step(page, "The leader is cut off");
+  await expect(page.locator(".verdict .headline")).toHaveAttribute("data-tone", "good");
+  await expect(page.locator(".timeline .run.wrong:not(.legend *)")).toHaveCount(0);
 });
 
-test("a paused lock holder loses an update, unless its write is guarded", async ({ page, start }) => {
-  await open(page, start("playground"));
-  await step(page, "A lock holder is paused");
-  expect((await step(page, "Let Bob in")).text).toContain("The balance is 150");
+test("the checker's step finds stale reads, although the user has started over after earlier ones", { tag: "@long" }, async ({ page, start }) => {
+  const { cell } = await open(page, start("playground"));
+  await step(page, "A slow clock");
+  const { member } = await step(page, "Cut it off");
+  await expect(cell("lease", member)).toContainText("error");
+  await step(page, "Ask the checker");
+  await page.getByRole("button", { name: "Leave" }).click();
 
-  const unguarded = await step(page, "Wake Alice");
+  await step(page, "A slow clock");
+  await page.getByRole("button", { name: "Start over" }).click();
+  await step(page, "Cut it off");
+  await page.getByRole("button", { name: "Heal all" }).click();
+  expect((await step(page, "Ask the checker")).facts.lease).toMatch(/^[1-9]\d* of /);
+});
+
+test("the checker's step causes new stale reads if the user has started over since the last", { tag: "@long" }, async ({ page, start }) => {
+  const { cell } = await open(page, start("playground"));
+  await step(page, "A slow clock");
+  const { member } = await step(page, "Cut it off");
+  await expect(cell("lease", member)).toContainText("error");
+  await page.getByRole("button", { name: "Start over" }).click();
+  await expect.poll(() => staleInVerdict(page, "lease")).toBe(0);
+
+  expect((await step(page, "Ask the checker")).facts.lease).toMatch(/^[1-9]\d* of /);
+  await expect(page.getByRole("status")).toContainText(/stale lease reads/i);
+});
+
+story("a paused lock holder loses an update, unless its write is guarded", async ({ page, next }) => {
+  const now = (/** @type {string} */ part) => page.locator(`.scene [data-part="${part}"] .toned`);
+  const lane = (/** @type {string} */ part) => page.locator(`.timeline [data-part="${part}"] .band`);
+  const holders = (/** @type {object} */ facts) => Object.keys(facts).filter((label) => label.includes("token")).map((label) => label.replace(" locks", ""));
+
+  await next("A lock holder is paused");
+  await expect(now("Alice")).toHaveText("read 100, frozen");
+  await expect(now("Balance")).toHaveText("100");
+  await expectFault(page, "Alice frozen");
+  await expect(page.locator(".reads")).toBeHidden();
+
+  const bob = await next("Let Bob in");
+  expect(bob.text).toContain("The balance is 150");
+  await expect(now("Balance")).toHaveText("150");
+  await expect(lane("Lock")).toContainText(holders(bob.facts));
+
+  const unguarded = await next("Wake Alice");
   expect(unguarded.text).toContain("the balance is 110. Bob's deposit is lost");
+  await expect(lane("Balance")).toHaveText(["100", "150", "110"]);
+  await expect(now("Bob")).toHaveText("deposit lost");
+  await expect(page.getByText("The checker knows nothing of deposits")).toBeVisible();
+  await expect(page.locator(".verdict .headline")).toBeHidden();
 
-  const guarded = await step(page, "Repeat with a guard");
+  const guarded = await next("Repeat with a guard");
   expect(guarded.facts).toMatchObject({ "Bob writes 150": "applied", "Alice writes 110": "refused" });
   expect(guarded.text).toContain("the balance is 150");
+  await expect(now("Alice")).toHaveText("write of 110 refused");
+  await expect(now("Balance")).toHaveText("150");
+  await expect(lane("Lock")).toContainText(holders(guarded.facts));
   const { verdict, guarantees } = await checkSavedHistory(page);
   expect([verdict, guarantees.locks.fencing.checked > 0]).toEqual(["ok", true]);
+
+  await page.getByRole("button", { name: "Leave" }).click();
+  await expect(page.locator(".reads")).toBeVisible();
+  await expect(page.locator(".scene")).toBeHidden();
 });
 
-test("with local reads a distant member answers alone, and its death stalls writes", async ({ page, start }) => {
-  await open(page, start("playground"));
-  const before = await step(page, "Every member reads locally");
-  expect(Object.keys(before.facts)).toEqual(["read via the leader", "write"]);
+story("with local reads a distant member answers alone, and its death stalls writes", async ({ page, next, cell }) => {
+  const before = await next("Every member reads locally");
+  await expectLatency(cell("lease", before.member), before.facts["read via the leader"]);
+  await expectLatency(page.locator(".written"), before.facts.write);
 
-  const after = await step(page, "Turn local reads on");
+  const after = await next("Turn local reads on");
   expect(after.text).toMatch(/answered [1-9]\d* of \d+ reads from its own lease/);
   expect(ms(after.facts["local read"])).toBeLessThan(ms(before.facts["read via the leader"]));
+  await expect(page.locator('.reads [data-level="lease"] .cell', { hasNotText: "local" })).toHaveCount(0);
+  await expectLatency(cell("lease", after.member), after.facts["local read"]);
+  await expectLatency(page.locator(".written"), after.facts.write);
+  await expectFault(page, "restart with local reads");
 
-  const { facts } = await step(page, "Kill a reader");
-  expect(ms(facts["longest write"])).toBeGreaterThan(76);
+  const { member, facts } = await next("Kill a reader");
+  expect(ms(facts["longest write"])).toBeGreaterThanOrEqual(250);
   expect(facts.lease).toMatch(/^0 of [1-9]\d* stale$/);
+  await expectFault(page, `member ${member} killed`);
+  await expect(page.locator(".timeline .track .slow").last()).toBeVisible();
   expect((await checkSavedHistory(page)).verdict).toBe("ok");
 });

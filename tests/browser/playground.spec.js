@@ -149,6 +149,47 @@ for (const nodes of ["3", "5"]) {
   });
 }
 
+test("the labels of five members in three regions do not cover each other, and large counts keep their distance", async ({ page, start }) => {
+  await open(page, start("playground", "--nodes", "5"));
+  await page.getByRole("button", { name: "Three regions", exact: true }).click();
+  // These are the only links within a region, so now every link has a label.
+  for (const link of [/^Link 1–4/, /^Link 2–5/]) {
+    await page.getByRole("button", { name: link }).click();
+    await page.getByRole("button", { name: /^Delay/ }).click();
+  }
+  await expect(page.getByRole("button", { name: /^Link .*delayed/ })).toHaveCount(10);
+
+  for (const width of [1920, 1440, 1280, 1241, 1024, 768, 390]) {
+    await page.setViewportSize({ width, height: 800 });
+    expect.soft(await page.evaluate(coveredLabels), `at ${width} pixels`).toEqual([]);
+    expect.soft(await page.evaluate(gapBetweenCounts), `at ${width} pixels`).toBeGreaterThan(6);
+  }
+});
+
+/** Returns the pairs of labels and members that overlap in the drawing, if each member has its longest caption. */
+function coveredLabels() {
+  const added = [...document.querySelectorAll(".drawing .caption")]
+    .filter((caption) => !caption.textContent?.includes("lease"))
+    .map((caption) => caption.appendChild(Object.assign(document.createElement("span"), { textContent: "lease expired" })));
+  const labels = [...document.querySelectorAll(".drawing :is(.handle, .caption > *, .member button > :is(b, small))")];
+  const boxes = labels.map((label) => ({ text: label.textContent, box: label.getBoundingClientRect() }));
+  added.forEach((line) => line.remove());
+
+  const overlap = (/** @type {DOMRect} */ a, /** @type {DOMRect} */ b) =>
+    Math.min(a.right, b.right) - Math.max(a.left, b.left) > 1 && Math.min(a.bottom, b.bottom) - Math.max(a.top, b.top) > 1;
+  return boxes.flatMap((a, i) => boxes.slice(0, i).filter((b) => overlap(a.box, b.box)).map((b) => `${a.text} covers ${b.text}`));
+}
+
+/** Puts large counts into a row of the verdict, and returns the number of pixels between them. */
+function gapBetweenCounts() {
+  const [reads, stale] = document.querySelectorAll('.verdict [data-level="eventual"] td');
+  const count = /** @type {Element} */ (document.querySelector(".reads .toned:has(svg)")?.cloneNode(true));
+  Object.assign(count.lastChild ?? {}, { textContent: "12,345, allowed" });
+  reads.textContent = "123,456";
+  stale.replaceChildren(count);
+  return count.getBoundingClientRect().left - reads.getBoundingClientRect().right;
+}
+
 /** Returns the texts that are cut off at the side of the window, or of an element that hides its overflow. */
 function clippedTexts() {
   const clipped = new Set();

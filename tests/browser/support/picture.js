@@ -10,14 +10,11 @@ const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
 try {
   const page = await browser.newPage({ viewport: { width: 1440, height: 900 } });
   await open(page, playground);
-  // The earlier stories fill the timeline.
-  for (const name of ["A slow clock", "Cut it off", "Ask the checker"]) await step(page, name);
-  await page.waitForTimeout(12_000);
-  await page.getByRole("button", { name: "Leave" }).click();
   await step(page, "The leader is cut off");
-  await page.waitForTimeout(20_000);
+  // The waits fill the timeline.
+  await page.waitForTimeout(35_000);
   await step(page, "Cut it off");
-  await page.waitForTimeout(12_000);
+  await page.waitForTimeout(22_000);
   await expect(page.getByRole("button", { name: /old leader/ })).toBeVisible();
   await page.mouse.move(0, 0);
   await page.screenshot({ path: `${ROOT}docs/playground.png` });

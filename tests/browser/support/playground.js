@@ -22,11 +22,14 @@ export async function open(page, playground) {
   const cell = (/** @type {string} */ level, /** @type {number} */ member) =>
     page.locator(`.reads [data-level="${level}"] [data-member="${member}"]`);
   await expect(cell("linearizable", 1).locator("b")).toHaveText(/^\d+$/, { timeout: STEP_MS });
-  return { cell, endpoints };
+  const track = (/** @type {string} */ level, /** @type {number} */ member) =>
+    page.locator(`.timeline [data-level="${level}"] [data-member="${member}"]`);
+  return { cell, track, endpoints };
 }
 
 /**
- * Presses a button of the stories, and returns what the step has observed: its text, and its facts by label.
+ * Presses a button of the stories, and returns what the step has observed: its text, the last member that the text
+ * names, and its facts by label.
  * @param {Page} page
  * @param {string} name
  */
@@ -39,7 +42,31 @@ export async function step(page, name) {
   expect(await stories.locator(".note").allTextContents()).toEqual([]);
   const [labels, values] = await Promise.all(["dt", "dd"].map((tag) => stories.locator(tag).allTextContents()));
   const text = await stories.locator(".observed p").innerText();
-  return { text, facts: Object.fromEntries(labels.map((label, i) => [label, values[i]])) };
+  const member = Number([...text.matchAll(/member (\d)/gi)].pop()?.[1]);
+  return { text, member, facts: Object.fromEntries(labels.map((label, i) => [label, values[i]])) };
+}
+
+/**
+ * Presses "Start over", and waits until the timeline has forgotten the past.
+ * @param {Page} page
+ */
+export async function startOver(page) {
+  const covered = () => page.locator(".timeline .leaders .band").evaluateAll((bands) => bands.reduce((sum, band) => sum + parseFloat(band.style.width), 0));
+  await expect.poll(covered).toBeGreaterThan(1.5);
+  await page.getByRole("button", { name: "Start over" }).click();
+  await expect.poll(covered, { intervals: [20] }).toBeLessThan(1.5);
+}
+
+/**
+ * Expects that the timeline has a fault whose label can be read.
+ * @param {Page} page
+ * @param {string} label
+ */
+export async function expectFault(page, label) {
+  const words = page.locator(".timeline .faults .band > span", { hasText: label });
+  // Words that do not fit into their band wrap out of sight, which makes the label higher than the band.
+  const isReadable = () => words.evaluateAll((all) => all.some((words) => words.clientHeight > 0 && words.clientHeight < 20));
+  await expect.poll(isReadable, `the label "${label}"`).toBe(true);
 }
 
 /**

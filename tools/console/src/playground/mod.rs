@@ -115,6 +115,7 @@ fn site(playground: &Arc<Playground>) -> Result<Site, Failure> {
         "playground/page/grid.js",
         "playground/page/main.js",
         "playground/page/parts.js",
+        "playground/page/scene.js",
         "playground/page/stories.js",
         "playground/page/style.css",
         "playground/page/timeline.js",

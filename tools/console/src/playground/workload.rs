@@ -10,7 +10,7 @@ use quorate_check::history::Text;
 use quorate_types::{Consistency, Level, NodeId, Route};
 use tokio::{
     sync::{Notify, watch},
-    time::{MissedTickBehavior, interval, sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
 use super::{
@@ -33,13 +33,39 @@ pub const LEVELS: [(Level, u64); 8] = [
     (Level::Log, 4),
 ];
 
+/// The shortest time from the start of one write to the start of the next.
 const WRITE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long the readers wait for a write that hangs.
-const ROUND_MAX: Duration = Duration::from_millis(330);
+/// The timing of writes and reads.
+struct Pace {
+    /// The shortest time from the end of one write to the start of the next.
+    write_pause: Duration,
+    /// How long the readers wait for a write that hangs.
+    round_max: Duration,
+    /// How long after a write the first reader starts.
+    read_delay: Duration,
+}
 
-/// How long after a write the first reader starts. Nearby followers have applied the write by then.
-const READ_DELAY: Duration = Duration::from_millis(20);
+impl Pace {
+    /// Nearby followers have applied a write when the readers start.
+    const USUAL: Pace = Pace {
+        write_pause: Duration::ZERO,
+        round_max: Duration::from_millis(330),
+        read_delay: Duration::from_millis(20),
+    };
+
+    /// A member cannot use its lease between receiving a write and learning of its commit. At this pace, the readers
+    /// start after the farthest member has learned of one write, and finish before the next is sent.
+    const LOCAL_READS: Pace = Pace {
+        write_pause: Duration::from_millis(450),
+        round_max: Duration::from_secs(1),
+        read_delay: Duration::from_millis(120),
+    };
+
+    fn of(cluster: &Cluster) -> Pace {
+        if cluster.has_local_reads() { Pace::LOCAL_READS } else { Pace::USUAL }
+    }
+}
 
 /// The time between two readers. It keeps them from queueing, which would distort their latencies.
 const READ_SPACING: Duration = Duration::from_millis(4);
@@ -52,8 +78,8 @@ pub async fn run(cluster: &Cluster, journal: &SharedJournal) {
     let ids = cluster.ids();
     let cells = LEVELS.iter().flat_map(|(level, every)| ids.iter().map(|member| (*level, *every, *member)));
     let readers = (0..).zip(cells).map(|(position, (level, every, member))| {
-        let delay = READ_DELAY + READ_SPACING * position;
-        Reader { cluster, journal, level, member, every, delay }.run(rounds.subscribe())
+        let offset = READ_SPACING * position;
+        Reader { cluster, journal, level, member, every, offset }.run(rounds.subscribe())
     });
     tokio::join!(
         count(cluster, journal, &written),
@@ -65,15 +91,18 @@ pub async fn run(cluster: &Cluster, journal: &SharedJournal) {
 /// Writes 1, 2, 3, … to the leader. No number is sent twice, so each value names its write.
 async fn count(cluster: &Cluster, journal: &SharedJournal, written: &Notify) {
     let (mut actor, key) = (Actor::new(journal, "counter", TIMEOUT), Text::from(COUNTER));
-    let mut ticks = interval(WRITE_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut faults = cluster.fault_changes();
     for number in 1u64.. {
-        ticks.tick().await;
+        let began = Instant::now();
         let running = || cluster.ids().into_iter().find(|id| cluster.status(*id).role != Role::Down);
         let member = cluster.leader().map(|(leader, _)| leader).or_else(running).unwrap_or(1);
         // The journal has the error.
         let _ = actor.write(cluster.client(member), &key, number.to_string().into()).await;
         written.notify_one();
+
+        // A fault that begins or ends is followed by a write at once, which shows its whole effect.
+        let next_write = (began + WRITE_INTERVAL).max(Instant::now() + Pace::of(cluster).write_pause);
+        let _ = timeout_at(next_write, faults.changed()).await;
     }
 }
 
@@ -82,7 +111,7 @@ async fn start_rounds(cluster: &Cluster, written: &Notify, rounds: &watch::Sende
     let mut faults = cluster.fault_changes();
     loop {
         tokio::select! {
-            _ = timeout(ROUND_MAX, written.notified()) => {}
+            _ = timeout(Pace::of(cluster).round_max, written.notified()) => {}
             _ = faults.changed() => {}
         }
         rounds.send_modify(|round| *round += 1);
@@ -96,7 +125,8 @@ struct Reader<'a> {
     level: Level,
     member: NodeId,
     every: u64,
-    delay: Duration,
+    /// How long after the first reader this one starts.
+    offset: Duration,
 }
 
 impl Reader<'_> {
@@ -105,7 +135,7 @@ impl Reader<'_> {
         while rounds.changed().await.is_ok() {
             let is_due = rounds.borrow_and_update().is_multiple_of(self.every);
             if is_due && self.is_offered() {
-                sleep(self.delay).await;
+                sleep(Pace::of(self.cluster).read_delay + self.offset).await;
                 let how = Consistency { level: self.level(), route: Route::Member(self.member) };
                 let _ = actor.read(self.cluster.client(self.member), &key, how).await;
                 rounds.mark_unchanged();

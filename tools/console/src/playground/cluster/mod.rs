@@ -4,7 +4,12 @@ mod fault;
 mod scratch;
 mod status;
 
-use std::{collections::BTreeMap, env, time::Duration};
+use std::{
+    collections::BTreeMap,
+    env,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -58,6 +63,7 @@ pub struct Cluster {
     members: BTreeMap<NodeId, Member>,
     endpoints: Vec<String>,
     faults: watch::Sender<BTreeMap<Fault, Injected>>,
+    has_local_reads: AtomicBool,
     journal: SharedJournal,
 }
 
@@ -95,6 +101,7 @@ impl Cluster {
             members,
             endpoints,
             faults: watch::Sender::default(),
+            has_local_reads: AtomicBool::new(false),
             journal,
         })
     }
@@ -173,13 +180,15 @@ impl Cluster {
         self.faults().into_iter().try_for_each(|fault| self.lift(&mut lab, fault))
     }
 
-    /// Restarts the running members with or without local reads, unless they have that setting already.
+    pub fn has_local_reads(&self) -> bool {
+        self.has_local_reads.load(Ordering::Relaxed)
+    }
+
+    /// Restarts the running members with or without local reads.
     pub async fn set_local_reads(&self, is_on: bool) -> Result<(), TortureError> {
         let mut lab = self.lab.lock().await;
+        self.has_local_reads.store(is_on, Ordering::Relaxed);
         let flags = lab.flags_mut();
-        if flags.iter().any(|flag| flag == LOCAL_READS) == is_on {
-            return Ok(());
-        }
         flags.retain(|flag| flag != LOCAL_READS);
         flags.extend(is_on.then(|| LOCAL_READS.to_owned()));
         for member in self.ids() {

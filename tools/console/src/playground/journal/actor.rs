@@ -65,7 +65,7 @@ impl Actor {
         self.end_write(write, answer.map(|answer| Seen::from(&answer)))
     }
 
-    /// Takes a lock.
+    /// Takes a lock in the name of the actor's part.
     pub async fn lock(
         &mut self,
         client: &Client,
@@ -74,7 +74,7 @@ impl Actor {
     ) -> Result<LockGuard<Client>, Error> {
         let acquire = |token| Action::Acquire { lock: name.clone(), token, sure_until: None };
         let mut call = self.begin(acquire(None), None);
-        let lock = client.lock(bytes(name)).ttl(ttl).wait(self.timeout).await;
+        let lock = client.lock(bytes(name)).value(bytes(&self.part)).ttl(ttl).wait(self.timeout).await;
         call.action = acquire(lock.as_ref().ok().map(LockGuard::token));
         let seen = lock.as_ref().map(|lock| Seen::from(&lock.held().header));
         // A failed call may have been granted the lock without learning of it.

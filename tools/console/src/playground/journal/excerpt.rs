@@ -44,6 +44,7 @@ impl Journal {
     /// Forgets all reads.
     pub fn clear(&mut self) {
         self.reads.clear();
+        self.cleared = self.now();
     }
 
     fn excerpt_of(&self, count: usize) -> Excerpt {

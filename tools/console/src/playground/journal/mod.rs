@@ -77,6 +77,8 @@ pub struct Acknowledged {
 pub struct Missed {
     pub first: Acknowledged,
     pub count: usize,
+    /// The member whose clock was slow at the time. Of several, this is the one that was read.
+    pub slow_clock: Option<NodeId>,
 }
 
 /// Identifies a fault in the journal.
@@ -93,6 +95,8 @@ struct FaultEntry {
 /// The record itself.
 pub struct Journal {
     start: Instant,
+    /// When the reads were last forgotten.
+    cleared: Nanos,
     nodes: u64,
     /// The source of unique numbers for operations, processes and faults.
     numbers: u64,
@@ -112,6 +116,7 @@ impl Journal {
     fn new(nodes: u64) -> Journal {
         Journal {
             start: Instant::now(),
+            cleared: 0,
             nodes,
             numbers: 0,
             reads: VecDeque::new(),
@@ -126,6 +131,11 @@ impl Journal {
 
     pub fn now(&self) -> Nanos {
         nanos(self.start.elapsed())
+    }
+
+    /// Returns when the user or a story last started over.
+    pub fn cleared(&self) -> Nanos {
+        self.cleared
     }
 
     fn next_number(&mut self) -> u64 {
@@ -215,7 +225,7 @@ impl Journal {
         let mut missed = None;
         if let Some(cell @ (_, member)) = cell {
             self.waiting.remove(&cell);
-            missed = self.missed(&operation);
+            missed = self.missed(&operation, member);
             if operation.is_ok() && operation.level == Some(Level::Linearizable) {
                 self.faults.values_mut().for_each(|entry| entry.note_current(member, &operation));
             }
@@ -223,11 +233,23 @@ impl Journal {
         self.reads.push_back(Read { operation, cell, missed, is_local });
     }
 
-    fn missed(&self, read: &Operation) -> Option<Missed> {
+    fn missed(&self, read: &Operation, member: NodeId) -> Option<Missed> {
         let revision = read.seen?.revision;
         let seen = self.acknowledged.partition_point(|write| write.revision <= revision);
         let due = self.acknowledged.partition_point(|write| write.at < read.call);
-        (seen < due).then(|| Missed { first: self.acknowledged[seen].clone(), count: due - seen })
+        (seen < due).then(|| Missed {
+            first: self.acknowledged[seen].clone(),
+            count: due - seen,
+            slow_clock: self.slow_clocks(read.call).max_by_key(|slow| *slow == member),
+        })
+    }
+
+    /// Returns the members whose slow clocks have had an effect at `since` or later.
+    fn slow_clocks(&self, since: Nanos) -> impl Iterator<Item = NodeId> {
+        let clocks = self.faults.values().filter(|entry| entry.fault.breaks.is_some());
+        clocks
+            .filter(move |entry| entry.effect_ended().is_none_or(|end| end >= since))
+            .flat_map(|entry| entry.fault.nodes.iter().copied())
     }
 }
 
@@ -262,11 +284,16 @@ impl Read {
     }
 }
 
-/// Returns the median latency of the reads that were answered.
-pub fn median_latency<'a>(reads: impl Iterator<Item = &'a Read>) -> Option<Nanos> {
-    let mut latencies: Vec<_> = reads.filter(|read| read.operation.is_ok()).map(Read::latency).collect();
+/// Returns the median latency of the calls that were answered.
+pub fn median_latency<'a>(calls: impl Iterator<Item = &'a Operation>) -> Option<Nanos> {
+    let mut latencies: Vec<_> = calls.filter(|call| call.is_ok()).map(|call| call.ret - call.call).collect();
     latencies.sort_unstable();
     latencies.get(latencies.len() / 2).copied()
+}
+
+/// Whether a write took longer than the round trips of three regions explain.
+pub fn is_slow(write: &Operation) -> bool {
+    write.ret - write.call > SECOND / 4
 }
 
 fn counter_value(operation: &Operation) -> Option<&Text> {

@@ -120,6 +120,24 @@ async fn a_slow_clock_counts_until_its_member_has_proved_that_it_is_current() {
     assert!(run.journal.lock().excerpt().history.faults[0].to.is_some());
 }
 
+#[tokio::test]
+async fn a_stale_read_names_a_slow_clock_and_prefers_that_of_its_own_member() {
+    let mut run = Run::new();
+    run.play(2, [u64::MAX; 2]).await;
+    let blamed = |member| {
+        run.read(Level::Lease, member, 1);
+        run.journal.lock().reads.back().unwrap().missed.as_ref().unwrap().slow_clock
+    };
+    let inject = |fault: Injected| run.journal.lock().begin_fault(fault.describe());
+
+    inject(Injected::Isolate { member: 2 });
+    assert_eq!(blamed(2), None);
+    inject(Injected::SlowClock { member: 1 });
+    assert_eq!(blamed(2), Some(1));
+    inject(Injected::SlowClock { member: 2 });
+    assert_eq!([blamed(1), blamed(2)], [Some(1), Some(2)]);
+}
+
 #[test]
 fn endless_clicking_keeps_the_faults_in_force_and_drops_others() {
     let mut journal = Journal::new(3);

@@ -10,8 +10,11 @@ import { act, card, drawer, toned } from "./parts.js";
 /** @type {Record<number, [number, number][]>} The places of the members, for each size of cluster. */
 const LAYOUTS = {
   3: [[50, 18], [19, 69], [81, 69]],
-  5: [[50, 13], [12, 41], [25, 78], [75, 78], [88, 41]],
+  5: [[50, 13], [12, 44], [25, 80], [75, 80], [88, 44]],
 };
+
+/** @type {Record<string, number>} With five members, how far along a link its handle is, if the middle is crowded. */
+const HANDLES = { "1–2": 0.45, "1–5": 0.45, "1–3": 0.35, "1–4": 0.35, "2–4": 0.4, "3–5": 0.6 };
 
 const REGIONS = { kind: "regions" };
 
@@ -26,7 +29,8 @@ export function clusterPanel(setup, first) {
     const [x, y] = LAYOUTS[setup.members.length][id - 1];
     return { x, y };
   };
-  const links = first.links.map((link) => linkView(link, place(link.a), place(link.b), () => frame));
+  const along = (/** @type {Link} */ { a, b }) => (setup.members.length === 5 && HANDLES[`${a}–${b}`]) || 0.5;
+  const links = first.links.map((link) => linkView(link, place(link.a), place(link.b), along(link), () => frame));
   const members = setup.members.map((id) => memberView(id, place(id), setup.lease_ms, () => frame));
   const lines = svg("svg", { "aria-hidden": "true" }, links.map((link) => link.line));
   const drawing = el("div", { class: `drawing of-${members.length}` }, lines, [...members, ...links].map((view) => view.element));
@@ -68,6 +72,7 @@ export function roleOf(frame, { id, role }) {
  */
 function memberView(id, place, leaseMs, current) {
   const ring = svg("circle", { cx: 50, cy: 50, r: 47, pathLength: 100 });
+  const isAtEdge = Math.abs(place.x - 50) > 35;
   const role = el("small");
   const button = el("button", { "aria-haspopup": "dialog" }, svg("svg", { viewBox: "0 0 100 100" }, ring), el("b", {}, `${id}`), role);
   button.addEventListener("click", () => openMemberMenu(button, current(), id));
@@ -90,7 +95,8 @@ function memberView(id, place, leaseMs, current) {
       role.textContent = name;
       configure(button, { "data-role": name, "aria-label": [`Member ${id}`, name, ...names].join(", ") });
       ring.style.strokeDashoffset = String(100 - (100 * member.lease_left_ms) / leaseMs);
-      drawCaption({ region: member.region, lines: [`term ${member.term} · rev ${member.revision}`, name.endsWith("leader") ? lease : ""] });
+      const position = [`term ${member.term}`, `rev ${member.revision}`];
+      drawCaption({ region: member.region, lines: [...(isAtEdge ? position : [position.join(" · ")]), name.endsWith("leader") ? lease : ""] });
       drawTags(names);
     },
   };
@@ -100,12 +106,13 @@ function memberView(id, place, leaseMs, current) {
  * @param {Link} link
  * @param {Point} from
  * @param {Point} to
+ * @param {number} along The place of the handle, from 0 at `from` to 1 at `to`.
  * @param {() => Frame} current
  */
-function linkView(link, from, to, current) {
+function linkView(link, from, to, along, current) {
   const line = svg("line", { x1: `${from.x}%`, y1: `${from.y}%`, x2: `${to.x}%`, y2: `${to.y}%` });
-  const middle = { x: (from.x + to.x) / 2, y: (from.y + to.y) / 2 };
-  const element = el("button", { class: "handle", style: at(middle), "aria-haspopup": "dialog" });
+  const place = { x: from.x + (to.x - from.x) * along, y: from.y + (to.y - from.y) * along };
+  const element = el("button", { class: "handle", style: at(place), "aria-haspopup": "dialog" });
   for (const target of [element, line]) target.addEventListener("click", () => openLinkMenu(element, current(), link));
   const draw = drawer(element, (/** @type {{state: string, label: string}} */ { state, label }) =>
     state.startsWith("cut") ? toned("failed", label) : label,

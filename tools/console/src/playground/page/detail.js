@@ -3,7 +3,7 @@
 import { bytes } from "../../page/lib/bytes.js";
 import { el } from "../../page/lib/dom.js";
 import { openPopup, prose, toned } from "./parts.js";
-import { counted, errorWords, staleTone, time } from "./words.js";
+import { LEVELS, counted, errorWords, staleTone, time } from "./words.js";
 
 /** @import {Missed, Read} from "./types.js" */
 
@@ -32,10 +32,27 @@ function explain(level, member, read) {
     return [toned("good", `Current, after ${time(read.latency_ms)}`), el("p", {}, text)];
   }
   const tone = staleTone(level, read.missed.stale_ms);
-  const judgement = tone === "wrong" ? `\`${level}\` promises that this does not happen.` : `\`${level}\` allows this.`;
-  const clock = isBoundWrong(read) && " That holds only if clocks keep time.";
-  const text = [...prose(judgement), " ", proof, clock];
+  const text = prose(judge(level, read, read.missed, proof));
   return [toned(tone, `${time(read.missed.stale_ms)} stale`), sequence(member, read, read.missed), el("p", {}, text)];
+}
+
+/**
+ * Says whether a stale read's level allows it, and names a slow clock that explains it.
+ * @param {string} level
+ * @param {Read} read
+ * @param {Missed} missed
+ * @param {string} proof What the answer claimed about its age.
+ */
+function judge(level, read, { stale_ms, slow_clock }, proof) {
+  const isAllowed = staleTone(level, stale_ms) !== "wrong";
+  const clock = slow_clock !== null && `member ${slow_clock}'s clock was slowed`;
+
+  if (isAllowed) {
+    const excuse = clock && isBoundWrong(read) ? ` That was too low, because ${clock}.` : "";
+    return `\`${level}\` allows this. ${proof}${excuse}`;
+  }
+  if (clock && LEVELS[level].needsClocks) return `\`${level}\` assumes that clocks keep time, but ${clock}. ${proof}`;
+  return `\`${level}\` promises that this does not happen. ${proof}`;
 }
 
 /**

@@ -45,7 +45,8 @@ export function gridPanel(setup, unfold) {
       if (!shown || Math.abs(frame.now - shown.at) > ROUND_MS || !isMidRound(frame.grid)) shown = { grid: frame.grid, at: frame.now };
       const { grid } = shown;
 
-      drawWritten({ written: grid.written, write_error: grid.write_error });
+      element.hidden = levels.length === 0;
+      drawWritten({ written: grid.written, write_ms: grid.write_ms, write_error: grid.write_error });
       frame.members.forEach((member, i) => (roles[i].textContent = roleOf(frame, member)));
       element.classList.toggle("dense", levels.length > MAIN_LEVELS.length);
       rows.forEach((row) => row.update({ ...frame, grid }, levels));
@@ -72,9 +73,10 @@ function isMidRound({ cells, written }) {
 }
 
 /** @param {Omit<Grid, "cells">} grid */
-function lastWrite({ written, write_error }) {
+function lastWrite({ written, write_ms, write_error }) {
   const failure = write_error && toned("failed", `writes fail: ${errorWords(write_error).short}`);
-  return [failure, el("span", {}, "Last acknowledged write", el("b", {}, written ?? "–"))];
+  const latency = !failure && write_ms !== null && el("small", {}, `took ${time(write_ms)}`);
+  return [failure, el("span", {}, "Last acknowledged write", el("b", {}, written ?? "–")), latency];
 }
 
 /**

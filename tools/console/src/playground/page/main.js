@@ -5,6 +5,7 @@ import { el, fill, stylesheet } from "../../page/lib/dom.js";
 import { clusterPanel } from "./cluster.js";
 import { gridPanel } from "./grid.js";
 import { popup } from "./parts.js";
+import { scenePanel } from "./scene.js";
 import { storiesPanel } from "./stories.js";
 import { timelinePanel } from "./timeline.js";
 import { verdictPanel } from "./verdict.js";
@@ -28,11 +29,12 @@ export async function show(root, signal) {
   const draw = (/** @type {Frame} */ frame) => {
     if (panels.length === 0) {
       const grid = gridPanel(setup, (wanted) => (isUnfolded = wanted));
-      panels = [storiesPanel(setup), clusterPanel(setup, frame), grid, verdictPanel(setup), timelinePanel(setup)];
+      panels = [storiesPanel(setup), clusterPanel(setup, frame), grid, scenePanel(), verdictPanel(setup), timelinePanel(setup)];
       fill(root, introduction(setup), el("div", { class: "panels" }, panels.map((panel) => panel.element)), commands(setup), popup);
     }
     const unfolds = setup.stories.find((story) => story.id === frame.story?.id)?.unfolds;
-    const levels = Object.keys(LEVELS).filter((level) => isUnfolded || MAIN_LEVELS.includes(level) || level === unfolds);
+    const isWanted = (/** @type {string} */ level) => isUnfolded || MAIN_LEVELS.includes(level) || level === unfolds;
+    const levels = frame.scene.length > 0 ? [] : Object.keys(LEVELS).filter(isWanted);
     panels.forEach((panel) => panel.update(frame, levels));
   };
   whileVisible(signal, (visible) => subscribe("/playground/frames", draw, visible));

@@ -2,6 +2,7 @@
 
 import { el } from "../../page/lib/dom.js";
 import { act, drawer, prose, toned } from "./parts.js";
+import { errorWords } from "./words.js";
 
 /** @import {Fact, Panel, Progress, Setup, Story} from "./types.js" */
 
@@ -78,6 +79,6 @@ function onward(story, step, following, hasFailed) {
 }
 
 /** @param {Fact} fact */
-function fact({ label, value, tone }) {
-  return el("div", {}, el("dt", {}, prose(label)), el("dd", {}, toned(tone, value)));
+function fact({ label, value, error, tone }) {
+  return el("div", {}, el("dt", {}, prose(label)), el("dd", {}, toned(tone, value, error && `: ${errorWords(error).short}`)));
 }

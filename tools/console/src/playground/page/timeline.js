@@ -6,7 +6,7 @@ import { showRead } from "./detail.js";
 import { card } from "./parts.js";
 import { LEVELS, staleTone } from "./words.js";
 
-/** @import {Band, Panel, Run, Setup, Timeline} from "./types.js" */
+/** @import {Band, Panel, Part, Run, Setup, Timeline} from "./types.js" */
 /** @typedef {{level: string, member: number, at: number}} Target A read, named by its time. */
 
 const SPAN_MS = 60_000;
@@ -16,6 +16,10 @@ const REACH_MS = 600;
 
 /** Faults that overlap stack up to this many rows, and then share the last. */
 const ROWS_MAX = 4;
+
+/** The width of a character in a band's label, and of the label's padding. Both are rounded up. */
+const CHARACTER_PX = 7.5;
+const PADDING_PX = 10;
 
 /**
  * @param {Setup} setup
@@ -45,14 +49,19 @@ export function timelinePanel(setup) {
 
   const latest = el("button", { class: "link" }, "Explain the last stale read");
   latest.addEventListener("click", () => browse(latest.getBoundingClientRect(), stale, stale.length - 1));
-  const lanes = [lane("Faults", faults), lane("Leader", leaders), lane("Writes", writes), ...levels.map(({ element }) => element), lane("", axis())];
+  const parts = el("div", { class: "parts" });
+  const counter = lane("Writes", writes);
+  const lanes = [lane("Faults", faults), lane("Leader", leaders), parts, counter, ...levels.map(({ element }) => element), lane("", axis())];
   return {
     element: card("timeline", "The last minute", [latest, legend()], el("div", { class: `lanes of-${setup.members.length}` }, lanes)),
     update(frame, shown) {
       levels.forEach(({ level, element }) => (element.hidden = !shown.includes(level)));
+      counter.hidden = shown.length === 0;
       if (!frame.timeline) return;
       [timeline, now] = [frame.timeline, frame.now];
-      drawBands(faults, timeline.faults, now);
+      const msPerPixel = SPAN_MS / faults.clientWidth;
+      drawBands(faults, timeline.faults, now, msPerPixel);
+      fill(parts, frame.scene.map((part) => partLane(part, now, msPerPixel)));
       drawBands(leaders, timeline.leaders, now);
       drawRuns(writes, timeline.writes, now);
       for (const { level, tracks } of levels.filter(({ element }) => !element.hidden)) {
@@ -72,12 +81,24 @@ function lane(name, track) {
   return el("div", { class: "lane" }, el("span", {}, name), track);
 }
 
+/**
+ * @param {Part} part
+ * @param {number} now
+ * @param {number} msPerPixel
+ */
+function partLane({ name, states }, now, msPerPixel) {
+  const bands = states.map((state, i) => ({ ...state, to: states[i + 1]?.from ?? null }));
+  const track = el("div", { class: "track states", "data-part": name });
+  drawBands(track, bands.filter(({ to }) => to === null || to > now - SPAN_MS), now, msPerPixel);
+  return lane(name, track);
+}
+
 function axis() {
   return el("div", { class: "axis" }, ["60 s ago", "45 s", "30 s", "15 s", "now"].map((label) => el("span", {}, el("span", {}, label))));
 }
 
 function legend() {
-  const keys = Object.entries({ good: "current", stale: "stale, allowed", wrong: "stale, not allowed", failed: "error" });
+  const keys = Object.entries({ good: "current", stale: "stale, allowed", wrong: "stale, not allowed", slow: "slow write", failed: "error" });
   return el("p", { class: "legend" }, keys.map(([tone, words]) => el("span", {}, el("i", { class: `run ${tone}` }), words)));
 }
 
@@ -96,15 +117,21 @@ function span(from, to, now) {
  * @param {HTMLElement} track
  * @param {Band[]} bands
  * @param {number} now
+ * @param {number} [msPerPixel] If given, a label that does not fit into its band stands before it.
  */
-function drawBands(track, bands, now) {
+function drawBands(track, bands, now, msPerPixel = 0) {
   /** @type {number[]} When the last band of each row ends. */
   const ends = [];
-  const elements = bands.map(({ label, from, to }) => {
-    const free = ends.findIndex((end) => end <= from);
-    const row = Math.min(free < 0 ? ends.length : free, ROWS_MAX - 1);
+  const elements = bands.map(({ label, from, to, tone }) => {
+    const labelMs = (label.length * CHARACTER_PX + PADDING_PX) * msPerPixel;
+    const rowFrom = (/** @type {number} */ start) => [...ends, -Infinity].findIndex((end) => end <= start);
+    const hasRoomBefore = from - labelMs > now - SPAN_MS && rowFrom(from - labelMs) < ROWS_MAX;
+    const isShort = (to ?? now) - from < labelMs && hasRoomBefore;
+
+    const row = Math.min(rowFrom(isShort ? from - labelMs : from), ROWS_MAX - 1);
     ends[row] = to ?? Infinity;
-    return el("span", { class: "band", title: label, style: { ...span(from, to ?? now, now), "--row": String(row) } }, el("span", {}, label));
+    const style = { ...span(from, to ?? now, now), "--row": String(row) };
+    return el("span", { class: isShort ? "band short" : "band", title: label, "data-tone": tone, style }, el("span", {}, label));
   });
   fill(track, elements).style.setProperty("--rows", String(Math.max(1, ends.length)));
 }

@@ -21,15 +21,22 @@ export function verdictPanel(setup) {
   const head = el("thead", {}, el("tr", {}, ["Level", "Reads", "Stale"].map((name) => el("th", { scope: "col" }, name))));
   const save = ["history", "report"].map((name) => el("a", { href: url(`/playground/${name}`), download: true }, `Save ${name}`));
   const reset = el("button", { class: "link", onclick: () => act("start-over") }, "Start over");
-  const element = card("verdict", "The checker's verdict", reset, headline, el("table", {}, head, rows), scope, el("footer", {}, save));
+  const table = el("table", {}, head, rows);
+  const blindSpot = el("p", {}, "The store has applied or refused each write as it should. The checker knows nothing of deposits, so it cannot see a lost one.");
+  const element = card("verdict", "The checker's verdict", reset, headline, blindSpot, table, scope, el("footer", {}, save));
   return {
     element,
-    update({ ruling }, levels) {
+    update({ ruling, scene }, levels) {
       const judgement = judge(ruling, setup.key);
       configure(headline, { "data-tone": judgement.tone, "data-verdict": ruling.verdict });
       drawHeadline(judgement);
       drawRows(levels.filter((level) => level in ruling.levels).map((level) => [level, ruling.levels[level]]));
       scope.textContent = limits(ruling);
+
+      // A good verdict on the levels would seem to deny what a scene shows.
+      headline.hidden = scene.length > 0 && judgement.tone === "good";
+      blindSpot.hidden = !headline.hidden;
+      table.hidden = levels.length === 0;
     },
   };
 }

@@ -1,14 +1,14 @@
 // How the page names levels, errors and times.
 
-/** @type {Record<string, {promise: string, use?: string, isNeverStale?: boolean, staleMsMax?: number}>} In the order of the grid. */
+/** @type {Record<string, {promise: string, use?: string, isNeverStale?: boolean, needsClocks?: boolean, staleMsMax?: number}>} In the order of the grid. */
 export const LEVELS = {
   linearizable: { promise: "Never stale. It checks with a majority first.", use: "locks, money, decisions", isNeverStale: true },
-  lease: { promise: "Never stale, if clocks keep time. The leader answers alone.", use: "fast reads at the leader", isNeverStale: true },
+  lease: { promise: "Never stale, if clocks keep time. The leader answers alone.", use: "fast reads at the leader", isNeverStale: true, needsClocks: true },
   eventual: { promise: "Any member answers at once, maybe with old data.", use: "caches, dashboards" },
   "leader-local": { promise: "Whoever believes it leads answers, unchecked." },
-  bounded: { promise: "At most 500 ms old, or an error. Read once a second.", staleMsMax: 500 },
+  bounded: { promise: "At most 500 ms old, or an error. Read once a second.", staleMsMax: 500, needsClocks: true },
   session: { promise: "Waits for the client's own last write. Read once a second." },
-  "lease-or-index": { promise: "Asks a majority if the lease has run out. Read once a second.", isNeverStale: true },
+  "lease-or-index": { promise: "Asks a majority if the lease has run out. Read once a second.", isNeverStale: true, needsClocks: true },
   log: { promise: "Never stale. Costs as much as a write. Read once a second.", isNeverStale: true },
 };
 

@@ -56,8 +56,8 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
     let leader = stage.settle().await?;
     let latencies @ [linearizable, lease, _] = measure(stage, leader).await?;
     let text = format!(
-        "At the leader in {}, `linearizable` took {}, because another region must confirm it. `lease` asks nobody, \
-         and took {}.",
+        "At the leader, member {leader} in {}, `linearizable` took {}, because another region must confirm it. \
+         `lease` asks nobody, and took {}.",
         region(leader),
         time(linearizable),
         time(lease),
@@ -67,13 +67,12 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
     // The user may have ended the delays.
     stage.inject(Fault::Regions).await?;
     let (leader, since) = (stage.settle().await?, stage.now());
-    let mut members = stage.playground.cluster.ids().into_iter();
-    let far = members.rfind(|member| region(*member) != region(leader)).unwrap_or(leader);
+    let far = stage.far_from(leader);
     let latencies @ [_, lease, eventual] = measure(stage, far).await?;
     let tally = stage.tally(Level::Eventual, since);
     let text = format!(
-        "In {}, `lease` must ask the leader too, and took {}. `eventual` took {}, and {} of its {} answers at all \
-         members were stale.",
+        "At member {far} in {}, `lease` must ask the leader too, and took {}. `eventual` took {}, and {} of its {} \
+         answers at all members were stale.",
         region(far),
         time(lease),
         time(eventual),
@@ -90,7 +89,7 @@ async fn measure(stage: Stage<'_>, member: NodeId) -> Result<[Nanos; 3], Surpris
     let median = |journal: &Journal, level: Level| {
         let answered =
             || journal.reads_in((level.name(), member), since).filter(|read| read.operation.is_ok());
-        median_latency(answered()).filter(|_| answered().count() >= SAMPLES)
+        median_latency(answered().map(|read| &read.operation)).filter(|_| answered().count() >= SAMPLES)
     };
     let all = |journal: &Journal| {
         let [linearizable, lease, eventual] = LEVELS.map(|level| median(journal, level));

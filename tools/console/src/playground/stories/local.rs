@@ -1,10 +1,7 @@
 //! What local reads save a distant reader, and what they cost the writers.
 
-use std::time::Duration;
-
-use quorate_check::history::{Nanos, Text};
-use quorate_types::{Consistency, Level, NodeId, Route};
-use tokio::time::sleep;
+use quorate_check::history::Nanos;
+use quorate_types::{Level, NodeId};
 
 use super::{
     Fact, Step, Story, Tone,
@@ -12,8 +9,7 @@ use super::{
 };
 use crate::playground::{
     cluster::{Fault, LEASE, region},
-    journal::{Actor, Journal, median_latency},
-    workload::COUNTER,
+    journal::{Journal, is_slow, median_latency},
 };
 
 pub const STORY: Story = Story {
@@ -28,7 +24,8 @@ pub const STORY: Story = Story {
         },
         Step {
             title: "Turn local reads on",
-            action: "We restart the members with `--local-reads`, and time the same calls.",
+            action: "We restart the members with `--local-reads`. A member still asks the leader while a write is on \
+                     its way, so we also write less often.",
         },
         Step { title: "Kill a reader", action: "We kill a follower that holds a lease." },
     ],
@@ -37,112 +34,102 @@ pub const STORY: Story = Story {
     play: |stage| Box::pin(play(stage)),
 };
 
-/// The story makes its own reads. Those of the grid follow each write closely, when a distant follower has yet to
-/// learn of the commit, and so must ask the leader.
-const READS: usize = 30;
-const READ_INTERVAL: Duration = Duration::from_millis(45);
-const READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// The number of reads that a step times.
+const SAMPLES: usize = 7;
 
+/// How often the story kills a reader. A lease that is about to end delays no write noticeably.
+const ATTEMPTS: usize = 4;
+
+/// The `lease` reads of a member far from the leader, and the writes at the same time.
 struct Measured {
     leader: NodeId,
     reader: NodeId,
-    /// The median latencies of the reads that the member answered alone, of the others, and of writes.
-    local: Option<Nanos>,
-    remote: Option<Nanos>,
-    write: Option<Nanos>,
+    /// How many of the [`SAMPLES`] reads the member answered alone.
     local_reads: usize,
-    reads: usize,
+    /// The median latencies.
+    read: Nanos,
+    write: Nanos,
 }
 
 async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
-    let before = measure(stage).await?;
+    let before = measure(stage, |_| true).await?;
     let text = format!(
-        "Member {} in {} must ask the leader in {} for every read. A write needs only the nearest majority.",
+        "Member {} in {} must ask the leader in {} for every `lease` read. A write needs only the nearest majority.",
         before.reader,
         region(before.reader),
         region(before.leader),
     );
-    stage.tell(text, before.facts()).await;
+    stage.tell(text, before.facts("read via the leader")).await;
 
-    stage.playground.cluster.set_local_reads(true).await?;
-    let after = measure(stage).await?;
-    if after.local_reads == 0 {
-        return Err(Surprise(format!(
-            "Member {} answered none of {} reads alone.",
-            after.reader, after.reads
-        )));
-    }
+    stage.set_local_reads(true).await?;
+    let after = measure(stage, |measured| measured.local_reads > SAMPLES / 2).await?;
     let text = format!(
-        "Member {} in {} answered {} of {} reads from its own lease. The others came while a write was on its way. Each \
-         write now waits for the farthest member.",
+        "Member {} in {} answered {} of {SAMPLES} reads from its own lease, which the grid marks as local. Each write \
+         now waits for the farthest member.",
         after.reader,
         region(after.reader),
         after.local_reads,
-        after.reads,
     );
-    stage.tell(text, after.facts()).await;
+    stage.tell(text, after.facts("local read")).await;
 
-    let reader = far_from(stage, stage.settle().await?);
     let since = stage.now();
-    stage.inject(Fault::Kill { member: reader }).await?;
-    let lease = LEASE.as_nanos() as Nanos;
-    let longest = |journal: &Journal| {
-        journal.acknowledged().filter(|write| write.at > since + 2 * lease)?;
-        write_times(journal, since.saturating_sub(lease)).pop()
-    };
-    let stall = time(stage.until("writes to resume", longest).await?);
+    let (reader, stall) = kill_reader(stage).await?;
     let text = format!(
-        "The leader could not know whether member {reader} still answers reads, so writes waited for its lease to end."
+        "The leader could not know whether member {reader} still answers reads, so a write waited for its lease to end."
     );
     let stale = stage.tally(Level::Lease, since).fact(Level::Lease);
-    stage.tell(text, vec![Fact::new("longest write", stall, Tone::Stale), stale]).await;
+    stage.tell(text, vec![Fact::new("longest write", time(stall), Tone::Stale), stale]).await;
     Ok(())
 }
 
-fn far_from(stage: Stage<'_>, leader: NodeId) -> NodeId {
-    let mut members = stage.playground.cluster.ids().into_iter();
-    members.rfind(|member| region(*member) != region(leader)).unwrap_or(leader)
-}
-
-/// Reads far from the leader, while the members are in three regions.
-async fn measure(stage: Stage<'_>) -> Result<Measured, Surprise> {
+/// Puts the members into three regions, and waits until the latest calls are `wanted`.
+async fn measure(stage: Stage<'_>, wanted: fn(&Measured) -> bool) -> Result<Measured, Surprise> {
     stage.inject(Fault::Regions).await?;
-    let (leader, playground) = (stage.settle().await?, stage.playground);
-    let (reader, since, key) = (far_from(stage, leader), stage.now(), Text::from(COUNTER));
-    let mut actor = Actor::new(&playground.journal, "counter", READ_TIMEOUT);
-    for _ in 0..READS {
-        let how = Consistency { level: Level::Lease, route: Route::Member(reader) };
-        // The journal has the answer.
-        let _ = actor.read(playground.cluster.client(reader), &key, how).await;
-        sleep(READ_INTERVAL).await;
-    }
-    let journal = playground.journal.lock();
-    let reads =
-        || journal.reads_in((Level::Lease.name(), reader), since).filter(|read| read.operation.is_ok());
-    let writes = write_times(&journal, since);
-    Ok(Measured {
-        leader,
-        reader,
-        local: median_latency(reads().filter(|read| read.is_local)),
-        remote: median_latency(reads().filter(|read| !read.is_local)),
-        write: writes.get(writes.len() / 2).copied(),
-        local_reads: reads().filter(|read| read.is_local).count(),
-        reads: reads().count(),
-    })
+    let leader = stage.settle().await?;
+    let reader = stage.far_from(leader);
+
+    let since = stage.now();
+    let latest = |journal: &Journal| {
+        let answered =
+            journal.reads_in((Level::Lease.name(), reader), since).filter(|read| read.operation.is_ok());
+        let reads: Vec<_> = answered.rev().take(SAMPLES).collect();
+        let oldest = reads.get(SAMPLES - 1)?;
+        Some(Measured {
+            leader,
+            reader,
+            local_reads: reads.iter().filter(|read| read.is_local).count(),
+            read: median_latency(reads.iter().map(|read| &read.operation))?,
+            write: median_latency(journal.counter_writes_since(oldest.operation.call))?,
+        })
+    };
+    let what = format!("the expected `lease` reads at member {reader}");
+    stage.until(&what, |journal| latest(journal).filter(wanted)).await
 }
 
-/// Returns how long the writes since a time took, in ascending order.
-fn write_times(journal: &Journal, since: Nanos) -> Vec<Nanos> {
-    let mut times: Vec<_> = journal.counter_writes_since(since).map(|write| write.ret - write.call).collect();
-    times.sort_unstable();
-    times
+/// Kills a distant follower that holds a lease. Returns it, and the latency of the write that waited for it.
+async fn kill_reader(stage: Stage<'_>) -> Result<(NodeId, Nanos), Surprise> {
+    let lease = LEASE.as_nanos() as Nanos;
+    for _ in 0..ATTEMPTS {
+        let reader = stage.far_from(stage.settle().await?);
+        stage.read(Level::Lease, reader, stage.now(), |read| read.is_local).await?;
+
+        let since = stage.now();
+        stage.inject(Fault::Kill { member: reader }).await?;
+        let stall = |journal: &Journal| {
+            journal.acknowledged().filter(|write| write.at > since + lease)?;
+            let writes = journal.counter_writes_since(since.saturating_sub(lease));
+            let slow = writes.filter(|write| write.ret > since && is_slow(write));
+            Some(slow.map(|write| write.ret - write.call).max())
+        };
+        if let Some(stall) = stage.until("writes to resume", stall).await? {
+            return Ok((reader, stall));
+        }
+    }
+    Err(Surprise(format!("A reader was killed {ATTEMPTS} times, but no write was slow.")))
 }
 
 impl Measured {
-    fn facts(&self) -> Vec<Fact> {
-        let rows = [("local read", self.local), ("read via the leader", self.remote), ("write", self.write)];
-        rows.into_iter()
-            .filter_map(|(label, took)| Some(Fact::new(label, time(took?), Tone::Plain)))
-            .collect()
+    fn facts(&self, read: &str) -> Vec<Fact> {
+        vec![Fact::new(read, time(self.read), Tone::Plain), Fact::new("write", time(self.write), Tone::Plain)]
     }
 }

@@ -1,10 +1,11 @@
 //! Guided experiments. Each step announces what it will do, does it to the real cluster, and then reports what
-//! the journal shows. If the expected effect does not appear, the story says so and stops.
+//! the journal shows, which the grid and the timeline show too. If the expected effect does not appear, the story says so and stops.
 
 mod cost;
 mod cut_off;
 mod local;
 mod paused_holder;
+mod scene;
 mod slow_clock;
 mod stage;
 mod worker;
@@ -12,9 +13,11 @@ mod worker;
 use std::future::pending;
 
 use futures::future::LocalBoxFuture;
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;
 
+pub use self::scene::Scene;
 use self::stage::{Stage, Surprise};
 use super::Playground;
 
@@ -66,6 +69,8 @@ struct Observed {
 struct Fact {
     label: String,
     value: String,
+    /// Why a call failed. The page words it as the grid does.
+    error: Option<String>,
     tone: Tone,
 }
 
@@ -81,7 +86,7 @@ enum Tone {
 
 impl Fact {
     fn new(label: impl ToString, value: impl ToString, tone: Tone) -> Fact {
-        Fact { label: label.to_string(), value: value.to_string(), tone }
+        Fact { label: label.to_string(), value: value.to_string(), error: None, tone }
     }
 }
 
@@ -90,11 +95,16 @@ impl Fact {
 pub struct Narrator {
     chosen: watch::Sender<Option<&'static Story>>,
     progress: watch::Sender<Option<Progress>>,
+    scene: Mutex<Scene>,
 }
 
 impl Narrator {
     pub fn progress(&self) -> Option<Progress> {
         self.progress.borrow().clone()
+    }
+
+    pub fn scene(&self) -> Scene {
+        self.scene.lock().clone()
     }
 
     /// Starts a story from its beginning, or leaves the current one. Both heal the cluster, and turn local reads off.
@@ -134,14 +144,18 @@ impl Narrator {
     async fn play(&self, story: Option<&'static Story>, playground: &Playground) {
         let start = |story: &Story| Progress { id: story.id, step: 0, observed: None, surprise: None };
         self.progress.send_replace(story.map(start));
-        let stage = Stage::new(playground, &self.progress);
+        *self.scene.lock() = Scene::default();
+
+        let stage = Stage { playground };
         let played = async {
             stage.heal().await?;
-            playground.cluster.set_local_reads(false).await?;
-            match story {
-                Some(story) => (story.play)(stage).await,
-                None => Ok(()),
-            }
+            stage.set_local_reads(false).await?;
+            let Some(story) = story else { return Ok(()) };
+
+            // The cluster recovers first, so that no effect of an earlier fault reaches this story's verdict.
+            stage.settle().await?;
+            stage.start_over().await?;
+            (story.play)(stage).await
         };
         if let Err(Surprise(why)) = played.await {
             self.progress

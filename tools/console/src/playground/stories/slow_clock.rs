@@ -6,7 +6,11 @@ use super::{
     Fact, Step, Story, Tone,
     stage::{Deposed, Stage, Surprise, code, fact, has_failed, is_current, is_stale, time},
 };
-use crate::playground::{cluster::Fault, journal::SECOND, judge::Counts};
+use crate::playground::{
+    cluster::Fault,
+    journal::{Journal, Read, SECOND},
+    judge::Counts,
+};
 
 pub const STORY: Story = Story {
     id: "slow-clock",
@@ -37,9 +41,6 @@ const LEVELS: [Level; 2] = [Level::Linearizable, Level::Lease];
 
 async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
     let member = stage.settle().await?;
-    let counts =
-        |level: Level| stage.playground.judge.ruling().levels.get(level.name()).copied().unwrap_or_default();
-    let excused_before = counts(Level::Lease).excused;
     let slowed = stage.now();
     stage.inject(Fault::SlowClock { member }).await?;
     stage.read(Level::Lease, member, slowed + SECOND, is_current).await?;
@@ -51,8 +52,7 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
         )
         .await;
 
-    let slow = |member| Some(Fault::SlowClock { member });
-    let Deposed { member, since, stale_read } = stage.cut_off_leader(Level::Lease, slow).await?;
+    let Deposed { member, since, stale_read } = depose(stage).await?;
     let refused = stage.read(Level::Linearizable, member, stale_read.operation.call, has_failed).await?;
     let latest = stage.read(Level::Lease, member, since, is_stale).await?;
     let text = format!(
@@ -61,12 +61,37 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
     );
     stage.tell(text, vec![fact(&refused), fact(&latest)]).await;
 
-    stage
-        .until("the checker's finding", |_| (counts(Level::Lease).excused > excused_before).then_some(()))
-        .await?;
-    let text = "It caught the stale `lease` reads, and blames the clock, because `lease` states that assumption. In all:";
-    stage.tell(text.to_owned(), LEVELS.map(|level| verdict(level, counts(level))).to_vec()).await;
+    wait_for_finding(stage).await?;
+    let text = "It caught the stale `lease` reads, and blames the clock, because `lease` states that assumption. So far:";
+    stage.tell(text.to_owned(), LEVELS.map(|level| verdict(level, counts(stage, level))).to_vec()).await;
     Ok(())
+}
+
+/// Cuts off a leader whose clock is slow, and waits for a stale `lease` read.
+async fn depose(stage: Stage<'_>) -> Result<Deposed, Surprise> {
+    stage.cut_off_leader(Level::Lease, |member| Some(Fault::SlowClock { member })).await
+}
+
+/// Waits until the checker has found stale `lease` reads. If the journal no longer has any, because the user has
+/// started over, this causes new ones.
+async fn wait_for_finding(stage: Stage<'_>) -> Result<(), Surprise> {
+    let is_evidence = |read: &Read| read.operation.level == Some(Level::Lease) && is_stale(read);
+    let is_found = |journal: &Journal| {
+        if !journal.reads_since(0).any(is_evidence) {
+            return Some(false);
+        }
+        (counts(stage, Level::Lease).excused > 0).then_some(true)
+    };
+
+    while !stage.until("the checker's finding", is_found).await? {
+        stage.heal().await?;
+        depose(stage).await?;
+    }
+    Ok(())
+}
+
+fn counts(stage: Stage<'_>, level: Level) -> Counts {
+    stage.playground.judge.ruling().levels.get(level.name()).copied().unwrap_or_default()
 }
 
 fn verdict(level: Level, Counts { reads, stale, .. }: Counts) -> Fact {

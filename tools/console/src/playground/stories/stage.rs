@@ -2,18 +2,15 @@
 
 use std::{fmt::Display, time::Duration};
 
-use quorate_check::history::{Nanos, Outcome};
+use quorate_check::history::{self, FaultKind, Nanos, Outcome};
 use quorate_types::{Level, NodeId};
-use tokio::{
-    sync::watch,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 
-use super::{Fact, Observed, Progress, Tone};
+use super::{Fact, Observed, Progress, Scene, Tone};
 use crate::playground::{
     Playground,
-    cluster::Fault,
-    journal::{Journal, Read},
+    cluster::{Fault, region},
+    journal::{FaultId, Journal, Read},
 };
 
 /// How long a story waits for an effect. Only a very busy machine needs more than a few seconds.
@@ -42,17 +39,25 @@ pub struct Deposed {
     pub stale_read: Read,
 }
 
+/// An entry among the timeline's faults. It ends when this is dropped, as it is if the user leaves the story.
+#[must_use]
+pub struct NotedFault<'a> {
+    playground: &'a Playground,
+    id: FaultId,
+}
+
+impl Drop for NotedFault<'_> {
+    fn drop(&mut self) {
+        self.playground.journal.lock().end_fault(self.id);
+    }
+}
+
 #[derive(Clone, Copy)]
 pub struct Stage<'a> {
     pub playground: &'a Playground,
-    progress: &'a watch::Sender<Option<Progress>>,
 }
 
 impl<'a> Stage<'a> {
-    pub fn new(playground: &'a Playground, progress: &'a watch::Sender<Option<Progress>>) -> Stage<'a> {
-        Stage { playground, progress }
-    }
-
     pub fn now(self) -> Nanos {
         self.playground.journal.lock().now()
     }
@@ -65,14 +70,59 @@ impl<'a> Stage<'a> {
         Ok(self.playground.cluster.heal().await?)
     }
 
+    /// Lists something that the story does among the faults.
+    pub fn note_fault(self, kind: FaultKind, what: &str, nodes: Vec<NodeId>) -> NotedFault<'a> {
+        let fault = history::Fault {
+            kind,
+            what: what.to_owned(),
+            nodes,
+            from: 0,
+            to: None,
+            landed: true,
+            breaks: None,
+        };
+        NotedFault { playground: self.playground, id: self.playground.journal.lock().begin_fault(fault) }
+    }
+
+    /// Restarts all members with or without local reads, unless they have that setting already.
+    pub async fn set_local_reads(self, is_on: bool) -> Result<(), Surprise> {
+        let cluster = &self.playground.cluster;
+        if cluster.has_local_reads() == is_on {
+            return Ok(());
+        }
+
+        let what = if is_on { "restart with local reads" } else { "restart without local reads" };
+        let _restart = self.note_fault(FaultKind::KillAll, what, cluster.ids());
+        cluster.set_local_reads(is_on).await?;
+        self.settle().await.map(drop)
+    }
+
+    /// Empties the verdict and the timeline.
+    pub async fn start_over(self) -> Result<(), Surprise> {
+        let asked = self.now();
+        self.playground.judge.start_over();
+        self.until("the checker", |journal| (journal.cleared() >= asked).then_some(())).await
+    }
+
+    /// Replaces the grid by a scene with these parts.
+    pub fn set_scene(self, parts: &[&'static str]) {
+        *self.playground.narrator.scene.lock() = Scene::new(parts);
+    }
+
+    /// Shows the new state of a part of the scene.
+    pub fn show(self, part: &str, state: impl Display, tone: Tone) {
+        let now = self.now();
+        self.playground.narrator.scene.lock().set(part, state.to_string(), tone, now);
+    }
+
     /// Shows the result of the current step, and waits until the user asks for the next.
     pub async fn tell(self, text: String, facts: Vec<Fact>) {
+        let progress = &self.playground.narrator.progress;
         let mut observed = Some(Observed { text, facts });
-        self.progress
-            .send_modify(|progress| progress.iter_mut().for_each(|now| now.observed = observed.take()));
+        progress.send_modify(|progress| progress.iter_mut().for_each(|now| now.observed = observed.take()));
         let is_running =
             |progress: &Option<Progress>| progress.as_ref().is_some_and(|now| now.observed.is_none());
-        let _ = self.progress.subscribe().wait_for(is_running).await;
+        let _ = progress.subscribe().wait_for(is_running).await;
     }
 
     /// Waits until `look` finds something in the journal. `what` completes "The story waited for …".
@@ -112,6 +162,12 @@ impl<'a> Stage<'a> {
             (is_written && cluster.ids().into_iter().all(answers)).then_some(leader)
         })
         .await
+    }
+
+    /// Returns a member in another region than the leader.
+    pub fn far_from(self, leader: NodeId) -> NodeId {
+        let mut members = self.playground.cluster.ids().into_iter();
+        members.rfind(|member| region(*member) != region(leader)).unwrap_or(leader)
     }
 
     /// Waits for a read of `level` at `member` that began at `since` or later and is `wanted`.
@@ -212,7 +268,7 @@ pub fn fact(read: &Read) -> Fact {
             (format!("{value}, stale by {}", time(staleness)), stale_tone(level))
         }
         (Outcome::Fail(reason) | Outcome::Unknown(reason), _) => {
-            (format!("error: {}", reason.replace('_', " ")), Tone::Failed)
+            return Fact { error: Some(reason.to_string()), ..Fact::new(code(level), "error", Tone::Failed) };
         }
     };
     Fact::new(code(level), result, tone)

@@ -15,7 +15,8 @@ use crate::playground::{Playground, journal::Actor};
 
 /// The key that the workers update.
 pub const BALANCE: &str = "playground/balance";
-const LOCK: &str = "playground/lock";
+/// The lock that protects it.
+pub const LOCK: &str = "playground/lock";
 
 /// How often a worker asks for the lock. A short time to live leaves a busy machine little time to answer.
 const LOCK_ATTEMPTS: usize = 10;

@@ -15,13 +15,15 @@ use crate::playground::{
 /// A cell is empty if it has had no read for this long.
 const RECENT: Nanos = 4 * SECOND;
 
-/// A cell shows the median latency of this many reads, so that the number can be read.
-const LATENCY_READS: usize = 5;
+/// A cell shows the median latency of this many calls, so that the number can be read.
+const LATENCY_CALLS: usize = 5;
 
 #[derive(Serialize)]
 pub struct Grid {
     /// The newest acknowledged value of the counter.
     written: Option<String>,
+    /// The median latency of the latest writes.
+    write_ms: Option<f64>,
     /// Why the latest write was not acknowledged.
     write_error: Option<String>,
     /// For each level, one cell per member.
@@ -60,6 +62,7 @@ struct MissedView {
     stale_ms: f64,
     /// How many writes the read missed in all.
     count: usize,
+    slow_clock: Option<NodeId>,
 }
 
 impl Grid {
@@ -74,13 +77,15 @@ impl Grid {
             let reads = latest.get(&cell).map_or(&[][..], Vec::as_slice);
             CellView {
                 read: reads.first().map(|read| ReadView::new(read)),
-                typical_ms: median_latency(reads.iter().copied().take(LATENCY_READS)).map(ms),
+                typical_ms: median_latency(reads.iter().map(|read| &read.operation).take(LATENCY_CALLS))
+                    .map(ms),
                 waiting_ms: journal.waiting_since(cell).map(|began| ms(now - began)),
             }
         };
         let row = |level| (level, members.iter().map(|member| view((level, *member))).collect());
         Grid {
             written: journal.acknowledged().map(|write| write.value.to_string()),
+            write_ms: median_latency(journal.counter_writes_since(since).rev().take(LATENCY_CALLS)).map(ms),
             write_error: journal.counter_writes_since(since).next_back().and_then(error),
             cells: LEVELS.iter().map(|(level, _)| row(level.name())).collect(),
         }
@@ -95,6 +100,7 @@ impl ReadView {
             by: missed.first.by,
             stale_ms: ms(staleness),
             count: missed.count,
+            slow_clock: missed.slow_clock,
         });
         ReadView {
             at: ms(read.operation.call),

@@ -14,7 +14,7 @@ use super::{
     Playground,
     cluster::{self, Fault, Status},
     judge::Ruling,
-    stories::{Progress, STORIES, Story},
+    stories::{Progress, STORIES, Scene, Story},
     workload::COUNTER,
 };
 
@@ -53,6 +53,7 @@ pub struct Frame {
     timeline: Option<Timeline>,
     ruling: Ruling,
     story: Option<Progress>,
+    scene: Scene,
 }
 
 #[derive(Serialize)]
@@ -84,9 +85,10 @@ impl Frame {
         let (leader, ruling, story) =
             (cluster.leader().map(|(id, _)| id), judge.ruling(), narrator.progress());
         let links = links(&ids, &faults);
+        let scene = narrator.scene();
         let journal = journal.lock();
         let (grid, timeline) = (Grid::new(&journal, &ids), with_timeline.then(|| Timeline::new(&journal)));
-        Frame { now: ms(journal.now()), leader, members, links, faults, grid, timeline, ruling, story }
+        Frame { now: ms(journal.now()), leader, members, links, faults, grid, timeline, ruling, story, scene }
     }
 }
 
@@ -110,6 +112,6 @@ fn links(ids: &[NodeId], faults: &[Fault]) -> Vec<Link> {
 }
 
 /// Converts to milliseconds, with two decimals.
-fn ms(time: Nanos) -> f64 {
+pub fn ms(time: Nanos) -> f64 {
     (time / 10_000) as f64 / 100.0
 }

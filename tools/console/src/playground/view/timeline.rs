@@ -1,4 +1,4 @@
-//! The last minute. Consecutive calls that ended in the same way form one run.
+//! The last minute, or the time since the user started over. Consecutive calls that ended in the same way form one run.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use quorate_types::NodeId;
 use serde::Serialize;
 
 use super::ms;
-use crate::playground::journal::{Journal, SECOND};
+use crate::playground::journal::{Journal, SECOND, is_slow};
 
 const SPAN: Nanos = 60 * SECOND;
 
@@ -36,6 +36,8 @@ struct Band {
 enum Kind {
     Good,
     Stale,
+    /// Only writes are slow.
+    Slow,
     Failed,
 }
 
@@ -56,7 +58,7 @@ struct Lane(Vec<Run>);
 
 impl Timeline {
     pub fn new(journal: &Journal) -> Timeline {
-        let since = journal.now().saturating_sub(SPAN);
+        let since = journal.now().saturating_sub(SPAN).max(journal.cleared());
         let mut reads: BTreeMap<_, BTreeMap<_, Lane>> = BTreeMap::new();
         for read in journal.reads_since(since) {
             let Some((level, member)) = read.cell else { continue };
@@ -67,7 +69,7 @@ impl Timeline {
         let faults = journal.faults().filter(|fault| fault.to.is_none_or(|to| to >= since));
         let faults = faults.map(|fault| Band {
             label: fault.what.clone(),
-            from: ms(fault.from),
+            from: ms(fault.from.max(since)),
             to: fault.to.map(ms),
         });
         Timeline { faults: faults.collect(), leaders: leaders(journal, since), writes, reads }
@@ -81,7 +83,11 @@ fn leaders(journal: &Journal, since: Nanos) -> Vec<Band> {
         all.iter().zip(ends).filter(|(seen, end)| seen.leader != 0 && end.is_none_or(|end| end >= since));
     let label = |leader, term| format!("member {leader}, term {term}");
     terms
-        .map(|(seen, end)| Band { label: label(seen.leader, seen.term), from: ms(seen.at), to: end.map(ms) })
+        .map(|(seen, end)| Band {
+            label: label(seen.leader, seen.term),
+            from: ms(seen.at.max(since)),
+            to: end.map(ms),
+        })
         .collect()
 }
 
@@ -90,6 +96,7 @@ impl Lane {
         let kind = match (call.is_ok(), staleness.is_some()) {
             (false, _) => Kind::Failed,
             (true, true) => Kind::Stale,
+            (true, false) if call.level.is_none() && is_slow(call) => Kind::Slow,
             (true, false) => Kind::Good,
         };
         let (from, to, stale_ms) = (ms(call.call), ms(call.ret), ms(staleness.unwrap_or(0)));
