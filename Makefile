@@ -74,7 +74,7 @@ wheel: compiler ## Build the Python package in target/dist: make wheel [PROFILE=
 
 ##@ Develop
 .PHONY: test test-ci test-long test-all check lint fix proto deps compiler
-.PHONY: lint-rust lint-others all-tiers ci-tier long-tier checked real-time-tests long-sim long-slow long-real-time-tests
+.PHONY: lint-rust lint-others all-tiers ci-tier long-tier checked real-time-tests long-sim long-slow long-browser long-real-time-tests
 .PHONY: check-and-test check-in-background
 
 # Runs a command, and then lists the checks and tests that it has skipped.
@@ -127,10 +127,14 @@ long-sim:
 	@$(STAGE) scripts/test/rust.sh long-sim
 
 long-real-time-tests:
-	@$(IN_TURN) test-planted torture-go long-slow BUGS=
+	@$(IN_TURN) test-planted torture-go long-slow long-browser BUGS=
 
 long-slow:
 	@$(STAGE) scripts/test/rust.sh long-slow
+
+long-browser:
+	@$(STAGE) scripts/deps.sh --long
+	@$(STAGE) scripts/test/browser.sh long $(ARGS)
 
 check: deps ## Run all format checks, linters and type checkers
 	@$(LIST_SKIPS) $(BOTH) lint

@@ -1,7 +1,8 @@
 #!/bin/sh
 # Installs what this repository needs, and names what it cannot install.
-#   scripts/deps.sh            what a build needs, and the tools for `make check` and `make test-all`
+#   scripts/deps.sh            what a build needs, and the tools for `make check` and `make test-ci`
 #   scripts/deps.sh --build    only what a build and `make test` need
+#   scripts/deps.sh --long     what only `make test-long` needs
 #   scripts/deps.sh --demo     what `make demo` needs
 #   scripts/deps.sh --package  what `make package` needs
 #   scripts/deps.sh --guest    what `make deploy-test` needs
@@ -137,6 +138,7 @@ node_packages() (
 if [ "${1:-}" != --demo ] || [ -z "${QUORATE_BIN:-}" ]; then compilers; fi
 case "${1:-}" in
     --build) ;;
+    --long) system_tool "${FIREFOX:-firefox-esr}" firefox-esr ;;
     --demo) has bash || system_package bash || fail "the demo needs bash 3.2 or later" ;;
     --package) system_tool dpkg-shlibdeps dpkg-dev ;;
     --guest)
@@ -148,5 +150,5 @@ case "${1:-}" in
         other_tools
         node_packages
         ;;
-    *) fail "usage: $0 [--build | --demo | --package | --guest]" ;;
+    *) fail "usage: $0 [--build | --long | --demo | --package | --guest]" ;;
 esac

@@ -2,9 +2,11 @@
 # Checks and tests the pages: the console, the playground and the report. `make deps` installs what this needs.
 #   scripts/test/browser.sh check          runs tsc and eslint on all JavaScript that is not in scripts/check/exempt.txt
 #   scripts/test/browser.sh test [ARGS…]   runs tests/browser in Chromium; ARGS go to `playwright test`
+#   scripts/test/browser.sh long [ARGS…]   runs the tests with the tag @long instead, and a short check in Firefox
 # Variables:
 #   QUORATE_BIN      the program to test [default: the one of the slow tests, which is built first]
 #   CHROMIUM         the browser [default: chromium, from the PATH]
+#   FIREFOX          the second browser [default: firefox-esr, from the PATH]
 #   FROM_SOURCE      if set, scripts and styles come from the source tree instead of the program
 #   REQUIRE_BROWSER  if set, a missing tool is an error instead of a skip
 set -eu
@@ -13,9 +15,13 @@ cd "$(dirname "$0")/../.."
 
 tools=tests/browser/node_modules/.bin
 
-give_up() {
+lacks() {
     [ -z "${REQUIRE_BROWSER:-}" ] || fail "$2 is missing: run \`make deps\` as root, or install it"
     skip "$@"
+}
+
+give_up() {
+    lacks "$@"
     exit 0
 }
 
@@ -31,18 +37,20 @@ case "${1:-}" in
         # shellcheck disable=SC2086 # one word per file
         $tools/eslint --max-warnings 0 --config tests/browser/eslint.config.js $files
         ;;
-    test)
+    test | long)
+        TIER=$1
         shift
         [ -x $tools/playwright ] || give_up "the browser tests" "Node with the packages of tests/browser"
         CHROMIUM=$(command -v "${CHROMIUM:-chromium}") || give_up "the browser tests" "Chromium"
+        FIREFOX=$(command -v "${FIREFOX:-firefox-esr}") || [ "$TIER" = test ] || lacks "the check in Firefox" "Firefox"
         [ -n "${QUORATE_BIN:-}${FROM_SOURCE:-}" ] || QUORATE_BIN=$(scripts/build.sh checked)
         QUORATE_BIN=$(realpath "${QUORATE_BIN:-$(target_dir)/checked/quorate}")
-        export CHROMIUM QUORATE_BIN
+        export CHROMIUM FIREFOX QUORATE_BIN TIER
         add_jitter
         exec $tools/playwright test --config tests/browser "$@"
         ;;
     *)
-        echo "usage: $0 check | test [ARGS…]" >&2
+        echo "usage: $0 check | test [ARGS…] | long [ARGS…]" >&2
         exit 2
         ;;
 esac

@@ -1,4 +1,4 @@
-// The page's memory over a long run, in compressed time. It takes a minute, so it runs only with LONG_RUN=1.
+// The page's memory over a long run, in compressed time.
 
 import { open, step } from "./support/playground.js";
 import { expect, test } from "./support/test.js";
@@ -6,8 +6,7 @@ import { expect, test } from "./support/test.js";
 /** The frames of six minutes. */
 const FRAMES = 3000;
 
-test("thousands of frames do not make the page grow", async ({ page, start }) => {
-  test.skip(!process.env.LONG_RUN, "set LONG_RUN=1 to run it");
+test("thousands of frames do not make the page grow", { tag: "@long" }, async ({ page, start }) => {
   await page.addInitScript(recordFrames);
   const playground = start("playground");
   await open(page, playground);

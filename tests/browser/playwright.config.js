@@ -1,7 +1,21 @@
 import { defineConfig } from "@playwright/test";
 
+const { CHROMIUM, FIREFOX, TIER } = process.env;
+
+const chromium = { name: "chromium", testIgnore: "firefox.spec.js", use: { launchOptions: { executablePath: CHROMIUM } } };
+
+/** @type {import("@playwright/test").Project} This channel drives an ordinary Firefox, instead of Playwright's own build. */
+const firefox = {
+  name: "firefox",
+  testMatch: "firefox.spec.js",
+  use: { browserName: "firefox", channel: "moz-firefox", launchOptions: { executablePath: FIREFOX } },
+};
+
+const longTier = [{ ...chromium, grep: /@long/ }, ...(FIREFOX ? [firefox] : [])];
+
 export default defineConfig({
   testMatch: "*.spec.js",
+  projects: TIER === "long" ? longTier : [{ ...chromium, grepInvert: /@long/ }],
   outputDir: "../../target/browser",
   reporter: "list",
   forbidOnly: true,
@@ -9,8 +23,5 @@ export default defineConfig({
   // Tests wait for conditions, so these generous limits cost time only when a test fails.
   timeout: 180_000,
   expect: { timeout: 45_000 },
-  use: {
-    launchOptions: { executablePath: process.env.CHROMIUM },
-    screenshot: "only-on-failure",
-  },
+  use: { screenshot: "only-on-failure" },
 });
