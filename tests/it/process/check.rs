@@ -204,7 +204,7 @@ fn a_run_that_proves_nothing_is_void() {
     }
     // The history has no operations that the lock model applies to.
     let text = check("stale-register-good.edn", &["--model", "lock"]).expect(2).stdout;
-    assert!(text.starts_with("void: the history proves nothing: no other tier found anything"), "{text}");
+    assert!(text.starts_with("void: the history proves too little: no other tier found anything"), "{text}");
 }
 
 #[test]

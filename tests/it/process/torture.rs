@@ -85,7 +85,7 @@ fn a_run_opens_with_a_partition_finds_no_violation_and_writes_its_history_and_re
 
 #[test]
 fn stale_lease_reads_are_excused_when_clocks_exceed_the_configured_drift() {
-    let arguments = ["--script", "clock", "--workload", "register", "--duration", "20s", "--seed", "1"];
+    let arguments = ["--script", "clock", "--duration", "20s", "--seed", "1"];
     let (done, answer, dir) = torture(&arguments);
     // The clocks exceed the configured drift, so stale lease reads are excused rather than reported as
     // violations.
@@ -93,6 +93,12 @@ fn stale_lease_reads_are_excused_when_clocks_exceed_the_configured_drift() {
     assert!(answer["levels"]["lease"]["excused"].as_u64() > Some(0), "{answer:#}");
     let named = answer["assumptions"].to_string();
     assert!(named.contains("clock rates") && named.contains("runs at 0.2"), "{answer:#}");
+
+    let again = cli::run(&["check", dir.path().join("run").to_str().expect("UTF-8")]).expect(0).stdout;
+    let verdict = format!("excused: {} stale `lease` read", answer["levels"]["lease"]["stale"]);
+    assert!(again.starts_with(&verdict) && again.lines().next().unwrap().contains("runs at 0.2"), "{again}");
+    assert!(!again.contains("own promises") && !again.contains("Lease reads are current"), "{again}");
+
     let history = history(dir.path());
     assert_eq!(history.finals.len(), 3, "a scripted run must not have read replicas");
     let clocks = history.faults.iter().filter(|fault| fault.kind == FaultKind::Clock);

@@ -6,7 +6,7 @@ use quorate_types::{Level, Mechanism, Revision};
 
 use super::{
     effect::{self, Change, Effect},
-    history::{Action, DeliveryKind, Found, History, Operation, Text},
+    history::{Action, DeliveryKind, Fault, Found, History, Operation, Text},
 };
 
 /// Position of a key in the sorted list of all keys. Keys with a common prefix are adjacent.
@@ -144,13 +144,17 @@ impl<'a> Index<'a> {
         (1..=self.past).contains(&mod_revision)
     }
 
-    /// Returns the assumption, if any, that was broken by a fault during or shortly before the operation.
-    pub fn broken_assumption(&self, operation: &Operation) -> Option<&'a str> {
+    /// Returns a fault that broke an assumption during or shortly before the operation, preferably one on the member
+    /// that answered.
+    pub fn excusing_fault(&self, operation: &Operation) -> Option<&'a Fault> {
         let overlaps = |from: u64, to: Option<u64>| {
             from <= operation.ret && to.is_none_or(|to| operation.call <= to.saturating_add(GRACE))
         };
-        let mut faults = self.history.faults.iter().filter(|fault| overlaps(fault.from, fault.to));
-        faults.find_map(|fault| fault.breaks.as_deref())
+        let is_elsewhere =
+            |fault: &&Fault| operation.seen.is_none_or(|seen| !fault.nodes.contains(&seen.node));
+
+        let faults = self.history.faults.iter().filter(|fault| fault.breaks.is_some());
+        faults.filter(|fault| overlaps(fault.from, fault.to)).min_by_key(is_elsewhere)
     }
 
     /// Returns whether the operation must take effect between its call and its answer.
@@ -167,7 +171,7 @@ impl<'a> Index<'a> {
             .seen
             .is_none_or(|seen| !matches!(seen.mechanism, Some(Mechanism::ReadIndex | Mechanism::LogEntry)));
         operation.level.is_none_or(|level| match level {
-            Level::Lease | Level::LeaseOrIndex => !by_clock || self.broken_assumption(operation).is_none(),
+            Level::Lease | Level::LeaseOrIndex => !by_clock || self.excusing_fault(operation).is_none(),
             level => level.is_linearizable(),
         })
     }

@@ -37,6 +37,7 @@ pub mod coverage;
 mod effect;
 pub mod format;
 mod gravity;
+pub mod headline;
 pub mod history;
 mod index;
 mod isolation;
@@ -53,6 +54,7 @@ pub mod verdict;
 mod watch;
 mod wellformed;
 mod witness;
+mod words;
 
 use std::time::Instant;
 

@@ -57,17 +57,18 @@ impl Promises<'_> {
         counts.worst.get_or_insert(worst);
 
         match excuse {
-            Some(assumption) => {
+            Some(fault) => {
                 counts.excused += 1;
-                counts.assumption = Some(assumption.to_owned());
+                counts.assumption.clone_from(&fault.breaks);
+                self.findings.excuses.accept(fault);
             }
             None => self.findings.violated(Violation { tier: TIER, anomaly, level: None, why, operations }),
         }
     }
 }
 
-/// Returns the assumption, if any, that was broken by a fault between `from` and `to`.
-fn excuse(faults: &[Fault], from: Nanos, to: Nanos) -> Option<&str> {
+/// Returns a fault that broke an assumption between `from` and `to`.
+fn excuse(faults: &[Fault], from: Nanos, to: Nanos) -> Option<&Fault> {
     let meanwhile = |fault: &&Fault| fault.from <= to && fault.to.is_none_or(|end| end >= from);
-    faults.iter().filter(meanwhile).find_map(|fault| fault.breaks.as_deref())
+    faults.iter().filter(meanwhile).find(|fault| fault.breaks.is_some())
 }

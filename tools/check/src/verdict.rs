@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::{
     coverage::Coverage,
     gravity,
+    headline::Excuses,
     history::Nanos,
     isolation::{Isolation, Ruling},
 };
@@ -43,6 +44,7 @@ pub struct Findings {
     pub staleness: Vec<Staleness>,
     pub(crate) coverage: Coverage,
     pub(crate) isolation: Isolation,
+    pub(crate) excuses: Excuses,
 }
 
 /// Maximum number of violations kept for each anomaly and level. The rest are only counted.

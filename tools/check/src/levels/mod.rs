@@ -111,17 +111,18 @@ impl<'a> Judge<'a, '_> {
         let Breach { level, guarantee, anomaly, operation, why, others, missed } = breach;
 
         // A fault that broke the clocks' bound excuses only the guarantees that rely on clocks.
-        let assumption = if promise::relies_on_clocks(operation, guarantee) {
-            self.index.broken_assumption(operation)
-        } else {
-            None
-        };
+        let relies_on_clocks = promised && promise::relies_on_clocks(operation, guarantee);
+        let excuse = if relies_on_clocks { self.index.excusing_fault(operation) } else { None };
+        if let Some(fault) = excuse {
+            self.findings.excuses.accept(fault);
+            self.findings.excuses.reads.insert(operation.index);
+        }
 
         let counts = self.findings.counts(level, guarantee);
         counts.violations += 1;
-        if promised && let Some(assumption) = assumption {
+        if let Some(fault) = excuse {
             counts.excused += 1;
-            counts.assumption = Some(assumption.to_owned());
+            counts.assumption.clone_from(&fault.breaks);
         }
 
         let operations: Vec<u64> = [operation.index].into_iter().chain(others).collect();
@@ -133,7 +134,7 @@ impl<'a> Judge<'a, '_> {
                 Some(Worst { operations: operations.clone(), why: why.clone(), stale_ms, stale_revisions });
         }
 
-        if let Some(anomaly) = anomaly.filter(|_| promised && assumption.is_none()) {
+        if let Some(anomaly) = anomaly.filter(|_| promised && excuse.is_none()) {
             self.findings.violated(Violation { tier: TIER, anomaly, level: Some(level), why, operations });
         }
     }

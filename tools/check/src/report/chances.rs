@@ -1,10 +1,10 @@
 //! The table of the chances that each guarantee had to fail, and the list of what was not checked.
 
 use super::data::grouped;
-use crate::{Verdict, coverage::Coverage};
+use crate::{coverage::Coverage, headline::Label};
 
 /// Returns the content of the section, as HTML.
-pub fn section(coverage: &Coverage, verdict: Verdict) -> String {
+pub fn section(coverage: &Coverage, label: Label) -> String {
     let mut html = String::new();
     let not_checked = coverage.not_checked();
     if !not_checked.is_empty() {
@@ -16,11 +16,10 @@ pub fn section(coverage: &Coverage, verdict: Verdict) -> String {
     }
 
     if coverage.checked().next().is_some() {
-        html += match verdict {
-            Verdict::Ok => "<h3>Checked</h3>",
-            _ => {
-                "<h3>Tried</h3><p class=\"note\">This history did not pass, so a row does not mean that its guarantee held.</p>"
-            }
+        html += if label == Label::Ok {
+            "<h3>Checked</h3>"
+        } else {
+            "<h3>Tried</h3><p class=\"note\">A row does not mean that its guarantee held: see the verdict.</p>"
         };
         html += "<div class=\"scroll\"><table class=\"cards plain\"><thead><tr>\
             <th scope=\"col\">guarantee</th><th scope=\"col\">chances to fail</th>\

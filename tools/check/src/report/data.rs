@@ -1,6 +1,6 @@
 //! The data that is embedded in the page.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde::Serialize;
 
@@ -12,6 +12,7 @@ use super::{
 use crate::{
     Findings, History, Verdict,
     coverage::Coverage,
+    headline::{Conclusion, Headline},
     history::{About, FinalState, Outcome},
     verdict::{GuaranteeCounts, Tier, Violation},
 };
@@ -19,9 +20,10 @@ use crate::{
 #[derive(Debug, Serialize)]
 pub struct Page<'a> {
     about: &'a About,
-    pub verdict: Verdict,
-    /// The result in one sentence.
-    headline: String,
+    verdict: Verdict,
+    pub headline: Headline,
+    /// How many of the guarantees had a chance to fail.
+    checked: String,
     /// The standard for transactions, and the strongest one that they meet.
     standard: Option<String>,
     /// Notes on the result.
@@ -128,7 +130,8 @@ impl<'a> Page<'a> {
         Page {
             about: &history.about,
             verdict: findings.verdict(),
-            headline: headline(findings),
+            headline: Conclusion::new(history, findings).headline(),
+            checked: findings.coverage().in_words(),
             standard: findings.isolation().in_words(),
             remarks: remarks(history, findings),
             assumed,
@@ -190,30 +193,16 @@ fn promises(findings: &Findings) -> Vec<PromiseRow<'_>> {
     rows.into_iter().map(|(_, row)| row).collect()
 }
 
-/// Summarizes the result in one sentence.
-fn headline(findings: &Findings) -> String {
-    let violations: u64 = findings.tiers.values().map(|tier| tier.violations).sum();
-    match findings.verdict() {
-        Verdict::Ok => format!("No violations were found. {}.", findings.coverage().in_words()),
-        Verdict::Unknown => "Undecided: some checks were inconclusive. No violations were found.".to_owned(),
-        Verdict::Void => "Void: this history proves nothing.".to_owned(),
-        Verdict::Violated if violations == 1 => "One violation was found.".to_owned(),
-        Verdict::Violated => format!("{} violations were found.", grouped(violations)),
-    }
-}
-
-/// Returns notes on the result: why it is void or undecided, excused violations, differences between levels,
-/// and weaknesses of the run.
+/// Returns notes on the result: what else is inconclusive, differences between levels, and weaknesses of the run.
 fn remarks(history: &History, findings: &Findings) -> Vec<String> {
     let mut remarks = Vec::new();
     for (name, tier) in &findings.tiers {
-        match (tier.verdict, &tier.note) {
-            (Verdict::Unknown, Some(note)) => remarks.push(format!("Tier {name} is undecided: {note}.")),
-            (Verdict::Void, Some(note)) => remarks.push(format!("Reason: {note}.")),
-            _ => {}
+        // The headline has the first reason.
+        let note = tier.note.as_deref().filter(|note| Some(*note) != findings.inconclusive());
+        if let (Verdict::Unknown | Verdict::Void, Some(note)) = (tier.verdict, note) {
+            remarks.push(format!("Tier {name} is inconclusive: {note}."));
         }
     }
-    remarks.extend(excuses(findings));
 
     let not_promised = all_counts(findings).filter(|(.., counts)| !counts.promised);
     let differences: u64 = not_promised.map(|(.., counts)| counts.violations).sum();
@@ -236,27 +225,6 @@ fn remarks(history: &History, findings: &Findings) -> Vec<String> {
         remarks.push(format!("Faults that were not observed to take effect: {ineffective} of {all}."));
     }
     remarks
-}
-
-/// Returns a note for each broken assumption that excuses violations.
-fn excuses(findings: &Findings) -> Vec<String> {
-    let mut by_assumption: BTreeMap<&str, (BTreeSet<&str>, u64)> = BTreeMap::new();
-    for (level, _, counts) in all_counts(findings).filter(|(.., counts)| counts.excused > 0) {
-        let assumption = counts.assumption.as_deref().unwrap_or("not recorded");
-        let (levels, excused) = by_assumption.entry(assumption).or_default();
-        levels.insert(level);
-        *excused += counts.excused;
-    }
-
-    let note = |(assumption, (levels, excused)): (&str, (BTreeSet<&str>, u64))| {
-        format!(
-            "Guarantees of {} were violated {}. This does not affect the verdict (it is excused): they rely on a \
-             condition that an injected fault deliberately broke ({assumption}).",
-            Vec::from_iter(levels).join(", "),
-            times(excused),
-        )
-    };
-    by_assumption.into_iter().map(note).collect()
 }
 
 fn all_counts(findings: &Findings) -> impl Iterator<Item = (&'static str, &'static str, &GuaranteeCounts)> {

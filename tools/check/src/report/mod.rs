@@ -95,7 +95,7 @@ pub fn write(history: &History, findings: &Findings, out: &mut impl Write) -> io
 
 fn write_page(page: &data::Page<'_>, out: &mut impl Write) -> io::Result<()> {
     let body = BODY.replace(PICTURE, &tradeoff::figure(&page.comparison));
-    let body = body.replace(CHANCES, &chances::section(page.coverage, page.verdict));
+    let body = body.replace(CHANCES, &chances::section(page.coverage, page.headline.label));
     write!(out, "{HEAD}{THEME}{STYLE}</style>\n</head>\n{body}")?;
 
     out.write_all(b"<script type=\"application/json\" id=\"data\">")?;

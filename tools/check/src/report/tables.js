@@ -2,7 +2,7 @@
 // The verdict and the tables.
 
 function showVerdict() {
-  const { about, verdict, counts } = DATA;
+  const { about, headline, counts } = DATA;
   document.title = about.title ? `${about.title} · Quorate` : 'Quorate report';
   const facts = [
     [counts.operations, 'operations'], [counts.ok, 'answered'], [counts.failed, 'not applied'],
@@ -13,8 +13,9 @@ function showVerdict() {
   if (counts.deliveries > 0) facts.push([counts.deliveries, 'watch messages']);
   $('verdict').append(
     el('h1', {}, about.title || 'A recorded history'),
-    el('div', { class: `verdict ${verdict}` },
-      el('p', {}, el('strong', {}, DATA.headline), ' ', scope()),
+    el('div', { class: `verdict ${headline.label}` },
+      el('p', {}, el('strong', {}, headlineText())),
+      el('p', {}, sentence(DATA.checked), ' ', scope()),
       DATA.standard === null ? null : el('p', { id: 'standard' }, DATA.standard),
       DATA.remarks.length ? el('ul', {}, DATA.remarks.map((remark) => el('li', {}, remark))) : null,
       DATA.witness === null ? null : witness(DATA.violations[DATA.witness])));
@@ -23,6 +24,11 @@ function showVerdict() {
       facts.map(([value, name]) => el('div', {},
         el('b', {}, typeof value === 'number' ? grouped(value) : value), el('span', {}, name)))),
     conditions(about));
+}
+
+function headlineText() {
+  const { label, text } = DATA.headline;
+  return sentence(label === 'ok' ? text : `${label}: ${text}`);
 }
 
 // Says in a sentence what was checked. The section "Guarantees" has the counts.
@@ -191,7 +197,7 @@ function answered(asked, ok, name) {
 
 function showFindings() {
   $('violations').append(DATA.violations.length === 0
-    ? el('p', { class: 'note' }, 'No violations were found.')
+    ? el('p', { class: 'note' }, headlineText())
     : el('ol', { class: 'violations' }, DATA.violations.map(violationItem)), unlistedNote());
   $('tiers').append(table(
     [['tier'], ['checked', '', true], ['violations', '', true], ['verdict'], ['time', '', true]],

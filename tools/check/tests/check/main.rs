@@ -9,6 +9,7 @@ mod brute;
 mod compare;
 mod documented;
 mod forms;
+mod headlines;
 mod initial;
 mod known;
 mod large;

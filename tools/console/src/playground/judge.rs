@@ -6,8 +6,8 @@
 use std::{collections::BTreeMap, panic::resume_unwind, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use quorate_check::{Findings, Options, Verdict};
-use serde::Serialize;
+use quorate_check::{Findings, Options, Verdict, headline::Conclusion};
+use serde::{Serialize, Serializer};
 use tokio::{
     sync::Notify,
     task::spawn_blocking,
@@ -32,6 +32,9 @@ pub struct Ruling {
     pub verdict: Option<Verdict>,
     /// The first violation, or why the check was inconclusive.
     pub why: Option<String>,
+    /// The page gets the same headline as `quorate check` and the report.
+    #[serde(rename = "headline", serialize_with = "headline")]
+    pub conclusion: Conclusion,
     pub levels: BTreeMap<&'static str, Counts>,
     /// The number of reads whose value was too old to be checked.
     pub unchecked: u64,
@@ -135,6 +138,13 @@ impl Ruling {
             self.why = violation.or_else(|| findings.inconclusive().map(str::to_owned));
             self.verdict = verdict;
         }
+
+        // The headline has no count of operations, because it would then change with every check.
+        let Conclusion { violations, excused, .. } = Conclusion::new(&excerpt.history, findings);
+        self.conclusion.verdict = self.verdict.unwrap_or(Verdict::Void);
+        self.conclusion.violations += violations;
+        self.conclusion.excused.add(excused);
+
         for level in LEVELS.map(|(level, _)| level.name()) {
             let total = self.levels.entry(level).or_default();
             let Some(counts) = findings.guarantees.get(level).and_then(|all| all.get("linearizable")) else {
@@ -146,6 +156,10 @@ impl Ruling {
             total.worst_ms = total.worst_ms.max(counts.worst.as_ref().map_or(0, |worst| worst.stale_ms));
         }
     }
+}
+
+fn headline<S: Serializer>(conclusion: &Conclusion, serializer: S) -> Result<S::Ok, S::Error> {
+    conclusion.headline().serialize(serializer)
 }
 
 async fn check(excerpt: Excerpt) -> Checked {

@@ -111,15 +111,12 @@ fn a_value_cannot_close_the_element_that_contains_the_data() {
 fn the_page_says_what_was_not_checked() {
     let mut findings = Findings::default();
     findings.coverage_mut().add(Guarantee::Linearizability, 1200);
-    assert_eq!(
-        data(&page(&History::default(), &findings))["headline"],
-        "No violations were found. 1 of 1 guarantees were checked."
-    );
+    assert_eq!(data(&page(&History::default(), &findings))["checked"], "1 of 1 guarantees were checked");
 
     findings.coverage_mut().add(Guarantee::Durability, 0);
     findings.coverage_mut().omit("the fault `true <x`".to_owned());
     let page = page(&History::default(), &findings);
-    assert_eq!(data(&page)["headline"], "No violations were found. 1 of 2 guarantees were checked.");
+    assert_eq!(data(&page)["checked"], "1 of 2 guarantees were checked");
     for part in [">reads after another", ">1,200<", "<li>durability: no writes", "`true &lt;x`"] {
         assert!(page.contains(part), "{part}");
     }

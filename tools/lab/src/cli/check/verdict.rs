@@ -9,6 +9,7 @@ use quorate_check::{
     Findings, History, Isolation, Verdict,
     coverage::Coverage,
     format::jsonl::operation_line,
+    headline::{Conclusion, Headline, Label},
     history::Operation,
     report::{in_words, tier_meaning},
     verdict::{GuaranteeCounts, Tier, Violation},
@@ -88,23 +89,13 @@ pub(super) fn print(
     out: &mut dyn Write,
 ) -> io::Result<()> {
     let count = history.operations.len();
-    let violations = findings.tiers.values().map(|tier| tier.violations);
-    let why = findings.inconclusive().unwrap_or_default();
-    match findings.verdict() {
-        Verdict::Ok => {
-            writeln!(out, "ok: no violations in {count} operations")?;
-            if let Some(standard) = standard_met(history, findings) {
-                writeln!(out, "{standard}")?;
-            }
-        }
-        Verdict::Unknown => writeln!(out, "unknown: no violations found in {count} operations, but {why}")?,
-        Verdict::Void => writeln!(out, "void: the history proves nothing: {why}")?,
-        Verdict::Violated => {
-            writeln!(out, "VIOLATED: {} violation(s) in {count} operations", violations.sum::<u64>())?;
-            if let Some(violation) = findings.witness() {
-                print_violation(history, findings, violation, out)?;
-            }
-        }
+    let Headline { label, text } = Conclusion::new(history, findings).headline();
+    writeln!(out, "{}: {}", label.name(), escape_line(&text))?;
+
+    if let Some(violation) = findings.witness() {
+        print_violation(history, findings, violation, out)?;
+    } else if let Some(standard) = standard_met(history, findings).filter(|_| label == Label::Ok) {
+        writeln!(out, "{standard}")?;
     }
     print_isolation(findings.isolation(), out)?;
 
@@ -113,7 +104,7 @@ pub(super) fn print(
         writeln!(out, "assumed: {}", escape_line(assumption))?;
     }
     if count + history.deliveries.len() > TINY_ROWS_MAX {
-        print_tables(findings, out)?;
+        print_tables(findings, label, out)?;
     } else {
         print_notes(findings, out)?;
     }
@@ -145,11 +136,11 @@ fn print_notes(findings: &Findings, out: &mut dyn Write) -> io::Result<()> {
     findings.coverage().omissions().iter().try_for_each(|what| writeln!(out, "not checked: {what}"))
 }
 
-fn print_tables(findings: &Findings, out: &mut dyn Write) -> io::Result<()> {
+fn print_tables(findings: &Findings, label: Label, out: &mut dyn Write) -> io::Result<()> {
     for what in findings.coverage().not_checked() {
         writeln!(out, "not checked: {what}")?;
     }
-    if findings.verdict() == Verdict::Ok && findings.coverage().checked().next().is_some() {
+    if label == Label::Ok && findings.coverage().checked().next().is_some() {
         writeln!(out)?;
         chances::print(findings.coverage(), out)?;
     }

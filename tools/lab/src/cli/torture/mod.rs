@@ -59,9 +59,11 @@ pub struct TortureArgs {
     /// Run a fixed sequence of faults instead of random ones.
     #[arg(long, value_enum, conflicts_with = "nemesis", value_name = "SCRIPT")]
     pub script: Option<Script>,
-    /// Operations that the clients run. With --serve, the default is register,cas,set.
+    /// Operations that the clients run. With --serve, the default is register,cas,set, and with --script clock it is
+    /// register.
     #[arg(long, default_value = "all", value_delimiter = ',', value_name = "PART")]
     #[arg(default_value_if("serve", ArgPredicate::IsPresent, "register,cas,set"))]
+    #[arg(default_value_if("script", "clock", "register"))]
     pub workload: Vec<String>,
     #[command(flatten)]
     standard: StandardArgs,

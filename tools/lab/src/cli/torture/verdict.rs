@@ -5,6 +5,7 @@ use std::{
     io::{self, Write},
 };
 
+use quorate_check::headline::{Headline, Label};
 use quorate_commands::output;
 use quorate_types::Level;
 
@@ -14,8 +15,8 @@ use crate::{
 };
 
 pub(super) fn print(summary: &Summary, store: Store, has_logs: bool, out: &mut dyn Write) -> io::Result<()> {
-    // The rows vouch for their guarantees, so only a pass has them.
-    if summary.verdict == Outcome::Ok {
+    // The rows vouch for their guarantees, so only a run without any violation has them.
+    if summary.conclusion.headline().label == Label::Ok {
         chances::print(&summary.chances, out)?;
         writeln!(out)?;
     }
@@ -50,11 +51,9 @@ fn print_verdict(summary: &Summary, out: &mut dyn Write) -> io::Result<()> {
         writeln!(out, "{words}")?;
     }
 
-    let verdict = match summary.verdict {
-        Outcome::Ok => &format!("passed: {}, and held", chances.in_words()),
-        Outcome::Violated => "VIOLATED",
-        Outcome::Unknown => "unknown: the checks could not be completed",
-        Outcome::Void => "void: the run proves too little",
+    let verdict = match summary.conclusion.headline() {
+        Headline { label: Label::Ok, text } => format!("passed: {text}; {}, and held", chances.in_words()),
+        Headline { label, text } => format!("{}: {text}", label.name()),
     };
     writeln!(out, "{verdict} (seed {})", summary.seed)
 }
@@ -118,10 +117,6 @@ fn print_observations(summary: &Summary, store: Store, out: &mut dyn Write) -> i
     if let Some(reads) = summary.levels.get(Level::Eventual.name()).filter(|_| store == Store::Etcd) {
         let LevelCounts { ok, stale, .. } = reads;
         writeln!(out, "{stale} of {ok} serializable reads (`eventual`) were stale, which etcd allows")?;
-    }
-
-    for assumption in &summary.assumptions {
-        writeln!(out, "violations excused while this assumption did not hold: {assumption}")?;
     }
 
     if let (Some(without), Some(with)) = (summary.lost_without_fencing, summary.lost_with_fencing) {

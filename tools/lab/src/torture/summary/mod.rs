@@ -13,6 +13,7 @@ use std::{
 use quorate_check::{
     Findings, History, Isolation, Verdict,
     coverage::Coverage,
+    headline::Conclusion,
     history::{Action, Operation},
     verdict::Violation,
 };
@@ -137,6 +138,9 @@ pub struct Summary {
     /// Whether the run has any [`shortfalls`].
     #[serde(skip)]
     pub falls_short: bool,
+    /// What the last line says. The `reasons` precede that line.
+    #[serde(skip)]
+    pub conclusion: Conclusion,
 }
 
 /// A run with fewer successful operations per second than this is void.
@@ -186,10 +190,20 @@ impl Summary {
             replayed: tally.replayed,
             isolation: findings.isolation().clone(),
             falls_short,
+            conclusion: Conclusion { why: None, ..Conclusion::new(history, findings) },
         };
 
         summary.decide(findings.verdict(), live, convergence, [tally.void, void].concat());
         summary.add_violations(tally.violations);
+
+        // The run can fail for reasons that the checker does not see.
+        summary.conclusion.violations = summary.violations;
+        summary.conclusion.verdict = match summary.verdict {
+            Outcome::Ok => Verdict::Ok,
+            Outcome::Violated => Verdict::Violated,
+            Outcome::Unknown => Verdict::Unknown,
+            Outcome::Void => Verdict::Void,
+        };
         summary
     }
 
