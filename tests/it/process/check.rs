@@ -89,6 +89,24 @@ fn transactions_are_judged_by_the_chosen_standard() {
 }
 
 #[test]
+fn the_standard_that_a_history_records_is_the_default() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("history.jsonl").to_str().expect("UTF-8").to_owned();
+    check("write-skew.edn", &["--export", "jsonl", "--out", &file]).expect(0);
+    let rows = fs::read_to_string(&file).expect("the export");
+    let record = |standard: &str| {
+        fs::write(&file, rows.replacen('{', &format!("{{\"standard\":\"{standard}\","), 1)).expect("written");
+    };
+
+    record("snapshot-isolation");
+    assert_eq!(cli::run(&["check", &file, "-o", "json"]).expect(0).json()["standard"], "snapshot-isolation");
+    cli::run(&["check", &file, "--standard", "strict-serializable"]).expect(1);
+
+    record("repeatable-read");
+    assert!(cli::run(&["check", &file]).expect(3).stderr.contains("one of read-committed, "));
+}
+
+#[test]
 fn a_pass_under_a_weak_standard_says_what_it_allowed() {
     let dir = tempfile::tempdir().expect("a directory");
     let report = dir.path().join("report.html");

@@ -15,7 +15,7 @@ const PROBE: &str =
 const POSTGRES_PROBE: &str = "ls /usr/lib/postgresql/*/bin/initdb && /usr/bin/python3 -c 'import psycopg2'";
 
 /// Runs an example, which must leave no server behind, and a history that gets the same verdict. Returns its output.
-/// `setup` may end with options that `torture` and `check` share.
+/// `setup` may end with options of `torture`.
 async fn example(name: &str, setup: &str, duration: &str, code: i32) -> String {
     let setup: Vec<&str> = setup.split(' ').collect();
     let dir = tempfile::tempdir().unwrap();
@@ -28,7 +28,7 @@ async fn example(name: &str, setup: &str, duration: &str, code: i32) -> String {
     let mut histories =
         fs::read_dir(&dir).unwrap().map(|work| work.unwrap().path().join("run/history.jsonl"));
     let history = histories.find(|path| path.exists()).expect("a history");
-    cli::run(&[&["check", history.to_str().unwrap()], &setup[1..]].concat()).expect(code);
+    cli::run(&["check", history.to_str().unwrap()]).expect(code);
 
     // Redis overwrites its arguments and variables, but works in its own directory.
     let left = || {

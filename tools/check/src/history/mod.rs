@@ -18,6 +18,7 @@ pub use self::{
     operation::{Action, Condition, Expected, Found, Operation, Outcome, Seen, Step},
     stream::{Delivery, DeliveryKind, Event},
 };
+use crate::Standard;
 
 /// Nanoseconds since the start of the history.
 pub type Nanos = u64;
@@ -70,6 +71,9 @@ pub struct About {
     /// Maximum difference in clock rates that leases tolerate, as a fraction: 0.02 is 2 %.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock_bound: Option<f64>,
+    /// The standard that the store promises, by which `quorate check` judges the history unless it is given another.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standard: Option<Standard>,
     /// Whether the history contains every change since the store was empty, so that every revision was
     /// created by a recorded operation.
     pub complete: bool,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
 /// What a store promises about its transactions. Each standard forbids all that the ones before it forbid.
 ///
@@ -87,5 +87,15 @@ impl fmt::Display for Standard {
 impl Serialize for Standard {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(self.name())
+    }
+}
+
+impl<'de> Deserialize<'de> for Standard {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Standard, D::Error> {
+        let name = String::deserialize(deserializer)?;
+        Standard::ALL.into_iter().find(|standard| standard.name() == name).ok_or_else(|| {
+            let names = Standard::ALL.map(Standard::name).join(", ");
+            D::Error::custom(format!("expected one of {names}, found {name:?}"))
+        })
     }
 }

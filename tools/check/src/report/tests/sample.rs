@@ -83,6 +83,7 @@ impl Run {
                 seed: Some(7),
                 nodes: Some(3),
                 clock_bound: Some(0.05),
+                standard: None,
                 complete: true,
             },
             faults,

@@ -82,7 +82,7 @@ pub(super) fn check(args: &CheckArgs, global: &GlobalArgs, out: &mut dyn Write) 
 
     let options = Options {
         model: args.model,
-        standard: args.standard.standard,
+        standard: args.standard.standard.or(recording.history().about.standard).unwrap_or_default(),
         deadline: args.deadline,
         memory_bytes_max: args.memory,
         ..Options::default()

@@ -147,7 +147,7 @@ impl TortureArgs {
             return Err(Failure::usage("--workload selects nothing"));
         }
 
-        let standard = self.standard.standard;
+        let standard = self.standard.standard.unwrap_or_default();
         if standard != Standard::default() && !parts.contains(&Part::Append) {
             return Err(Failure::usage(
                 "--standard applies only to transactions on lists: add --workload append",
