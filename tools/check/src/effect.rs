@@ -1,5 +1,7 @@
 //! The effect of operations on single keys, and the values that their answers reveal.
 
+use std::collections::HashMap;
+
 use super::history::{Action, Expected, Found, Operation, Outcome, Step, Text};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +65,21 @@ pub fn changes<'a>(action: &'a Action, mut visit: impl FnMut(&'a Text, Change<'a
             Step::Read(..) | Step::List(..) => {}
         }),
         _ => {}
+    }
+}
+
+/// Calls `visit` for each value that the action writes to a key and then replaces itself, so that no other operation may
+/// see it.
+pub fn intermediate<'a>(action: &'a Action, mut visit: impl FnMut(&'a Text, &'a Text)) {
+    let Action::Txn { steps, .. } = action else { return };
+
+    let mut last: HashMap<&Text, &Text> = HashMap::new();
+    for step in steps.iter().rev() {
+        if let Step::Write(key, value) = step
+            && *last.entry(key).or_insert(value) != value
+        {
+            visit(key, value);
+        }
     }
 }
 

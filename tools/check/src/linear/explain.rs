@@ -5,7 +5,11 @@ use super::{
     lists::Inferred,
     op::{Op, Slot, ValueId, Values},
 };
-use crate::index::{Index, Key};
+use crate::{
+    effect::{self, Effect},
+    index::{Index, Key},
+    wellformed::phantom::intermediate_read,
+};
 
 /// Returns the anomaly and its explanation. Only the answers of the first [`WITNESS_MAX`] operations are examined,
 /// because each takes a pass over all operations.
@@ -81,7 +85,7 @@ impl Explainer<'_> {
         found
     }
 
-    /// Detects a read of a value that was never written.
+    /// Detects a read of a value that no operation left in the key.
     fn phantom(&self, read: &Op<'_>, value: ValueId) -> Option<(&'static str, String)> {
         let (slot, is_absent) = self.key_of(value);
         let is_written = self.ops.iter().any(|op| op.at != read.at && self.writes(op, value));
@@ -91,7 +95,24 @@ impl Explainer<'_> {
 
         let value = self.values.text(value);
         let key = self.name(slot);
-        Some(("phantom-read", format!("{value} was read from {key:?}, but had not been written")))
+        let unwritten =
+            || ("phantom-read", format!("{value} was read from {key:?}, but had not been written"));
+        Some(self.intermediate(read, key, &value).unwrap_or_else(unwritten))
+    }
+
+    /// Detects a read of a value that its own transaction replaced. The search knows only each transaction's last write
+    /// to a key, so this looks at the history. The value is `quoted` as [`Values::text`] returns it.
+    fn intermediate(&self, read: &Op<'_>, key: &str, quoted: &str) -> Option<(&'static str, String)> {
+        let mut why = None;
+        for (at, writer) in self.index.history.operations.iter().enumerate() {
+            let may_be_writer = at != read.at as usize && effect::effect(writer) != Effect::None;
+            effect::intermediate(&writer.action, |own, value| {
+                if may_be_writer && **own == *key && format!("{value:?}") == quoted {
+                    why = Some(intermediate_read(value, key, writer.index));
+                }
+            });
+        }
+        Some(("G1b", why?))
     }
 
     /// Detects a read that returned before the value was written.

@@ -1,9 +1,10 @@
 //! Checks the origin of every value that was observed.
 //!
 //! Some operation must have written the value. That operation must not have failed, and its call
-//! must precede the end of the read. An operation with an unknown outcome may be the writer.
+//! must precede the end of the read. An operation with an unknown outcome may be the writer. If it is a
+//! transaction, it must not have replaced the value in a later step.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use quorate_types::Revision;
 
@@ -22,6 +23,8 @@ struct Origin {
     possible: Option<(Nanos, u64)>,
     /// An operation that would have written the value, but failed.
     failed: Option<u64>,
+    /// Whether an operation that could have written the value has left it in the key.
+    is_left: bool,
 }
 
 /// A value observed by a read or a watch.
@@ -35,8 +38,8 @@ struct Observation<'a> {
     by: Option<&'a Operation>,
 }
 
-/// Reports values that no operation wrote, that only failed operations wrote, or that were read
-/// before they were written. O(n).
+/// Reports values that no operation wrote, that only failed operations wrote, that their own transaction
+/// replaced, or that were read before they were written. O(n).
 pub fn check(index: &Index<'_>, findings: &mut Findings) {
     let creators = Creators::new(index);
     visit_observations(index, |observation, origin| {
@@ -116,6 +119,11 @@ fn origins<'a>(index: &Index<'a>) -> HashMap<(Key, &'a str), Origin> {
     let mut origins: HashMap<(Key, &str), Origin> = HashMap::new();
     for operation in &index.history.operations {
         let is_possible = effect::effect(operation) != Effect::None;
+        let mut replaced = HashSet::new();
+        effect::intermediate(&operation.action, |key, value| {
+            replaced.insert((index.key(key), &**value));
+        });
+
         effect::changes(&operation.action, |key, change| {
             let key = index.key(key);
             let mut add = |value: &'a str| {
@@ -124,6 +132,7 @@ fn origins<'a>(index: &Index<'a>) -> HashMap<(Key, &'a str), Origin> {
                     // The earliest call counts, because a read is too early only if it precedes every writer.
                     let this = (operation.call, operation.index);
                     origin.possible = Some(origin.possible.map_or(this, |known| known.min(this)));
+                    origin.is_left |= !replaced.contains(&(key, value));
                 } else {
                     origin.failed = Some(operation.index);
                 }
@@ -144,9 +153,15 @@ fn judge(index: &Index<'_>, observation: Observation<'_>, origin: Origin) -> Opt
     let name = index.name(key);
     let observed = if by.is_some() { "read" } else { "delivered by a watch" };
 
+    // A transaction may see its own intermediate values, and a watch reports each step.
+    let is_visible = || origin.is_left || by.is_none_or(|reader| writes(reader, name, value));
+
     let (anomaly, why, writer) = match (origin.possible, origin.failed) {
-        (Some((call, _)), _) if call <= at => return None,
+        (Some((call, _)), _) if call <= at && is_visible() => return None,
         _ if may_predate_history(index, observation) => return None,
+        (Some((call, writer)), _) if call <= at => {
+            ("G1b", intermediate_read(value, name, writer), Some(writer))
+        }
         (Some((call, writer)), _) => {
             let early = (call - at) as f64 / 1e6;
             let why = format!("{value:?} in {name:?} was {observed} {early:.3} ms before its write began");
@@ -166,6 +181,19 @@ fn judge(index: &Index<'_>, observation: Observation<'_>, origin: Origin) -> Opt
     let operations = by.map(|operation| operation.index).into_iter().chain(writer).collect();
     let level = by.and_then(|operation| operation.level).map(|level| level.name());
     Some(Violation { tier: TIER, anomaly, level, why, operations })
+}
+
+fn writes(operation: &Operation, key: &str, value: &str) -> bool {
+    let mut is_written = false;
+    effect::changes(&operation.action, |own, change| {
+        is_written |= **own == *key && matches!(change, Change::Set(own) if **own == *value);
+    });
+    is_written
+}
+
+/// Explains the anomaly `G1b` on a register.
+pub fn intermediate_read(value: &str, key: &str, writer: u64) -> String {
+    format!("{value:?} in {key:?} was read, but operation {writer} replaced it before it committed")
 }
 
 /// Returns whether the value may predate the history. Values without a revision, such as those from

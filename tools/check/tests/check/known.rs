@@ -12,7 +12,7 @@ use quorate_check::{
 
 /// Each history file, with the anomaly that the checker must find in it. Every file has a valid variant with
 /// `-good` before the extension.
-const KNOWN: [(&str, &str); 26] = [
+const KNOWN: [(&str, &str); 27] = [
     ("stale-read.jsonl", "stale-read"),
     ("stale-register.edn", "stale-read"),
     ("cas-lost.edn", "lost-update"),
@@ -28,6 +28,7 @@ const KNOWN: [(&str, &str); 26] = [
     ("write-skew.edn", "write-skew"),
     ("long-fork.edn", "long-fork"),
     ("lost-update.edn", "lost-update"),
+    ("register-intermediate-read.edn", "G1b"),
     ("register-write-skew.edn", "non-serializable"),
     ("register-read-skew.edn", "non-serializable"),
     ("register-long-fork.edn", "non-serializable"),

@@ -71,3 +71,12 @@ fn a_history_that_proves_nothing_meets_no_standard() {
     let findings = check_rows(&[STALE_LIST], Standard::ReadCommitted);
     assert_eq!((findings.verdict(), findings.isolation().strongest()), (Verdict::Void, None));
 }
+
+#[test]
+fn a_dirty_read_of_a_register_has_its_name_under_every_standard() {
+    for standard in Standard::ALL {
+        let findings = check(include_str!("../histories/register-intermediate-read.edn"), standard);
+        let anomalies: Vec<_> = findings.gravest().iter().map(|violation| violation.anomaly).collect();
+        assert_eq!((anomalies, findings.isolation().strongest()), (vec!["G1b"], None), "{standard}");
+    }
+}
