@@ -1,6 +1,6 @@
 //! The order in which violations are shown.
 
-use crate::{Isolation, verdict::Violation};
+use crate::{Isolation, servers, verdict::Violation};
 
 /// Anomalies from the gravest down. Those that are not listed, such as stale reads, come after these.
 const GRAVEST_FIRST: [&str; 26] = [
@@ -38,11 +38,11 @@ const GRAVEST_FIRST: [&str; 26] = [
     "G2",
 ];
 
-/// Returns a key that sorts graver violations first. Among equally grave ones, the shortest proof comes first, and a
-/// violation without operations comes last.
-pub(crate) fn rank(violation: &Violation, isolation: &Isolation) -> (usize, bool, usize) {
+/// Returns a key that sorts graver violations first. Among equally grave ones, a server's condition comes first,
+/// because it sums up the others. The shortest proof is next, and a violation without operations comes last.
+pub(crate) fn rank(violation: &Violation, isolation: &Isolation) -> (usize, bool, bool, usize) {
     // A search for an order can call it a lost update if a transaction is merely out of real-time order.
     let listed = GRAVEST_FIRST.iter().position(|anomaly| *anomaly == violation.anomaly);
     let gravity = listed.filter(|_| !isolation.rests_on_real_time(violation)).unwrap_or(GRAVEST_FIRST.len());
-    (gravity, violation.operations.is_empty(), violation.operations.len())
+    (gravity, violation.tier != servers::TIER, violation.operations.is_empty(), violation.operations.len())
 }

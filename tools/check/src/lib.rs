@@ -18,6 +18,7 @@
 //! | T2 | Are the keys linearizable, judged by their values alone? | unique values help |
 //! | T3 | Do transactions over lists form dependency cycles (Elle)? | list-append |
 //! | T4 | Do watches, leases and locks keep their guarantees? | their events |
+//! | servers | Does each server have every committed write at the end? | final reads |
 //! | levels | Did reads get what their levels guarantee? How stale were they? | revisions |
 //!
 //! Two rules hold in every tier. An operation with an unknown outcome may have taken effect at any
@@ -50,6 +51,7 @@ mod progress;
 mod promises;
 mod recording;
 pub mod report;
+pub mod servers;
 pub mod verdict;
 mod watch;
 mod wellformed;
@@ -92,6 +94,9 @@ fn run(history: &History, job: &Job) -> Findings {
         timed(&mut findings, levels::TIER, |findings| levels::check(&index, &replay, findings));
     }
     levels::check_unmeasured(history, &mut findings);
+
+    // T2 and T3 need to know which servers are merely behind.
+    timed(&mut findings, servers::TIER, |findings| servers::check(&index, findings));
 
     // Among witnesses of one size, the first is shown, and T3 explains lists better than T2.
     let settled = timed(&mut findings, append::TIER, |findings| {

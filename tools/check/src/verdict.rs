@@ -13,6 +13,7 @@ use super::{
     headline::Excuses,
     history::Nanos,
     isolation::{Isolation, Ruling},
+    servers::Servers,
 };
 
 /// Overall result of a check or a tier.
@@ -34,7 +35,7 @@ pub enum Verdict {
 /// Everything that a check found.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
-    /// Results by tier (`t0` to `t4`, and `levels`).
+    /// Results by tier (`t0` to `t4`, `levels` and `servers`).
     pub tiers: BTreeMap<&'static str, Tier>,
     /// Counts of tests and violations, by level (or `watches`, `leases`, `locks`) and then by guarantee.
     pub guarantees: BTreeMap<&'static str, BTreeMap<&'static str, GuaranteeCounts>>,
@@ -45,6 +46,7 @@ pub struct Findings {
     pub(crate) coverage: Coverage,
     pub(crate) isolation: Isolation,
     pub(crate) excuses: Excuses,
+    pub(crate) servers: Servers,
 }
 
 /// Maximum number of violations kept for each anomaly and level. The rest are only counted.
@@ -140,6 +142,13 @@ impl Tier {
         self.verdict = self.verdict.max(Verdict::Unknown);
         self.add_note(why);
     }
+
+    /// Like [`Tier::undecided`], for a reason that many anomalies can share.
+    pub(crate) fn undecided_once(&mut self, why: &str) {
+        if !self.note.as_ref().is_some_and(|note| note.contains(why)) {
+            self.undecided(why);
+        }
+    }
 }
 
 impl Findings {
@@ -186,12 +195,7 @@ impl Findings {
                      transactions over lists that no other operation uses",
                     self.isolation.standard()
                 );
-
-                // Many anomalies can end here, and the note must appear only once.
-                let tier = self.tier(violation.tier);
-                if !tier.note.as_ref().is_some_and(|note| note.contains(&why)) {
-                    tier.undecided(why);
-                }
+                self.tier(violation.tier).undecided_once(&why);
             }
         }
     }

@@ -90,7 +90,10 @@ fn options_that_do_not_fit_are_refused() {
         ("--serve=true --port=1 --client=true --nemesis=clock", "clock does not apply to --serve"),
         ("--serve=true --port=1 --client=true --endpoints=a:1", "cannot be combined with --serve"),
         ("--serve=true --port=1 --client=true --nemesis=kill,pause --overlap", "a fault of the network"),
-        ("--serve=true --port=1 --client=true --standard=serializable", "add --workload append"),
+        (
+            "--serve=true --port=1 --client=true --workload=cas --standard=serializable",
+            "add --workload append",
+        ),
         ("--nemesis=partial", "partial needs --serve"),
     ] {
         let arguments: Vec<_> = ["torture", "--out", "x"].into_iter().chain(options.split(' ')).collect();

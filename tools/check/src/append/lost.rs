@@ -1,7 +1,8 @@
 //! Finds committed elements that are gone at the end of the history.
 //!
 //! A read that lacks a committed element proves no loss, because all standards but the strictest allow a stale read.
-//! The read must also be known to show the end of its list. There are three ways to know that, which [`Evidence`] lists.
+//! The read must also be known to show the end of its list. There are two ways to know that, which [`Evidence`] lists.
+//! A loss on a single server is left to [`crate::servers`].
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -9,14 +10,20 @@ use super::{
     TIER,
     lists::{Key, Lists, Read, Writer},
 };
-use crate::{Findings, history::Operation, verdict::Violation};
+use crate::{
+    Findings,
+    history::{Operation, Text},
+    verdict::Violation,
+};
 
 /// Reports each lost element, and records it in [`Key::lost`].
 pub(super) fn check(lists: &mut Lists, findings: &mut Findings) {
     let mut losses = Vec::new();
     for (at, key) in lists.keys.iter().enumerate().filter(|(_, key)| !key.repeated) {
         let Some(end) = End::of(lists, key) else { continue };
-        for (element, writer) in end.missing(lists, key) {
+        let is_lost =
+            |(_, writer): &(&str, Writer)| !findings.servers.is_lagging(lists.txns[writer.txn].operation);
+        for (element, writer) in end.missing(lists, key).into_iter().filter(is_lost) {
             losses.push((at, element, end.violation(lists, key.name, element, writer)));
         }
     }
@@ -40,9 +47,6 @@ pub(super) fn check(lists: &mut Lists, findings: &mut Findings) {
 /// Why a read is more than a stale one.
 #[derive(Clone, Copy)]
 enum Evidence<'a> {
-    /// It is the last of several final reads by one session. The recorder has waited for that session's server to catch
-    /// up, so what the read lacks is lost there, even if another server has it.
-    RepeatedFinalRead,
     /// It is a final read, which the recorder makes once the store has settled. Another final read may refute it.
     FinalRead,
     /// It contains an element of this transaction, so it lacks nothing that was committed before that began.
@@ -62,14 +66,6 @@ impl<'a> End<'a> {
     fn of(lists: &Lists<'a>, key: &Key<'a>) -> Option<End<'a>> {
         let operation = |read: &Read| lists.txns[read.txn].operation;
         let is_final = |read: &Read| lists.txns[read.txn].is_final();
-
-        // A repeated final read is the strongest evidence. The shortest one shows the largest loss.
-        let finals = final_reads(lists, key);
-        let repeated = finals.iter().filter(|(first, last)| first.txn != last.txn).map(|(_, last)| *last);
-        if let Some(read) = repeated.min_by_key(|read| read.elements.len()) {
-            let elements = elements_of(&[read]);
-            return Some(End { elements, reader: operation(read), evidence: Evidence::RepeatedFinalRead });
-        }
 
         // Besides the last read, those that overlap it may show the end. So may an earlier one, if the last read is an
         // ordinary one and merely a stale part of it.
@@ -100,7 +96,7 @@ impl<'a> End<'a> {
     fn missing(&self, lists: &Lists, key: &Key<'a>) -> Vec<(&'a str, Writer)> {
         let horizon = match self.evidence {
             Evidence::LaterAppend(append) => append.call,
-            Evidence::FinalRead | Evidence::RepeatedFinalRead => self.reader.call,
+            Evidence::FinalRead => self.reader.call,
         };
         let was_committed =
             |writer: &Writer| lists.txns[writer.txn].proof.is_some_and(|proof| proof.ret < horizon);
@@ -125,10 +121,6 @@ impl<'a> End<'a> {
         }
 
         match self.evidence {
-            Evidence::RepeatedFinalRead => {
-                why +=
-                    &format!(", but the repeated final read, operation {reader}, still lacks that element");
-            }
             Evidence::FinalRead => {
                 why += &format!(", but the final read, operation {reader}, lacks that element")
             }
@@ -152,13 +144,11 @@ fn elements_of<'a>(reads: &[&Read<'a>]) -> HashSet<&'a str> {
     reads.iter().flat_map(|read| read.elements).map(|element| &**element).collect()
 }
 
-/// Returns each session's first and last final read of the list.
-fn final_reads<'a, 'b>(lists: &Lists, key: &'b Key<'a>) -> Vec<(&'b Read<'a>, &'b Read<'a>)> {
-    let mut by_session = BTreeMap::new();
-    for read in key.reads.iter().filter(|read| lists.txns[read.txn].is_final()) {
-        let (_, last) = by_session.entry(lists.txns[read.txn].operation.session).or_insert((read, read));
-        *last = read;
-    }
+/// Returns what each session's last final read of the list has found.
+fn final_states<'a>(lists: &Lists, key: &Key<'a>) -> HashSet<&'a [Text]> {
+    let finals = key.reads.iter().filter(|read| lists.txns[read.txn].is_final());
+    let by_session: BTreeMap<_, _> =
+        finals.map(|read| (lists.txns[read.txn].operation.session, read.elements)).collect();
     by_session.into_values().collect()
 }
 
@@ -167,7 +157,7 @@ fn report_blind_spots(lists: &Lists, findings: &mut Findings) {
     let has_commit = |key: &&Key| key.writers.values().any(|writer| lists.txns[writer.txn].proof.is_some());
     let (mut unread, mut differing) = (0, 0);
     for key in lists.keys.iter().filter(|key| key.lost.is_empty()).filter(has_commit) {
-        let ends: HashSet<_> = final_reads(lists, key).iter().map(|(_, last)| last.elements).collect();
+        let ends = final_states(lists, key);
         unread += usize::from(ends.is_empty());
         differing += usize::from(ends.len() > 1);
     }
@@ -178,7 +168,7 @@ fn report_blind_spots(lists: &Lists, findings: &mut Findings) {
             "a loss of the latest elements of {unread} list(s): they have no final read, and {standard} allows stale reads"
         ));
     }
-    if differing > 0 {
+    if differing > 0 && findings.servers().is_empty() {
         findings.coverage.omit(format!(
             "a loss on a single server: the final reads of {differing} list(s) differ, but {standard} allows stale reads"
         ));

@@ -28,6 +28,8 @@ pub enum Guarantee {
     Isolation(Standard),
     /// A write is applied at most once.
     AtMostOnce,
+    /// No acknowledged write is lost. It is listed only if reads may be stale, because linearizability implies it.
+    Retention,
     /// Writes survive a killed member.
     Crashes,
     /// Writes survive a power cut.
@@ -139,6 +141,9 @@ impl Guarantee {
                 "A write is applied at most once.",
                 "writes whose answer was lost or at risk",
             ),
+            Guarantee::Retention => {
+                ("retention", "No acknowledged write is lost.", "writes that a final read looked for")
+            }
             Guarantee::Crashes => {
                 ("crashes", "Writes survive a killed member.", "writes that were read back after a kill")
             }

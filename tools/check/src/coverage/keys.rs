@@ -24,10 +24,13 @@ pub fn count(history: &History, findings: &mut Findings) {
     }
     count_by_revision(history, findings);
 
-    // Under a weaker standard, a transaction may be stale, so it tests neither recency nor the survival of a write.
-    let standard = findings.isolation.standard();
-    let is_relaxed = findings.isolation.is_relaxed();
-    let may_be_stale = |read: &Operation| is_relaxed && matches!(read.action, Action::Txn { .. });
+    // Under a weaker standard, a transaction or a read of a set may be stale. It then tests neither recency nor the
+    // survival of a write.
+    let isolation = &findings.isolation;
+    let standard = isolation.standard();
+    let may_be_stale = |read: &Operation| {
+        isolation.is_on_lax_set(read) || (isolation.is_relaxed() && matches!(read.action, Action::Txn { .. }))
+    };
 
     let writes = Writes::new(history);
     let coverage = &mut findings.coverage;
@@ -41,7 +44,11 @@ pub fn count(history: &History, findings: &mut Findings) {
         count_write(operation, &writes, coverage);
         count_lost_answer(operation, &losses, coverage);
     }
-    count_repeated_reads(history, &writes, coverage);
+    count_repeated_reads(
+        history.operations.iter().filter(|one| !isolation.is_on_lax_set(one)),
+        &writes,
+        coverage,
+    );
 
     let is_current = |read: &&Operation| !may_be_stale(read) || read.part.as_deref() == Some(FINAL_READS);
     let reads = Reads::new(history.operations.iter().filter(is_current));
@@ -190,9 +197,13 @@ fn has_rival(write: &Operation, writes: &[&Operation]) -> bool {
 }
 
 /// Counts the reads that a cache would answer wrongly, even if it forgets each key that its client writes.
-fn count_repeated_reads(history: &History, writes: &Writes<'_>, coverage: &mut Coverage) {
+fn count_repeated_reads<'a>(
+    operations: impl Iterator<Item = &'a Operation>,
+    writes: &Writes<'_>,
+    coverage: &mut Coverage,
+) {
     let mut cached: HashMap<(u64, &str), Nanos> = HashMap::new();
-    for operation in &history.operations {
+    for operation in operations {
         effect::changes(&operation.action, |key, _| {
             cached.remove(&(operation.session, &**key));
         });

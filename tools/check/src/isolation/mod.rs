@@ -4,7 +4,7 @@
 //! standards apart, but only for lists. The tiers that put operations in order prove only that transactions are not
 //! strictly serializable. Under a weaker standard, that leaves the verdict unknown, unless T3 covers all transactions.
 //!
-//! The standard does not concern other operations. They keep their own guarantees, such as linearizability.
+//! A weaker standard also allows stale reads of sets. Other operations keep their own guarantees, such as linearizability.
 
 mod standard;
 
@@ -14,10 +14,10 @@ use serde::{Serialize, Serializer, ser::SerializeStruct};
 
 pub use self::standard::Standard;
 use crate::{
-    Findings, Model, Verdict, append, assumptions, gravity,
+    Findings, Model, Verdict, append, assumptions, effect, gravity,
     history::{Action, Operation},
     index::Index,
-    levels, linear,
+    levels, linear, servers,
     verdict::Violation,
     wellformed, witness,
 };
@@ -30,6 +30,8 @@ pub struct Isolation {
     transactions: HashSet<u64>,
     /// Whether tier T3 covers all transactions.
     has_only_lists: bool,
+    /// Whether the history has a set whose reads may be stale.
+    has_lax_set: bool,
     /// The weakest standard that the transactions violate.
     violated: Option<Standard>,
     /// The weakest standard that could not be checked completely.
@@ -57,6 +59,10 @@ impl Isolation {
         Isolation {
             transactions: transactions.map(|transaction| transaction.index).collect(),
             has_only_lists: append::covers_all_transactions(index),
+            // With revisions, each read states its own level.
+            has_lax_set: !standard.is_strict()
+                && !index.has_revisions
+                && index.history.operations.iter().any(is_on_set),
             ..Isolation::without_transactions(standard)
         }
     }
@@ -71,6 +77,16 @@ impl Isolation {
         !self.transactions.is_empty() && !self.standard.is_strict()
     }
 
+    /// Returns whether the history has a set, and the standard allows stale reads of it.
+    pub fn has_lax_set(&self) -> bool {
+        self.has_lax_set
+    }
+
+    /// Returns whether the operation is on such a set.
+    pub(crate) fn is_on_lax_set(&self, operation: &Operation) -> bool {
+        self.has_lax_set && is_on_set(operation)
+    }
+
     /// Returns the strongest standard that the transactions are known to meet. `None` if there are no transactions.
     pub fn strongest(&self) -> Option<Standard> {
         if self.transactions.is_empty() {
@@ -82,9 +98,23 @@ impl Isolation {
         }
     }
 
-    /// Names the standard, the strongest one that was met, and the anomalies that were allowed. Returns `None` if there
-    /// are no transactions.
+    /// Names the standard, the strongest one that was met, and the anomalies that were allowed. Returns `None` if the
+    /// standard concerns none of the operations.
     pub fn in_words(&self) -> Option<String> {
+        let of_sets =
+            format!("Under {}, reads of sets may be stale, but no write may be lost.", self.standard);
+        let names = Vec::from_iter(self.allowed.iter().map(|example| example.anomaly));
+        let allowed = format!("Found, but allowed: {}.", names.join(", "));
+
+        let sentences = [
+            self.of_transactions(),
+            self.has_lax_set.then_some(of_sets),
+            (!names.is_empty()).then_some(allowed),
+        ];
+        sentences.into_iter().flatten().reduce(|words, next| format!("{words} {next}"))
+    }
+
+    fn of_transactions(&self) -> Option<String> {
         if self.transactions.is_empty() {
             return None;
         }
@@ -103,13 +133,7 @@ impl Isolation {
             }
             (None, None) => ". No standard could be confirmed".to_owned(),
         };
-        let mut words = format!("Transactions were judged by {}{result}.", self.standard);
-
-        if !self.allowed.is_empty() {
-            let names: Vec<&str> = self.allowed.iter().map(|example| example.anomaly).collect();
-            words += &format!(" Found, but allowed: {}.", names.join(", "));
-        }
-        Some(words)
+        Some(format!("Transactions were judged by {}{result}.", self.standard))
     }
 
     /// Names the standard that a violation breaks, and says what the weaker ones make of it. Returns `None` if the
@@ -128,7 +152,8 @@ impl Isolation {
 
     /// Returns whether the violation comes from a tier that takes transactions to be strictly serializable.
     pub(crate) fn rests_on_real_time(&self, violation: &Violation) -> bool {
-        [witness::TIER, linear::TIER, levels::TIER].contains(&violation.tier)
+        let is_behind = violation.tier == servers::TIER && violation.anomaly == "stale-read";
+        (is_behind || [witness::TIER, linear::TIER, levels::TIER].contains(&violation.tier))
             && self.involves_transaction(violation)
     }
 
@@ -143,6 +168,9 @@ impl Isolation {
             wellformed::TIER if violation.anomaly == "malformed" => None,
             // The other anomalies of this tier are reads of values that no committed transaction had written.
             wellformed::TIER => self.involves_transaction(violation).then_some(Standard::ReadCommitted),
+            servers::TIER if violation.anomaly == "lost-write" => {
+                self.involves_transaction(violation).then_some(Standard::ReadCommitted)
+            }
             _ => self.rests_on_real_time(violation).then_some(Standard::StrictSerializability),
         }
     }
@@ -202,6 +230,13 @@ impl Isolation {
             self.leave_open(not_met);
         }
     }
+}
+
+/// The elements of a set are keys that begin with `set/`, both in `torture` and in Jepsen's rows.
+fn is_on_set(operation: &Operation) -> bool {
+    let mut is_set = matches!(&operation.action, Action::Range { prefix, .. } if prefix.starts_with("set/"));
+    effect::keys(&operation.action, |key| is_set |= key.starts_with("set/"));
+    is_set && !matches!(operation.action, Action::Txn { .. })
 }
 
 /// Withdraws the claim to any standard if the tiers, which have all run, did not establish one.

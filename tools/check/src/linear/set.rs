@@ -5,16 +5,23 @@
 //! if and only if each read can take effect this way between its call and its return, and the results are
 //! nested: for any two reads, one result is a subset of the other. The check takes `O(n log n)` time, even if
 //! each read returns many keys.
+//!
+//! Under a weaker standard, the reads of a set may be stale. Only the final reads then prove a loss.
 
 use std::collections::{BTreeMap, HashMap};
 
 use super::TIER;
 use crate::{
+    Standard,
+    coverage::Guarantee,
     effect::{self, Effect},
-    history::{Action, Found, Nanos, Operation, Outcome, Text},
+    history::{Action, FINAL_READS, Found, Nanos, Operation, Outcome, Text},
     index::{Index, Key},
     verdict::{Findings, Violation},
 };
+
+const NO_FINAL_READ: &str =
+    "the last reads of a set lack an element, and only a final read can tell a loss from a stale read";
 
 /// A key that is written once, or always with the same value.
 #[derive(Clone, Copy)]
@@ -29,6 +36,8 @@ struct Element<'a> {
     proof: &'a Operation,
     /// Latest call time among the reads that found the key.
     last_seen: Nanos,
+    /// Whether any final read found the key. `None` if none looked for it.
+    is_at_end: Option<bool>,
 }
 
 /// The keys of a history that are written once.
@@ -63,7 +72,14 @@ impl<'a, 'b> Elements<'a, 'b> {
             match &operation.action {
                 Action::Write { key, value } => {
                     let since = if operation.is_ok() { operation.ret } else { Nanos::MAX };
-                    let this = Element { writer: operation, value, since, proof: operation, last_seen: 0 };
+                    let this = Element {
+                        writer: operation,
+                        value,
+                        since,
+                        proof: operation,
+                        last_seen: 0,
+                        is_at_end: None,
+                    };
                     let add =
                         |known: &mut Option<Element<'a>>| *known = known.and_then(|known| known.and(this));
                     by_key.entry(index.key(key)).and_modify(add).or_insert(Some(this));
@@ -78,6 +94,7 @@ impl<'a, 'b> Elements<'a, 'b> {
         let by_key = by_key.into_iter().filter_map(|(key, element)| Some((key, element?))).collect();
         let mut elements = Elements { index, by_key };
         elements.collect_reads();
+        elements.collect_final_reads();
         elements
     }
 
@@ -120,6 +137,24 @@ impl<'a, 'b> Elements<'a, 'b> {
         }
     }
 
+    /// Records which keys the final reads looked for, and which of those they found.
+    fn collect_final_reads(&mut self) {
+        let index = self.index;
+        for read in self.reads().filter(|read| is_final(read)) {
+            let answers = match &read.action {
+                Action::Read { key, found: Some(found) } => vec![(index.key(key), found.as_ref())],
+                Action::Range { prefix, found: Some(found) } => index.in_range(prefix, found).collect(),
+                _ => continue,
+            };
+
+            for (key, found) in answers {
+                if let Some(element) = self.by_key.get_mut(&key) {
+                    element.is_at_end = element.is_at_end.max(Some(found.is_some()));
+                }
+            }
+        }
+    }
+
     /// Reports reads that returned a key before it was written, or missed an existing key, and reads
     /// that contradict each other.
     pub fn check(&self, findings: &mut Findings) {
@@ -139,7 +174,7 @@ impl<'a, 'b> Elements<'a, 'b> {
             match &read.action {
                 Action::Read { key, found: Some(None) } => {
                     if let Some((key, element)) = self.get(key).filter(|(_, one)| one.since < read.call) {
-                        findings.violated(self.missing_key(key, element, read));
+                        self.report_missing(key, element, read, findings);
                     }
                 }
                 Action::Range { prefix, .. } => {
@@ -153,6 +188,13 @@ impl<'a, 'b> Elements<'a, 'b> {
         for (prefix, mut ranges) in ranges {
             self.check_presence(prefix, &ranges, findings);
             self.check_order(&mut ranges, findings);
+        }
+
+        if findings.isolation.has_lax_set() {
+            let is_sought = |element: &&Element<'_>| element.writer.is_ok() && element.is_at_end.is_some();
+            findings
+                .coverage
+                .add(Guarantee::Retention, self.by_key.values().filter(is_sought).count() as u64);
         }
     }
 
@@ -181,9 +223,9 @@ impl<'a, 'b> Elements<'a, 'b> {
 
             for (key, element) in keys().filter(|(key, _)| found.binary_search(key).is_err()) {
                 match latest {
-                    _ if element.since < read.call => findings.violated(self.missing_key(key, element, read)),
+                    _ if element.since < read.call => self.report_missing(key, element, read, findings),
                     Some(later) if element.since < from => {
-                        findings.violated(self.missing_predecessor(key, *later, read));
+                        report(self.missing_predecessor(key, *later, read), read, findings);
                     }
                     _ => {}
                 }
@@ -191,18 +233,29 @@ impl<'a, 'b> Elements<'a, 'b> {
         }
     }
 
-    /// Describes a read that did not find a key that existed before its call.
-    fn missing_key(&self, key: Key, element: &Element<'_>, read: &Operation) -> Violation {
-        let ms = (read.call - element.since) as f64 / 1e6;
+    /// Reports a read that did not find a key that existed before its call.
+    fn report_missing(&self, key: Key, element: &Element<'_>, read: &Operation, findings: &mut Findings) {
+        let name = self.index.name(key);
+        if findings.servers.has_reported(read, name) {
+            return;
+        }
+
+        let may_be_stale = findings.isolation.is_on_lax_set(read);
         let (anomaly, later) = if element.last_seen > read.call {
             ("stale-read", "a later read found it again")
-        } else {
+        } else if findings.servers.is_lagging(element.writer) {
+            ("stale-read", "a server was still behind at the end")
+        } else if !may_be_stale || (is_final(read) && element.is_at_end == Some(false)) {
             ("lost-write", "no later read found it")
+        } else if element.is_at_end.is_some() {
+            ("stale-read", "the final reads show whether it is lost")
+        } else {
+            return findings.tier(TIER).undecided_once(NO_FINAL_READ);
         };
 
-        let (name, event) = (self.index.name(key), element.event());
-        let why = format!("{name:?} was not found {ms:.3} ms after {event}; {later}");
-        violation(anomaly, why, read, &[element.writer, element.proof])
+        let ms = (read.call - element.since) as f64 / 1e6;
+        let why = format!("{name:?} was not found {ms:.3} ms after {}; {later}", element.event());
+        report(violation(anomaly, why, read, &[element.writer, element.proof]), read, findings);
     }
 
     /// Describes a read that found the key `later` but missed `key`, which existed before `later` was
@@ -232,7 +285,8 @@ impl<'a, 'b> Elements<'a, 'b> {
                 one.read.index, other.read.index
             );
             let writers = [first, second].map(|key| self.by_key[&key].writer);
-            findings.violated(violation("long-fork", why, one.read, &[other.read, writers[0], writers[1]]));
+            let fork = violation("long-fork", why, one.read, &[other.read, writers[0], writers[1]]);
+            report(fork, one.read, findings);
         }
     }
 
@@ -268,6 +322,24 @@ impl Range<'_> {
             while rest.next_if(|other| *other < key).is_some() {}
             rest.peek() != Some(&key)
         })
+    }
+}
+
+fn is_final(read: &Operation) -> bool {
+    read.part.as_deref() == Some(FINAL_READS)
+}
+
+/// Reports an anomaly of a read as a violation, unless the read is of a set and the standard allows it.
+fn report(violation: Violation, read: &Operation, findings: &mut Findings) {
+    let is_allowed = match violation.anomaly {
+        "stale-read" | "causal-reverse" => true,
+        anomaly => Standard::forbidding(anomaly) > findings.isolation.standard(),
+    };
+
+    if is_allowed && findings.isolation.is_on_lax_set(read) {
+        findings.isolation.allow(violation);
+    } else {
+        findings.violated(violation);
     }
 }
 

@@ -204,6 +204,8 @@ fn remarks(history: &History, findings: &Findings) -> Vec<String> {
         }
     }
 
+    remarks.extend(findings.servers().iter().map(|server| server.summary.clone()));
+
     let not_promised = all_counts(findings).filter(|(.., counts)| !counts.promised);
     let differences: u64 = not_promised.map(|(.., counts)| counts.violations).sum();
     if differences > 0 {

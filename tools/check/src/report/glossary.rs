@@ -201,6 +201,7 @@ pub fn tier(name: &str) -> &'static str {
             "Did the client under test answer and recover, with no sign of a repeated or unguarded write?"
         }
         "run" => "Did the members stay up, converge, pass the drills, and answer random requests correctly?",
+        "servers" => "Does each server have every committed write at the end?",
         "t0" => "Is the history well-formed, and was every value read also written?",
         "t1" => "Does revision order explain every answer and respect real time?",
         "t2" => {

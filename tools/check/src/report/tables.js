@@ -17,7 +17,7 @@ function showVerdict() {
       el('p', {}, el('strong', {}, headlineText())),
       el('p', {}, sentence(DATA.checked), ' ', scope()),
       DATA.standard === null ? null : el('p', { id: 'standard' }, DATA.standard),
-      DATA.remarks.length ? el('ul', {}, DATA.remarks.map((remark) => el('li', {}, remark))) : null,
+      DATA.remarks.length ? el('ul', {}, DATA.remarks.map((remark) => el('li', {}, sentence(remark)))) : null,
       DATA.witness === null ? null : witness(DATA.violations[DATA.witness])));
   $('run').append(
     el('div', { class: 'facts' },

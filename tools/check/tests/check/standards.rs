@@ -80,3 +80,35 @@ fn a_dirty_read_of_a_register_has_its_name_under_every_standard() {
         assert_eq!((anomalies, findings.isolation().strongest()), (vec!["G1b"], None), "{standard}");
     }
 }
+
+#[test]
+fn a_weaker_standard_allows_stale_reads_of_a_set_but_no_loss() {
+    let add = "{:process 0 :type :invoke :f :add :value 1} {:process 0 :type :ok :f :add :value 1}";
+    let read = |f, found| {
+        format!("{{:process 1 :type :invoke :f :{f}}} {{:process 1 :type :ok :f :{f} :value [{found}]}}")
+    };
+    let (stale, kept, lost) = (read("read", ""), read("final-read", "1"), read("final-read", ""));
+
+    for (reads, weak) in [
+        (format!("{stale} {kept}"), Verdict::Ok),
+        (format!("{stale} {lost}"), Verdict::Violated),
+        // Without a final read, this may be either.
+        (stale.clone(), Verdict::Unknown),
+    ] {
+        for standard in Standard::ALL {
+            let expected = if standard.is_strict() { Verdict::Violated } else { weak };
+            assert_eq!(check(&format!("{add} {reads}"), standard).verdict(), expected, "{standard}: {reads}");
+        }
+    }
+
+    let passed = check(&format!("{add} {stale} {kept}"), Standard::ReadCommitted);
+    let promises: Vec<_> = passed.coverage().checked().map(|(checked, _)| checked.promise()).collect();
+    assert_eq!(promises, ["No acknowledged write is lost."]);
+    assert!(passed.isolation().in_words().unwrap().ends_with("Found, but allowed: stale-read."));
+}
+
+#[test]
+fn a_register_that_is_written_once_is_not_a_set() {
+    let rows = ["'f':'write','key':'r','value':'1'", "'f':'read','key':'r','found':null"];
+    assert_eq!(check_rows(&rows, Standard::ReadCommitted).verdict(), Verdict::Violated);
+}

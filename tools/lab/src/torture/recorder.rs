@@ -13,7 +13,7 @@ use quorate_check::{
     History,
     coverage::Guarantee,
     format::jsonl,
-    history::{About, Delivery, Fault, FinalState, Leadership, Nanos, Operation, nanos},
+    history::{About, Delivery, FINAL_READS, Fault, FinalState, Leadership, Nanos, Operation, nanos},
     verdict::Violation,
 };
 use quorate_types::{Level, Revision};
@@ -162,7 +162,9 @@ impl Recorder {
     /// Records a completed operation. `acknowledged` is the value of [`Recorder::acknowledged`]
     /// before the call.
     pub fn operation(&self, mut operation: Operation, acknowledged: Revision) {
-        operation.seen = operation.seen.filter(|_| self.keeps_headers);
+        // A final read of the user's client has no revision, but names the server that it asks.
+        let names_server = operation.part.as_deref() == Some(FINAL_READS) && operation.revision() == 0;
+        operation.seen = operation.seen.filter(|_| self.keeps_headers || names_server);
         if operation.is_ok() {
             self.acknowledged.fetch_max(operation.revision(), Ordering::SeqCst);
         }

@@ -250,7 +250,7 @@ impl Testbed {
         }
 
         let Some(fleet) = fleet.filter(|_| convergence == Convergence::Converged) else { return convergence };
-        let final_reads = fleet.final_reads(recorder, options.standard);
+        let final_reads = fleet.final_reads(recorder);
         let Some(watcher) = self.watcher.get() else { return final_reads.await };
 
         // A server may notice damage to its files only now, and must get them back.

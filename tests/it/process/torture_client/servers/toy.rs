@@ -54,7 +54,7 @@ fn a_longer_partition_finds_the_writes_that_a_late_failover_loses() {
     if !can_run() {
         return;
     }
-    let options = ["--nodes", "2", "--nemesis", "partition", "--duration", "29s"];
+    let options = ["--nodes", "2", "--nemesis", "partition", "--duration", "32s", "--client-timeout", "5s"];
     Toy::with(Home::new(), "exec python3 server.py deposed-late", "leader", &options, 1).says("lost-write: ");
 }
 
@@ -74,9 +74,24 @@ fn the_final_reads_find_a_loss_on_one_server() {
     if !can_run() {
         return;
     }
-    let toy = Toy::run("third-forgets", "--nemesis kill-all --duration 5s", 1);
-    toy.says("lost-write: ");
+    let toy = Toy::run("third-forgets", "--nemesis kill-all --duration 5s --client-timeout 5s", 1);
+    toy.says("lost-write: member 3 lacks ");
+    toy.says(" writes that members 1 and 2 have");
     toy.says("first server 10.213.0.3:7000");
+    toy.says("member 1 is complete");
+}
+
+#[test]
+fn a_server_that_is_behind_or_broken_makes_the_run_void_and_stale_reads_do_not() {
+    if !can_run() {
+        return;
+    }
+    let options = "--standard read-committed --nemesis kill-all --duration 5s --client-timeout 5s";
+    std::thread::scope(|runs| {
+        runs.spawn(|| Toy::run("third-lags", options, 2).says("member 3 is behind: it lacks the newest "));
+        runs.spawn(|| Toy::run("third-breaks", options, 2).says("member 3 is broken"));
+        Toy::run("eventual", options, 0).says("Found, but allowed: stale-read");
+    });
 }
 
 #[test]
@@ -119,7 +134,7 @@ fn a_server_that_refuses_damaged_files_gets_them_back_and_one_that_ignores_damag
             });
         }
         runs.spawn(|| Toy::run("exits-on-damage", options, 0));
-        Toy::run("ignores-damage", options, 1).says("lost-write: ");
+        Toy::run("ignores-damage", &format!("{options} --client-timeout 5s"), 1).says("lost-write: ");
     });
 }
 

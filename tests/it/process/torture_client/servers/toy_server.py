@@ -36,6 +36,8 @@ def respond(request):
         return {"outcome": "fail", "error": "recovering"}
     if BEHAVIOUR == "third-refuses" and MEMBER == 3 and request["f"] != "start":
         return {"outcome": "fail", "error": "not the leader"}
+    if BEHAVIOUR == "third-breaks" and MEMBER == 3 and IS_RESTART:
+        return {"outcome": "fail", "error": "no such table"}
 
     if request["f"] == "write":
         # The file appears whole, even if the server is killed.
@@ -46,7 +48,9 @@ def respond(request):
         if BEHAVIOUR == "exits-on-damage" and load(path) is None:
             os._exit(1)
         is_forgotten = BEHAVIOUR == "third-forgets" and MEMBER == 3 and path.stat().st_mtime < STARTED
-        return {"value": None if is_forgotten else load(path)}
+        is_late = BEHAVIOUR == "third-lags" and MEMBER == 3 and path.stat().st_mtime > STARTED + 2
+        is_recent = BEHAVIOUR == "eventual" and path.stat().st_mtime > time.time() - 0.5
+        return {"value": None if is_forgotten or is_late or is_recent else load(path)}
     return {"value": None}
 
 

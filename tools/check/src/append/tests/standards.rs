@@ -93,8 +93,8 @@ fn a_committed_element_that_is_gone_at_the_end_is_lost_under_every_standard() {
     for lines in [
         "0 0 9 ok x+1 \n 1 20 30 last x=",
         "0 0 9 ok x+1 \n 1 10 15 ok x=1 \n 2 20 30 last x= \n 3 40 50 last x=",
-        // One server still lacks it when it is asked again.
-        "0 0 9 ok x+1 \n 1 20 30 last x= \n 1 40 50 last x= \n 2 60 70 last x=1",
+        // One server still lacks it when it is asked again, and has a later write.
+        "0 0 9 ok x+1 \n 0 10 15 ok y+1 \n 1 20 30 last x= y=1 \n 1 40 50 last x= \n 2 60 70 last x=1 y=1",
         // A read has shown that the transaction committed.
         "0 0 9 info x+1 \n 1 10 15 ok x=1 \n 2 20 30 last x=",
         "0 0 9 info x+1 y+1 \n 1 10 15 ok y=1 \n 2 20 30 last x=",

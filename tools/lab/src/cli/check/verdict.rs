@@ -12,6 +12,7 @@ use quorate_check::{
     headline::{Conclusion, Headline, Label},
     history::Operation,
     report::{in_words, tier_meaning},
+    servers::Server,
     verdict::{GuaranteeCounts, Tier, Violation},
 };
 use quorate_commands::output;
@@ -40,6 +41,8 @@ pub(super) struct VerdictObject<'a> {
     /// The guarantees that had none.
     not_checked: Vec<String>,
     violations: &'a [Violation],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    servers: &'a [Server],
     /// The operations that prove the gravest violation that has any, as JSON objects in the history format. Each has an extra
     /// field `why` with the explanation.
     witness: Vec<Value>,
@@ -60,6 +63,7 @@ impl<'a> VerdictObject<'a> {
             chances: findings.coverage(),
             not_checked: findings.coverage().not_checked(),
             violations: &findings.violations,
+            servers: findings.servers(),
             witness,
         }
     }
@@ -98,6 +102,9 @@ pub(super) fn print(
         writeln!(out, "{standard}")?;
     }
     print_isolation(findings.isolation(), out)?;
+    for server in findings.servers() {
+        writeln!(out, "{}", server.summary)?;
+    }
 
     writeln!(out)?;
     for assumption in assumed {
@@ -117,12 +124,12 @@ pub(super) fn print(
     Ok(())
 }
 
-/// Prints the standard for transactions. Without transactions, it says that a weaker standard had no effect.
+/// Prints the standard for transactions. Without transactions or sets, it says that a weaker standard had no effect.
 fn print_isolation(isolation: &Isolation, out: &mut dyn Write) -> io::Result<()> {
     match isolation.in_words() {
         Some(words) => writeln!(out, "{words}"),
         None if isolation.standard().is_strict() => Ok(()),
-        None => writeln!(out, "--standard had no effect, because the history has no transactions."),
+        None => writeln!(out, "--standard had no effect, because the history has no transactions or sets."),
     }
 }
 
@@ -169,8 +176,8 @@ fn standard_met(history: &History, findings: &Findings) -> Option<&'static str> 
 
     if !has_checked("t1") && !has_checked("t2") && !has_checked("t3") {
         None
-    } else if isolation.is_relaxed() {
-        // The transactions need not be linearizable, so the history as a whole may not be.
+    } else if isolation.is_relaxed() || isolation.has_lax_set() {
+        // The transactions and sets need not be linearizable, so the history as a whole may not be.
         None
     } else if history.operations.iter().any(is_weak) {
         Some(

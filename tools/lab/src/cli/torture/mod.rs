@@ -17,7 +17,6 @@ use std::{
 };
 
 use clap::{Args, builder::ArgPredicate};
-use quorate_check::Standard;
 use quorate_client::env::random;
 use quorate_commands::{
     Failure, GlobalArgs, OutputForm, exit_code, note, output, progress::Progress, signals::Signals,
@@ -148,9 +147,10 @@ impl TortureArgs {
         }
 
         let standard = self.standard.standard.unwrap_or_default();
-        if standard != Standard::default() && !parts.contains(&Part::Append) {
+        let has_users_set = self.client.is_given() && parts.contains(&Part::Set);
+        if !standard.is_strict() && !parts.contains(&Part::Append) && !has_users_set {
             return Err(Failure::usage(
-                "--standard applies only to transactions on lists: add --workload append",
+                "--standard applies only to lists, and to the sets of a --client: add --workload append or set",
             ));
         }
 

@@ -102,8 +102,12 @@ fn describe_disturbed(counts: &BTreeMap<&str, u64>) -> String {
     }
 }
 
-/// Prints what the run has seen that is no violation.
+/// Prints the servers' conditions, and what else the run has seen.
 fn print_observations(summary: &Summary, store: Store, out: &mut dyn Write) -> io::Result<()> {
+    for server in &summary.servers {
+        writeln!(out, "{}", server.summary)?;
+    }
+
     if let Some(LockCounts { holders, acquired, lost_by_healthy_holders, lost_by_paused_holders }) =
         summary.locks
     {

@@ -6,7 +6,8 @@ use std::collections::{BTreeSet, HashMap};
 
 use quorate_check::{
     History, Isolation,
-    history::{Action, FINAL_READS, Nanos, Operation, nanos},
+    history::{Action, Nanos, Operation, nanos},
+    servers,
     verdict::Violation,
 };
 
@@ -27,8 +28,8 @@ pub(super) fn explain(history: &History, fleet: &Fleet, isolation: &Isolation, v
         let clues = Clues {
             is_other_store: fleet.store.is_none(),
             is_on_lists: operations.iter().any(|operation| matches!(operation.action, Action::Txn { .. })),
-            may_be_loss: has_lost_write
-                || operations.iter().any(|operation| operation.part.as_deref() == Some(FINAL_READS)),
+            may_be_loss: has_lost_write,
+            is_of_server: violation.tier == servers::TIER,
             lacks_all_keys,
             has_lost_own_lease: early_ends.iter().any(|end| coincides(end, &operations, nanos(fleet.ttl()))),
         };
@@ -42,7 +43,9 @@ pub(super) fn explain(history: &History, fleet: &Fleet, isolation: &Isolation, v
             None => standard.to_owned(),
         };
 
-        let sessions: BTreeSet<u64> = operations.iter().map(|operation| operation.session).collect();
+        // A server's condition is seen only by its final read, which comes first. The others are writes.
+        let witnesses = if clues.is_of_server { &operations[..1] } else { &operations[..] };
+        let sessions: BTreeSet<u64> = witnesses.iter().map(|operation| operation.session).collect();
         let clients = Vec::from_iter(sessions.into_iter().filter_map(|session| fleet.describe(session)));
         if !clients.is_empty() {
             violation.why += &format!(". Seen by {}", clients.join(", "));
@@ -56,8 +59,10 @@ pub(super) fn explain(history: &History, fleet: &Fleet, isolation: &Isolation, v
 struct Clues {
     is_other_store: bool,
     is_on_lists: bool,
-    /// Whether the run has found a lost write, or the violation involves a final read.
+    /// Whether the run has found a lost write.
     may_be_loss: bool,
+    /// Whether the violation is the final condition of a server.
+    is_of_server: bool,
     lacks_all_keys: bool,
     /// Whether the store ended one of the leases that the run renews itself, just when a lock passed on.
     has_lost_own_lease: bool,
@@ -120,6 +125,10 @@ fn diagnose(anomaly: &str, clues: &Clues) -> Option<(&'static str, &'static str)
             "linearizability",
             "Possible causes: the client or the store changes a value, for example its encoding, or mixes up keys",
         ),
+        "stale-read" if clues.is_of_server => (
+            "linearizability",
+            "Possible causes: the server needs longer than --client-timeout to catch up, or has stopped replicating",
+        ),
         _ if clues.is_on_lists => ("isolation", causes_on_lists(anomaly, clues)),
         _ => ("linearizability", causes_on_keys(anomaly, clues)),
     })
@@ -162,8 +171,7 @@ fn causes_on_lists(anomaly: &str, clues: &Clues) -> &'static str {
             "Possible causes: the client repeats a transaction, or the store applied it twice"
         }
         "lost-write" => {
-            "Possible causes: the store lost a committed transaction, the client answers before the commit, or a replica \
-             lags for long, which a weaker --standard tolerates for --client-timeout"
+            "Possible causes: the store lost a committed transaction, or the client answers before the commit"
         }
         _ if clues.may_be_loss => {
             "Possible causes: a server lost committed transactions or answered from an outdated copy, or the store \

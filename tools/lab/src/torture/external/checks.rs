@@ -1,12 +1,13 @@
 //! The tier `client`. The checker needs revisions to find a repeated write or a missing guard, and the answers of
 //! the user's clients have none. These checks use the keys' final versions and real time instead.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use quorate_check::{
     Findings, History, Verdict,
     coverage::Guarantee,
-    history::{Action, Operation, Outcome},
+    history::{Action, Nanos, Operation, Outcome},
+    servers::Condition,
     verdict::Violation,
 };
 
@@ -23,6 +24,7 @@ pub(super) fn check(history: &History, fleet: &Fleet, findings: &mut Findings) {
     if let Some(Breach { why, operation }) = fleet.breach.get() {
         findings.violated(violation("broken-client", why.clone(), Vec::from_iter(*operation)));
     }
+    check_silent_servers(history, fleet, findings);
     check_versions(history, findings);
     let late_writes = check_guards(history, findings);
     if fleet.store.is_none() {
@@ -74,6 +76,29 @@ fn check_coverage(history: &History, findings: &mut Findings) {
                 "no `{name}` succeeded (the first error: {error}): fix that, or choose a --workload without it"
             );
             void(findings, why);
+        }
+    }
+}
+
+/// Declares the servers broken that answered reads before the first fault, but not at the end.
+fn check_silent_servers(history: &History, fleet: &Fleet, findings: &mut Findings) {
+    let first_fault = history.faults.iter().map(|fault| fault.from).min().unwrap_or(Nanos::MAX);
+    let is_early_read = |read: &&Operation| {
+        let is_read =
+            matches!(read.action, Action::Read { .. } | Action::Txn { .. }) && read.written_keys().is_empty();
+        is_read && read.is_ok() && read.ret < first_fault
+    };
+    let reads = history.operations.iter().filter(is_early_read);
+    let early: BTreeSet<u64> = reads.filter_map(|read| fleet.member_of(read.session)).collect();
+
+    let members = findings.servers().iter().filter_map(|server| Some((server.member?, server.condition)));
+    let (silent, answering): (Vec<_>, Vec<_>) =
+        members.partition(|(_, condition)| *condition == Condition::NotChecked);
+
+    // If only the leader answers reads, a former leader is right to refuse them once another server has taken over.
+    if answering.iter().all(|(member, _)| early.contains(member)) {
+        for (member, _) in silent.into_iter().filter(|(member, _)| early.contains(member)) {
+            findings.declare_broken(member);
         }
     }
 }

@@ -6,8 +6,8 @@
 
 use std::{collections::VecDeque, fmt::Display, sync::Arc, time::Duration};
 
-use quorate_check::history::{Action, Found, Nanos, Operation};
-use quorate_types::Level;
+use quorate_check::history::{Action, Found, Nanos, Operation, Seen};
+use quorate_types::{Level, NodeId};
 use rand::{SeedableRng, rngs::SmallRng};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -32,6 +32,8 @@ pub struct Driver {
     process: u64,
     /// The number of values that the driver has generated.
     values: u64,
+    /// The member that the client's operations are recorded as asking, if any.
+    pub member: Option<NodeId>,
     /// Whether any request has succeeded.
     pub has_worked: bool,
     /// The client's last two operations.
@@ -57,6 +59,7 @@ impl Driver {
             stop,
             process,
             values: 0,
+            member: None,
             has_worked: false,
             last_operations: VecDeque::new(),
         }
@@ -148,7 +151,7 @@ impl Driver {
             action: action(request, answer.as_ref(), call, ret)?,
             outcome,
             level: matches!(request, Request::Read { .. }).then_some(Level::Linearizable),
-            seen: None,
+            seen: self.member.map(|node| Seen { node, ..Seen::default() }),
         });
 
         if answer.is_none() {

@@ -2,6 +2,8 @@
 //!
 //! Each server of another store is the first endpoint of one reader. A reader gets the other endpoints too, so that it can
 //! follow a redirection to the leader. It is a new process, which has no cache and no connection to a former leader.
+//!
+//! A server that lacks something has `--client-timeout` to catch up. [`quorate_check::servers`] then finds its condition.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,19 +12,12 @@ use std::{
 };
 
 use futures::future::join_all;
-use quorate_check::{
-    Standard,
-    history::{Action, FINAL_READS, Operation, Step, Text},
-};
+use quorate_check::history::{Action, FINAL_READS, Operation, Step, Text};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::{Fleet, driver::Driver, instance::NoAnswer};
 use crate::torture::{Part, quote::printable, recorder::Recorder, summary::Convergence};
-
-/// How long a server that lacks something may take to catch up, if a lag is a violation too. Under a standard that allows
-/// a lag, it has `--client-timeout`.
-const CATCH_UP_TIME: Duration = Duration::from_secs(5);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -39,7 +34,7 @@ struct Reader {
 
 impl Fleet {
     /// Reads the keys that the run cannot read itself: those of another store, and lists, whose encoding is the client's.
-    pub async fn final_reads(self: &Arc<Fleet>, recorder: &Arc<Recorder>, standard: Standard) -> Convergence {
+    pub async fn final_reads(self: &Arc<Fleet>, recorder: &Arc<Recorder>) -> Convergence {
         let mut keys = Vec::from_iter(recorder.since(0, written_keys));
         keys.retain(|(part, _)| self.store.is_none() || *part == Part::Append);
 
@@ -67,9 +62,7 @@ impl Fleet {
             recorder.not_checked(format!("the final state of the server {server}: {why}"));
         }
 
-        let catch_up =
-            if standard == Standard::StrictSerializability { CATCH_UP_TIME } else { self.program.timeout };
-        let deadline = Instant::now() + catch_up;
+        let deadline = Instant::now() + self.program.timeout;
         let expected = expected_elements(&readers, recorder);
         join_all(readers.into_iter().map(|reader| reader.ask_again(&keys, &expected, deadline))).await;
         Convergence::Converged
@@ -89,6 +82,8 @@ impl Fleet {
         };
 
         let mut driver = Driver::new(self.clone(), instance, recorder.clone(), CancellationToken::new());
+        driver.member = self.member_of(number as u64);
+
         let mut found = BTreeMap::new();
         for key in keys {
             match read(&mut driver, key).await {
@@ -107,7 +102,8 @@ impl Fleet {
 }
 
 impl Reader {
-    /// Reads the keys again in which something was missing, and ends the process. The last read tells a loss from a lag.
+    /// Reads the keys again in which something was missing, and ends the process. Each is read at least once more,
+    /// because a gap proves a loss only if the server already had later writes.
     async fn ask_again(self, keys: &[Key], expected: &BTreeMap<Text, Elements>, deadline: Instant) {
         let Reader { mut driver, found } = self;
 
@@ -129,7 +125,7 @@ impl Reader {
     }
 }
 
-/// Returns what each server must have: all that any reader has found, and the elements of committed transactions.
+/// Returns what each server must have: all that any reader has found, and all that was acknowledged.
 fn expected_elements(readers: &[Reader], recorder: &Recorder) -> BTreeMap<Text, Elements> {
     let mut expected: BTreeMap<Text, Elements> = BTreeMap::new();
     for (key, elements) in readers.iter().flat_map(|reader| &reader.found) {
@@ -138,6 +134,10 @@ fn expected_elements(readers: &[Reader], recorder: &Recorder) -> BTreeMap<Text, 
 
     recorder.since(0, |operations| {
         for operation in operations.iter().filter(|operation| operation.is_ok()) {
+            if let Action::Write { key, .. } = &operation.action {
+                expected.entry(key.clone()).or_default().insert(String::new());
+            }
+
             let Action::Txn { steps, .. } = &operation.action else { continue };
             for step in steps {
                 if let Step::Append(key, element) = step {

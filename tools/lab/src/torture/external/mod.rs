@@ -38,7 +38,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_check::{Findings, History};
 use quorate_commands::{SECRET_VARIABLES, launcher};
-use quorate_types::Error;
+use quorate_types::{Error, NodeId};
 use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -246,6 +246,12 @@ impl Fleet {
             endpoints.pop();
         }
         endpoints
+    }
+
+    /// Returns the position of a client's first endpoint, if the clients are the only way to tell the servers apart.
+    fn member_of(&self, client: u64) -> Option<NodeId> {
+        let servers = self.workload.endpoints.len() as u64;
+        (self.store.is_none() && servers > 0).then(|| first_server(client, servers))
     }
 
     /// Aborts the run if the client is to blame for a missing answer.

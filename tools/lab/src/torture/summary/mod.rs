@@ -15,6 +15,7 @@ use quorate_check::{
     coverage::Coverage,
     headline::Conclusion,
     history::{Action, Operation},
+    servers::Server,
     verdict::Violation,
 };
 use quorate_types::json;
@@ -123,6 +124,9 @@ pub struct Summary {
     /// The locks of the user's own clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub locks: Option<LockCounts>,
+    /// The final condition of each of the user's servers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub servers: Vec<Server>,
     /// What the verdict does not cover.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub not_checked: Vec<String>,
@@ -184,6 +188,7 @@ impl Summary {
             hostile: HostileImpact::measure(history, live.peak_mib),
             out: options.out.clone(),
             locks: fleet.and_then(Fleet::lock_counts),
+            servers: findings.servers().to_vec(),
             not_checked: chances.not_checked(),
             chances,
             disturbed: disturbed_requests(history),
