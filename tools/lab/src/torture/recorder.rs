@@ -41,6 +41,8 @@ struct Inner {
     file_error: Option<io::Error>,
     live: LiveStats,
     tally: Tally,
+    /// When the current period of overtime began.
+    overtime_from: Option<Instant>,
 }
 
 /// What a run observes beyond its history and its [`LiveStats`].
@@ -76,6 +78,10 @@ const WARNINGS_MAX: usize = 20;
 /// Counts that are available while a run is in progress.
 #[derive(Clone, Debug, Default)]
 pub struct LiveStats {
+    /// The time since the clients started.
+    pub elapsed: Duration,
+    /// The part of that time which does not count towards the run's duration.
+    pub overtime: Duration,
     /// Successful operations.
     pub ok: u64,
     /// Operations that failed and had no effect.
@@ -109,8 +115,14 @@ impl Recorder {
         let file = jsonl::Writer::new(file, &about)?;
 
         let history = History { about, ..History::default() };
-        let inner =
-            Inner { history, file, file_error: None, live: LiveStats::default(), tally: Tally::default() };
+        let inner = Inner {
+            history,
+            file,
+            file_error: None,
+            live: LiveStats::default(),
+            tally: Tally::default(),
+            overtime_from: None,
+        };
 
         Ok(Recorder {
             path: path.to_owned(),
@@ -219,6 +231,15 @@ impl Recorder {
         self.inner.lock().history.faults.iter().filter(|fault| fault.from >= from).cloned().collect()
     }
 
+    /// Begins or ends a period that does not count towards the run's duration.
+    pub fn set_overtime(&self, is_overtime: bool) {
+        let mut inner = self.inner.lock();
+        if let Some(from) = inner.overtime_from {
+            inner.live.overtime += from.elapsed();
+        }
+        inner.overtime_from = is_overtime.then(Instant::now);
+    }
+
     /// Notes that another store has failed over.
     pub fn failover(&self) {
         self.inner.lock().tally.has_failed_over = true;
@@ -324,7 +345,9 @@ impl Recorder {
 
     /// The current counts.
     pub fn live(&self) -> LiveStats {
-        self.inner.lock().live.clone()
+        let inner = self.inner.lock();
+        let current = inner.overtime_from.map_or(Duration::ZERO, |from| from.elapsed());
+        LiveStats { elapsed: self.elapsed(), overtime: inner.live.overtime + current, ..inner.live.clone() }
     }
 
     /// Flushes the file and returns the history, in the order in which the file would be read back.

@@ -55,7 +55,43 @@ fn a_longer_partition_finds_the_writes_that_a_late_failover_loses() {
         return;
     }
     let options = ["--nodes", "2", "--nemesis", "partition", "--duration", "32s", "--client-timeout", "5s"];
-    Toy::with(Home::new(), "exec python3 server.py deposed-late", "leader", &options, 1).says("lost-write: ");
+    Toy::with(Home::new(), "exec python3 server.py deposed-late", "node1", &options, 1).says("lost-write: ");
+}
+
+#[test]
+fn a_primary_that_stalls_and_goes_on_alone_has_not_failed_over() {
+    if !can_run() {
+        return;
+    }
+    let options = ["--nodes", "2", "--nemesis", "partition", "--fault-time", "3s", "--duration", "9s"];
+    Toy::with(Home::new(), "exec python3 server.py semi-synchronous", "node1", &options, 0)
+        .says("not checked: failover: none was seen");
+}
+
+#[test]
+fn a_server_that_takes_over_the_writes_is_a_failover() {
+    if !can_run() {
+        return;
+    }
+    let options = "--nemesis partition --fault-time 4s --duration 8s --client-timeout 5s";
+    let toy = Toy::run("elects", options, 0);
+    assert!(!toy.said.contains("not checked: failover"), "{}", toy.said);
+}
+
+#[test]
+fn the_server_that_leads_is_the_first_to_be_paused_and_killed() {
+    if !can_run() {
+        return;
+    }
+    let options =
+        Vec::from_iter("--nodes 2 --nemesis partition,pause,kill --fault-time 3s --duration 28s".split(' '));
+    let faults =
+        Toy::with(Home::new(), "exec python3 server.py sound", "node2", &options, 0).history().faults;
+
+    for name in ["pause", "kill"] {
+        let first = faults.iter().find(|fault| fault.name() == name);
+        assert_eq!(first.map(|fault| fault.nodes[0]), Some(2), "{faults:?}");
+    }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-"""A client of toy_server.py. It reaches its first server by name, or with the argument `leader`, member 1."""
+"""A client of toy_server.py. It reaches its first server by name, or else the server that its argument names."""
 
 import json
 import os
@@ -6,7 +6,7 @@ import socket
 import sys
 
 address = os.environ["QUORATE_ENDPOINTS"].split(":")[0]
-host = "node1" if "leader" in sys.argv else f"node{address[-1]}"
+host = sys.argv[1] if sys.argv[1:] else f"node{address[-1]}"
 
 for line in sys.stdin:
     try:

@@ -14,7 +14,7 @@ BEHAVIOUR, MEMBER, STARTED = sys.argv[1], int(os.environ["TORTURE_ID"]), time.ti
 OWN = Path(os.environ["TORTURE_DIR"])
 KEYS = OWN if BEHAVIOUR.endswith("damage") else Path("keys")
 IS_RESTART = (OWN / "started").exists()
-heard = STARTED
+heard = heard_of_first = STARTED
 
 
 def load(path):
@@ -30,6 +30,13 @@ def respond(request):
         for unreplicated in [path for path in KEYS.iterdir() if path.stat().st_mtime > heard]:
             unreplicated.unlink(missing_ok=True)
         return {"outcome": "fail", "error": "not the leader"}
+    if BEHAVIOUR == "semi-synchronous" and 0.5 < time.time() - heard < 2:
+        return {"outcome": "info", "error": "no replica has answered"}
+    if BEHAVIOUR == "elects":
+        # Member 1 leads as long as it is heard, and member 2 a while after that.
+        leads = time.time() - heard < 0.5 if MEMBER == 1 else MEMBER == 2 and time.time() - heard_of_first > 2
+        if not leads:
+            return {"outcome": "fail", "error": "not the leader"}
     if BEHAVIOUR == "read-only-after-restart" and IS_RESTART and request["f"] == "write":
         return {"outcome": "fail", "error": "read-only"}
     if BEHAVIOUR == "slow-recovery" and IS_RESTART and time.time() - STARTED < 3:
@@ -60,17 +67,19 @@ class Handler(socketserver.StreamRequestHandler):
 
 
 def exchange_heartbeats():
-    global heard
+    global heard, heard_of_first
     peers = socket.socket(type=socket.SOCK_DGRAM)
     peers.bind(("", 7001))
     peers.setblocking(False)
 
     while True:
         for peer in set(os.environ["TORTURE_ADDRESSES"].split()) - {os.environ["TORTURE_ADDRESS"]}:
-            peers.sendto(b"beat", (peer, 7001))
+            peers.sendto(b"%d" % MEMBER, (peer, 7001))
         try:
-            while peers.recv(4):
+            while sender := peers.recv(4):
                 heard = time.time()
+                if sender == b"1":
+                    heard_of_first = heard
         except BlockingIOError:
             time.sleep(0.1)
 

@@ -13,7 +13,7 @@ use std::{
     path::PathBuf,
     process::ExitCode,
     str::FromStr,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use clap::{Args, builder::ArgPredicate};
@@ -45,7 +45,7 @@ pub struct TortureArgs {
     /// Implementation of the Raft log [default: wal]
     #[arg(long, value_name = "wal|sled", value_parser = ["wal", "sled"], hide_possible_values = true)]
     log_store: Option<String>,
-    /// How long to inject faults [default: 60s; with --serve, plus the time that it takes to see a failover]
+    /// How long to inject faults [default: 60s; with --serve, plus the time that it takes to test the leader]
     #[arg(long, value_name = "TIME")]
     #[arg(value_parser = duration_from(Duration::from_secs(5)))]
     pub duration: Option<Duration>,
@@ -314,7 +314,6 @@ pub(super) async fn torture(
     }
 
     let progress = &Progress::new(PROGRESS_INTERVAL);
-    let started = Instant::now();
     let last_phase = Cell::new(None);
     let mut signals = Signals::all()?;
     let starts_members = options.starts_members();
@@ -325,9 +324,8 @@ pub(super) async fn torture(
             return;
         }
 
-        let elapsed = format!("{:3.0}/{:.0}s", started.elapsed().as_secs_f64(), duration.as_secs_f64());
         let is_new = last_phase.replace(Some(phase)) != Some(phase);
-        progress.print(&progress_line(phase, &elapsed, live, has_revisions), is_new);
+        progress.print(&progress_line(phase, duration, live, has_revisions), is_new);
     };
 
     let mut run = torture::run(&options, &on_progress);
@@ -368,10 +366,10 @@ fn torture_failed(error: TortureError) -> Failure {
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Without revisions in the answers, no violation can be seen before the check.
-fn progress_line(phase: Phase, elapsed: &str, live: &LiveStats, has_revisions: bool) -> String {
+fn progress_line(phase: Phase, duration: Duration, live: &LiveStats, has_revisions: bool) -> String {
     let doing = match phase {
         Phase::Starting => return "starting the members".to_owned(),
-        Phase::Faults => elapsed,
+        Phase::Faults => &clock(live, duration),
         Phase::Healing => "healing",
         Phase::Converging => "converging",
         Phase::Checking => "checking",
@@ -389,4 +387,29 @@ fn progress_line(phase: Phase, elapsed: &str, live: &LiveStats, has_revisions: b
         "{doing}{violations} · {ok} done, {failed} failed, {unknown} unknown · \
          {landed} of {faults} faults landed{leader}"
     )
+}
+
+/// Says how much of the `duration` has passed. The last fault may end a little after it.
+fn clock(live: &LiveStats, duration: Duration) -> String {
+    let passed = live.elapsed.saturating_sub(live.overtime).min(duration);
+    let clock = format!("{:3}/{}s", passed.as_secs(), duration.as_secs());
+    match live.overtime.as_secs() {
+        0 => clock,
+        overtime => format!("{clock}, plus {overtime}s to test the leader"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_never_exceeds_its_total() {
+        let clock = |elapsed_s, overtime_s| {
+            let (elapsed, overtime) = (Duration::from_secs(elapsed_s), Duration::from_secs(overtime_s));
+            clock(&LiveStats { elapsed, overtime, ..LiveStats::default() }, DURATION)
+        };
+        assert_eq!(clock(63, 0), " 60/60s");
+        assert_eq!(clock(97, 70), " 27/60s, plus 70s to test the leader");
+    }
 }

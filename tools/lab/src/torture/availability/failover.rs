@@ -1,7 +1,7 @@
-//! Recognizes a failover: the writes stop, and resume while the partition still lasts.
+//! Recognizes the signs of a failover: the writes stop, and resume while the fault still lasts.
 //!
-//! A failover that is missed costs only a longer partition, but one that is imagined hides lost writes. So neither a short
-//! stall nor the errors of a single client count.
+//! That alone is no proof, because the same server may have resumed. Neither a short stall nor the errors of a single
+//! client count as a sign.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -23,7 +23,7 @@ const STALL_MIN: Duration = Duration::from_secs(3);
 /// A client that has written nothing for this long has stopped.
 const IDLE_MIN: Duration = Duration::from_secs(2);
 
-/// How a store has reacted to a partition so far.
+/// How a store has reacted to a fault of one member so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reaction {
     /// All writes have stopped, so the isolated member is probably the leader.
@@ -33,14 +33,22 @@ pub enum Reaction {
     /// The store goes on without the isolated member, whose clients cannot write.
     ShutOut,
     /// The writes have stopped and resumed.
-    FailedOver,
+    Resumed,
 }
 
-/// Judges a partition that began at `from`, and is still in force. `is_cut_off` says whether a client's first server is
+/// Judges a fault that began at `from`. `is_cut_off` says whether a client's first server is
 /// the isolated one.
 pub fn reaction(recorder: &Recorder, from: Nanos, is_cut_off: impl Fn(u64) -> bool) -> Reaction {
     let now = recorder.now();
     recorder.since(from.saturating_sub(nanos(RECENT)), |operations| judge(operations, from, now, is_cut_off))
+}
+
+/// Returns the clients for which a write has begun after `from`, and has been acknowledged.
+pub fn writers_since(recorder: &Recorder, from: Nanos) -> BTreeSet<u64> {
+    recorder.since(from, |operations| {
+        let writes = operations.iter().filter(|write| write.call >= from && is_acknowledged_write(write));
+        writes.map(|write| write.session).collect()
+    })
 }
 
 /// The `operations` are in the order of their answers, and begin shortly before the partition.
@@ -57,7 +65,7 @@ fn judge(operations: &[Operation], from: Nanos, now: Nanos, is_cut_off: impl Fn(
     let was_calm = earlier_writers.len() > 1 && earlier_writers.is_subset(&working_clients(before));
     if has_outage_ended(&writes, &errors) || (was_calm && have_all_moved(&earlier_writers, &writes, &errors))
     {
-        return Reaction::FailedOver;
+        return Reaction::Resumed;
     }
 
     let lately = now - nanos(IDLE_MIN).min((now - from) / 2);
@@ -140,11 +148,11 @@ mod tests {
     }
 
     #[test]
-    fn only_writes_that_stop_and_resume_are_a_failover() {
+    fn only_writes_that_stop_and_resume_are_a_sign_of_a_failover() {
         for (what, clients, expected) in [
-            ("an election", ["++--------", "++.-.+++++", "++...+++++"], Reaction::FailedOver),
-            ("clients that wait", ["++......++", "++......++", "++......++"], Reaction::FailedOver),
-            ("a quick handover", ["++++-+++++", "+++++-++++", "++++-+++++"], Reaction::FailedOver),
+            ("an election", ["++--------", "++.-.+++++", "++...+++++"], Reaction::Resumed),
+            ("clients that wait", ["++......++", "++......++", "++......++"], Reaction::Resumed),
+            ("a quick handover", ["++++-+++++", "+++++-++++", "++++-+++++"], Reaction::Resumed),
             ("a follower", ["++--------", "++++++++++", "++++++++++"], Reaction::ShutOut),
             ("a leader without a majority", ["++--------", "++--------", "++........"], Reaction::Stopped),
             ("a leader that goes on alone", ["++++++++++", "++--------", "++--------"], Reaction::Unnoticed),

@@ -11,7 +11,7 @@ use std::time::Duration;
 use quorate_check::history::{Action, Operation, Step};
 
 pub use self::{
-    failover::{Reaction, reaction},
+    failover::{Reaction, reaction, writers_since},
     recovery::Recovery,
 };
 

@@ -21,11 +21,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::effect::Observer;
-use crate::torture::{
-    availability::{Reaction, Recovery, reaction},
-    monitor::Monitor,
-    recorder::Recorder,
-};
+use crate::torture::{availability::Recovery, monitor::Monitor, recorder::Recorder};
 
 /// The outer shell keeps the pipe open, without passing it on to a daemon that the command starts.
 const START_SCRIPT: &str = r#"(exec sh -c "$1" </dev/null); exit $?"#;
@@ -188,21 +184,6 @@ impl UserFaults {
         Ok(log)
     }
 
-    /// Lets a fault that has started last for its time. If it is a partition, notes whether the store has failed over.
-    pub(in crate::torture) async fn hold(
-        &self,
-        fault: &UserFault,
-        from: Nanos,
-        recorder: &Recorder,
-        heal: &CancellationToken,
-    ) {
-        heal.run_until_cancelled(sleep(self.time)).await;
-
-        if fault.kind == FaultKind::Partition && reaction(recorder, from, |_| false) == Reaction::FailedOver {
-            recorder.failover();
-        }
-    }
-
     /// Starts, ends and records a fault. Returns whether its effect was observed.
     async fn inject_one(
         &self,
@@ -231,7 +212,7 @@ impl UserFaults {
         let lasting = async {
             let started = finish_start(starting, heal).await;
             if started.is_ok() {
-                self.hold(fault, from, recorder, heal).await;
+                heal.run_until_cancelled(sleep(self.time)).await;
             }
 
             drop(open);

@@ -92,10 +92,20 @@ fn list_failover(coverage: &mut Coverage, history: &History, options: &Options) 
     let Some(longest) = longest else {
         return coverage.omit("failover: it needs a partition, and none ran".to_owned());
     };
+    if options.servers.is_none() || !options.nemeses.contains(&Nemesis::Partition) {
+        let advice = if options.servers.is_none() {
+            "let --serve start the servers"
+        } else {
+            "add partition to --nemesis"
+        };
+        return coverage
+            .omit(format!("failover: a --fault cannot show which server takes the writes; {advice}"));
+    }
+
     let timing = options.timing;
     let advice = if options.parts == [Part::Lock] {
         "only writes show one, so add set to --workload".to_owned()
-    } else if timing.seeks_failover && !timing.may_overrun && options.nemeses.contains(&Nemesis::Partition) {
+    } else if timing.seeks_failover && !timing.may_overrun {
         format!("leave out --duration to allow {PARTITION_TIME_MAX:?}, or pass a longer --fault-time")
     } else {
         "if the store needs longer, pass a longer --fault-time".to_owned()

@@ -44,7 +44,7 @@ impl Turns {
             let from = recorder.now();
             let started = async { finish_start(self.spawn(&fault.start, id, &log).await?, heal).await }.await;
             if started.is_ok() {
-                self.commands.hold(fault, from, recorder, heal).await;
+                self.injector.wait(self.commands.time).await;
             }
 
             let ended = self.end(&fault.end, id, &log).await;

@@ -4,6 +4,7 @@
 //! the store works again.
 //!
 //! - `failover`: the partitions with which a run opens.
+//! - `leader`: the pause and the kill that follow them.
 //! - `rotation`: the order of the other faults.
 //! - `corrupt`: damages a server's files, with the help of `damage`.
 //! - `commands`: the user's own faults.
@@ -13,6 +14,7 @@ mod commands;
 mod corrupt;
 mod damage;
 mod failover;
+mod leader;
 mod lifecycle;
 mod rotation;
 
@@ -40,7 +42,7 @@ pub struct Timing {
     pub fault_time: Duration,
     /// Whether longer partitions follow if none has caused a failover.
     pub seeks_failover: bool,
-    /// Whether their time is added to the duration of the run.
+    /// Whether their time, and that of the search for the leader, is added to the duration of the run.
     pub may_overrun: bool,
     /// Whether the other faults happen during faults of the network.
     pub overlaps: bool,
@@ -75,11 +77,12 @@ impl Turns {
             }
         }
 
-        let mut end = self.duration;
         if self.menu.kinds.contains(&Nemesis::Partition) {
-            end += self.seek_failover().await;
+            let trials = self.seek_failover().await;
+            self.in_overtime(self.hit_leader(&trials, &mut rotation)).await;
         }
 
+        let end = self.duration + recorder.live().overtime;
         let rounds = async { while self.round(&mut rotation, &landings, end).await {} };
         let timer = async {
             self.injector.wait(end.saturating_sub(recorder.elapsed())).await;
@@ -113,6 +116,18 @@ impl Turns {
             self.recovering(self.inject(turn, landings)).await;
         }
         !turns.is_empty()
+    }
+
+    /// Returns the time by which the opening must end.
+    fn opening_end(&self) -> Duration {
+        if self.timing.may_overrun { Duration::MAX } else { self.duration }
+    }
+
+    /// Runs a part of the opening that does not count towards the run's duration, if the run may take longer.
+    async fn in_overtime(&self, part: impl Future<Output = ()>) {
+        self.injector.recorder.set_overtime(self.timing.may_overrun);
+        Box::pin(part).await;
+        self.injector.recorder.set_overtime(false);
     }
 
     fn has_time(&self, end: Duration) -> bool {

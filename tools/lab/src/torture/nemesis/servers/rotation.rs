@@ -83,6 +83,17 @@ impl Rotation {
         turns
     }
 
+    /// Gives a fault to this server now, if the run has that fault. Its next turn comes after the other faults, and goes to
+    /// the next server.
+    pub fn out_of_turn(&mut self, kind: Nemesis, id: NodeId) -> Option<PlannedFault> {
+        let is_kind = |(source, _): &(Source, u64)| matches!(source, Source::Builtin(own) if *own == kind);
+        let queue = self.queues.iter_mut().find(|queue| queue.iter().any(is_kind))?;
+
+        queue.retain(|turn| !is_kind(turn));
+        queue.push_back((Source::Builtin(kind), id));
+        Some(self.plan(kind, id))
+    }
+
     fn plan(&mut self, kind: Nemesis, id: NodeId) -> PlannedFault {
         let duration = match self.timing.fault_time {
             time if self.timing.overlaps && kind.cuts_links() => time * 2,
