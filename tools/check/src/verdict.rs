@@ -128,6 +128,8 @@ pub struct Staleness {
     pub stale: Nanos,
     /// Number of missed changes to its keys.
     pub revisions: u64,
+    /// Index of the operation that made the first missed change, if known.
+    pub writer: Option<u64>,
 }
 
 impl Tier {

@@ -175,9 +175,9 @@ fn check_recency(judge: &mut Judge<'_, '_>) {
             check_read(judge, read, Recency { promised: true, ..recency("stated-bound", beyond, delta) });
         }
 
-        if let Some(Missed { stale, revisions, .. }) = staleness::missed(judge, read, read.call) {
+        if let Some(Missed { stale, revisions, writer, .. }) = staleness::missed(judge, read, read.call) {
             let operation = read.index;
-            judge.findings.staleness.push(Staleness { operation, stale, revisions });
+            judge.findings.staleness.push(Staleness { operation, stale, revisions, writer });
         }
     }
 }

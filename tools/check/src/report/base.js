@@ -42,6 +42,7 @@ const END = Math.max(TIME.end, 1);
 // Findings refer to operations by index. The scripts use their positions in the columns.
 const POSITION = new Map();
 for (let at = 0; at < OPS.count; at++) POSITION.set(OPS.index[at], at);
+const positionsOf = (indices) => indices.map((index) => POSITION.get(index)).filter((at) => at !== undefined);
 const STALE_AT = new Map();
 for (let at = 0; at < STALE.index.length; at++) STALE_AT.set(POSITION.get(STALE.index[at]), at);
 

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use quorate_types::Level;
+use quorate_types::{Level, MemberRole};
 use serde::Serialize;
 
 use super::{
@@ -15,6 +15,7 @@ use super::{
 use crate::{
     Findings, History,
     history::{Fault, FaultKind, Nanos, Operation, Outcome},
+    verdict::Staleness,
 };
 
 /// Every fault is treated as lasting at least this long, in nanoseconds. Killing a leader is
@@ -24,6 +25,9 @@ pub const PHASE_MIN: Nanos = 1_000_000_000;
 /// The workload of `torture` that reads at every level.
 const COMPARED_PART: &str = "register";
 
+/// The levels at which follower reads get a row of their own: the current one, and the fast one.
+const FOLLOWER_LEVELS: [Level; 2] = [Level::Linearizable, Level::Eventual];
+
 /// Latency, availability and staleness for each class of operations.
 #[derive(Debug, Serialize)]
 pub struct Comparison {
@@ -31,6 +35,8 @@ pub struct Comparison {
     pub phases: Vec<Phase>,
     /// Measurements for each class in [`CLASSES`].
     pub costs: Vec<Cost>,
+    /// Measurements for the reads that a follower or a read replica answered, each with the class of its level.
+    pub followers: Vec<(usize, Cost)>,
 }
 
 /// A part of the run. It may consist of several time spans.
@@ -85,32 +91,41 @@ pub struct Stale {
 /// Compares the classes of operations in a history.
 pub fn compare(history: &History, findings: &Findings) -> Comparison {
     let phases = phases(&history.faults);
-    let mut samples: Vec<Samples> = Vec::new();
-    samples.resize_with(CLASSES.len(), || Samples::new(phases.len()));
-    let mut classes = HashMap::new();
     let is_one_part = has_compared_part(history);
     let holds = Holds::new(history);
+    let staleness = findings.staleness.iter().filter(|stale| stale.stale > 0 || stale.revisions > 0);
+    let staleness: HashMap<u64, &Staleness> = staleness.map(|stale| (stale.operation, stale)).collect();
+
+    let mut samples = Vec::from_iter(CLASSES.iter().map(|_| Samples::new(phases.len())));
+    let mut followers =
+        BTreeMap::from(FOLLOWER_LEVELS.map(|level| (glossary::class_of(level), Samples::new(phases.len()))));
 
     for operation in &history.operations {
         let class = glossary::class(operation);
-        classes.insert(operation.index, class);
-        samples[class].cost.all_ok += u64::from(operation.is_ok());
+        let of_follower = followers.get_mut(&class).filter(|_| is_from_follower(operation));
 
         // A wait for a lock that another client holds says nothing about the store's latency or availability.
         let is_unlike = is_one_part && class < Level::ALL.len() && !is_in_compared_part(operation);
-        if !is_unlike && !holds.kept_waiting(operation) {
-            samples[class].add(operation, &phases);
+        let is_compared = !is_unlike && !holds.kept_waiting(operation);
+        let stale =
+            staleness.get(&operation.index).map(|stale| (stale.stale, stale.revisions, stale.operation));
+
+        for samples in [&mut samples[class]].into_iter().chain(of_follower) {
+            samples.cost.all_ok += u64::from(operation.is_ok());
+            samples.stale.extend(stale);
+            if is_compared {
+                samples.add(operation, &phases);
+            }
         }
     }
 
-    for stale in &findings.staleness {
-        if let Some(class) = classes.get(&stale.operation)
-            && (stale.stale > 0 || stale.revisions > 0)
-        {
-            samples[*class].stale.push((stale.stale, stale.revisions, stale.operation));
-        }
-    }
-    Comparison { phases, costs: samples.into_iter().map(Samples::cost).collect() }
+    let followers = followers.into_iter().map(|(class, samples)| (class, samples.cost()));
+    let followers = followers.filter(|(_, cost)| cost.ok > 0).collect();
+    Comparison { phases, costs: samples.into_iter().map(Samples::cost).collect(), followers }
+}
+
+fn is_from_follower(read: &Operation) -> bool {
+    matches!(read.seen.and_then(|seen| seen.role), Some(MemberRole::Follower | MemberRole::Learner))
 }
 
 fn is_in_compared_part(operation: &Operation) -> bool {

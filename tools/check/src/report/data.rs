@@ -15,11 +15,14 @@ use crate::{
     headline::{Conclusion, Headline},
     history::{About, FinalState, Outcome},
     verdict::{GuaranteeCounts, Tier, Violation},
+    words,
 };
 
 #[derive(Debug, Serialize)]
 pub struct Page<'a> {
     about: &'a About,
+    /// Says where the members come from that the run did not begin with as voters.
+    other_members: Option<String>,
     verdict: Verdict,
     pub headline: Headline,
     /// How many of the guarantees had a chance to fail.
@@ -127,8 +130,11 @@ impl<'a> Page<'a> {
         let guarantees = guarantees(findings);
         let describe = |&name| Named { name, meaning: glossary::guarantee(name).1 };
 
+        let comparison = compare(history, findings);
+
         Page {
             about: &history.about,
+            other_members: other_members(history),
             verdict: findings.verdict(),
             headline: Conclusion::new(history, findings).headline(),
             checked: findings.coverage().in_words(),
@@ -142,8 +148,8 @@ impl<'a> Page<'a> {
             guarantees: guarantees.iter().map(describe).collect(),
             promises: promises(findings),
             coverage: findings.coverage(),
-            comparison: compare(history, findings),
-            timeline: timeline(history, findings),
+            timeline: timeline(history, findings, &comparison),
+            comparison,
             violations: violations(findings),
             tiers: tiers(findings),
             faults: faults(history),
@@ -227,6 +233,23 @@ fn remarks(history: &History, findings: &Findings) -> Vec<String> {
         remarks.push(format!("Faults that were not observed to take effect: {ineffective} of {all}."));
     }
     remarks
+}
+
+/// Accounts for the members beyond [`About::nodes`], if the members are numbered from 1 as in `torture`.
+fn other_members(history: &History) -> Option<String> {
+    let voters = history.about.nodes?;
+    let in_faults = history.faults.iter().flat_map(|fault| &fault.nodes);
+    let all: BTreeSet<u64> =
+        in_faults.chain(history.finals.iter().map(|state| &state.node)).copied().collect();
+
+    let (first, others): (Vec<u64>, Vec<u64>) = all.into_iter().partition(|id| *id <= voters);
+    (!first.is_empty() && !others.is_empty()).then(|| {
+        format!(
+            "The run began with {}. It added {} as read replicas, which a fault may promote, or to replace a wiped member.",
+            words::counted(voters, "voter"),
+            words::members(&others)
+        )
+    })
 }
 
 fn all_counts(findings: &Findings) -> impl Iterator<Item = (&'static str, &'static str, &GuaranteeCounts)> {

@@ -2,7 +2,10 @@
 
 use quorate_types::Level;
 
-use crate::history::{Action, FaultKind, Operation};
+use crate::{
+    effect,
+    history::{Action, FaultKind, Operation},
+};
 
 /// Classes of operations, with an explanation of each: the read levels from strong to weak, then
 /// writes, then locks and leases.
@@ -24,6 +27,7 @@ pub fn class(operation: &Operation) -> usize {
     match (operation.level, &operation.action) {
         (Some(level), _) => class_of(level),
         (None, Action::Read { .. } | Action::Range { .. }) => class_of(Level::Linearizable),
+        (None, txn @ Action::Txn { .. }) if !effect::mutates(txn) => class_of(Level::Linearizable),
         (None, Action::Write { .. } | Action::Delete { .. } | Action::Cas { .. } | Action::Txn { .. }) => 8,
         (None, _) => 9,
     }
@@ -113,7 +117,7 @@ const ANOMALIES: [(&str, &str); 72] = [
     ("future-read", "A read returned a value before its write was requested."),
     ("stale-read", "A read missed a change that had been acknowledged before it began."),
     ("lost-write", "An acknowledged write disappeared."),
-    ("lost-update", "Two updates replaced the same state, so one of them was lost."),
+    ("lost-update", "Two updates read the same state and both succeeded, so one of them ignored the other."),
     ("non-linearizable", "No order of the operations explains their answers and respects real time."),
     ("non-serializable", "No order of the transactions explains their answers and respects real time."),
     ("counter-out-of-bounds", "A counter was lower or higher than its additions allow."),

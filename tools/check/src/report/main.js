@@ -57,20 +57,29 @@ function scrollTo(positions) {
   if (top < VIEW.scroll + 10 || bottom > VIEW.scroll + layout.body) VIEW.scroll = Math.max(0, top - 30);
 }
 
-// Shows a case (a violation or a worst-case read) with the operations involved.
+// Shows a case (a violation or a stale read) with the operations and the faults involved.
 function showCase({ title, why, operations, bad, meaning }) {
-  const positions = operations.map((index) => POSITION.get(index)).filter((at) => at !== undefined);
+  const positions = positionsOf(operations);
+  const from = Math.min(...positions.map((at) => OPS.call[at])), to = Math.max(...positions.map(opEnd));
+  const read = positions.find((at) => OPS.class[at] < 8);
+  const during = faultsDuring(from, to, read === undefined ? 0 : OPS.node[read]);
+
   VIEW.marked = new Set(positions);
   $('case').replaceChildren(el('div', { class: `panel ${bad ? 'bad' : 'loose'}` },
     el('p', {}, el('strong', { class: bad ? 'reason' : '' }, title)),
     meaning ? el('p', { class: 'quiet' }, meaning) : null,
     el('p', {}, sentence(why)),
-    el('ol', { class: 'ops' }, positions.map((at) => el('li', {}, link(`#${OPS.index[at]}`, () => showOperation(at)),
-      ` ${summary(at)}`)))));
+    positions.length === 0 ? null : [faultNote(during), operationList(operations)]));
   if (positions.length === 0) return void reveal();
+
   select(positions[0]);
   scrollTo(positions);
-  showWindow(Math.min(...positions.map((at) => OPS.call[at])), Math.max(...positions.map(opEnd)));
+  // The window includes the start of the member's own faults, which are the likely cause.
+  showWindow(Math.min(from, ...(during.isOwn ? during.faults.map((fault) => fault.from) : [])), to);
+}
+function clearCase() {
+  VIEW.marked = new Set();
+  $('case').replaceChildren();
 }
 let violationShown = -1;
 function showViolation(number) {
@@ -81,6 +90,11 @@ function showViolation(number) {
 }
 function showOperation(at) {
   if (at === undefined) return;
+  // The explanation of another operation must not stay.
+  if (!VIEW.marked.has(at)) {
+    if (STALE_AT.has(at)) return void showStaleRead(at);
+    clearCase();
+  }
   select(at);
   scrollTo([at]);
   showWindow(OPS.call[at] - 30000, opEnd(at) + 30000);
@@ -100,21 +114,23 @@ function stepViolation(by) {
 }
 
 const OUTCOMES = ['answered', 'not applied', 'unknown: it may have been applied, or may still be'];
-function summary(at) {
+const action = (at) => `${OPS.verbs[OPS.verb[at]]} ${OPS.subjects[OPS.subject[at]]} ${OPS.detail[at]}`;
+const summary = (at) => action(at) + circumstances(at);
+function circumstances(at) {
   const outcome = OPS.outcome[at] === 0 ? '' : ` (${OUTCOMES[OPS.outcome[at]]})`;
-  return `${OPS.verbs[OPS.verb[at]]} ${OPS.subjects[OPS.subject[at]]} ${OPS.detail[at]}${outcome}, ` +
-    `session ${OPS.session[at]}, ${seconds(OPS.call[at])} to ${seconds(opEnd(at))}`;
+  const member = OPS.node[at] ? `, member ${OPS.node[at]}` : '';
+  return `${outcome}, session ${OPS.session[at]}${member}, ${seconds(OPS.call[at])} to ${seconds(opEnd(at))}`;
 }
 // Returns all known fields of an operation, as [name, value].
 function details(at) {
   const level = DATA.classes[OPS.class[at]].name, asked = OPS.asked[at];
   const more = { bounded: `, at most ${millis(asked / 1000)} stale`, session: `, at least revision ${grouped(asked)}` };
   const served = OPS.served[at] ? DATA.classes[OPS.served[at] - 1].name : '';
-  const stale = STALE_AT.get(at);
+  const stale = STALE_AT.get(at), missed = missedWrite(at);
   const reason = OPS.reasons[OPS.reason[at]];
   const node = OPS.node[at] ? `member ${OPS.node[at]}` : '', term = OPS.term[at] ? `term ${OPS.term[at]}` : '';
   return [
-    ['operation', `#${OPS.index[at]} ${OPS.verbs[OPS.verb[at]]} ${OPS.subjects[OPS.subject[at]]} ${OPS.detail[at]}`],
+    ['operation', `#${OPS.index[at]} ${action(at)}`],
     ['outcome', OUTCOMES[OPS.outcome[at]] + (reason ? `: ${reason}` : '')],
     ['violations', (VIOLATIONS.get(at) || []).map((number) => DATA.violations[number])
       .map((violation) => `${violation.anomaly}: ${violation.why}`).join('; ')],
@@ -128,6 +144,7 @@ function details(at) {
     ['staleness bound', OPS.bound[at] ? millis((OPS.bound[at] - 1) / 1000) : ''],
     ['staleness', stale === undefined ? '' : `${millis(STALE.stale[stale] / 1000)}, ` +
       plural(STALE.revisions[stale], 'missed change', 'missed changes')],
+    ['first missed', missed === undefined ? '' : `#${OPS.index[missed]} ${action(missed)}`],
     ['stored', OPS.stored[at] ? 'this retry returned the stored answer of an earlier attempt' : ''],
     ['client', `session ${OPS.session[at]}, process ${OPS.process[at]}`],
     ['workload', OPS.parts[OPS.part[at]]],
@@ -291,17 +308,16 @@ const KEYS = {
   Home: () => setWindow(0, VIEW.to - VIEW.from), End: () => setWindow(END - (VIEW.to - VIEW.from), END),
   n: () => stepViolation(1), p: () => stepViolation(-1), ',': () => stepOperation(-1), '.': () => stepOperation(1),
   Escape: () => {
-    VIEW.marked = new Set();
-    $('case').replaceChildren();
+    clearCase();
     select(null);
   },
 };
 function keyActions() {
   $('timeline').addEventListener('keydown', (event) => {
-    const action = KEYS[event.key];
-    if (!action || event.ctrlKey || event.metaKey || event.altKey) return;
+    const act = KEYS[event.key];
+    if (!act || event.ctrlKey || event.metaKey || event.altKey) return;
     event.preventDefault();
-    action();
+    act();
   });
 }
 
@@ -424,7 +440,7 @@ function start() {
     'zoom-in': () => zoom(0.5), 'zoom-out': () => zoom(2), 'zoom-all': () => setWindow(0, END),
     previous: () => stepViolation(-1), next: () => stepViolation(1), theme: () => setTheme(isDark() ? 'light' : 'dark'),
   };
-  for (const [id, action] of Object.entries(actions)) $(id).addEventListener('click', action);
+  for (const [id, act] of Object.entries(actions)) $(id).addEventListener('click', act);
   pointerActions();
   keyActions();
   minimapActions();

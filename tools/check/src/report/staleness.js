@@ -1,5 +1,5 @@
 'use strict';
-// One chart per level, with the time and the staleness of each stale read.
+// One chart per level, with the time and the staleness of each stale read, and the explanation of such a read.
 
 const STRIP = { left: 64, right: 10, top: 15, bottom: 16, hit: 9 };
 let charts = [];
@@ -30,7 +30,7 @@ function chart(level, points) {
   const head = el('div', { class: 'head' }, el('span', {}, swatch(level.class), el('b', {}, level.name)),
     el('span', { class: 'quiet num' }, `${plural(stale.reads, 'stale read', 'stale reads')}, ` +
       `${share(stale.reads, costOf(level).all_ok)} of all answers`),
-    link(`maximum: ${millis(stale.max_ms)}`, () => showOperation(POSITION.get(stale.worst))), label);
+    link(`maximum: ${millis(stale.max_ms)}`, () => showStaleRead(POSITION.get(stale.worst))), label);
   const one = { level, points, canvas, element: el('div', { class: 'chart' }, head, canvas) };
   canvas.addEventListener('mousemove', (event) => {
     const near = nearest(one, event);
@@ -40,9 +40,41 @@ function chart(level, points) {
   });
   canvas.addEventListener('click', (event) => {
     const near = nearest(one, event);
-    if (near !== null) showOperation(POSITION.get(STALE.index[near]));
+    if (near !== null) showStaleRead(POSITION.get(STALE.index[near]));
   });
   return one;
+}
+
+// Returns the position of the first write that a stale read missed, if the history has it.
+const missedWrite = (at) => POSITION.get(STALE.missed[STALE_AT.get(at)] - 1);
+
+// Shows a stale read together with the write that it missed.
+function showStaleRead(at) {
+  const stale = STALE_AT.get(at), write = missedWrite(at);
+  const missed = write === undefined ? 'a change' : `the write #${OPS.index[write]}`;
+  const more = STALE.revisions[stale] > 1 ? ` It missed ${grouped(STALE.revisions[stale])} changes in all.` : '';
+  showCase({
+    title: `${DATA.classes[OPS.class[at]].name}: a stale read`, bad: VIOLATIONS.has(at),
+    why: `The read #${OPS.index[at]} missed ${missed}, which was acknowledged ${millis(STALE.stale[stale] / 1000)} ` +
+      `before the read was called.${more}`,
+    operations: write === undefined ? [OPS.index[at]] : [OPS.index[at], OPS.index[write]],
+  });
+}
+
+// Returns the faults between `from` and `to`, and a label for them. If some hit this member, it returns only those.
+function faultsDuring(from, to, member) {
+  const all = DATA.faults.filter((fault) => fault.from <= to && (fault.to ?? END) >= from);
+  const own = all.filter((fault) => fault.nodes.includes(member));
+  if (own.length > 0) return { faults: own, isOwn: true, label: `On member ${member}, which answered` };
+  const label = member ? `Member ${member} answered, and had no fault of its own. Elsewhere` : 'At that time';
+  return { faults: all, isOwn: false, label };
+}
+
+function faultNote({ faults, label }) {
+  if (DATA.faults.length === 0) return null;
+  const describe = ({ kind, what, from, to, breaks }) => `${kind}${what && ` (${what})`} from ${seconds(from)} to ` +
+    `${to === null ? 'the end' : seconds(to)}${breaks ? ', which broke an assumption' : ''}`;
+  return el('p', { class: 'faults' }, `${label}: ${faults.map(describe).join('; ') || 'no fault'}.`);
 }
 
 // All charts have the same logarithmic scale, from 0.1 ms to the maximum.

@@ -13,6 +13,7 @@ function showVerdict() {
   if (counts.deliveries > 0) facts.push([counts.deliveries, 'watch messages']);
   $('verdict').append(
     el('h1', {}, about.title || 'A recorded history'),
+    DATA.other_members === null ? '' : el('p', { class: 'quiet small' }, DATA.other_members),
     el('div', { class: `verdict ${headline.label}` },
       el('p', {}, el('strong', {}, headlineText())),
       el('p', {}, sentence(DATA.checked), ' ', scope()),
@@ -47,7 +48,7 @@ function witness(violation) {
   return el('div', { class: 'witness' },
     el('strong', { class: 'reason' }, violation.anomaly),
     violation.level ? ` at level ${violation.level}. ` : '. ',
-    violation.meaning, el('p', {}, sentence(violation.why)),
+    violation.meaning, el('p', {}, sentence(violation.why)), operationList(violation.operations),
     el('p', {}, link('Show in the timeline', () => showViolation(DATA.witness))));
 }
 
@@ -57,7 +58,7 @@ function conditions(about) {
     ['Command', about.command && el('code', {}, about.command)],
     ['Started', about.started],
     ['Seed', about.seed !== undefined && String(about.seed)],
-    ['Members', about.nodes !== undefined && String(about.nodes)],
+    ['Members', DATA.other_members ?? (about.nodes !== undefined && String(about.nodes))],
     ['Clock bound', typeof bound === 'number' &&
       `leases tolerate clock rates that differ by ${Number((bound * 100).toFixed(3))} %`],
     ['Duration', seconds(TIME.end)],
@@ -159,20 +160,25 @@ function showCosts() {
     ['stale reads', '', true], ['staleness p50', 'median', true], ['staleness p99', '99th percentile', true],
     ['maximum', '', true], ['missed changes', 'p50 · p99 · maximum', true],
   ];
-  const rows = measured().map((level) => {
-    const cost = costOf(level), stale = cost.stale;
-    const age = stale ? [
-      `${share(stale.reads, cost.all_ok)} (${grouped(stale.reads)})`, millis(stale.p50_ms), millis(stale.p99_ms),
-      link(millis(stale.max_ms), () => showCase({
-        title: `${level.name}: the stalest read`, operations: [stale.worst], bad: false,
-        why: `The first change that it missed was acknowledged ${millis(stale.max_ms)} before the read was called.`,
-      })),
-      `${stale.p50_revisions} · ${stale.p99_revisions} · ${stale.max_revisions}`,
-    ] : [level.class < 8 && cost.ok > 0 ? 'none seen' : '–', '–', '–', '–', '–'];
-    return [levelHead(level), grouped(total(cost)), millis(cost.p50_ms), millis(cost.p99_ms), ...age];
-  });
+  const levels = measured();
+  const followers = DATA.comparison.followers.map(([at, cost]) => costRow({
+    class: at, name: `follower, ${DATA.classes[at].name}`,
+    meaning: `The ${DATA.classes[at].name} reads that a follower or a read replica answered.`,
+  }, cost));
+  const rowsOf = (isWanted) => levels.filter(isWanted).map((level) => costRow(level, costOf(level)));
+  const rows = [...rowsOf((level) => level.class < 8), ...followers, ...rowsOf((level) => level.class >= 8)];
   $('costs').append(rows.length ? table(columns, rows)
     : el('p', { class: 'note' }, 'The history contains no operations.'));
+}
+
+function costRow(level, cost) {
+  const stale = cost.stale;
+  const age = stale ? [
+    `${share(stale.reads, cost.all_ok)} (${grouped(stale.reads)})`, millis(stale.p50_ms), millis(stale.p99_ms),
+    link(millis(stale.max_ms), () => showStaleRead(POSITION.get(stale.worst))),
+    `${stale.p50_revisions} · ${stale.p99_revisions} · ${stale.max_revisions}`,
+  ] : [level.class < 8 && cost.ok > 0 ? 'none seen' : '–', '–', '–', '–', '–'];
+  return [levelHead(level), grouped(total(cost)), millis(cost.p50_ms), millis(cost.p99_ms), ...age];
 }
 
 function showAvailability() {
@@ -198,7 +204,7 @@ function answered(asked, ok, name) {
 function showFindings() {
   $('violations').append(DATA.violations.length === 0
     ? el('p', { class: 'note' }, headlineText())
-    : el('ol', { class: 'violations' }, DATA.violations.map(violationItem)), unlistedNote());
+    : el('ol', { class: 'violations' }, violationsByAnomaly().map(anomalyItem)), unlistedNote());
   $('tiers').append(table(
     [['tier'], ['checked', '', true], ['violations', '', true], ['verdict'], ['time', '', true]],
     DATA.tiers.map((tier) => [el('th', { scope: 'row' }, tier.name, el('span', { class: 'meaning' }, tier.meaning)),
@@ -231,15 +237,40 @@ function unlistedNote() {
   return el('p', { class: 'note' }, `${grouped(unlisted)} more violations of the same kinds are not listed.`);
 }
 
-function violationItem(violation, number) {
-  return el('li', {},
-    el('p', {}, el('strong', { class: 'reason' }, violation.anomaly), ' ',
-      el('span', { class: 'tag' }, violation.tier), ' ',
-      violation.level ? el('span', { class: 'tag' }, violation.level) : null),
-    el('p', { class: 'quiet' }, violation.meaning), el('p', {}, sentence(violation.why)),
-    violation.operations.length === 0 ? null : el('p', {}, link('Show in the timeline', () => showViolation(number)),
-      ' · ', violation.operations.map((index) => [operationLink(index), ' '])));
+// Returns the numbers of the violations, grouped by their anomaly and level.
+function violationsByAnomaly() {
+  const groups = new Map();
+  DATA.violations.forEach(({ anomaly, level }, number) => {
+    const name = `${anomaly} ${level}`;
+    groups.set(name, [...(groups.get(name) ?? []), number]);
+  });
+  return [...groups.values()];
 }
 
-const operationLink = (index) => POSITION.has(index)
-  ? link(`#${index}`, () => showOperation(POSITION.get(index))) : `#${index}`;
+// Explains an anomaly once, with its first example. The other examples are folded.
+function anomalyItem([first, ...others]) {
+  const { anomaly, level, meaning } = DATA.violations[first];
+  return el('li', {},
+    el('p', {}, el('strong', { class: 'reason' }, anomaly), ' ', level ? el('span', { class: 'tag' }, level) : null),
+    el('p', { class: 'quiet' }, meaning), example(first),
+    others.length === 0 ? null : el('details', {},
+      el('summary', {}, plural(others.length, 'more example', 'more examples')), others.map(example)));
+}
+
+function example(number) {
+  const { tier, why, operations } = DATA.violations[number];
+  return el('div', { class: 'example' },
+    el('p', {}, el('span', { class: 'tag' }, tier), ' ', sentence(why)), operationList(operations),
+    operations.length === 0 ? null : el('p', {}, link('Show in the timeline', () => showViolation(number))));
+}
+
+// Lists operations by their indices, and each transaction with its steps.
+function operationList(indices) {
+  const item = (at) => {
+    const steps = TIME.steps[OPS.index[at]];
+    return el('li', {}, link(`#${OPS.index[at]}`, () => showOperation(at)), ' ',
+      steps ? `transaction${circumstances(at)}` : summary(at),
+      steps ? el('ol', { class: 'steps' }, steps.map((step) => el('li', {}, step))) : null);
+  };
+  return el('ul', { class: 'ops' }, positionsOf(indices).map(item));
+}

@@ -153,6 +153,25 @@ fn txn(action: &Action) -> String {
     text + &steps.join("; ") + &either(*applied, "", " → not applied: a condition did not hold")
 }
 
+/// Describes each step of a transaction. Returns `None` for other actions, and if [`detail`] is clearer.
+pub fn steps(action: &Action) -> Option<Vec<String>> {
+    let Action::Txn { when, steps, applied: None | Some(true) } = action else { return None };
+    (when.is_empty() && addition(action).is_none()).then(|| steps.iter().map(short_step).collect())
+}
+
+/// Describes a step. Of a long list, it shows only the end, which tells what the read has seen.
+fn short_step(one: &Step) -> String {
+    /// The number of elements to show.
+    const END: usize = 8;
+
+    match one {
+        Step::List(key, Some(list)) if list.len() > END => {
+            format!("read {key} → [… {}]", list[list.len() - END..].join(" "))
+        }
+        _ => step(one),
+    }
+}
+
 fn step(step: &Step) -> String {
     match step {
         Step::Read(key, None) | Step::List(key, None) => format!("read {key}"),

@@ -342,6 +342,8 @@ function drawFlag(context, { text, x, y, shade, busy, row }) {
 
 function staleness(at) {
   const stale = STALE_AT.get(at);
+  const isMissed = [...VIEW.marked].some((read) => missedWrite(read) === at);
+  if (isMissed) return 'missed write';
   return stale === undefined ? 'see above' : `${millis(STALE.stale[stale] / 1000)} stale`;
 }
 

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::{
     column::{Column, Interner},
+    comparison::Comparison,
     glossary,
     rows::{self, Row, ends},
     text,
@@ -49,6 +50,8 @@ pub struct Timeline {
     pub leaders: Vec<(u64, u64, u64)>,
     /// The stale reads among the drawn operations.
     pub stale: Stale,
+    /// The steps of the transactions that findings refer to, by index.
+    pub steps: BTreeMap<String, Vec<String>>,
 }
 
 /// Columns of the drawn operations.
@@ -126,14 +129,14 @@ pub struct Stale {
     /// Staleness, in microseconds.
     stale: Column,
     revisions: Column,
+    /// Index of the first write that the read missed, plus 1; 0 if unknown.
+    missed: Column,
 }
 
-pub fn timeline(history: &History, findings: &Findings) -> Timeline {
-    // The page links each finding to its operations, so the sample must keep them.
-    let named = named(findings);
+pub fn timeline(history: &History, findings: &Findings, comparison: &Comparison) -> Timeline {
+    let named = named(findings, comparison);
     let all = &history.operations;
-    let is_named = |operation: &Operation| named.contains(&operation.index);
-    let operations: Vec<&Operation> = thinned(all, OPERATIONS_MAX, is_named);
+    let operations = sample(all, &named, findings);
     let (rows, positions) = rows::rows(&operations);
 
     let deliveries = thinned(&history.deliveries, DELIVERIES_MAX, |delivery: &Delivery| {
@@ -155,15 +158,40 @@ pub fn timeline(history: &History, findings: &Findings) -> Timeline {
         holds: thinned_holds(holds(all)),
         leaders: leaders.collect(),
         stale: stale(findings, &operations),
+        steps: steps(&operations, &named),
     }
 }
 
-/// Returns the operations that findings refer to.
-fn named(findings: &Findings) -> HashSet<u64> {
+/// Returns the operations that findings refer to, and the stalest reads.
+fn named(findings: &Findings, comparison: &Comparison) -> HashSet<u64> {
     let worst =
         findings.guarantees.values().flat_map(BTreeMap::values).filter_map(|counts| counts.worst.as_ref());
     let worst = worst.flat_map(|worst| &worst.operations);
-    findings.violations.iter().flat_map(|violation| &violation.operations).chain(worst).copied().collect()
+    let violations = findings.violations.iter().flat_map(|violation| &violation.operations);
+
+    let costs = comparison.costs.iter().chain(comparison.followers.iter().map(|(_, cost)| cost));
+    let stalest = costs.filter_map(|cost| cost.stale.as_ref()).map(|stale| &stale.worst);
+    violations.chain(worst).chain(stalest).copied().collect()
+}
+
+/// Returns the operations to draw. The page links to the `named` ones, and from each stale read to the write that it
+/// missed, so the sample keeps those.
+fn sample<'a>(all: &'a [Operation], named: &HashSet<u64>, findings: &Findings) -> Vec<&'a Operation> {
+    let drawn = thinned(all, OPERATIONS_MAX, |operation| named.contains(&operation.index));
+    let mut kept: HashSet<u64> = drawn.iter().map(|operation| operation.index).collect();
+
+    let stale = findings.staleness.iter().filter(|stale| kept.contains(&stale.operation));
+    let missed = Vec::from_iter(stale.filter_map(|stale| stale.writer));
+    kept.extend(missed);
+    all.iter().filter(|operation| kept.contains(&operation.index)).collect()
+}
+
+fn steps(drawn: &[&Operation], named: &HashSet<u64>) -> BTreeMap<String, Vec<String>> {
+    let describe = |txn: &&Operation| {
+        let steps = text::steps(&txn.action)?.into_iter().map(|step| text::clip(step, DETAIL_MAX));
+        Some((txn.index.to_string(), steps.collect()))
+    };
+    drawn.iter().filter(|operation| named.contains(&operation.index)).filter_map(describe).collect()
 }
 
 /// Returns all items that must be kept, and an evenly spaced sample of the others, so that about
@@ -343,5 +371,6 @@ fn stale(findings: &Findings, drawn: &[&Operation]) -> Stale {
         index: stale().map(|stale| stale.operation).collect(),
         stale: stale().map(|stale| micros(stale.stale)).collect(),
         revisions: stale().map(|stale| stale.revisions).collect(),
+        missed: stale().map(|stale| stale.writer.map_or(0, |writer| writer.saturating_add(1))).collect(),
     }
 }

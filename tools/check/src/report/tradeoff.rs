@@ -213,7 +213,7 @@ mod tests {
     }
 
     fn drawn(costs: Vec<Cost>) -> String {
-        figure(&Comparison { phases: Vec::new(), costs })
+        figure(&Comparison { phases: Vec::new(), costs, followers: Vec::new() })
     }
 
     #[test]

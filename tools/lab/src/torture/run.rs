@@ -7,10 +7,10 @@ use quorate_check::{self as check, History, Recording, Standard, history::About,
 use quorate_commands::launcher::Group;
 
 use super::{
-    CLOCK_BOUND, Options, Store, TortureError, etcd,
+    CLOCK_BOUND, Nemesis, Options, Store, TortureError, etcd,
     recorder::{LiveStats, Recorder, Tally},
     summary::{Convergence, Summary, coverage},
-    testbed::{Testbed, panicked},
+    testbed::{REPLICAS, Testbed, panicked},
 };
 
 /// The phase of a run.
@@ -182,7 +182,14 @@ fn about(options: &Options, title: &str, testbed: &Testbed) -> About {
     // The spare members of the run's own cluster do not count.
     let listed = testbed.monitor.as_ref().map(|monitor| monitor.listed().len() as u64);
     let nodes = if testbed.cluster.is_some() { Some(options.nodes) } else { listed };
-    let members = nodes.map(|count| format!(", {count} members")).unwrap_or_default();
+    let members = match nodes {
+        None => String::new(),
+        Some(count) if testbed.cluster.is_some() && options.may_draw(Nemesis::Members) => {
+            format!(", {count} voters and {REPLICAS} read replicas")
+        }
+        Some(1) => ", 1 member".to_owned(),
+        Some(count) => format!(", {count} members"),
+    };
 
     About {
         quorate_history: 1,

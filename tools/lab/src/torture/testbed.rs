@@ -41,7 +41,7 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The number of read replicas in runs with membership changes. They are occasionally promoted to
 /// voters.
-const REPLICAS: u64 = 2;
+pub const REPLICAS: u64 = 2;
 
 /// The cluster under test.
 pub struct Testbed {

@@ -215,7 +215,7 @@ fn a_refused_or_busy_lock_is_no_outage() {
 fn staleness_percentiles_cover_only_stale_reads() {
     let operations = (0..4).map(|index| read(index, index * 10..index * 10 + 1, Outcome::Ok)).collect();
     let history = History { operations, ..History::default() };
-    let stale = |operation, ms, revisions| Staleness { operation, stale: ms * MS, revisions };
+    let stale = |operation, ms, revisions| Staleness { operation, stale: ms * MS, revisions, writer: None };
     let staleness =
         vec![stale(0, 5, 1), stale(1, 0, 0), stale(3, 250, 9), stale(2, 250, 4), stale(99, 900, 9)];
     let findings = Findings { staleness, ..Findings::default() };

@@ -327,7 +327,7 @@ impl Run {
         let excused = matches!(class, 2 | 3) && stale > 0;
         if stale > 0 {
             let revisions = missed.len() as u64;
-            self.findings.staleness.push(Staleness { operation: index, stale, revisions });
+            self.findings.staleness.push(Staleness { operation: index, stale, revisions, writer: None });
         }
         let worst = Worst {
             operations: vec![index],

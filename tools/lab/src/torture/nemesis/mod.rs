@@ -94,6 +94,8 @@ struct Affected {
     exited: BTreeSet<NodeId>,
     /// The damage that may still be in each server's files.
     flips: BTreeMap<NodeId, Vec<Flip>>,
+    /// The id of the member that has taken the place of the wiped one.
+    successor: Option<NodeId>,
     /// Why a fault could not be undone. The store is not to blame for what follows.
     failure: Option<String>,
 }
@@ -216,7 +218,15 @@ impl FaultInjector {
 
     /// Records a fault that has just ended.
     fn record(&self, nemesis: Nemesis, kind: FaultKind, from: Nanos, injected: Injected) {
-        let Injected { what, nodes, landed, breaks } = injected;
+        let Injected { mut what, mut nodes, landed, breaks } = injected;
+
+        // Faults address members by their place, but answers name them by their id.
+        let successor = self.affected.lock().successor.filter(|_| nemesis != Nemesis::Wipe);
+        if let (Some(id), Some(place)) = (successor, nodes.iter_mut().find(|place| **place == REPLACEABLE)) {
+            *place = id;
+            what += &format!(" (member {REPLACEABLE} is now member {id})");
+        }
+
         let to = Some(self.recorder.now());
         self.recorder.fault(nemesis.recorded_name(), Fault { kind, what, nodes, from, to, landed, breaks });
     }

@@ -53,6 +53,7 @@ impl FaultInjector {
         self.release(Nemesis::Corrupt, &[REPLACEABLE]);
 
         let successor = self.replace(&monitor, id, is_voter).await?;
+        self.affected.lock().successor = Some(successor);
         let what = format!("member {id}'s disk is wiped, and member {successor} replaces it");
         Ok(Injected::new(what, &[REPLACEABLE], true))
     }
