@@ -121,7 +121,7 @@ test("the stalest follower read names the write that it missed and the fault on 
   await page.locator("#costs tr", { hasText: "follower, eventual" }).getByRole("button").click();
 
   const explanation = page.locator("#case");
-  await expect(explanation).toContainText("The read #9 missed the write #3, which was acknowledged 6.00 s before");
+  await expect(explanation).toContainText("The read #9 missed the write #3, which clients knew of 6.00 s before");
   await expect(explanation).toContainText("write a = new");
   await expect(explanation.locator(".faults")).toHaveText(/^On member 2, which answered: pause .* to 8.000 s.$/);
   await expect(page.locator("#details .panel")).toBeInViewport({ ratio: 1 });
@@ -150,6 +150,6 @@ test("a cycle shows the steps of each transaction", async ({ page }) => {
 
   for (const place of ["#verdict", "#case", "#violations > ol > li:first-child"]) {
     const steps = await page.locator(`${place} .steps li`).allTextContents();
-    expect(steps.sort(), place).toEqual(["read x → []", "read y → []", "x += 2", "y += 1"]);
+    expect(steps.sort(), place).toEqual([":x += 2", ":y += 1", "read :x → []", "read :y → []"]);
   }
 });

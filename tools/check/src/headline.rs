@@ -30,8 +30,8 @@ pub struct Conclusion {
 pub struct Excused {
     /// For each level that relies on a lease, the number of its reads that missed a write to their own keys.
     stale_reads: BTreeMap<&'static str, u64>,
-    /// The number of violations at the other levels, and of leases and locks.
-    others: u64,
+    /// The number of violations at each other level, and of leases and locks.
+    others: BTreeMap<&'static str, u64>,
     /// The descriptions of the faults.
     faults: BTreeSet<String>,
 }
@@ -133,8 +133,13 @@ impl Excused {
         }
 
         // One operation often violates several guarantees of its level, so only the highest count is used.
-        let others = findings.guarantees.iter().filter(|(level, _)| !stale_reads.contains_key(*level));
-        let others = others.filter_map(|(_, all)| all.values().map(|counts| counts.excused).max()).sum();
+        let mut others = BTreeMap::new();
+        for (subject, guarantees) in
+            findings.guarantees.iter().filter(|(it, _)| !stale_reads.contains_key(*it))
+        {
+            let most = guarantees.values().map(|counts| counts.excused).max();
+            others.extend(most.filter(|count| *count > 0).map(|count| (*subject, count)));
+        }
 
         Excused { stale_reads, others, faults: findings.excuses.faults.clone() }
     }
@@ -144,7 +149,9 @@ impl Excused {
         for (level, count) in other.stale_reads {
             *self.stale_reads.entry(level).or_default() += count;
         }
-        self.others += other.others;
+        for (subject, count) in other.others {
+            *self.others.entry(subject).or_default() += count;
+        }
         self.faults.extend(other.faults);
     }
 
@@ -154,9 +161,10 @@ impl Excused {
         let mut found = Vec::from_iter(
             stale.map(|(level, count)| words::counted(*count, &format!("stale `{level}` read"))),
         );
-        if self.others > 0 {
-            let noun = if found.is_empty() { "violation" } else { "other violation" };
-            found.push(words::counted(self.others, noun));
+        if !self.others.is_empty() {
+            let subjects = Vec::from_iter(self.others.keys().map(|subject| format!("`{subject}`")));
+            let count = words::counted(self.others.values().sum(), "violation");
+            found.push(format!("{count} for {}", subjects.join(", ")));
         }
         if found.is_empty() {
             return None;

@@ -49,12 +49,14 @@ function showWindow(from, to) {
   reveal();
 }
 
-// Scrolls to the rows of these operations.
+// Scrolls to the rows of these operations. If they do not all fit, it keeps the first in view.
 function scrollTo(positions) {
   measure();
   const tops = positions.map((at) => SESSION_ROWS[OPS.row[at]].y);
   const top = Math.min(...tops), bottom = Math.max(...tops) + layout.lane;
-  if (top < VIEW.scroll + 10 || bottom > VIEW.scroll + layout.body) VIEW.scroll = Math.max(0, top - 30);
+  if (top < VIEW.scroll + 10 || bottom > VIEW.scroll + layout.body) {
+    VIEW.scroll = Math.max(0, top - 30, tops[0] + 2 * layout.lane - layout.body);
+  }
 }
 
 // Shows a case (a violation or a stale read) with the operations and the faults involved.

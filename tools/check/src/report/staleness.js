@@ -55,7 +55,7 @@ function showStaleRead(at) {
   const more = STALE.revisions[stale] > 1 ? ` It missed ${grouped(STALE.revisions[stale])} changes in all.` : '';
   showCase({
     title: `${DATA.classes[OPS.class[at]].name}: a stale read`, bad: VIOLATIONS.has(at),
-    why: `The read #${OPS.index[at]} missed ${missed}, which was acknowledged ${millis(STALE.stale[stale] / 1000)} ` +
+    why: `The read #${OPS.index[at]} missed ${missed}, which clients knew of ${millis(STALE.stale[stale] / 1000)} ` +
       `before the read was called.${more}`,
     operations: write === undefined ? [OPS.index[at]] : [OPS.index[at], OPS.index[write]],
   });

@@ -76,7 +76,9 @@ function measure() {
   const left = width < 600 ? 46 : 152;
   const head = SIZE.axis + FAULT_LANES.count * SIZE.fault + (LEADERS.length ? SIZE.leader : 0) + SIZE.gap;
   const lanes = ROWS.reduce((sum, row) => sum + row.lanes.length, 0);
-  const space = Math.max(260, Math.min(window.innerHeight * 0.6, 720));
+  // The toolbar, the explanation of a case and the rows share one screen.
+  const free = window.innerHeight - $('case').offsetHeight - head - 130;
+  const space = Math.max(260, Math.min(window.innerHeight * 0.6, 720, free));
   const spare = (space - ROWS.length * SIZE.gap) / Math.max(lanes, 1);
   const lane = Math.max(SIZE.lane, Math.min(22, Math.floor(spare)));
   // Leaves space for the label of a violation in the first row.
@@ -86,7 +88,7 @@ function measure() {
     row.height = row.lanes.length * lane;
     y += row.height + SIZE.gap;
   }
-  layout = { width, left, head, lane, content: y, body: Math.max(60, y < space * 1.15 ? y : space) };
+  layout = { width, left, head, lane, content: y, body: Math.max(60, Math.min(y, space)) };
   layout.height = layout.head + layout.body;
   layout.scale = (width - left - SIZE.right);
 }

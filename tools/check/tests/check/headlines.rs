@@ -49,10 +49,12 @@ fn each_verdict_has_its_words() {
         (&[CURRENT], "ok: no violations in 3 operations".into()),
         (&[STALE_EVENTUAL], "ok: no violations in 3 operations".into()),
         (&[STALE_LEASE, STALE_LEASE], format!("excused: 2 stale `lease` reads {clock}. {rest} 4 operations")),
-        (&[STALE_BOUNDED], format!("excused: 1 violation {clock}. {rest} 3 operations")),
+        (&[STALE_BOUNDED], format!("excused: 1 violation for `bounded` {clock}. {rest} 3 operations")),
         (
             &[STALE_LEASE, STALE_BOUNDED],
-            format!("excused: 1 stale `lease` read and 1 other violation {clock}. {rest} 4 operations"),
+            format!(
+                "excused: 1 stale `lease` read and 1 violation for `bounded` {clock}. {rest} 4 operations"
+            ),
         ),
         (&[UNMEASURED], format!("unknown: the check is incomplete: {unmeasured}")),
         (

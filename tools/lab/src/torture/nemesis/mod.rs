@@ -49,7 +49,7 @@ use self::{
 };
 use super::{
     TortureError,
-    cluster::{Cluster, Hosts, proxy::CLIENTS},
+    cluster::{Cluster, Hosts, REPLACEABLE, proxy::CLIENTS},
     recorder::Recorder,
 };
 use quorate_check::history::{Fault, FaultKind, Nanos};
