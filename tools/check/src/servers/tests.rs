@@ -16,15 +16,17 @@ enum Kind {
 const KINDS: [Kind; 3] = [Kind::Set, Kind::Lists, Kind::Registers];
 
 impl Kind {
-    /// Returns the fields of the operations that make "new" the content of a key.
-    fn writes(self, key: char) -> Vec<String> {
-        let write = |key: String, value| format!("'f':'write','key':'{key}','value':'{value}'");
+    /// Returns the fields of the operations that put "new" into the keys a, b and c, in this order.
+    fn writes(self) -> Vec<String> {
+        let write = |prefix, value| {
+            ["a", "b", "c"].map(|key| format!("'f':'write','key':'{prefix}{key}','value':'{value}'"))
+        };
+        let append = |key| format!("'f':'txn','done':true,'steps':[{{'append':'{key}','element':'new'}}]");
+
         match self {
-            Kind::Set => vec![write(format!("set/{key}"), "new")],
-            Kind::Lists => {
-                vec![format!("'f':'txn','done':true,'steps':[{{'append':'{key}','element':'new'}}]")]
-            }
-            Kind::Registers => vec![write(key.into(), "old"), write(key.into(), "new")],
+            Kind::Set => write("set/", "new").to_vec(),
+            Kind::Lists => ["a", "b", "c"].map(append).to_vec(),
+            Kind::Registers => [write("", "old"), write("", "new")].concat(),
         }
     }
 
@@ -46,10 +48,9 @@ impl Kind {
     }
 }
 
-/// The keys a, b and c are written in this order. Each string has one member's final reads: a key is in capitals if its
-/// write was found.
+/// Each string has one member's final reads. A key is in capitals if its newest write was found.
 fn check(kind: Kind, standard: Standard, members: &[&str]) -> Findings {
-    let mut rows = Vec::from_iter("abc".chars().flat_map(|key| kind.writes(key)).map(|write| (0, write)));
+    let mut rows = Vec::from_iter(kind.writes().into_iter().map(|write| (0, write)));
     for (member, reads) in (1..).zip(members) {
         for key in reads.chars() {
             let read = kind.read(key.to_ascii_lowercase(), key.is_uppercase());
