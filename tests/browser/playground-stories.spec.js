@@ -137,7 +137,7 @@ story("a slow clock makes lease reads stale, and the page's verdict is that of q
 
   const checked = await next("Ask the checker");
   expect(checked.facts).toEqual({ linearizable: NONE_STALE, lease: expect.stringMatching(/^[1-9]\d* of /) });
-  await expect(page.getByRole("status")).toContainText(/stale lease reads/i);
+  await expect(page.getByRole("status")).toContainText(/stale lease reads?.* under a faulty clock/i);
   await expect.poll(() => staleInVerdict(page, "lease")).toBeGreaterThanOrEqual(parseInt(checked.facts.lease));
 
   await page.getByRole("button", { name: "Leave" }).click();
@@ -181,7 +181,7 @@ test("the checker's step causes new stale reads if the user has started over sin
   await expect.poll(() => staleInVerdict(page, "lease")).toBe(0);
 
   expect((await step(page, "Ask the checker")).facts.lease).toMatch(/^[1-9]\d* of /);
-  await expect(page.getByRole("status")).toContainText(/stale lease reads/i);
+  await expect(page.getByRole("status")).toContainText(/stale lease reads?.* under a faulty clock/i);
 });
 
 story("a paused lock holder loses an update, unless its write is guarded", async ({ page, next }) => {

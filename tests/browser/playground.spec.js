@@ -29,7 +29,7 @@ test("faults by click and by keyboard show in the grid, and healing ends them", 
 
   await click(/^Heal all/);
   for (const member of [1, 2, 3]) await expect(cell("linearizable", member)).toContainText("current");
-  await expect(page.getByRole("status")).toContainText("Every level kept its promise");
+  await expect(page.getByRole("status")).toContainText("No violations");
 
   // A hidden page gives up its connection, and takes a new one when it is shown again.
   const setHidden = (/** @type {boolean} */ value) =>
@@ -67,14 +67,14 @@ test("a hostile value appears as text, and the checker notices that the playgrou
     await run(["--endpoints", endpoints, "put", "playground/counter", "-"], hostile);
     await expect(page.getByRole("status")).toContainText("<img src=x>", { timeout: 100 });
   }).toPass({ intervals: [0] });
-  await expect(page.getByRole("status")).toContainText(/A promise was broken.*x07.*xff.*never written/);
+  await expect(page.getByRole("status")).toContainText(/\d+ violation.*x07.*xff.*never written/);
   await expect(page.locator("img")).toHaveCount(0);
   expect((await checkSavedHistory(page)).verdict).toBe("violated");
 
   await expect(cell("linearizable", 1).locator("b")).toHaveText(/^\d+$/);
   await expect(async () => {
     await page.getByRole("button", { name: "Start over" }).click();
-    await expect(page.getByRole("status")).toContainText("Every level kept its promise", { timeout: 3000 });
+    await expect(page.getByRole("status")).toContainText("No violations", { timeout: 3000 });
   }).toPass();
 });
 

@@ -27,6 +27,7 @@
  * @typedef {object} Ruling
  * @property {"ok" | "unknown" | "violated" | null} verdict
  * @property {string | null} why
+ * @property {{label: "ok" | "excused" | "unknown" | "void" | "violated", text: string}} headline
  * @property {Record<string, Counts>} levels
  * @property {number} unchecked
  * @property {number | null} saves_last_s

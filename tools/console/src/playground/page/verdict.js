@@ -3,9 +3,12 @@
 import { url } from "../../page/lib/api.js";
 import { configure, el } from "../../page/lib/dom.js";
 import { act, card, drawer, prose, toned } from "./parts.js";
-import { LEVELS, counted, staleTone, time } from "./words.js";
+import { counted, staleTone, time } from "./words.js";
 
 /** @import {Counts, Panel, Ruling, Setup, Tone} from "./types.js" */
+
+/** @type {Record<Ruling["headline"]["label"], Tone>} */
+const TONES = { ok: "good", excused: "wrong", unknown: "stale", void: "stale", violated: "wrong" };
 
 /**
  * @param {Setup} setup
@@ -46,19 +49,13 @@ export function verdictPanel(setup) {
  * @param {string} key
  * @returns {{tone: Tone, title: string, text: string[]}}
  */
-function judge({ verdict, why, levels }, key) {
+function judge({ verdict, why, headline }, key) {
   if (verdict === null) return { tone: "plain", title: "Nothing to check yet", text: [] };
-  if (verdict === "unknown") return { tone: "stale", title: "Undecided", text: [why ?? ""] };
-  if (verdict === "violated") {
-    const caveat = `The checker knows only this page's writes. If you changed ${key} yourself, it has caught you.`;
-    return { tone: "wrong", title: "A promise was broken", text: [why ?? "", caveat] };
-  }
-  // The checker's verdict is good, so it has put whatever was too stale down to a slow clock.
-  const caught = Object.keys(LEVELS).find((level) => levels[level]?.stale > 0 && staleTone(level, levels[level].worst_ms) === "wrong");
-  if (caught) {
-    return { tone: "wrong", title: `Caught stale \`${caught}\` reads`, text: ["A clock was slow. Every promise that needs no clock was kept."] };
-  }
-  return { tone: "good", title: "Every level kept its promise", text: [] };
+
+  const title = headline.text.charAt(0).toUpperCase() + headline.text.slice(1);
+  const text = why === null ? [] : [why];
+  if (verdict === "violated") text.push(`The checker knows only this page's writes. If you changed ${key} yourself, it has caught you.`);
+  return { tone: TONES[headline.label], title, text };
 }
 
 /** @param {[string, Counts]} entry */
