@@ -11,6 +11,7 @@ use std::{
     collections::{HashMap, HashSet, VecDeque, hash_map::Entry},
     future::{Future, poll_fn},
     pin::{Pin, pin},
+    sync::Arc,
     task::Poll,
     time::Duration,
     vec,
@@ -91,6 +92,7 @@ pub(crate) fn responses(
 ) -> Messages<v1::PipelineResponse> {
     let stopping = handlers.node.watches_closed();
     let calls = Calls::new(requests.boxed(), stream.clone());
+    let handlers = Arc::new(handlers);
     let start = move |call, arrived| answer(&handlers, &stream, token.as_deref(), call, arrived);
     // Opt out of tokio's cooperative scheduling, which would cut batches short. This is safe because the task
     // yields on its own after each message's worth of work.
@@ -99,7 +101,7 @@ pub(crate) fn responses(
 
 /// Executes a call, as long as the stream's `token` is valid. Its timeout is measured from `arrived`.
 fn answer(
-    handlers: &Handlers,
+    handlers: &Arc<Handlers>,
     stream: &RpcContext,
     token: Option<&[u8]>,
     call: v1::PipelineCall,
@@ -146,12 +148,12 @@ fn path(request: &Request) -> &'static str {
     }
 }
 
-/// Dispatches a call. The futures are boxed, because otherwise each would be as large as the largest.
+/// Dispatches a call. The rarer kinds are boxed, so that they do not inflate the future of every get and put.
 async fn execute(handlers: &Handlers, request: Option<Request>, call: &RpcContext) -> Result<Answer, Error> {
     quorate_telemetry::debug!(request_id = call.id(), "received through a pipeline");
     Ok(match convert::required("request", request)? {
-        Request::Range(request) => Answer::Range(Box::pin(handlers.range(request, call)).await?),
-        Request::Put(request) => Answer::Put(Box::pin(handlers.put(request, call)).await?),
+        Request::Range(request) => Answer::Range(handlers.range(request, call).await?),
+        Request::Put(request) => Answer::Put(handlers.put(request, call).await?),
         Request::Delete(request) => Answer::Delete(Box::pin(handlers.delete(request, call)).await?),
         Request::Txn(request) => Answer::Txn(Box::pin(handlers.txn(request, call)).await?),
     })
@@ -458,8 +460,6 @@ impl<M> Calls<M> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use futures::stream;
     use tokio::sync::Semaphore;
 
