@@ -32,7 +32,7 @@ def respond(request):
         return {"outcome": "fail", "error": "not the leader"}
     if BEHAVIOUR == "semi-synchronous" and 0.5 < time.time() - heard < 2:
         return {"outcome": "info", "error": "no replica has answered"}
-    if BEHAVIOUR == "elects":
+    if BEHAVIOUR == "elects" and request["f"] != "start":
         # Member 1 leads as long as it is heard, and member 2 a while after that.
         leads = time.time() - heard < 0.5 if MEMBER == 1 else MEMBER == 2 and time.time() - heard_of_first > 2
         if not leads:

@@ -139,6 +139,10 @@ impl Turns {
             }
 
             let is_dispensable = reaction != Reaction::Stopped && self.probe(hosts, id).await;
+            if !is_dispensable && reaction != Reaction::Stopped && injector.heal.is_cancelled() {
+                // The end of the run has left no time for the probe.
+                return None;
+            }
             if is_dispensable || is_over {
                 injector.wait(AFTERMATH.min(left())).await;
                 return Some(Trial { id, reaction, is_dispensable });
