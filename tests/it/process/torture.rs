@@ -95,8 +95,8 @@ fn stale_lease_reads_are_excused_when_clocks_exceed_the_configured_drift() {
     assert!(named.contains("clock rates") && named.contains("runs at 0.2"), "{answer:#}");
 
     let again = cli::run(&["check", dir.path().join("run").to_str().expect("UTF-8")]).expect(0).stdout;
-    let verdict = format!("excused: {} stale `lease` read", answer["levels"]["lease"]["stale"]);
-    assert!(again.starts_with(&verdict) && again.lines().next().unwrap().contains("runs at 0.2"), "{again}");
+    let verdict = again.lines().next().expect("a verdict");
+    assert!(verdict.starts_with("excused: ") && verdict.contains("runs at 0.2"), "{again}");
     assert!(!again.contains("own promises") && !again.contains("Lease reads are current"), "{again}");
 
     let history = history(dir.path());

@@ -54,7 +54,7 @@ async fn redis_passes_alone_and_the_verdict_comes_last() {
 #[tokio::test]
 async fn redis_loses_an_acknowledged_write_in_a_failover() {
     needs::require!(python(), test_hosts(), probed("Redis and its Python client", PROBE));
-    let output = example("redis.sh", "sentinel", "11s", 1).await;
+    let output = example("redis.sh", "sentinel --client-timeout 10s", "11s", 1).await;
     assert!(output.contains("Possible causes: the store lost a write"), "{output}");
     assert!(output.lines().last().unwrap().starts_with("VIOLATED: "), "{output}");
 }

@@ -1,7 +1,7 @@
 //! Tests the words of every verdict.
 
 use quorate_check::{
-    Options, check,
+    History, Options, check,
     format::{self, Format},
     headline::Conclusion,
 };
@@ -61,14 +61,16 @@ fn each_verdict_has_its_words() {
             &[UNMEASURED, STALE_LEASE],
             format!("unknown: the check is incomplete: {unmeasured}. Excused: 1 stale `lease` read {clock}"),
         ),
-        (&[STALE], "VIOLATED: 2 violations in 3 operations".into()),
+        // Three tiers find this read.
+        (&[STALE], "VIOLATED: 3 violations in 3 operations".into()),
     ];
     for (reads, expected) in table {
         assert_eq!(line(&conclusion(reads)), expected);
     }
 
-    let void = line(&conclusion(&[]));
-    assert!(void.starts_with("void: the history proves too little: no read"), "{void}");
+    let empty = History::default();
+    let void = Conclusion::new(&empty, &check(&empty, &Options::default()));
+    assert_eq!(line(&void), "void: the history proves too little: the history contains no operations");
 }
 
 #[test]
