@@ -4,6 +4,7 @@ mod addresses;
 mod login;
 mod once;
 mod overload;
+mod pipeline;
 mod srv;
 mod timelines;
 
@@ -170,7 +171,7 @@ fn evidence(served_by: u64, level: Level) -> Evidence {
 #[tonic::async_trait]
 impl Kv for Member {
     type ScanStream = stream::Empty<Result<v1::ScanResponse, Status>>;
-    type PipelineStream = stream::Empty<Result<v1::PipelineResponse, Status>>;
+    type PipelineStream = pipeline::Responses;
 
     async fn range(&self, request: Request<v1::RangeRequest>) -> Result<Response<v1::RangeResponse>, Status> {
         let level = request.get_ref().consistency.as_ref().map_or(0, |consistency| consistency.level);
@@ -215,9 +216,9 @@ impl Kv for Member {
 
     async fn pipeline(
         &self,
-        _: Request<tonic::Streaming<v1::PipelineRequest>>,
+        request: Request<tonic::Streaming<v1::PipelineRequest>>,
     ) -> Result<Response<Self::PipelineStream>, Status> {
-        Err(Status::unimplemented("not scripted"))
+        Ok(Response::new(pipeline::serve(self.clone(), request)))
     }
 }
 
@@ -307,7 +308,7 @@ fn frozen() -> (StdListener, String) {
 
 /// A client that tries the endpoints in this order.
 fn client(endpoints: &[&str]) -> Client {
-    let client = ClientBuilder::new(endpoints.iter().copied()).sessions(false).pipeline_above(usize::MAX);
+    let client = ClientBuilder::new(endpoints.iter().copied()).sessions(false);
     let client = client.build().expect("a client");
     *client.view() = ClusterView::new(endpoints.iter().map(|endpoint| (*endpoint).to_owned()).collect(), 0);
     client
@@ -338,9 +339,14 @@ async fn a_write_that_was_not_sent_is_retried_on_another_member() {
 #[tokio::test]
 async fn a_server_without_pipelines_is_reported_as_a_wrong_port() {
     use_idle_time();
-    let (_member, address) = Member::start(1, []).await;
-    let client = ClientBuilder::new([address]).sessions(false).pipeline_above(0).build().expect("a client");
-    let error = client.put_with(put(), within(5000)).await.expect_err("not served");
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("an address").to_string();
+    let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
+    tokio::spawn(
+        Server::builder().add_service(SessionServer::new(LostAnswers)).serve_with_incoming(incoming),
+    );
+
+    let error = client(&[&address]).put_with(put(), within(5000)).await.expect_err("not served");
     assert!(error.to_string().contains("is it a peer port"), "{error}");
 }
 

@@ -79,7 +79,7 @@ async fn only_keep_alives_and_a_few_calls_are_sent_to_a_silent_member() {
     use_idle_time();
     let (_, address) = Member::start(1, []).await;
     let (proxy, is_open) = holding_proxy(address).await;
-    let client = ClientBuilder::new([proxy]).retry_budget(0).pipeline_above(usize::MAX);
+    let client = ClientBuilder::new([proxy]).retry_budget(0);
     let client = client.build().expect("a client");
     let read = |millis| client.range_with(range(), Level::Linearizable.into(), within(millis));
     read(10_000).await.expect("an answer");
@@ -131,8 +131,7 @@ async fn a_held_back_call_moves_to_another_member_and_later_calls_follow_it() {
 async fn calls_that_are_not_polled_keep_no_slot_of_a_tripped_breaker() {
     use_idle_time();
     let (proxy, is_open) = holding_proxy(Member::start(1, []).await.1).await;
-    let client =
-        ClientBuilder::new([proxy]).retry_budget(0).pipeline_above(usize::MAX).build().expect("a client");
+    let client = ClientBuilder::new([proxy]).retry_budget(0).build().expect("a client");
     let read = || client.range_with(range(), Level::Linearizable.into(), within(60_000));
     read().await.expect("an answer");
 

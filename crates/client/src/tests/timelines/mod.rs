@@ -304,8 +304,7 @@ impl Timeline {
         let endpoints = std::iter::from_fn(|| args.next_pos()).map(|name| format!("{name}{port}"));
         let net = FakeNet { world: self.world.clone(), port: port.clone() };
         let env = Env::new(Arc::new(SystemClock), Arc::new(net), Arc::new(|| 0));
-        let client =
-            ClientBuilder::new(endpoints).timeout(timeout).sessions(false).pipeline_above(usize::MAX);
+        let client = ClientBuilder::new(endpoints).timeout(timeout).sessions(false);
         self.client = Some(client.env(env).build()?);
         Ok(())
     }
