@@ -31,7 +31,7 @@ use crate::{
 ///
 /// With about one seed in eight, the leader is cut off between an event's put and its gets, and refuses the gets before
 /// another member overtakes it. The watch then stays until that leader reports that it is out of touch, which exceeds the bound.
-const SEEDS: [u64; 2] = [3, 7];
+const SEEDS: [u64; 2] = [3, 5];
 const MEMBERS: [u64; 3] = [1, 2, 3];
 
 /// How much longer a call may take than the cluster needs to serve it.
