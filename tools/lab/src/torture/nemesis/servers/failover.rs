@@ -194,8 +194,8 @@ mod tests {
 
     #[test]
     fn a_failover_needs_writes_that_another_server_has_taken() {
-        let table: [(&str, &[(Reaction, bool)], bool); 7] = [
-            ("an election", &[(ShutOut, true), (Resumed, true)], true),
+        let table = [
+            ("an election", &[(ShutOut, true), (Resumed, true)][..], true),
             ("a store without a leader", &[(ShutOut, true); 3], true),
             ("only followers so far", &[(ShutOut, true); 2], false),
             (
