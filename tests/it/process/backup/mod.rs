@@ -144,7 +144,7 @@ async fn a_bump_keeps_revisions_short_and_rising_through_a_restore_and_a_recover
     old.cli(&["backup", "save", text(&file)]).expect(0);
 
     let mut new = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
-    assert!(cli::run(&["restore", "--help"]).stdout.contains("You vouch"));
+    assert!(cli::run(&["restore", "--help"]).stdout.contains("Make sure that"));
     for wrong in ["0", "-1", "1e9", "18446744073709551615"] {
         let refused = new.restore_with(1, &file, &["--bump-revision", wrong]).expect(2);
         assert!(format!("{refused:?}").contains("a whole number from 1 to"), "{refused:?}");
