@@ -23,7 +23,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
 # How long members may take to serve. They may have to load gigabytes of data.
 READY_SECONDS = 600
@@ -112,7 +112,7 @@ class Cluster:
         if self.tls and self.context and self.tls.is_mutual:
             self.context.load_cert_chain(self.tls.cert, self.tls.key)
 
-    def __enter__(self) -> "Cluster":  # noqa: PYI034 (Python 3.10 lacks Self)
+    def __enter__(self) -> Self:
         with contextlib.ExitStack() as on_failure:
             on_failure.push(self)
             for member in self.ids:

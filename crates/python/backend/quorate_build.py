@@ -24,7 +24,7 @@ from zipfile import ZIP_DEFLATED, ZIP_STORED, ZipFile, ZipInfo
 PACKAGE = Path(__file__).resolve().parent.parent
 ROOT = PACKAGE.parent.parent
 CARGO = os.environ.get("CARGO", "cargo")
-PYTHON_MIN = (3, 10)
+PYTHON_MIN = (3, 15)
 
 # With the packages of `cargo test` and one of its tests, Cargo picks the same features, and reuses that build.
 LIKE_THE_TESTS = ["--workspace", "--exclude=quorate-codegen", "--exclude=quorate-model", "--test=sim"]
@@ -57,7 +57,7 @@ def build_wheel(
     profile = (config_settings or {}).get("profile", "release")
     crate = describe_crate()
     extension, program = compile_binaries(profile)
-    name, tag = f"quorate-{crate['version']}", f"cp310-abi3-{platform_tag(extension, program)}"
+    name, tag = f"quorate-{crate['version']}", f"cp315-abi3-{platform_tag(extension, program)}"
 
     files = {f"quorate/{path.name}": path.read_bytes() for path in sorted(PACKAGE.glob("quorate/*.py*"))}
     files |= {"quorate/py.typed": b"", "quorate/_native.abi3.so": extension, f"{name}.data/scripts/quorate": program}
@@ -118,7 +118,7 @@ def metadata(crate: dict[str, Any]) -> bytes:
         f"Summary: {crate['description']}",
         f"License-Expression: {crate['license']}",
         *(f"License-File: {name}" for name in licences),
-        "Requires-Python: >=3.10",
+        "Requires-Python: >=3.15",
         "Description-Content-Type: text/markdown",
         "",
         (ROOT / "docs/python.md").read_text("utf-8"),

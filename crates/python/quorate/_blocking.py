@@ -6,7 +6,7 @@ import inspect
 import os
 import time
 from collections.abc import Callable, Iterable, Iterator
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, Self
 
 from ._answers import Member, UpdateAnswer
 from ._calls import Blocking, block, poll, poll_blocking, run_blocking
@@ -22,11 +22,6 @@ from ._signals import also_on_signal
 from ._store import BaseStore
 from ._update import Change, Update
 from ._writes import Writes
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
-
-T = TypeVar("T")
 
 
 class _Hold(Hold, Blocking):
@@ -152,7 +147,7 @@ class Store(BaseStore[Lease, Lock, Leadership], _Updates, Blocking):
             block(registered)
         return registration
 
-    def lead(
+    def lead[T](
         self,
         name: Data,
         work: Callable[[Leadership], T],

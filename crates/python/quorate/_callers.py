@@ -5,7 +5,7 @@ import sys
 from threading import current_thread
 
 
-def current_task() -> "asyncio.Task[object] | None":
+def current_task() -> asyncio.Task[object] | None:
     try:
         return asyncio.current_task()
     except RuntimeError:

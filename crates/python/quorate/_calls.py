@@ -9,24 +9,21 @@ from collections.abc import Callable, Coroutine
 from contextvars import Context
 from functools import wraps
 from types import MethodType
-from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, get_args, overload
+from typing import Any, Concatenate, Protocol, get_args, overload
 from weakref import WeakKeyDictionary, ref
 
 from . import _green
 from ._native import Call, Wakeups
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-def block(call: Call[T], timeout: float | None = None) -> T:
+def block[T](call: Call[T], timeout: float | None = None) -> T:
     """Waits for a call in this thread. An exception, such as `KeyboardInterrupt`, cancels the call."""
     if answer := poll(call, timeout):
         return answer[0]
     raise TimeoutError(f"nothing arrived within {timeout} s")
 
 
-def poll(call: Call[T], timeout: float | None) -> tuple[T] | None:
+def poll[T](call: Call[T], timeout: float | None) -> tuple[T] | None:
     """Waits like `block`, but returns None when the time is up. Other greenlets run meanwhile."""
     try:
         scheduler = _green.scheduler()
@@ -61,14 +58,14 @@ def _waiters_of(loop: asyncio.AbstractEventLoop) -> _Waiters:
     return waiters
 
 
-async def wait(call: Call[T], timeout: float | None = None) -> T:
+async def wait[T](call: Call[T], timeout: float | None = None) -> T:
     """Waits for a call in the running event loop. Cancelling the task cancels the call."""
     if answer := await poll_async(call, timeout):
         return answer[0]
     raise TimeoutError(f"nothing arrived within {timeout} s")
 
 
-async def poll_async(call: Call[T], timeout: float | None) -> tuple[T] | None:
+async def poll_async[T](call: Call[T], timeout: float | None) -> tuple[T] | None:
     """Waits like `wait`, but returns None when the time is up."""
     loop, key = asyncio.get_running_loop(), id(call)
     deadline = None if timeout is None else loop.time() + timeout
@@ -91,15 +88,15 @@ async def poll_async(call: Call[T], timeout: float | None) -> tuple[T] | None:
 class Poll(Protocol):
     """How a coroutine that serves both styles waits for its calls: `poll_async` or `poll_blocking`."""
 
-    async def __call__(self, call: Call[T], timeout: float | None) -> tuple[T] | None: ...
+    async def __call__[T](self, call: Call[T], timeout: float | None) -> tuple[T] | None: ...
 
 
-async def poll_blocking(call: Call[T], timeout: float | None) -> tuple[T] | None:
+async def poll_blocking[T](call: Call[T], timeout: float | None) -> tuple[T] | None:
     """Blocks like `poll`, in a coroutine that `run_blocking` runs."""
     return poll(call, timeout)
 
 
-def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
+def run_blocking[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine that waits only with `poll_blocking`, and therefore needs no event loop."""
     try:
         coroutine.send(None)
@@ -124,7 +121,7 @@ class Iterated:
     _is_async = False
 
 
-class request(Generic[P, T]):
+class request[**P, T]:
     """Turns a method that starts a call into one that waits for it, in the way that the object's class marks."""
 
     def __init__(self, start: Callable[Concatenate[Any, P], Call[T]]) -> None:

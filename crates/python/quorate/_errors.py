@@ -125,9 +125,9 @@ def create(
 
 def can_heal(error: BaseException, *, fails_over: bool) -> bool:
     """Whether a new campaign may succeed after an error. `Error::can_heal` of the Rust library decides."""
-    # A task group wraps the errors of its tasks. Python 3.10 has no built-in class for that.
-    if grouped := getattr(error, "exceptions", None):
-        return all(can_heal(each, fails_over=fails_over) for each in grouped)
+    # A task group wraps the errors of its tasks.
+    if isinstance(error, BaseExceptionGroup):
+        return all(can_heal(each, fails_over=fails_over) for each in error.exceptions)
     if isinstance(error, Error) and error._can_heal:
         return error._can_heal[fails_over]
     # Python code has raised this one, so only its class tells what has happened.

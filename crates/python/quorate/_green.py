@@ -12,11 +12,9 @@ import time
 from collections import OrderedDict
 from collections.abc import Callable
 from importlib import import_module
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from ._native import Call, Wakeups
-
-T = TypeVar("T")
 
 _WAIT_MAX = 3600
 
@@ -100,7 +98,7 @@ _waiters: dict[tuple[int, object], _Waiters] = {}
 """By process and hub, while a call waits. A forked child inherits the hub, but must not use its parent's sockets."""
 
 
-def poll(call: Call[T], timeout: float | None, scheduler: Scheduler) -> tuple[T] | None:
+def poll[T](call: Call[T], timeout: float | None, scheduler: Scheduler) -> tuple[T] | None:
     """Lets other greenlets run until the call has its answer. Returns None when the time is up."""
     owner, key = (os.getpid(), scheduler.hub), id(call)
     deadline = time.monotonic() + (math.inf if timeout is None else timeout)

@@ -101,7 +101,7 @@ class Hold:
         """Surrounds the release at the end of a block. Only a loss is raised, and it hides no other exception."""
         try:
             yield
-        except (LockLost, LeaseNotFound):
+        except LockLost, LeaseNotFound:
             if raised is None:
                 raise
         except Error as error:

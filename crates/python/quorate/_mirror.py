@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, TypeVar, overload
+from typing import Self, overload
 from weakref import WeakKeyDictionary
 
 from . import _native
@@ -12,11 +12,6 @@ from ._callers import current_caller
 from ._calls import block, wait
 from ._errors import Closed, create
 from ._requests import Data
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
-
-T = TypeVar("T")
 
 MIRROR_BYTES_MAX = 256 << 20
 """The default memory limit of a mirror."""
@@ -45,7 +40,7 @@ class Snapshot(Mapping[bytes, bytes]):
     @overload
     def get(self, key: Data, /) -> bytes | None: ...
     @overload
-    def get(self, key: Data, /, default: bytes | T) -> bytes | T: ...
+    def get[T](self, key: Data, /, default: bytes | T) -> bytes | T: ...
     def get(self, key: Data, /, default: object = None) -> object:
         """Returns the value of a key, or `default` if it does not exist."""
         value = self._pairs.value(key)

@@ -1,15 +1,13 @@
 from collections.abc import Iterable
-from typing import Generic, TypeAlias, TypeVar
 
 from . import _answers as answers
 from ._requests import Compare, Data, Delete, Get, Guard, Keys, LevelName, Op, Put
 from ._scan import Scan
 from ._stream import Stream
 
-_T = TypeVar("_T")
-_Options: TypeAlias = tuple[float | None, Iterable[Guard]]
-_Consistency: TypeAlias = tuple[LevelName, float | None, int | None, str]
-_LockOptions: TypeAlias = tuple[Data, Data, float, float | None, bool, int | None]
+type _Options = tuple[float | None, Iterable[Guard]]
+type _Consistency = tuple[LevelName, float | None, int | None, str]
+type _LockOptions = tuple[Data, Data, float, float | None, bool, int | None]
 
 VERSION: str
 
@@ -21,13 +19,13 @@ class Wakeups:
     def fileno(self) -> int: ...
     def take(self) -> list[int]: ...
 
-class Call(Generic[_T]):
-    def wait(self, timeout: float | None) -> tuple[_T] | None: ...
-    def poll(self, wakeups: Wakeups, id: int) -> tuple[_T] | None: ...
+class Call[T]:
+    def wait(self, timeout: float | None) -> tuple[T] | None: ...
+    def poll(self, wakeups: Wakeups, id: int) -> tuple[T] | None: ...
     def cancel(self) -> None: ...
 
-class Feed(Generic[_T]):
-    def next(self) -> Call[_T | None]: ...
+class Feed[T]:
+    def next(self) -> Call[T | None]: ...
     def close(self) -> None: ...
 
 class Hold:

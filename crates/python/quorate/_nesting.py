@@ -25,7 +25,7 @@ class LockRequest:
     def key(self) -> bytes:
         return self.name.encode() if isinstance(self.name, str) else bytes(self.name)
 
-    def is_excluded_by(self, held: list["LockRequest"]) -> bool:
+    def is_excluded_by(self, held: list[LockRequest]) -> bool:
         if self.permits:
             return len(held) >= self.permits or not all(other.permits for other in held)
         return not all(self.shared and other.shared for other in held)

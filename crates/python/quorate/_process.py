@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from threading import Thread, current_thread
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 from weakref import WeakSet, ref
 
 from . import _native
@@ -20,10 +20,8 @@ from ._log import log, start_forwarding
 if TYPE_CHECKING:
     from ._nesting import LockRequest
 
-T = TypeVar("T")
 
-
-def _weak(target: T | None) -> ref[T] | None:
+def _weak[T](target: T | None) -> ref[T] | None:
     return None if target is None else ref(target)
 
 
@@ -38,10 +36,10 @@ class Holder:
     store: _native.Store
     grant: _native.Hold
     thread: ref[Thread] = field(default_factory=lambda: ref(current_thread()))
-    task: "ref[asyncio.Task[object]] | None" = field(default_factory=lambda: _weak(current_task()))
+    task: ref[asyncio.Task[object]] | None = field(default_factory=lambda: _weak(current_task()))
     greenlet: ref[object] | None = field(default_factory=lambda: _weak(current_greenlet()))
     is_in_block: bool = False
-    request: "LockRequest | None" = None
+    request: LockRequest | None = None
 
     def is_held_up(self, *, by_blocking: bool) -> bool:
         """Whether this holder still has its grant, and cannot go on while the caller waits."""

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING
+from typing import Self
 
 from ._answers import Evidence, Header, KeyValue
 from ._calls import Iterated, block, wait, warn_of_blocking
 from ._errors import create
 from ._stream import Stream
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 class Scan(Iterated):

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager
 from functools import partial
 from itertools import chain, repeat
-from typing import Generic, TypeVar
 
 from ._answers import Event, GetAnswer, LeaderAnswer, LeaseInfo, Member, RangeAnswer
 from ._calls import request
@@ -19,12 +18,8 @@ from ._scan import Scan
 from ._stream import Stream
 from ._writes import Writes
 
-LeaseT = TypeVar("LeaseT", bound=BaseLease)
-LockT = TypeVar("LockT", bound=BaseLock)
-LeadershipT = TypeVar("LeadershipT", bound=BaseLeadership)
 
-
-class BaseStore(Writes, Generic[LeaseT, LockT, LeadershipT]):
+class BaseStore[LeaseT: BaseLease, LockT: BaseLock, LeadershipT: BaseLeadership](Writes):
     _lease_class: type[LeaseT]
     _lock_class: type[LockT]
     _leadership_class: type[LeadershipT]

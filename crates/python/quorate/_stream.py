@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import Self
 
 from ._calls import block, wait, warn_of_blocking
 from ._native import Feed
 
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
-T = TypeVar("T")
-
-
-class Stream(Generic[T]):
+class Stream[T]:
     """Changes, in order and each once. Read them with `for`, or under asyncio with `async for`.
 
     A wait that is cancelled or times out loses nothing. The stream ends when it or its store is closed.
@@ -61,7 +56,7 @@ class Stream(Generic[T]):
         self.close()
 
 
-class AsyncStream(Stream[T]):
+class AsyncStream[T](Stream[T]):
     """A stream of an asyncio store. A plain `for` works too, but blocks the event loop and warns."""
 
     async def next(self, timeout: float | None = None) -> T:  # type: ignore[override]

@@ -9,7 +9,6 @@ from contextlib import contextmanager, suppress
 from random import SystemRandom
 from threading import Lock
 from time import monotonic
-from typing import TypeVar
 from weakref import WeakValueDictionary
 
 from ._answers import KeyValue, UpdateAnswer
@@ -17,8 +16,6 @@ from ._calls import Poll
 from ._errors import LeaseNotFound, create
 from ._native import Call, Latch, Store
 from ._requests import Compare, Data, Guard, Put
-
-T = TypeVar("T")
 
 Change = Callable[[bytes | None], Data]
 
@@ -152,7 +149,7 @@ class Update:
         answer = await self._wait(self._store.txn([unchanged], [put], [], (self._left(), self._guards)))
         return UpdateAnswer(_encoded(value), answer.header) if answer else None
 
-    async def _wait(self, call: Call[T]) -> T:
+    async def _wait[T](self, call: Call[T]) -> T:
         answer = await self._poll(call, None)
         assert answer
         return answer[0]

@@ -11,10 +11,9 @@ from __future__ import annotations
 
 import asyncio
 import os
-import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextvars import Context
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, Self
 from weakref import ref
 
 from ._answers import Event, LeaderAnswer, Member, UpdateAnswer
@@ -33,12 +32,7 @@ from ._stream import AsyncStream as Stream
 from ._update import Change, Update
 from ._writes import Writes
 
-if TYPE_CHECKING:
-    from typing_extensions import Self
-
 __all__ = ["Client", "Leadership", "Lease", "Lock", "Mirror", "Node", "Registration", "Store", "Stream", "connect"]
-
-T = TypeVar("T")
 
 
 class _CancelOnLoss:
@@ -52,8 +46,7 @@ class _CancelOnLoss:
         task = asyncio.current_task()
         assert task
         self._task, self._has_cancelled = ref(task), False
-        if sys.version_info >= (3, 11):
-            self._earlier_requests = task.cancelling()
+        self._earlier_requests = task.cancelling()
 
         # A copy of the task's context could keep a request, and with it the generator that holds the lock.
         self._watcher = ref(Context().run(asyncio.create_task, self._watch(hold, task)))
@@ -75,9 +68,7 @@ class _CancelOnLoss:
             return False
 
         task.remove_done_callback(self._end_watcher)
-        if sys.version_info >= (3, 11):
-            return self._has_cancelled and task.uncancel() <= self._earlier_requests
-        return self._has_cancelled
+        return self._has_cancelled and task.uncancel() <= self._earlier_requests
 
 
 class _Hold(Hold, Async):
@@ -231,7 +222,7 @@ class Store(BaseStore[Lease, Lock, Leadership], _Updates, Async):
             await wait(registered)
         return registration
 
-    async def lead(
+    async def lead[T](
         self,
         name: Data,
         work: Callable[[Leadership], Awaitable[T]],

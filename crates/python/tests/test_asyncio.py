@@ -1,5 +1,4 @@
 import asyncio
-import sys
 
 import pytest
 from support import in_loop, queued, until
@@ -88,7 +87,6 @@ async def test_an_election_cancels_its_work_and_campaigns_again(store, client):
     assert await store.lead("scheduler", work) > cancelled[0]
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="needs Python 3.11")
 @in_loop
 async def test_an_election_survives_a_loss_inside_a_task_group(store):
     terms = []

@@ -37,7 +37,7 @@ for line in sys.stdin:
 class Worker:
     """A process that shares the member, and evaluates expressions."""
 
-    def __init__(self, process: "subprocess.Popen[str]") -> None:
+    def __init__(self, process: subprocess.Popen[str]) -> None:
         self.process = process
 
     def answer(self) -> str:
@@ -47,7 +47,7 @@ class Worker:
         print(expression, file=self.process.stdin, flush=True)
         return self.answer()
 
-    def ready(self) -> "Worker":
+    def ready(self) -> Worker:
         assert self.answer() == "started"
         assert self.ask("node.ready()") == "None"
         return self

@@ -89,7 +89,7 @@ class Load:
         while not self.stop.wait(0.02):
             try:
                 status, text = self.server.request("POST", "/visits")
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 status, text = 500, "the worker has ended"
             if status == 200:
                 self.values.append(int(text))

@@ -1,6 +1,6 @@
 """mypy checks that each method has the right type in both styles. It reports an `ignore` that hides no error."""
 
-from typing_extensions import assert_type
+from typing import assert_type
 
 import quorate
 

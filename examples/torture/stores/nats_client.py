@@ -71,7 +71,7 @@ async def main() -> None:
         request = json.loads(line)
         try:
             answer = await client.run(request)
-        except (nats.errors.Error, asyncio.TimeoutError, OSError) as error:  # noqa: UP041 (Python 3.10)
+        except (nats.errors.Error, OSError) as error:
             answer = {"outcome": "info", "error": repr(error)}
         print(json.dumps({"id": request["id"], "outcome": "ok"} | answer), flush=True)
 

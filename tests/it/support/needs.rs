@@ -83,7 +83,7 @@ pub fn curl_with_http2() -> bool {
 
 #[must_use]
 pub fn python() -> bool {
-    probed("Python 3.10", "python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))'")
+    probed("Python 3.15", "python3 -c 'import sys; sys.exit(sys.version_info < (3, 15))'")
 }
 
 /// Needs the version of Go that the module in `dir` asks for, and the module's dependencies.
