@@ -123,7 +123,7 @@ other_tools() {
     has promtool || unpack promtool promtool || unpack promtool prometheus || missing promtool
     system_tool protoc protobuf-compiler
     for name in go script systemd-analyze; do has $name || missing $name; done
-    has grpcurl || go_install github.com/fullstorydev/grpcurl/cmd/grpcurl@v1.9.3 || missing grpcurl
+    has grpcurl || go_install github.com/fullstorydev/grpcurl/cmd/grpcurl@v1.9.4 || missing grpcurl
 }
 
 # npm replaces node_modules, so the copy of the lock file in it shows that the packages are complete and current.

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Compares both builds of Quorate with etcd, ZooKeeper and NATS. Needs Go, Java and Maven.
 
-NATS_RELEASE=2.15.3
+NATS_RELEASE=2.15.4
 ZOOKEEPER_RELEASE=3.9.6
 NATS_DIR=$PWD/target/bench/nats-$NATS_RELEASE
 ZOOKEEPER_DIR=$PWD/target/bench/zookeeper-$ZOOKEEPER_RELEASE

@@ -1,3 +1,3 @@
 module quorate/buggy_etcd
 
-go 1.24
+go 1.27.0
