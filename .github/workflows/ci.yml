@@ -31,6 +31,12 @@ jobs:
       - uses: actions/checkout@v5
       - run: git config --global --add safe.directory "$PWD"
       - run: apt-get update && apt-get install -y --no-install-recommends iproute2 systemd
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - uses: actions/setup-go@v6
         with:
           go-version: stable
@@ -60,6 +66,9 @@ jobs:
         with:
           # `make upgrade-test` builds the last release from the history.
           fetch-depth: 0
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
       - uses: Swatinem/rust-cache@v2
       - run: make sweep
       - run: make model
@@ -128,6 +137,9 @@ jobs:
         with:
           cache: false
           rustflags: ""
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
       - run: make package
       - run: make wheel
       - uses: actions/upload-artifact@v6
