@@ -5,7 +5,6 @@
 //! none of them. Every other request goes to tonic as it arrived, so only tonic refuses requests.
 
 use std::{
-    convert::Infallible,
     pin::Pin,
     task::{Context, Poll},
 };
@@ -25,7 +24,7 @@ use crate::Reply;
 
 const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
-pub type Answering = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+pub type Answering = BoxFuture<'static, Result<Response<Body>, !>>;
 
 /// A generated server, with a shortcut to its handlers.
 #[derive(Clone)]
@@ -38,7 +37,7 @@ pub struct FastPath<S, H> {
 
 impl<S, H> FastPath<S, H>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future = Answering>,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !, Future = Answering>,
     S: Clone + Send + 'static,
     H: Clone + Send + Sync + 'static,
 {

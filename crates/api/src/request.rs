@@ -4,7 +4,6 @@
 //! for the handler. Every response carries the id in its metadata.
 
 use std::{
-    convert::Infallible,
     future,
     sync::Arc,
     task::{Context, Poll},
@@ -40,7 +39,7 @@ const BACKSTOP: Duration = Duration::from_secs(1);
 /// The timeout for a call that waits for other clients, if the caller set no deadline.
 const WAITING_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
-type Answering = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+type Answering = BoxFuture<'static, Result<Response<Body>, !>>;
 
 /// Wraps the services of a member. It attaches an [`RpcContext`] to each request.
 #[derive(Clone)]
@@ -101,14 +100,14 @@ impl<S> RequestService<S> {
 
 impl<S> Service<Request<Body>> for RequestService<S>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !> + Clone + Send + 'static,
     S::Future: Send + 'static,
 {
     type Response = Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = Answering;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), !>> {
         self.inner.poll_ready(cx)
     }
 
@@ -136,7 +135,7 @@ where
 
 impl<S> RequestService<S>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !> + Clone + Send + 'static,
     S::Future: Send + 'static,
 {
     /// Refuses a call, unless the refusal was only due to this member being behind.

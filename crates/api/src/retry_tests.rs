@@ -1,6 +1,6 @@
 //! Checks that no client's library repeats a write whose outcome is unknown, whichever error reports it.
 
-use std::{convert::Infallible, future, time::Duration};
+use std::{future, time::Duration};
 
 use http::{Request, Response, StatusCode};
 use quorate_config::Config;
@@ -108,7 +108,7 @@ where
 {
     let service = tower::service_fn(move |mut request: Request<Body>| {
         let status = handler(request.extensions_mut().remove().expect("a context"));
-        async { Ok::<_, Infallible>(status.await.into_http()) }
+        async { Ok::<_, !>(status.await.into_http()) }
     });
     let request = Request::post(path).header("grpc-timeout", "1S").extension(CallMemory::unlimited());
     let request = request.body(Body::empty()).expect("a request");

@@ -1,7 +1,6 @@
 //! Routes each call to its gRPC service.
 
 use std::{
-    convert::Infallible,
     future::ready,
     task::{Context, Poll},
 };
@@ -35,10 +34,10 @@ pub struct Services {
 
 impl Service<Request<Body>> for Services {
     type Response = Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = Either<Answering, <Routes as Service<Request<Body>>>::Future>;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), !>> {
         Service::<Request<Body>>::poll_ready(&mut self.others, cx)
     }
 

@@ -1,6 +1,6 @@
 //! Verifies and writes a backup as it arrives.
 
-use std::{convert::Infallible, future::pending, time::Duration};
+use std::{future::pending, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use futures::{
@@ -89,7 +89,7 @@ impl Incoming {
     }
 
     /// Receives just fast enough for the member, until `bytes_max` are waiting. Returns only after an error.
-    async fn receive_slowly(&mut self, bytes_max: usize) -> Result<Infallible, Error> {
+    async fn receive_slowly(&mut self, bytes_max: usize) -> Result<!, Error> {
         loop {
             sleep(RECEIVE_INTERVAL).await;
             if self.waiting.len() >= bytes_max || !self.receive().await? {

@@ -12,7 +12,7 @@
 //!
 //! Only a leader can tell that a member is silent, so that withdrawal is never forwarded to its successor.
 
-use std::{collections::BTreeSet, convert::Infallible, mem, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -94,7 +94,7 @@ impl KnownCalls {
 }
 
 /// Withdraws the claims that no call needs. Runs until the member stops.
-async fn withdraw_unneeded(lock_calls: Arc<LockCalls>, mut ticker: Ticker) -> Infallible {
+async fn withdraw_unneeded(lock_calls: Arc<LockCalls>, mut ticker: Ticker) -> ! {
     let mut searched = Instant::now();
     let mut has_waiters = true;
     loop {

@@ -3,14 +3,14 @@
 //! openraft would add or remove one voter in a single step. A leader that becomes the only voter would then commit at
 //! once, while the other member still reads from a lease that it has borrowed.
 
-use std::{collections::BTreeMap, convert::Infallible, fmt};
+use std::{collections::BTreeMap, fmt};
 
 use openraft::{errors::MembershipError, impls::ChangeMembers, membership::RaftMembershipEdit};
 use quorate_types::NodeId;
 
 use crate::types::{Membership, Peer};
 
-type Invalid = MembershipError<NodeId, Infallible>;
+type Invalid = MembershipError<NodeId, !>;
 
 /// The next membership to append to the log.
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ pub fn steps(
 }
 
 impl RaftMembershipEdit<Membership> for Step {
-    type Error = Infallible;
+    type Error = !;
 
     fn apply(self, _current: &Membership, _keeps_demoted: bool) -> Result<Membership, Invalid> {
         Ok(self.0)

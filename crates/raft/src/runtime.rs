@@ -5,7 +5,6 @@
 //! ([`quorate_common::env::follow_clock_file`]).
 
 use std::{
-    convert::Infallible,
     future::Future,
     io,
     ops::{Add, AddAssign, Sub, SubAssign},
@@ -53,17 +52,17 @@ pub struct Runtime(TokioRuntime);
 pub struct EnvRng;
 
 impl TryRng for EnvRng {
-    type Error = Infallible;
+    type Error = !;
 
-    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+    fn try_next_u32(&mut self) -> Result<u32, !> {
         Ok((random() >> 32) as u32)
     }
 
-    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+    fn try_next_u64(&mut self) -> Result<u64, !> {
         Ok(random())
     }
 
-    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), !> {
         utils::fill_bytes_via_next_word(bytes, || self.try_next_u64())
     }
 }

@@ -1,7 +1,6 @@
 //! Sends the answer to one call. The answer counts against the memory budget until it is sent.
 
 use std::{
-    convert::Infallible,
     future::{Future, poll_fn},
     pin::{Pin, pin},
     sync::Arc,
@@ -61,7 +60,7 @@ struct Ended;
 /// Waits for a service's answer and sends it. If the client cancels the call, the service's work is
 /// dropped or never started.
 pub async fn answer(
-    answering: impl Future<Output = Result<Response<Body>, Infallible>>,
+    answering: impl Future<Output = Result<Response<Body>, !>>,
     reply: SendResponse<Piece>,
     memory: Arc<CallMemory>,
 ) {

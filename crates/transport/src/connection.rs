@@ -1,7 +1,6 @@
 //! Serves one connection.
 
 use std::{
-    convert::Infallible,
     future::poll_fn,
     io::{self, IoSlice},
     pin::{Pin, pin},
@@ -91,7 +90,7 @@ fn http2(settings: &Settings) -> h2::server::Builder {
 /// the calls in flight. Dropping the future closes the connection at once.
 pub async fn serve<S>(io: BoxIo, service: S, admitted: Admitted, settings: Settings, stop: CancellationToken)
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !>,
     S::Future: Send + 'static,
 {
     let connection = &admitted.connection;
@@ -130,7 +129,7 @@ async fn serve_calls<IO, S>(
     stop: &CancellationToken,
 ) where
     IO: AsyncRead + AsyncWrite + Unpin,
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !>,
     S::Future: Send + 'static,
 {
     let connection = &admitted.connection;
@@ -233,7 +232,7 @@ fn begin<S>(
     admitted: &Admitted,
     settings: &Settings,
 ) where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !>,
     S::Future: Send + 'static,
 {
     admitted.record_use();

@@ -1,7 +1,6 @@
 //! Serves a connection whose client speaks HTTP/1.1: a probe, Prometheus, or a client of a JSON API.
 
 use std::{
-    convert::Infallible,
     pin::pin,
     sync::{
         Arc,
@@ -44,7 +43,7 @@ const HEADER_BYTES_MAX: usize = 16 << 10;
 pub async fn serve<IO, S>(io: IO, service: S, admitted: &Admitted, stop: CancellationToken)
 where
     IO: AsyncRead + AsyncWrite + Unpin,
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !>,
 {
     let connection = &admitted.connection;
     let service = Mutex::new(service);
@@ -85,7 +84,7 @@ where
             if let Some(length) = body.size_hint().exact().filter(|_| !is_head) {
                 head.headers.insert(CONTENT_LENGTH, length.into());
             }
-            Ok::<_, Infallible>(Response::from_parts(head, charged(body, memory, is_working.clone())))
+            Ok::<_, !>(Response::from_parts(head, charged(body, memory, is_working.clone())))
         }
     });
 

@@ -47,7 +47,7 @@ mod tests;
 mod tls;
 mod waiting;
 
-use std::{any::Any, convert::Infallible, io, net::IpAddr, pin::pin, sync::Arc, time::Duration};
+use std::{any::Any, io, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt};
 use http::{Request, Response};
@@ -111,7 +111,7 @@ pub async fn serve<IO, S>(
     stop: CancellationToken,
 ) where
     IO: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !> + Clone + Send + 'static,
     S::Future: Send + 'static,
 {
     let mut serving = JoinSet::new();

@@ -29,7 +29,7 @@ pub(super) const SETTINGS: Settings = Settings {
     tls: None,
 };
 
-type Answer = Result<Response<Body>, Infallible>;
+type Answer = Result<Response<Body>, !>;
 
 /// Serves one connection with `service`. Returns the client end.
 fn served<F>(

@@ -3,7 +3,6 @@
 //! The crate `sd-notify` is not used, because it cannot reach an abstract socket, and its send can block.
 
 use std::{
-    convert::Infallible,
     env,
     ffi::OsStr,
     future::pending,
@@ -28,7 +27,7 @@ const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 const STATUS_BYTES_MAX: usize = 2048;
 
 /// Reports the `activity` of the start until `started` delivers the member, and then the member's state.
-pub async fn report(activity: watch::Receiver<String>, started: oneshot::Receiver<Node>) -> Infallible {
+pub async fn report(activity: watch::Receiver<String>, started: oneshot::Receiver<Node>) -> ! {
     if let Some(socket) = env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty())
         && let Err(error) = report_to(&socket, activity, started).await
     {

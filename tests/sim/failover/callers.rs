@@ -2,7 +2,6 @@
 
 use std::{
     cell::{Cell, RefCell},
-    convert::Infallible,
     ops::Range,
     time::Duration,
 };
@@ -74,12 +73,7 @@ impl Caller {
     }
 
     /// Works until it is dropped. `newest` is the revision of the last put by any caller.
-    pub async fn run(
-        &self,
-        client: Client,
-        name: String,
-        newest: &Cell<Revision>,
-    ) -> Result<Infallible, Error> {
+    pub async fn run(&self, client: Client, name: String, newest: &Cell<Revision>) -> Result<!, Error> {
         let get = || client.get(KEY);
         let mut lease = 0;
         if self.work == Work::Renewal {
@@ -111,7 +105,7 @@ impl Caller {
         }
     }
 
-    async fn watch(&self, client: &Client) -> Result<Infallible, Error> {
+    async fn watch(&self, client: &Client) -> Result<!, Error> {
         let mut updates = client.watch(KEY).await?;
         loop {
             if let WatchUpdate::Events { header, .. } = updates.try_next().await?.expect("the watch goes on")

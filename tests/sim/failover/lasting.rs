@@ -1,7 +1,7 @@
 //! Holds an outage until every timer, backoff and retry budget has run out, and then heals it. Each client's work late
 //! in the outage, and after it, is compared with its work before.
 
-use std::{cell::Cell, convert::Infallible, ops::Range, sync::Arc, time::Duration};
+use std::{cell::Cell, ops::Range, sync::Arc, time::Duration};
 
 use futures::future::select_all;
 use libtest_mimic::{Failed, Trial};
@@ -160,7 +160,7 @@ impl Outage {
     }
 
     /// Runs the callers, each with a client of its own, until one cannot go on.
-    async fn call(&self, world: &World, callers: &[Caller]) -> turmoil::Result<Infallible> {
+    async fn call(&self, world: &World, callers: &[Caller]) -> turmoil::Result<!> {
         let newest = Cell::new(0);
         let run = async |(number, caller): (usize, &Caller)| {
             if number >= self.regulars.len() {

@@ -5,7 +5,7 @@
 //! [`LockApi`] with a lease of their own. Calls of the second kind are sometimes abandoned, and retried on other
 //! members with the same lease.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use quorate_client::{
     Client,
@@ -69,12 +69,7 @@ fn options() -> CallOptions {
 }
 
 /// Keeps a lease alive, and publishes the time until which it is certain to live.
-async fn keep_alive(
-    client: Client,
-    lease: LeaseId,
-    ttl: Duration,
-    sure: watch::Sender<Duration>,
-) -> Infallible {
+async fn keep_alive(client: Client, lease: LeaseId, ttl: Duration, sure: watch::Sender<Duration>) -> ! {
     loop {
         sleep(ttl / 3).await;
         let sent = now();

@@ -3,7 +3,6 @@
 //! `/v1/…` to the HTTP API.
 
 use std::{
-    convert::Infallible,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -43,14 +42,14 @@ pub struct Pages<S> {
 
 impl<S> Service<Request<Body>> for Pages<S>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + Sync + 'static,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !> + Clone + Send + Sync + 'static,
     S::Future: Send,
 {
     type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Either<S::Future, BoxFuture<'static, Result<Response<Body>, Infallible>>>;
+    type Error = !;
+    type Future = Either<S::Future, BoxFuture<'static, Result<Response<Body>, !>>>;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), !>> {
         self.grpc.poll_ready(cx)
     }
 

@@ -1,7 +1,6 @@
 //! The pages of the port for probes, which answers before the member has started.
 
 use std::{
-    convert::Infallible,
     sync::{Arc, OnceLock},
     task::{Context, Poll},
 };
@@ -51,10 +50,10 @@ impl ProbePages {
 
 impl Service<Request<Body>> for ProbePages {
     type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+    type Error = !;
+    type Future = BoxFuture<'static, Result<Response<Body>, !>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

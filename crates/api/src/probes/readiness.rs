@@ -3,7 +3,7 @@
 //!
 //! One loop probes for all watchers, and only while there are any, so an idle member stays idle.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use futures::{Stream, StreamExt, future::ready, stream};
 use quorate_node::Node;
@@ -95,7 +95,7 @@ impl Readiness {
     }
 
     /// Keeps the verdict current while clients watch it.
-    pub async fn probe_for_watchers(&self) -> Infallible {
+    pub async fn probe_for_watchers(&self) -> ! {
         loop {
             self.watcher_arrived.notified().await;
 

@@ -1,6 +1,6 @@
 //! Clients of this member's own gRPC services, which act for the sender of an HTTP request.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures::stream;
 use http::{HeaderMap, Request, Response};
@@ -24,7 +24,7 @@ use tower::{ServiceExt, util::BoxCloneSyncService};
 use super::reply::{HttpError, error_of};
 
 /// The gRPC services of a member.
-pub type Grpc = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
+pub type Grpc = BoxCloneSyncService<Request<Body>, Response<Body>, !>;
 
 /// The headers that become metadata.
 const FORWARDED: [&str; 3] = [REQUEST_ID, "traceparent", "authorization"];

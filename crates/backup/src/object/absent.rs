@@ -1,12 +1,12 @@
 //! Stands in for this module in a build without the feature `cloud`. No value of these types can exist, so the
 //! rest of the crate needs no conditional code.
 
-use std::{convert::Infallible, io};
+use std::io;
 
 use bytes::Bytes;
 
 #[derive(Clone, Debug)]
-pub struct Object(Infallible);
+pub struct Object(!);
 
 impl Object {
     pub fn child(&self, _name: &str) -> Object {
@@ -30,7 +30,7 @@ impl Object {
     }
 }
 
-pub struct Upload(Infallible);
+pub struct Upload(!);
 
 impl Upload {
     pub async fn begin(object: &Object) -> io::Result<Upload> {
@@ -51,7 +51,7 @@ impl Upload {
 }
 
 #[derive(Clone)]
-pub struct Download(Infallible);
+pub struct Download(!);
 
 impl Download {
     pub async fn of(object: Object) -> io::Result<Download> {

@@ -1,7 +1,6 @@
 //! Tests of backups in an object store, against a store in memory.
 
 use std::{
-    convert::Infallible,
     fmt,
     future::{pending, ready},
     io::Read,
@@ -229,7 +228,7 @@ async fn a_backup_that_is_stopped_aborts_its_upload() {
 }
 
 /// Advances a paused clock whenever the verification, which takes real time, has caught up.
-async fn run_clock(unverified: &AtomicUsize) -> Infallible {
+async fn run_clock(unverified: &AtomicUsize) -> ! {
     loop {
         match unverified.load(SeqCst) {
             0 => advance(Duration::from_secs(1)).await,

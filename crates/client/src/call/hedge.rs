@@ -5,7 +5,6 @@
 
 use std::{
     collections::BTreeSet,
-    convert::Infallible,
     future::pending,
     pin::{Pin, pin},
     sync::Arc,
@@ -155,10 +154,10 @@ impl Client {
         race: &Race,
         id: u64,
         pending_answer: impl FnOnce() -> PendingAnswer,
-    ) -> Infallible {
+    ) -> ! {
         let is_repeatable = plan.kind != Kind::Write || Mutant::HedgedWithoutSession.is_on();
         if !plan.may_hedge || !is_repeatable || self.inner.settings.retry_budget == Some(0) {
-            return pending().await;
+            pending::<!>().await;
         }
 
         // Nearly every attempt ends during this wait, and so costs only a timer.

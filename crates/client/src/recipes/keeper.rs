@@ -11,7 +11,6 @@
 //! them.
 
 use std::{
-    convert::Infallible,
     future::pending,
     mem,
     sync::{
@@ -493,8 +492,8 @@ pub(super) async fn revoke_abandoned(
 }
 
 /// Revokes the leases of `lock` that this handle abandons while one of its callers is in the queue.
-pub(super) async fn revoke_when_abandoned(api: &AnyStore, lock: &Bytes) -> Infallible {
-    let Some(abandoned) = api.internals().abandoned_leases else { return pending().await };
+pub(super) async fn revoke_when_abandoned(api: &AnyStore, lock: &Bytes) -> ! {
+    let Some(abandoned) = api.internals().abandoned_leases else { pending().await };
     loop {
         abandoned.wait_for(lock).await;
         if revoke_abandoned(api, lock, None).await.is_err() {

@@ -1,6 +1,6 @@
 //! A key that exists while its process runs, and is put again whenever it has vanished.
 
-use std::{convert::Infallible, fmt, marker::PhantomData, sync::Arc, time::Duration};
+use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -138,7 +138,7 @@ impl RegisteredKey {
 
     /// Puts the key again whenever it is gone, until an embedded member ends. A key that another process has overwritten is
     /// left alone while it exists.
-    async fn keep(&mut self) -> Result<Infallible, Error> {
+    async fn keep(&mut self) -> Result<!, Error> {
         loop {
             // Wait until the key is gone, or has changed hands.
             let is_own = self.current.lock().is_some();

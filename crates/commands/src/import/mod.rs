@@ -32,7 +32,7 @@ mod start;
 mod users;
 mod write;
 
-use std::{convert::Infallible, process::ExitCode, time::Duration};
+use std::{process::ExitCode, time::Duration};
 
 use futures::{
     StreamExt,
@@ -177,7 +177,7 @@ impl Import<'_> {
         }
     }
 
-    async fn copy_and_follow(&mut self) -> Result<Infallible, Stop> {
+    async fn copy_and_follow(&mut self) -> Result<!, Stop> {
         self.prepare().await?;
         let mut watch = self.source.changes_after(self.position.revision).await?.ready_chunks(REVISIONS_MAX);
         loop {

@@ -2,7 +2,6 @@
 //! the lock again each time it is lost.
 
 use std::{
-    convert::Infallible,
     future::{pending, ready},
     io,
     process::ExitCode,
@@ -280,7 +279,7 @@ impl<'a> Holder<'a, '_> {
         let noting_cause = async {
             job::expiring(&guard).await;
             cause = Some(guard.loss_cause());
-            pending::<Infallible>().await
+            pending::<!>().await
         };
         let worked = tokio::select! {
             biased;

@@ -5,7 +5,7 @@
 //! No flag says that this process is the leader, because a flag would still be set when a paused process
 //! resumes. Each answer compares the deadline of the lease with the clock.
 
-use std::{collections::VecDeque, convert::Infallible, future::ready, sync::Arc, time::Duration};
+use std::{collections::VecDeque, future::ready, sync::Arc, time::Duration};
 
 use hyper::{
     Method, Request, Response, StatusCode,
@@ -42,7 +42,7 @@ type Announced = Arc<Mutex<Option<Tenure<Client>>>>;
 /// A running endpoint. Dropping it closes the port.
 pub(super) struct LeaderEndpoint {
     announced: Announced,
-    _server: AbortOnDropHandle<Infallible>,
+    _server: AbortOnDropHandle<!>,
 }
 
 impl LeaderEndpoint {
@@ -77,7 +77,7 @@ impl Drop for Announcement<'_> {
     }
 }
 
-async fn accept(listener: TcpListener, announced: Announced) -> Infallible {
+async fn accept(listener: TcpListener, announced: Announced) -> ! {
     let mut connections = VecDeque::<AbortOnDropHandle<()>>::new();
     loop {
         let Ok((stream, _)) = listener.accept().await else {

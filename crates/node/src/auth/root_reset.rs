@@ -5,7 +5,6 @@
 //! root's password, and leaves an answer. Nothing restarts, and permissions are checked throughout.
 
 use std::{
-    convert::Infallible,
     fs::{self, Permissions},
     io,
     os::unix::fs::PermissionsExt,
@@ -117,7 +116,7 @@ async fn await_answer(data_dir: &Path, hash: &str) -> String {
 }
 
 /// Carries out the requests that appear in this member's data directory.
-pub async fn serve(node: Arc<Inner>) -> Infallible {
+pub async fn serve(node: Arc<Inner>) -> ! {
     let member = Node::trusted(node.clone());
     // The command that left this request may have been interrupted, and then nobody would learn the password.
     take(node.identity.dir().join(REQUEST)).await;

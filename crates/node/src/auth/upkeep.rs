@@ -1,6 +1,6 @@
 //! What a member does when the users or roles change.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use quorate_raft::format::ROTATION_FORMAT;
 use quorate_telemetry::{debug, warn};
@@ -13,7 +13,7 @@ use crate::{Inner, Node};
 const KEY_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Makes idle watches check their permission after each change, and warns once about an open peer port.
-pub async fn follow_changes(node: Arc<Inner>, changed: Arc<Notify>) -> Infallible {
+pub async fn follow_changes(node: Arc<Inner>, changed: Arc<Notify>) -> ! {
     let mut must_warn = node.peer_tls.is_none();
     loop {
         if node.state.is_auth_enabled() {

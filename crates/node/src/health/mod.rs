@@ -12,7 +12,6 @@ mod lateness;
 mod reachability;
 
 use std::{
-    convert::Infallible,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -99,7 +98,7 @@ impl Monitor {
 
 /// Measures this member's delays, and publishes whether it is sick. While nothing is written and nothing is late, it does
 /// that with each heartbeat, and needs no wake-up of its own.
-async fn examine(monitor: Arc<Monitor>) -> Infallible {
+async fn examine(monitor: Arc<Monitor>) -> ! {
     let (health, timeouts) = (&monitor.health, monitor.peers.timeouts());
     let (mut diagnosis, mut lateness) = (Diagnosis::new(timeouts), Lateness::default());
     let (mut examined, mut used) = (Instant::now(), processor_time());

@@ -1,7 +1,7 @@
 //! Probes the other members, and records the results in their rows. Logs one line when a member or the quorum is lost,
 //! and one when it returns.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use quorate_raft::{
@@ -41,7 +41,7 @@ struct Logged {
 }
 
 /// Probes the peers until the member stops. A new peer is probed at once, because it may lower the cluster's limit.
-pub async fn probe_peers(monitor: Arc<Monitor>) -> Infallible {
+pub async fn probe_peers(monitor: Arc<Monitor>) -> ! {
     let (mut logged, mut changes) = (Logged::default(), monitor.leadership.changes());
     loop {
         let (targets, voters) = (monitor.targets(), monitor.leadership.voters());

@@ -4,7 +4,7 @@
 //! Both kinds of proposal carry the leader's term and are never forwarded. The state machine ignores them if
 //! another leader was elected in the meantime, because that leader may have renewed the leases.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use quorate_common::env::{Moment, blocking};
 use quorate_raft::{format::CLAIMS_FORMAT, space::Purpose};
@@ -35,7 +35,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Tracks lease deadlines and expires overdue leases while this member is the leader. Runs until
 /// the member stops.
-pub async fn run(leases: Arc<Leases>, ticker: Ticker) -> Infallible {
+pub async fn run(leases: Arc<Leases>, ticker: Ticker) -> ! {
     let mut changes = leases.leadership.changes();
     loop {
         if let Some(term) = leases.leadership.leading_term()
@@ -56,7 +56,7 @@ pub async fn run(leases: Arc<Leases>, ticker: Ticker) -> Infallible {
 }
 
 /// Keeps the clock of leases running, except while this member leads and cannot renew them.
-pub async fn count_time(leases: Arc<Leases>, mut ticker: Ticker) -> Infallible {
+pub async fn count_time(leases: Arc<Leases>, mut ticker: Ticker) -> ! {
     loop {
         let unserved_for = leases.unserved_for().filter(|_| !Mutant::OutageCounted.is_on());
         leases.deadlines.clock.tick(leases.base.env.now(), unserved_for, leases.is_lone_store());

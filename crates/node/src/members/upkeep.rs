@@ -1,7 +1,7 @@
 //! Background tasks that complete membership changes, announce this member's addresses and detect its
 //! removal.
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use openraft::{ChangeMembers, async_runtime::WatchReceiver};
@@ -34,7 +34,7 @@ const ATTEMPTS_PER_REPORT: u32 = 20;
 
 /// Completes changes that a previous leader started, and promotes new members. Does nothing while another
 /// member is the leader, except that every member warns about what needs an operator.
-pub async fn complete_changes(changes: Arc<MembershipChanges>, mut ticker: Ticker) -> Infallible {
+pub async fn complete_changes(changes: Arc<MembershipChanges>, mut ticker: Ticker) -> ! {
     let mut warnings = Warnings::default();
     loop {
         warnings.update(&changes);
@@ -131,7 +131,7 @@ fn completion(stored: &StoredMembership) -> Plan {
 /// the leader is, so it sends the announcement to all of its peers. Their replies also reveal whether this
 /// member has been removed. Raft does not notify a removed member, so the announcement is repeated whenever
 /// contact is lost. It is also repeated whenever the membership has other addresses for this member.
-pub async fn announce(changes: Arc<MembershipChanges>, mut ticker: Ticker) -> Infallible {
+pub async fn announce(changes: Arc<MembershipChanges>, mut ticker: Ticker) -> ! {
     loop {
         announce_until_accepted(&changes).await;
 

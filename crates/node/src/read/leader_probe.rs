@@ -1,6 +1,6 @@
 //! In an outage, one task looks for a leader on behalf of all waiting calls of the embedding program.
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use quorate_types::Error;
 use tokio::{
@@ -26,7 +26,7 @@ impl Reads {
     }
 }
 
-pub async fn look_for_leader(reads: Arc<Reads>) -> Infallible {
+pub async fn look_for_leader(reads: Arc<Reads>) -> ! {
     let mut changes = reads.leadership.changes();
     loop {
         while reads.leader_probe.news.is_closed() {

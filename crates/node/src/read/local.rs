@@ -3,7 +3,7 @@
 //! The leader's lease comes from the rounds that renew its staleness bound, so it costs no messages. A follower with
 //! [`local_reads`](quorate_config::Config::local_reads) borrows the rest of it at every heartbeat interval.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use quorate_raft::{
     read_lease::{Lease, LeaseOrigin, Position},
@@ -87,7 +87,7 @@ impl Reads {
 }
 
 /// Keeps a lease on a member with local reads, from when it is ready until its shutdown begins.
-pub async fn keep_lease(reads: Arc<Reads>) -> Infallible {
+pub async fn keep_lease(reads: Arc<Reads>) -> ! {
     loop {
         match reads.leadership.leader() {
             _ if !reads.base.lifecycle.is_ready() => {}

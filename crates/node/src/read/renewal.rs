@@ -3,7 +3,7 @@
 //! Where the settings allow it, a renewal needs no timer of its own. A follower asks when a heartbeat has woken it. The
 //! leader sends nothing at all, and waits for its next regular round of heartbeats.
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use quorate_raft::read_lease::LeaseOrigin;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::Reads;
 
 /// Renews the bound before it is `staleness_interval` old, and the lease whenever a borrower needs that.
-pub async fn renew_staleness_bound(reads: Arc<Reads>) -> Infallible {
+pub async fn renew_staleness_bound(reads: Arc<Reads>) -> ! {
     let mut is_urgent = true;
     loop {
         let (began, is_passive) = (Instant::now(), !is_urgent && reads.can_await_heartbeats());

@@ -1,6 +1,6 @@
 //! Whether a quorum has confirmed this member's state recently.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use tokio::sync::watch;
 
@@ -28,7 +28,7 @@ impl Reads {
 }
 
 /// Checks for all subscribers, so that thousands of idle streams need no timers of their own.
-pub(super) async fn alert_while_out_of_touch(reads: Arc<Reads>) -> Infallible {
+pub(super) async fn alert_while_out_of_touch(reads: Arc<Reads>) -> ! {
     let mut was_out_of_touch = false;
     loop {
         reads.base.tick(IDLE_TICK).await;

@@ -5,7 +5,7 @@
 //! The state machine stores the time with the newest revision ([`quorate_store::state::RevisionTimes`]).
 //! At every tick, the leader also notes the time in its memory, which tells more exactly when a revision was written.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use quorate_store::state::Operation;
 use quorate_telemetry::debug;
@@ -23,7 +23,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Records the time periodically while this member is the leader. Runs until the member stops.
-pub async fn record_periodically(writes: Arc<Writes>) -> Infallible {
+pub async fn record_periodically(writes: Arc<Writes>) -> ! {
     // The first interval of an empty store begins now. Any other store continues from its last record.
     if writes.state.view().revision <= FIRST_REVISION {
         let noting = async {
@@ -32,7 +32,7 @@ pub async fn record_periodically(writes: Arc<Writes>) -> Infallible {
                 writes.base.tick(IDLE_TICK).await;
             }
         };
-        let _: Result<Infallible, _> = timeout(INTERVAL, noting).await;
+        let _: Result<!, _> = timeout(INTERVAL, noting).await;
     }
 
     loop {

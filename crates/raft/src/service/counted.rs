@@ -1,7 +1,6 @@
 //! Records the traffic of the calls that other members make.
 
 use std::{
-    convert::Infallible,
     sync::{Arc, OnceLock},
     task::{Context, Poll},
 };
@@ -28,13 +27,13 @@ impl<S: Clone, L> Clone for Counted<S, L> {
 
 impl<S, L> Service<Request<Body>> for Counted<S, L>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send + 'static>,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !, Future: Send + 'static>,
 {
     type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Either<S::Future, BoxFuture<'static, Result<Response<Body>, Infallible>>>;
+    type Error = !;
+    type Future = Either<S::Future, BoxFuture<'static, Result<Response<Body>, !>>>;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), !>> {
         self.service.poll_ready(cx)
     }
 

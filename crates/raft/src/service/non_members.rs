@@ -5,7 +5,6 @@
 //! non-members hold less than a quarter of the peer port's memory even if they occupy every connection.
 
 use std::{
-    convert::Infallible,
     future::{Ready, ready},
     mem,
     sync::{Arc, OnceLock},
@@ -54,14 +53,14 @@ impl<M, S> Router<M, S> {
 
 impl<M, S> Service<Request<Body>> for Router<M, S>
 where
-    M: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    M: Service<Request<Body>, Response = Response<Body>, Error = !>,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !>,
 {
     type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Either<M::Future, Either<S::Future, Ready<Result<Response<Body>, Infallible>>>>;
+    type Error = !;
+    type Future = Either<M::Future, Either<S::Future, Ready<Result<Response<Body>, !>>>>;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), !>> {
         self.members.poll_ready(cx)
     }
 
@@ -94,7 +93,7 @@ mod tests {
 
     const CLUSTER: ClusterId = 7;
 
-    async fn read(request: Request<Body>) -> Result<Response<Body>, Infallible> {
+    async fn read(request: Request<Body>) -> Result<Response<Body>, !> {
         BodyStream::new(request.into_body()).count().await;
         Ok(Response::new(Body::empty()))
     }

@@ -1,7 +1,5 @@
 //! Walks over the compares, puts, deletes and reads of an operation, without applying it.
 
-use std::convert::Infallible;
-
 use quorate_types::{Compare, Delete, KeyRange, Op, Put, Range, Revision, Txn};
 
 use super::{EtcdOp, EtcdTxn, Operation};
@@ -35,7 +33,7 @@ pub trait Parts {
     fn try_for_each_part<E>(&self, visit: &mut impl FnMut(Part) -> Result<(), E>) -> Result<(), E>;
 
     fn for_each_part(&self, mut visit: impl FnMut(Part)) {
-        let Ok(()) = self.try_for_each_part::<Infallible>(&mut |part| {
+        let Ok(()) = self.try_for_each_part::<!>(&mut |part| {
             visit(part);
             Ok(())
         });

@@ -3,10 +3,7 @@
 //! TLS checks the dates only in a handshake, so a cluster with expired certificates looks healthy until its
 //! connections are opened again.
 
-use std::{
-    convert::Infallible,
-    time::{Duration, SystemTime},
-};
+use std::time::{Duration, SystemTime};
 
 use quorate_telemetry::{error, warn};
 use tokio::time::{Instant, sleep};
@@ -41,7 +38,7 @@ impl Acceptor {
     }
 
     /// Keeps the certificate up to date with its files, and logs what is wrong with it.
-    pub(crate) async fn watch_certificate(&self) -> Infallible {
+    pub(crate) async fn watch_certificate(&self) -> ! {
         let mut logged: Option<(Problem, Instant)> = None;
         loop {
             let problem = self.problem();

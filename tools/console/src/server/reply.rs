@@ -1,7 +1,5 @@
 //! The replies of the API: JSON, an error, or a stream of events.
 
-use std::convert::Infallible;
-
 use axum::{
     extract::FromRequestParts,
     http::{StatusCode, header::CONTENT_TYPE, request::Parts},
@@ -83,16 +81,16 @@ impl Events {
     /// Sends each item as JSON, until the stream ends, the page leaves or the server stops. The stream is
     /// polled only as fast as the page reads.
     pub fn send<T: Serialize>(self, items: impl Stream<Item = T> + Send + 'static) -> Response {
-        let events = items.map(|item| Ok::<_, Infallible>(Event::default().data(to_json(&item))));
+        let events = items.map(|item| Ok::<_, !>(Event::default().data(to_json(&item))));
         let events = events.take_until(self.stopping.cancelled_owned());
         Sse::new(events).keep_alive(KeepAlive::default()).into_response()
     }
 }
 
 impl<S: Sync> FromRequestParts<S> for Events {
-    type Rejection = Infallible;
+    type Rejection = !;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Events, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Events, !> {
         Ok(Events { stopping: parts.extensions.get::<CancellationToken>().cloned().unwrap_or_default() })
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! They have no credentials, so with TLS they get no further than the handshake.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{
@@ -47,8 +47,8 @@ const STUCK_TIME: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Runs all attacks against a member concurrently until the future is dropped.
-pub async fn attack(client_addr: &str, peer_addr: &str) -> Infallible {
-    let mut attacks: Vec<BoxFuture<'_, Infallible>> = vec![
+pub async fn attack(client_addr: &str, peer_addr: &str) -> ! {
+    let mut attacks: Vec<BoxFuture<'_, !>> = vec![
         repeat(|| stay_silent(client_addr)).boxed(),
         repeat(|| stay_silent(peer_addr)).boxed(),
         repeat(|| send_half(client_addr)).boxed(),
@@ -60,7 +60,7 @@ pub async fn attack(client_addr: &str, peer_addr: &str) -> Infallible {
 }
 
 /// Repeats an attack. Failures are ignored, since the member may be down or defending itself.
-async fn repeat<F: Future<Output = Result<(), Interrupted>>>(attack: impl Fn() -> F) -> Infallible {
+async fn repeat<F: Future<Output = Result<(), Interrupted>>>(attack: impl Fn() -> F) -> ! {
     loop {
         let _ = attack().await;
         sleep(PAUSE).await;

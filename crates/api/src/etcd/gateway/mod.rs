@@ -11,7 +11,7 @@ mod large;
 mod lenient;
 mod routes;
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -52,7 +52,7 @@ const FORMAT_FACTOR: usize = 4;
 /// Answers a request of up to `bytes_max` by calling `services`.
 pub async fn answer<S>(services: S, request: Request<Body>, bytes_max: usize) -> Response<Body>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !>,
 {
     let (head, body) = request.into_parts();
     let Some(method) = routes::method(head.uri.path()) else {
@@ -91,7 +91,7 @@ async fn call<S>(
     method: MethodDescriptor,
 ) -> Result<Response<Body>, Status>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !>,
 {
     let requests = stream::iter(parse(&memory, method.clone(), body).await?);
     let mut extensions = Extensions::default();

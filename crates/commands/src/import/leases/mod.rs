@@ -5,7 +5,6 @@ mod grants;
 use std::{
     cell::{Cell, RefCell},
     collections::{HashMap, HashSet},
-    convert::Infallible,
     time::Duration,
 };
 
@@ -79,7 +78,7 @@ impl<'a> Leases<'a> {
     }
 
     /// Calls [`Leases::update`] periodically.
-    pub async fn follow(&self) -> Infallible {
+    pub async fn follow(&self) -> ! {
         loop {
             sleep(LIST_INTERVAL).await;
             // After an error, the next round tries again.

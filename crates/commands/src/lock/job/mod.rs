@@ -16,7 +16,6 @@ pub(super) mod terminal;
 pub mod watchdog;
 
 use std::{
-    convert::Infallible,
     future::{Future, pending},
     io,
     os::unix::process::ExitStatusExt,
@@ -121,7 +120,7 @@ pub(super) async fn run_locked(
 }
 
 /// Keeps reporting the lock's remaining time to the watchdog.
-async fn report(watched: &Watched, guard: &LockGuard<Client>) -> Infallible {
+async fn report(watched: &Watched, guard: &LockGuard<Client>) -> ! {
     loop {
         watched.report(guard.remaining());
         sleep(REPORT_INTERVAL).await;
@@ -130,8 +129,8 @@ async fn report(watched: &Watched, guard: &LockGuard<Client>) -> Infallible {
 
 /// Passes signals on to the command. The rest of its group does not get them, because a reload would end a
 /// shell's children.
-async fn forward(wanted: &[Wanted], job: &Descendants) -> Infallible {
-    let Ok(mut signals) = Signals::of(wanted) else { return pending().await };
+async fn forward(wanted: &[Wanted], job: &Descendants) -> ! {
+    let Ok(mut signals) = Signals::of(wanted) else { pending().await };
     loop {
         let (signal, name) = signals.next_of_any().await;
         if job.exit_status().is_none()

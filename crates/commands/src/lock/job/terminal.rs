@@ -1,7 +1,6 @@
 //! The controlling terminal. Only its foreground process group can read from it, and only that group gets Ctrl-C.
 
 use std::{
-    convert::Infallible,
     fs::File,
     io::{self, IsTerminal},
     sync::Once,
@@ -42,7 +41,7 @@ impl Terminal {
 
     /// Gives the terminal to the command whenever this process is in the foreground: at the start, and when the
     /// shell moves it there. If others in this process's group may need the terminal, it goes to whoever asks.
-    pub(super) async fn lend(&self, job: &Descendants) -> Infallible {
+    pub(super) async fn lend(&self, job: &Descendants) -> ! {
         let (is_shared, mut asked_back) = (is_shared(), None);
         let (mut look, mut was_stopped, mut has_told) = (0, false, false);
         loop {

@@ -6,7 +6,7 @@ mod links;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use quorate_raft::space::Purpose;
 use quorate_telemetry::warn;
@@ -23,7 +23,7 @@ use crate::{base::IDLE_TICK, leader::distance::round_trip_max};
 /// How often a leader that is not sick looks for another reason to give way.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-pub async fn give_way(monitor: Arc<Monitor>) -> Infallible {
+pub async fn give_way(monitor: Arc<Monitor>) -> ! {
     let Monitor { base, leadership, health, .. } = &*monitor;
     let (mut sickness, mut decider) = (health.changes(), Decider::default());
     let mut suspects = BTreeSet::new();

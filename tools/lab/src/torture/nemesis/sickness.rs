@@ -1,6 +1,6 @@
 //! The drills `disk-hang`, `disk-slow` and `starve`: one member is sick, and the others must go on serving.
 
-use std::{convert::Infallible, future::pending, time::Duration};
+use std::{future::pending, time::Duration};
 
 use quorate_client::{
     Client,
@@ -72,10 +72,10 @@ impl FaultInjector {
         Ok(Injected::new(what, &[id], landed))
     }
 
-    async fn afflict(&self, drill: Nemesis, id: NodeId) -> Infallible {
+    async fn afflict(&self, drill: Nemesis, id: NodeId) -> ! {
         if drill != Nemesis::Starve {
             self.delay_syncs(id, if drill == Nemesis::DiskHang { HANG } else { SLOW_SYNC }).await;
-            return pending().await;
+            pending::<!>().await;
         }
 
         loop {
