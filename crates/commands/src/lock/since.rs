@@ -19,7 +19,7 @@ use crate::{
 const READS_MAX: usize = 100;
 
 /// Replaying this many deletions costs about as much as one read of a queue's history.
-const DELETIONS_PER_READ: usize = 16;
+const DELETIONS_PER_READ: usize = 64;
 
 /// When an entry last left each queue. A waiter's turn comes only with such a departure, so one replay of the deletions
 /// settles all locks whose holders have not waited.
