@@ -62,12 +62,12 @@ impl Search<'_> {
         limit: usize,
     ) -> Result<Vec<Change>, Error> {
         let (mut changes, mut last, mut span) = (Vec::new(), until, limit as u64);
-        let mut newest_put = None;
+        let (mut was_quiet, mut newest_put) = (false, None);
 
         while last >= *oldest && changes.len() < limit {
             // A long span across a quiet time would also fetch many of the changes before it. So the spans begin small
             // again at the newest put.
-            if last < until && changes.is_empty() && newest_put.is_none() {
+            if was_quiet && newest_put.is_none() {
                 newest_put = Some(self.newest_put_until(last).await);
             }
             if let Some(put) = newest_put.filter(|put| (last.saturating_sub(span) + 1..=last).contains(put)) {
@@ -79,6 +79,7 @@ impl Search<'_> {
 
             match self.last_changes(first, last, limit - changes.len()).await {
                 Ok(found) => {
+                    was_quiet = found.is_empty();
                     changes.extend(found.into_iter().rev());
                     let is_restart = newest_put.is_some_and(|put| (first..=last).contains(&put));
                     span = if is_restart { limit as u64 } else { span.saturating_mul(SPAN_GROWTH) };

@@ -20,9 +20,12 @@ async fn a_short_history_fetches_few_values() {
         newest = client.put("app/large", vec![b'x'; VALUE_BYTES]).await.unwrap().header.revision;
     }
 
-    for later_writes in [0, 200] {
+    for (later_writes, changes_again) in [(0, false), (200, false), (0, true)] {
         let puts = (0..later_writes).map(|_| client.put("other", "").into_future());
         futures::future::try_join_all(puts).await.unwrap();
+        if changes_again {
+            newest = client.put("app/large", "small").await.unwrap().header.revision;
+        }
 
         let before = sent_bytes(&cluster).await;
         let listed = cluster.cli(&["history", "app/", "--prefix", "--limit", "1"]).expect(0).stdout;
