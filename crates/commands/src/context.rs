@@ -29,7 +29,8 @@ impl<'a> Context<'a> {
     /// # Errors
     /// Fails if an endpoint is invalid, or a TLS file or the credentials cannot be used.
     pub fn new(global: GlobalArgs, out: &'a mut dyn Write, sessions: bool) -> Result<Self, Error> {
-        let client = global.client()?.sessions(sessions).build()?;
+        // Most commands make one call and exit. A stream would save nothing, and the member would count it as cancelled.
+        let client = global.client()?.sessions(sessions).pipeline_above(1).build()?;
         Ok(Context { client, global, out })
     }
 

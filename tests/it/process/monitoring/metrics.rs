@@ -37,6 +37,14 @@ async fn calls_are_counted_by_method_code_and_level() {
     assert_eq!(values("etcd_network_client_grpc_sent_bytes_total"), 2.0);
     assert!(page.sum("etcd_disk_wal_fsync_duration_seconds_sum", &[]) > 0.0);
 
+    let cancelled = page.sum(HANDLED, &[r#""Canceled""#]);
+    cluster.cli(&["get", "key"]).expect(0);
+    let page = Page::scrape(address).await;
+    assert_eq!(
+        (page.sum(STARTED, &[r#""Pipeline""#]), page.sum(HANDLED, &[r#""Canceled""#])),
+        (0.0, cancelled)
+    );
+
     // The client sends these through a pipeline.
     let client = Client::connect([address]).unwrap();
     let deletes = (0..100).map(|_| async { client.delete("missing").await });
