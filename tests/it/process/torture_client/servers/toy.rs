@@ -124,7 +124,11 @@ fn a_server_that_is_behind_or_broken_makes_the_run_void_and_stale_reads_do_not()
     }
     let options = "--standard read-committed --nemesis kill-all --duration 5s --client-timeout 5s";
     std::thread::scope(|runs| {
-        runs.spawn(|| Toy::run("third-lags", options, 2).says("member 3 is behind: it lacks the newest "));
+        runs.spawn(|| {
+            let toy = Toy::run("third-lags", options, 2);
+            toy.says("member 3 is behind: it lacks the newest ");
+            toy.says("raise --client-timeout");
+        });
         runs.spawn(|| Toy::run("third-breaks", options, 2).says("member 3 is broken"));
         Toy::run("eventual", options, 0).says("Found, but allowed: stale-read");
     });

@@ -15,7 +15,7 @@ use quorate_check::{
     coverage::Coverage,
     headline::Conclusion,
     history::{Action, Operation},
-    servers::Server,
+    servers::{Condition, Server},
     verdict::Violation,
 };
 use quorate_types::json;
@@ -239,6 +239,11 @@ impl Summary {
         }
         self.reasons.extend(live.crashes.iter().chain(&live.warnings).cloned());
         self.reasons.extend(void);
+        if self.verdict == Outcome::Void
+            && self.servers.iter().any(|server| server.condition == Condition::Behind)
+        {
+            self.reasons.push("to give a server that is behind more time, raise --client-timeout".to_owned());
+        }
     }
 
     fn add_violations(&mut self, violations: Vec<String>) {
