@@ -1,7 +1,5 @@
 //! What the checker takes for granted, because a history does not say it.
 
-use std::collections::BTreeSet;
-
 use crate::{
     Findings, History,
     history::{Action, Operation},
@@ -22,28 +20,22 @@ pub fn assumptions(history: &History, findings: &Findings) -> Vec<String> {
 
 pub(crate) fn apart_from_time(history: &History, findings: &Findings) -> Vec<String> {
     let index = Index::new(history);
-    let excuses = excuses(findings)
-        .into_iter()
-        .map(|broken| format!("violations are excused while a fault breaks the condition {broken:?}"));
+    let broken = findings.excuses.broken.iter();
+    let excuses =
+        broken.map(|broken| format!("violations are excused while a fault breaks the condition {broken:?}"));
     let others = [initial_values(&index), foreign_keys(&index), split_operations(&index)];
     [start(&index)].into_iter().chain(others.into_iter().flatten()).chain(excuses).collect()
 }
 
 /// Makes the verdict unknown if violations are excused by a fault that may never have happened.
 pub(crate) fn check_excuses(history: &History, findings: &mut Findings) {
-    let is_observed = |broken: &&str| {
-        history.faults.iter().any(|fault| fault.landed && fault.breaks.as_deref() == Some(broken))
+    let is_observed = |broken: &String| {
+        history.faults.iter().any(|fault| fault.landed && fault.breaks.as_ref() == Some(broken))
     };
-    if !excuses(findings).iter().all(is_observed) {
+    if !findings.excuses.broken.iter().all(is_observed) {
         let why = "violations are excused only by a fault that is not recorded as `landed`";
         findings.tier(wellformed::TIER).undecided(why);
     }
-}
-
-/// Returns the broken conditions that excuse violations.
-fn excuses(findings: &Findings) -> BTreeSet<&str> {
-    let counts = findings.guarantees.values().flat_map(|level| level.values());
-    counts.filter_map(|counts| counts.assumption.as_deref()).collect()
 }
 
 fn start(index: &Index<'_>) -> String {

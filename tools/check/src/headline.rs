@@ -30,7 +30,9 @@ pub struct Conclusion {
 pub struct Excused {
     /// For each level that relies on a lease, the number of its reads that missed a write to their own keys.
     stale_reads: BTreeMap<&'static str, u64>,
-    /// The number of violations at each other level, and of leases and locks.
+    /// For each other level, the number of reads that were older than their responses said.
+    understated: BTreeMap<&'static str, u64>,
+    /// The number of violations at each remaining level, and of leases and locks.
     others: BTreeMap<&'static str, u64>,
     /// The descriptions of the faults.
     faults: BTreeSet<String>,
@@ -40,6 +42,8 @@ pub struct Excused {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Excuses {
     faults: BTreeSet<String>,
+    /// The conditions that those faults break.
+    pub broken: BTreeSet<String>,
     pub reads: HashSet<u64>,
 }
 
@@ -133,21 +137,26 @@ impl Excused {
         }
 
         // One operation often violates several guarantees of its level, so only the highest count is used.
-        let mut others = BTreeMap::new();
+        let (mut understated, mut others) = (BTreeMap::new(), BTreeMap::new());
         for (subject, guarantees) in
             findings.guarantees.iter().filter(|(it, _)| !stale_reads.contains_key(*it))
         {
             let most = guarantees.values().map(|counts| counts.excused).max();
-            others.extend(most.filter(|count| *count > 0).map(|count| (*subject, count)));
+            let is_age = guarantees.get("stated-bound").map(|counts| counts.excused) == most;
+            let kind = if is_age { &mut understated } else { &mut others };
+            kind.extend(most.filter(|count| *count > 0).map(|count| (*subject, count)));
         }
 
-        Excused { stale_reads, others, faults: findings.excuses.faults.clone() }
+        Excused { stale_reads, understated, others, faults: findings.excuses.faults.clone() }
     }
 
     /// Adds what was excused in another part of the same history.
     pub fn add(&mut self, other: Excused) {
         for (level, count) in other.stale_reads {
             *self.stale_reads.entry(level).or_default() += count;
+        }
+        for (level, count) in other.understated {
+            *self.understated.entry(level).or_default() += count;
         }
         for (subject, count) in other.others {
             *self.others.entry(subject).or_default() += count;
@@ -161,11 +170,8 @@ impl Excused {
         let mut found = Vec::from_iter(
             stale.map(|(level, count)| words::counted(*count, &format!("stale `{level}` read"))),
         );
-        if !self.others.is_empty() {
-            let subjects = Vec::from_iter(self.others.keys().map(|subject| format!("`{subject}`")));
-            let count = words::counted(self.others.values().sum(), "violation");
-            found.push(format!("{count} for {}", subjects.join(", ")));
-        }
+        found.extend(total(&self.understated, "understated age"));
+        found.extend(total(&self.others, "violation"));
         if found.is_empty() {
             return None;
         }
@@ -178,6 +184,13 @@ impl Excused {
     }
 }
 
+/// Words the sum of the counts, as in "3 violations for `leases`, `locks`". Returns `None` if there are none.
+fn total(counts: &BTreeMap<&str, u64>, noun: &str) -> Option<String> {
+    let subjects = Vec::from_iter(counts.keys().map(|subject| format!("`{subject}`")));
+    let sum = words::counted(counts.values().sum(), noun);
+    (!counts.is_empty()).then(|| format!("{sum} for {}", subjects.join(", ")))
+}
+
 impl Excuses {
     /// Notes that this fault has excused a violation.
     pub fn accept(&mut self, fault: &Fault) {
@@ -187,5 +200,6 @@ impl Excuses {
             nodes => words::members(nodes),
         };
         self.faults.insert(description);
+        self.broken.extend(fault.breaks.clone());
     }
 }

@@ -52,7 +52,8 @@ export function verdictPanel(setup) {
 function judge({ verdict, why, headline }, key) {
   if (verdict === null) return { tone: "plain", title: "Nothing to check yet", text: [] };
 
-  const title = headline.text.charAt(0).toUpperCase() + headline.text.slice(1);
+  const line = headline.label === "excused" ? `excused: ${headline.text}` : headline.text;
+  const title = line.charAt(0).toUpperCase() + line.slice(1);
   const text = why === null ? [] : [why];
   if (verdict === "violated") text.push(`The checker knows only this page's writes. If you changed ${key} yourself, it has caught you.`);
   return { tone: TONES[headline.label], title, text };
