@@ -155,7 +155,7 @@ impl MutantCase {
     fn replicas((mutant, violation): (Mutant, &'static str)) -> MutantCase {
         let play = move |seed, protected: bool| {
             // These bugs show when a cluster begins or ends, so many short runs find them sooner.
-            let mutant = Some(mutant).filter(|_| !protected);
+            let mutant = (!protected).then_some(mutant);
             run(&Setup { mutant, replicas: true, seconds: 8, ..Setup::of(seed) })
         };
         let by = "random, replicas".to_owned();
@@ -164,7 +164,7 @@ impl MutantCase {
 
     fn random((mutant, violation, parts): (Mutant, &'static str, Parts)) -> MutantCase {
         let play = move |seed, protected: bool| {
-            let mutant = Some(mutant).filter(|_| !protected);
+            let mutant = (!protected).then_some(mutant);
             run(&Setup { mutant, parts, joiners: 0, grown: false, bandwidth: None, ..Setup::of(seed) })
         };
         let by = format!("random, {}", part_names(parts));

@@ -391,7 +391,7 @@ impl Api for Node {
         Internals {
             default_timeout: self.config().default_timeout,
             timeout_max: self.config().timeout_max,
-            holders: Some(&*self.inner.holders).filter(|_| self.origin == Origin::Program),
+            holders: (self.origin == Origin::Program).then_some(&*self.inner.holders),
             update_turns: Some(&self.inner.update_turns),
             abandoned_leases: Some(&self.inner.abandoned),
             hooks: self,

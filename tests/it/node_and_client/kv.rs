@@ -124,7 +124,7 @@ async fn keys_and_values_can_be_borrowed() -> Result<(), Error> {
     store.put(key, raw).await?;
     store.update(text, |_| text).await?;
     store.update_many([key], |_| Ok::<_, Error>([Some(raw)])).await?;
-    assert!(store.txn().when(Compare::value(raw, key)).then(Op::put(text, [b'1'])).await?.result.succeeded);
+    assert!(store.txn().when(Compare::value(raw, key)).then(Op::put(text, *b"1")).await?.result.succeeded);
     assert_eq!(store.get(key).await?.text()?, Some("1"));
     assert_eq!(store.typed::<u8>().get(text).await?.into_value(), Some(1));
     assert_eq!(store.range(KeyRange::prefix(text)).after(raw).count().await?, 0);

@@ -121,7 +121,7 @@ impl Faulty {
 
     fn deliver<T>(&self, answer: Result<T, Error>) -> Result<T, Error> {
         let count_down = |left: usize| left.checked_sub(1);
-        match self.faults.writes_until_loss.fetch_update(Ordering::SeqCst, Ordering::SeqCst, count_down) {
+        match self.faults.writes_until_loss.try_update(Ordering::SeqCst, Ordering::SeqCst, count_down) {
             Ok(1) => Err(Error::UnknownOutcome("the answer was lost".into())),
             _ => answer,
         }

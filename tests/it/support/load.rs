@@ -193,7 +193,7 @@ impl SteadyLoad {
 /// Writes one key after another, until it is cancelled.
 async fn write(client: Client, workload: Workload, writer: usize, acknowledged: Acknowledged) {
     let value = bytes::Bytes::from(vec![b'v'; workload.value_bytes]);
-    for number in 0u64.. {
+    for number in 0..=u64::MAX {
         let key = format!("{}{writer}/{number:08}", workload.prefix);
         match client.put(key.clone(), value.clone()).timeout(PUT_TIMEOUT).await {
             Ok(_) => acknowledged.add(key),

@@ -74,8 +74,8 @@ impl Node {
             };
 
             let pause = match error {
-                Error::Overloaded { retry_after, .. } => Some(retry_after).filter(|_| self.patience.waits()),
-                _ if error.maybe_committed() => Some(self.config().heartbeat).filter(|_| is_repeatable),
+                Error::Overloaded { retry_after, .. } => self.patience.waits().then_some(retry_after),
+                _ if error.maybe_committed() => is_repeatable.then_some(self.config().heartbeat),
                 _ => self.pause_after(&error, call),
             };
             let is_only_late = matches!(error, Error::Deadline { maybe_committed: false, .. });

@@ -191,7 +191,7 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
             self.promises.checked("previous", 1);
             let expected = match before {
                 Some(before) => Some(before.value.as_deref()),
-                None => Some(None).filter(|_| is_create),
+                None => is_create.then_some(None),
             };
             if let Some(expected) = expected.filter(|expected| *expected != previous.as_deref()) {
                 let (found, expected) = (shown(previous.as_deref()), shown(expected));

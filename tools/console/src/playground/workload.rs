@@ -92,7 +92,7 @@ pub async fn run(cluster: &Cluster, journal: &SharedJournal) {
 async fn count(cluster: &Cluster, journal: &SharedJournal, written: &Notify) {
     let (mut actor, key) = (Actor::new(journal, "counter", TIMEOUT), Text::from(COUNTER));
     let mut faults = cluster.fault_changes();
-    for number in 1u64.. {
+    for number in 1..=u64::MAX {
         let began = Instant::now();
         let running = || cluster.ids().into_iter().find(|id| cluster.status(*id).role != Role::Down);
         let member = cluster.leader().map(|(leader, _)| leader).or_else(running).unwrap_or(1);

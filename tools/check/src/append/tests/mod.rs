@@ -58,7 +58,7 @@ fn transaction(
     steps: Vec<Step>,
     outcome: Outcome,
 ) -> Operation {
-    let applied = Some(true).filter(|_| outcome == Outcome::Ok);
+    let applied = (outcome == Outcome::Ok).then_some(true);
     Operation {
         index,
         process,
@@ -188,7 +188,7 @@ fn serial(rng: &mut StdRng, txns: u64) -> History {
                 }
                 steps.push(Step::Append(key, element));
             } else {
-                steps.push(Step::List(key, Some(lists[list].clone()).filter(|_| outcome == Outcome::Ok)));
+                steps.push(Step::List(key, (outcome == Outcome::Ok).then_some(lists[list].clone())));
             }
         }
         history.operations.push(transaction(index, index % 4, call, ret, steps, outcome));

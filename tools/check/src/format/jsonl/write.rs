@@ -301,7 +301,7 @@ fn header(seen: &Seen, row: &mut OperationRow) {
     row.mechanism = seen.mechanism.map(Name);
     row.served = seen.served.map(Name);
     row.staleness_bound = seen.staleness_bound;
-    row.stored = Some(true).filter(|_| seen.stored);
+    row.stored = seen.stored.then_some(true);
 }
 
 fn delivery_row(delivery: &Delivery) -> DeliveryRow<'_> {
