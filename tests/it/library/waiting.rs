@@ -156,9 +156,15 @@ async fn a_shutdown_ends_a_read_that_waits() -> Result<(), Error> {
 async fn calls_finish_although_others_in_their_task_use_up_its_budget() -> Result<(), Error> {
     let cluster = embedded::start_with(1, embedded::memory_log).await?;
     let node = cluster.node(1);
-    let mut calls = try_join(node.put("a", "").into_future(), node.get("a").into_future());
-    yield_now().await;
-    assert!((&mut calls).now_or_never().is_none());
+
+    // If this thread is preempted, the member can answer both calls within their first poll.
+    let mut calls = loop {
+        let mut calls = try_join(node.put("a", "").into_future(), node.get("a").into_future());
+        yield_now().await;
+        if (&mut calls).now_or_never().is_none() {
+            break calls;
+        }
+    };
 
     let starved = poll_fn(|cx| {
         while consume_budget().now_or_never().is_some() {}
