@@ -11,6 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
 
 /// A key, value or name that is written and read in the escaped form, in JSON too.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,10 +48,8 @@ fn is_visible(character: char) -> bool {
     let is_blank = matches!(character,
         '\u{34f}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180b}'..='\u{180f}' | '\u{2800}'
         | '\u{3164}' | '\u{fe00}'..='\u{fe0f}' | '\u{ffa0}' | '\u{e0100}'..='\u{e01ef}');
-    // The standard library knows what is printable. It accepts an accent only after another character.
-    let mut pair = [b'a'; 5];
-    let length = 1 + character.encode_utf8(&mut pair[1..]).len();
-    !is_blank && str::from_utf8(&pair[..length]).is_ok_and(|pair| pair.escape_debug().count() == 2)
+    let group = character.general_category_group();
+    !is_blank && !matches!(group, GeneralCategoryGroup::Separator | GeneralCategoryGroup::Other)
 }
 
 impl FromStr for Escaped {
