@@ -87,10 +87,13 @@ def build_libraries() -> list[str]:
     build = [*os.environ.get("CARGO", "cargo").split(), "build", "--locked", "--bin=quorate", "--example=embedded"]
     output = subprocess.check_output([*build, "--message-format=json-render-diagnostics"], cwd=ROOT)
     artifacts = [each for each in map(json.loads, output.splitlines()) if each["reason"] == "compiler-artifact"]
-    built = {each["target"]["name"]: each["filenames"][0] for each in artifacts if each["target"]["kind"] == ["lib"]}
+    built = {each["target"]["name"]: each["filenames"] for each in artifacts if each["target"]["kind"] == ["lib"]}
 
-    externs = [f"--extern={name}={path}" for name, path in built.items()]
-    return ["rustc", "--edition=2024", "--cap-lints=allow", f"-Ldependency={Path(built['tokio']).parent}", *externs]
+    # Cargo gives each crate a directory of its own.
+    directories = {Path(path).parent for each in artifacts for path in each["filenames"]}
+    searched = [f"-Ldependency={directory}" for directory in sorted(directories)]
+    externs = [f"--extern={name}={path}" for name, paths in built.items() for path in paths]
+    return ["rustc", "--edition=2024", "--cap-lints=allow", *searched, *externs]
 
 
 def passes(rustc: list[str], source: Path, work: Path, *, is_run: bool) -> bool:
