@@ -58,7 +58,8 @@ class _CancelOnLoss:
             self._has_cancelled = task.cancel()
 
     def _end_watcher(self, _task: object = None) -> None:
-        if watcher := self._watcher():
+        # The garbage collector also ends blocks whose loop is closed. Cancelling a task of that loop would raise.
+        if (watcher := self._watcher()) and not watcher.get_loop().is_closed():
             watcher.cancel()
 
     def stop(self) -> bool:
