@@ -27,6 +27,7 @@ def test_closing_frees_the_directory_whatever_handles_remain(node, tmp_path):
     assert not lock.held and list(events) == []
 
 
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")
 def test_closing_frees_the_ports_that_a_forked_child_has_inherited(tmp_path, addresses):
     ports = {setting: addresses.pop() for setting in ("advertise_peer", "listen_client", "listen_probes")}
     child = multiprocessing.get_context("fork").Process(target=signal.pause)
